@@ -41,10 +41,12 @@ impl Failure {
         Failure { code: ENVIRONMENT, error: error.into() }
     }
 
-    /// A signal interrupted the command, but no run's verdict reflects the interruption. The exit code is that of an unknown verdict.
+    /// A signal interrupted the command, but no run's verdict reflects the interruption. The exit
+    /// code is that of an unknown verdict.
     pub fn interrupted() -> Failure {
         let received = labrys_common::interrupt::received();
-        let error = received.map_or_else(|| anyhow::anyhow!("interrupted by a signal"), anyhow::Error::new);
+        let error =
+            received.map_or_else(|| anyhow::anyhow!("interrupted by a signal"), anyhow::Error::new);
         Failure { code: of(Validity::Unknown), error }
     }
 

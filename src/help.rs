@@ -21,8 +21,12 @@ pub fn apply(command: Command) -> Command {
     for (title, names) in COMMAND_GROUPS {
         let _ = writeln!(groups, "{header}{title}:{header:#}");
         for listed in names.iter().filter_map(|name| command.find_subcommand(name)) {
-            let _ =
-                writeln!(groups, "  {:<12} {}", listed.get_name(), listed.get_about().unwrap_or_default());
+            let _ = writeln!(
+                groups,
+                "  {:<12} {}",
+                listed.get_name(),
+                listed.get_about().unwrap_or_default()
+            );
         }
         groups.push('\n');
     }
@@ -32,8 +36,8 @@ pub fn apply(command: Command) -> Command {
     ))
 }
 
-/// Formats one entry of a two-column list, with a hanging indent. The description is wrapped here, because clap would continue a long line
-/// in the first column.
+/// Formats one entry of a two-column list, with a hanging indent. The description is wrapped here,
+/// because clap would continue a long line in the first column.
 pub fn list_row(name: &str, name_width: usize, description: &str) -> String {
     const LINE_WIDTH: usize = 100;
     let indent = 2 + name_width;
@@ -50,7 +54,8 @@ mod tests {
         let command = crate::command();
         let visible = command.get_subcommands().filter(|command| !command.is_hide_set());
         let mut names: Vec<&str> = visible.map(Command::get_name).collect();
-        let mut grouped: Vec<&str> = COMMAND_GROUPS.iter().flat_map(|(_, names)| *names).copied().collect();
+        let mut grouped: Vec<&str> =
+            COMMAND_GROUPS.iter().flat_map(|(_, names)| *names).copied().collect();
         names.sort_unstable();
         grouped.sort_unstable();
         assert_eq!(names, grouped);

@@ -1,6 +1,7 @@
 //! The `labrys` command: arguments, progress and exit codes. The libraries do the work.
 //!
-//! The result of a command goes to standard output, everything else to standard error; see `output.rs`.
+//! The result of a command goes to standard output, everything else to standard error; see
+//! `output.rs`.
 
 // Must come first, because it overrides the print macros.
 #[macro_use]
@@ -22,8 +23,8 @@ use clap::{ArgMatches, CommandFactory, FromArgMatches, Parser, Subcommand};
 
 use crate::exit::{Failure, Outcome};
 
-const EXAMPLES: &str = "\
-Options that you leave unset are randomized; with --swarm false they keep fixed defaults.
+const EXAMPLES: &str = "Options that you leave unset are randomized; with --swarm false they keep \
+    fixed defaults.
 
 Examples:
   labrys test --swarm false --defect follower-read  catch a defect of the reference store
@@ -31,7 +32,8 @@ Examples:
   labrys check history.edn                          check a history from Jepsen
 
 `labrys COMMAND -h` shows the common options, --help all, and `labrys help COMMAND` their details.
-Exit codes: 0 valid, 1 invalid, 2 unknown, 254 usage or input error, 255 harness or environment failure.";
+Exit codes: 0 valid, 1 invalid, 2 unknown, 254 usage or input error, 255 harness or environment \
+    failure.";
 
 /// Tests distributed systems for consistency under faults
 #[derive(Parser)]
@@ -94,13 +96,18 @@ fn main() -> ExitCode {
         Ok(cli) => cli,
         Err(error) => {
             let first = std::env::args_os().nth(1).unwrap_or_default();
-            if error.kind() == clap::error::ErrorKind::InvalidSubcommand && Path::new(&first).exists() {
+            if error.kind() == clap::error::ErrorKind::InvalidSubcommand
+                && Path::new(&first).exists()
+            {
                 let file = first.to_string_lossy();
-                eprintln!("labrys: {file} is not a command. To check a history, run `labrys check {file}`");
+                eprintln!(
+                    "labrys: {file} is not a command. To check a history, run `labrys check {file}`"
+                );
                 return ExitCode::from(exit::USAGE);
             }
             if error.use_stderr() {
-                // Not `error.print()`: the message quotes arguments, which may be untrusted file names or contain passwords.
+                // Not `error.print()`: the message quotes arguments, which may be untrusted file
+                // names or contain passwords.
                 eprint!("{}", error.render());
                 return ExitCode::from(exit::USAGE);
             }
@@ -109,11 +116,14 @@ fn main() -> ExitCode {
             return ExitCode::SUCCESS;
         }
     };
-    // Catch panics, so that they exit with 255, a code that cannot be mistaken for a verdict. The hook has already printed the message.
+    // Catch panics, so that they exit with 255, a code that cannot be mistaken for a verdict. The
+    // hook has already printed the message.
     match catch_unwind(AssertUnwindSafe(|| run(cli.command))) {
         Ok(Ok(code)) => ExitCode::from(code),
         Ok(Err(failure)) => failure.report(),
-        Err(_) => Failure::environment(anyhow!("this is a bug in Labrys, please report it")).report(),
+        Err(_) => {
+            Failure::environment(anyhow!("this is a bug in Labrys, please report it")).report()
+        }
     }
 }
 

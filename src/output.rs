@@ -1,11 +1,14 @@
-//! All output of the program. A command's result goes to standard output; progress, warnings and errors go to standard error. With `--json`,
-//! standard output has only the JSON, and the text of the result moves to standard error.
+//! All output of the program. A command's result goes to standard output; progress, warnings and
+//! errors go to standard error. With `--json`, standard output has only the JSON, and the text of
+//! the result moves to standard error.
 //!
-//! The standard print macros panic if they cannot write, e.g. to a full disk or a closed pipe, which would lose the verdict. This crate
-//! replaces [`println!`], [`print!`], [`eprintln!`] and [`eprint!`] with macros that ignore such errors.
+//! The standard print macros panic if they cannot write, e.g. to a full disk or a closed pipe,
+//! which would lose the verdict. This crate replaces [`println!`], [`print!`], [`eprintln!`] and
+//! [`eprint!`] with macros that ignore such errors.
 //!
-//! These macros also sanitize what they print, because almost any message can quote untrusted input: they mask secrets, replace control
-//! characters and CI commands, and shorten long lines. They keep line breaks; to remove the line breaks from a name too, pass it through
+//! These macros also sanitize what they print, because almost any message can quote untrusted
+//! input: they mask secrets, replace control characters and CI commands, and shorten long lines.
+//! They keep line breaks; to remove the line breaks from a name too, pass it through
 //! [`labrys_sanitize::text::line`].
 
 use std::fmt::Arguments;
@@ -53,7 +56,8 @@ pub fn print_text(text: Arguments<'_>) {
     print_unsanitized(&sanitized(&text.to_string()));
 }
 
-/// Writes to standard error as is. Only for text that Labrys has escaped itself, such as its own GitHub annotations.
+/// Writes to standard error as is. Only for text that Labrys has escaped itself, such as its own
+/// GitHub annotations.
 pub fn print_unsanitized(text: &str) {
     let _ = io::stderr().write_all(text.as_bytes());
 }
@@ -67,7 +71,8 @@ pub fn sanitized(text: &str) -> String {
 fn sanitized_with_styles(text: &str) -> String {
     let mut styled = String::new();
     let mut rest = text;
-    let next_style = |text: &str| STYLES.iter().filter_map(|style| Some((text.find(style)?, *style))).min();
+    let next_style =
+        |text: &str| STYLES.iter().filter_map(|style| Some((text.find(style)?, *style))).min();
     while let Some((start, style)) = next_style(rest) {
         styled.extend([&sanitized(&rest[..start]), style]);
         rest = &rest[start + style.len()..];
@@ -80,7 +85,8 @@ pub fn keep_for_json() {
     HAS_JSON.store(true, Ordering::Relaxed);
 }
 
-/// Writes part of a result as text. A failure to write is only a warning, because the exit code still carries the verdict.
+/// Writes part of a result as text. A failure to write is only a warning, because the exit code
+/// still carries the verdict.
 pub fn print_result(text: Arguments<'_>) {
     let text = match colour() {
         Colour::Ansi => sanitized_with_styles(&text.to_string()),
@@ -95,7 +101,11 @@ pub fn print_result(text: Arguments<'_>) {
 
 /// Returns whether results as text go to a terminal.
 pub fn is_terminal() -> bool {
-    if HAS_JSON.load(Ordering::Relaxed) { io::stderr().is_terminal() } else { io::stdout().is_terminal() }
+    if HAS_JSON.load(Ordering::Relaxed) {
+        io::stderr().is_terminal()
+    } else {
+        io::stdout().is_terminal()
+    }
 }
 
 pub fn print_json(value: &impl Serialize) -> Result<(), Failure> {

@@ -46,21 +46,25 @@ pub struct Pipeline<'a> {
 
 impl Pipeline<'_> {
     /// Runs `command`, and then [writes](Pipeline::finish) the results that it has added.
-    pub fn run(files: &PipelineFiles, command: impl FnOnce(&mut Pipeline<'_>) -> Outcome) -> Outcome {
+    pub fn run(
+        files: &PipelineFiles,
+        command: impl FnOnce(&mut Pipeline<'_>) -> Outcome,
+    ) -> Outcome {
         let mut pipeline = Pipeline { files, suites: Vec::new() };
         let outcome = command(&mut pipeline);
         pipeline.finish(outcome)
     }
 
-    /// Adds a suite of results. The path of its report is made relative to the working directory, so that it matches the paths of CI artifacts.
+    /// Adds a suite of results. The path of its report is made relative to the working directory,
+    /// so that it matches the paths of CI artifacts.
     pub fn add(&mut self, suite: Suite) {
         if !suite.cases.is_empty() {
             self.suites.push(Suite { report: from_here(&suite.report), ..suite });
         }
     }
 
-    /// Writes all files. If the command failed, its error is added to the results. If it was interrupted, exit code 0 is replaced by that
-    /// of an unknown verdict.
+    /// Writes all files. If the command failed, its error is added to the results. If it was
+    /// interrupted, exit code 0 is replaced by that of an unknown verdict.
     ///
     /// # Errors
     /// See [`after_writing`].
@@ -91,13 +95,14 @@ impl Pipeline<'_> {
         Ok(())
     }
 
-    /// Prints the annotations and appends the job summary. GitHub reads annotations from both output streams; they go to standard error
-    /// because `--json` needs standard output.
+    /// Prints the annotations and appends the job summary. GitHub reads annotations from both
+    /// output streams; they go to standard error because `--json` needs standard output.
     fn show_on_github(&self) {
         print_unsanitized(&mask(&annotations(&self.suites)));
         let Some(summary) = std::env::var_os(GITHUB_SUMMARY).map(PathBuf::from) else { return };
         let file = OpenOptions::new().append(true).create(true).open(&summary);
-        let written = file.and_then(|mut file| file.write_all(mask(&markdown(&self.suites)).as_bytes()));
+        let written =
+            file.and_then(|mut file| file.write_all(mask(&markdown(&self.suites)).as_bytes()));
         if let Err(error) = written {
             // The user did not request the summary, so this does not change the exit code.
             warning!("{GITHUB_SUMMARY}: {}: {error}", summary.display());
@@ -115,9 +120,9 @@ impl Pipeline<'_> {
         for (_, file) in self.files.named().filter(|(_, file)| !file.is_dir()) {
             // The directories that will be created for it are results too.
             let is_missing = |path: &&Path| !path.as_os_str().is_empty() && !path.exists();
-            runner
-                .results
-                .push(from_here(file.ancestors().take_while(is_missing).last().unwrap_or(file)).into());
+            runner.results.push(
+                from_here(file.ancestors().take_while(is_missing).last().unwrap_or(file)).into(),
+            );
         }
         Ok(runner)
     }
@@ -127,7 +132,8 @@ impl Pipeline<'_> {
         self.files.named().next().is_some() || is_on_github()
     }
 
-    /// Writes the results of a command that is still running, in case it is killed. A device or a pipe gets only the final ones.
+    /// Writes the results of a command that is still running, in case it is killed. A device or a
+    /// pipe gets only the final ones.
     pub fn save(&self, mut suites: Vec<Suite>) -> anyhow::Result<()> {
         suites.iter_mut().for_each(|suite| suite.report = from_here(&suite.report));
         suites.push(Suite::failed(
@@ -138,8 +144,9 @@ impl Pipeline<'_> {
     }
 }
 
-/// Combines the outcome of a command with that of writing its files. A failure to write is an environment failure, unless the command found
-/// a violation or had an error of its own. In those cases it is only a warning.
+/// Combines the outcome of a command with that of writing its files. A failure to write is an
+/// environment failure, unless the command found a violation or had an error of its own. In those
+/// cases it is only a warning.
 pub fn after_writing(written: anyhow::Result<()>, outcome: Outcome) -> Outcome {
     let Err(error) = written else { return outcome };
     match outcome {

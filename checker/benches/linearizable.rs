@@ -1,5 +1,6 @@
-//! Benchmarks the linearizability checker and prints a table: `cargo bench -p labrys-checker --bench
-//! linearizable [-- FILTER [auto|general|depth|breadth [MIB [MS]]]]`.
+//! Benchmarks the linearizability checker and prints a table:
+//! `cargo bench -p labrys-checker --bench linearizable [-- FILTER [auto|general|depth|breadth [MIB
+//! [MS]]]]`.
 //!
 //! The histories are those of `cargo xtask bench check`, named `KIND/OPERATIONS/CLIENTS/CRASHED PER
 //! MILLE/VIOLATION POSITION`. The number of configurations is machine-independent.
@@ -21,8 +22,10 @@ fn rows() -> Vec<(String, &'static str, Recipe)> {
         };
         let object = Object::Register { values, has_cas };
         let keys = if kind == "keyed" { 30 } else { 1 };
-        let recipe = Recipe { object, operations, clients, keys, crashed_per_mille, violation_at_percent };
-        let position = violation_at_percent.map_or("valid".to_owned(), |position| format!("{position}%"));
+        let recipe =
+            Recipe { object, operations, clients, keys, crashed_per_mille, violation_at_percent };
+        let position =
+            violation_at_percent.map_or("valid".to_owned(), |position| format!("{position}%"));
         let name = format!("{kind}/{operations}/{clients}/{crashed_per_mille}/{position}");
         rows.push((name, model, recipe));
     };
@@ -62,16 +65,22 @@ fn main() {
         Some("breadth") => Algorithm::BreadthFirst,
         Some(other) => panic!("{other}: auto, general, depth or breadth"),
     };
-    let mut number = |default: u64| arguments.next().map_or(default, |text| text.parse().expect("a number"));
+    let mut number =
+        |default: u64| arguments.next().map_or(default, |text| text.parse().expect("a number"));
     let memory = (number(1 << 10) as usize) << 20;
     let time = Duration::from_millis(number(10_000));
-    println!("{:<28} {:<8} {:>10} {:>15} {:>8}", "history", "verdict", "ms", "configurations", "held MiB");
+    println!(
+        "{:<28} {:<8} {:>10} {:>15} {:>8}",
+        "history", "verdict", "ms", "configurations", "held MiB"
+    );
     for (name, model, recipe) in rows().into_iter().filter(|(name, ..)| name.contains(&filter)) {
         let history = recipe.history(Seed(1)).expect("the history is long enough for a violation");
         let start = now();
         let clock = move || start.elapsed();
-        let budget = Budget::unlimited().with_time_limit(&clock, time).with_memory_limit_bytes(memory);
-        let mut config = CheckConfig::linearizable(model, None).expect("a built-in model").within(budget);
+        let budget =
+            Budget::unlimited().with_time_limit(&clock, time).with_memory_limit_bytes(memory);
+        let mut config =
+            CheckConfig::linearizable(model, None).expect("a built-in model").within(budget);
         config.context.algorithm = algorithm;
         let verdict = config.check(&history).expect("the model can interpret the history");
         let ms = start.elapsed().as_secs_f64() * 1e3;

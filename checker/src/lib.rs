@@ -1,9 +1,10 @@
 //! Consistency checkers: a history goes in, and a verdict comes out.
 //!
-//! The crate is pure: it has no I/O, no randomness, no async, and no clock other than the one in [`Budget`]. A verdict
-//! can therefore be recomputed from a run directory.
+//! The crate is pure: it has no I/O, no randomness, no async, and no clock other than the one in
+//! [`Budget`]. A verdict can therefore be recomputed from a run directory.
 //!
-//! [`check()`] chooses the checkers for a [`CheckSpec`] and runs them. [`CheckConfig::check`] runs a list of checkers of your choice.
+//! [`check()`] chooses the checkers for a [`CheckSpec`] and runs them. [`CheckConfig::check`] runs
+//! a list of checkers of your choice.
 //!
 //! ```
 //! use labrys_checker::{CheckSpec, Context, check, verdict::Validity};
@@ -22,8 +23,9 @@
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 //!
-//! The source has six layers, and each imports only from those before it: `support`, `types`, `linearizable`,
-//! `run`, `builtin` and `check`. `ARCHITECTURE.md` describes them. The re-exports below are for other crates.
+//! The source has six layers, and each imports only from those before it: `support`, `types`,
+//! `linearizable`, `run`, `builtin` and `check`. `ARCHITECTURE.md` describes them. The re-exports
+//! below are for other crates.
 
 #![warn(missing_docs)]
 

@@ -1,17 +1,19 @@
 //! `cargo bench -p labrys-history`: the throughput of reading, writing and recording histories.
 //!
-//! Prints the best of a few rounds in MB/s (10^6 bytes) and events/s. Reading and writing are measured in CPU time,
-//! recording in wall time. The histories are deterministic: `register` has CAS registers with independent keys,
-//! `transactions` is list-append, and `store` is a Porcupine log of a key-value store.
+//! Prints the best of a few rounds in MB/s (10^6 bytes) and events/s. Reading and writing are
+//! measured in CPU time, recording in wall time. The histories are deterministic: `register` has
+//! CAS registers with independent keys, `transactions` is list-append, and `store` is a Porcupine
+//! log of a key-value store.
 //!
-//! Arguments filter the benchmarks by name: `cargo bench -p labrys-history -- 'read porcupine' 'read jsonl'`.
+//! Arguments filter the benchmarks by name: `cargo bench -p labrys-history -- 'read porcupine'
+//! 'read jsonl'`.
 
 use std::hint::black_box;
 use std::io::Write;
 
 use labrys_history::{
-    Draft, Event, EventKind, Format, History, MonotonicClock, Process, ReadOptions, Recorder, Value,
-    read_bytes, write_history,
+    Draft, Event, EventKind, Format, History, MonotonicClock, Process, ReadOptions, Recorder,
+    Value, read_bytes, write_history,
 };
 use rustix::time::ClockId;
 
@@ -21,27 +23,39 @@ const ROUNDS: u32 = 5;
 const CPU_TIME: ClockId = ClockId::ProcessCPUTime;
 
 fn main() {
-    let events: usize = if std::env::args().any(|argument| argument == "--test") { 1_000 } else { 400_000 };
+    let events: usize =
+        if std::env::args().any(|argument| argument == "--test") { 1_000 } else { 400_000 };
     println!("{:<34} {:>9} {:>12}", "", "MB/s", "events/s");
     let store = store(events as u64 / 2);
-    measure(CPU_TIME, "store: read porcupine", store.len(), events, || read(&store, Format::Porcupine));
-    for (name, history) in [("register", register(events)), ("transactions", transactions(events / 4))] {
+    measure(CPU_TIME, "store: read porcupine", store.len(), events, || {
+        read(&store, Format::Porcupine)
+    });
+    for (name, history) in
+        [("register", register(events)), ("transactions", transactions(events / 4))]
+    {
         let json = written(&history, Format::JsonLines);
         let count = history.events().len();
         // The formats that are not measured are variants of the writable formats and of JSON.
-        let formats =
-            Format::ALL.iter().filter(|format| Format::WRITABLE.contains(format) || **format == Format::Json);
+        let formats = Format::ALL
+            .iter()
+            .filter(|format| Format::WRITABLE.contains(format) || **format == Format::Json);
         for format in formats.copied() {
             let text = written(&history, format);
-            measure(CPU_TIME, &format!("{name}: read {format}"), text.len(), count, || read(&text, format));
+            measure(CPU_TIME, &format!("{name}: read {format}"), text.len(), count, || {
+                read(&text, format)
+            });
             if Format::WRITABLE.contains(&format) {
                 measure(CPU_TIME, &format!("{name}: write {format}"), text.len(), count, || {
                     written(&history, format)
                 });
             }
         }
-        measure(CPU_TIME, &format!("{name}: operations"), json.len(), count, || history.operations());
-        measure(CPU_TIME, &format!("{name}: operations by key"), json.len(), count, || history.by_key());
+        measure(CPU_TIME, &format!("{name}: operations"), json.len(), count, || {
+            history.operations()
+        });
+        measure(CPU_TIME, &format!("{name}: operations by key"), json.len(), count, || {
+            history.by_key()
+        });
         for threads in [1, 4] {
             measure(
                 ClockId::Monotonic,
@@ -68,7 +82,8 @@ fn read(text: &[u8], format: Format) -> History {
     read_bytes(text, "bench", &options).expect("the benchmark generates valid input").history
 }
 
-/// Encodes the history in a writable format, or in elle-cli's JSON, which Labrys itself can only read.
+/// Encodes the history in a writable format, or in elle-cli's JSON, which Labrys itself can only
+/// read.
 fn written(history: &History, format: Format) -> Vec<u8> {
     let mut text = Vec::new();
     if format == Format::Json {
@@ -83,8 +98,12 @@ fn write_elle_cli(text: &mut Vec<u8>, history: &History) {
     for (position, event) in history.events().iter().enumerate() {
         let separator = if position == 0 { '[' } else { ',' };
         let Event { index, time_ns, process, kind, f, .. } = event;
-        write!(text, "{separator}{{\"index\":{index},\"time\":{time_ns},\"process\":{process},\"type\":\"{kind}\",\"f\":\"{f}\"")
-            .expect("writing to memory cannot fail");
+        write!(
+            text,
+            "{separator}{{\"index\":{index},\"time\":{time_ns},\"process\":{process},\
+             \"type\":\"{kind}\",\"f\":\"{f}\""
+        )
+        .expect("writing to memory cannot fail");
         let value = event.value.to_string().replace("nil", "null").replace(' ', ",");
         let value = value.replace(":append", "\"append\"").replace(":r", "\"r\"");
         writeln!(text, ",\"value\":{value}}}").expect("writing to memory cannot fail");
@@ -98,7 +117,13 @@ fn now_ns(clock: ClockId) -> u64 {
 }
 
 /// Runs `work` several times and prints the best result.
-fn measure<T>(clock: ClockId, name: &str, bytes: usize, events: usize, mut work: impl FnMut() -> T) {
+fn measure<T>(
+    clock: ClockId,
+    name: &str,
+    bytes: usize,
+    events: usize,
+    mut work: impl FnMut() -> T,
+) {
     if !is_chosen(name) {
         return;
     }
@@ -141,7 +166,8 @@ struct Numbers(u64);
 
 impl Numbers {
     fn below(&mut self, end: u64) -> u64 {
-        self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
+        self.0 =
+            self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
         (self.0 >> 33) % end
     }
 
@@ -150,7 +176,8 @@ impl Numbers {
     }
 }
 
-/// Generates `count` events of ten processes. `operation` returns the function, key, argument and result.
+/// Generates `count` events of ten processes. `operation` returns the function, key, argument and
+/// result.
 fn history(
     count: usize,
     mut operation: impl FnMut(&mut Numbers) -> (&'static str, Option<Value>, Value, Value),
@@ -164,9 +191,12 @@ fn history(
         let process = numbers.below(10);
         let slot = &mut open[process as usize];
         let (kind, f, key, value) = match slot.take() {
-            Some((f, key, result)) => {
-                (if numbers.below(8) == 0 { EventKind::Fail } else { EventKind::Ok }, f, key, result)
-            }
+            Some((f, key, result)) => (
+                if numbers.below(8) == 0 { EventKind::Fail } else { EventKind::Ok },
+                f,
+                key,
+                result,
+            ),
             None => {
                 let (f, key, argument, result) = operation(&mut numbers);
                 *slot = Some((f, key.clone(), result));
@@ -190,12 +220,16 @@ fn store(operations: u64) -> Vec<u8> {
         let op = numbers.below(3);
         let key = numbers.below(100);
         let value = numbers.below(100_000);
-        let (input, output) =
-            if op == 0 { (String::new(), value.to_string()) } else { (value.to_string(), String::new()) };
+        let (input, output) = if op == 0 {
+            (String::new(), value.to_string())
+        } else {
+            (value.to_string(), String::new())
+        };
         write!(
             text,
-            "{}{{\"ClientId\":{client},\"Input\":{{\"op\":{op},\"key\":\"{key}\",\"value\":\"{input}\"}},\"Call\":{call},\
-             \"Output\":{{\"value\":\"{output}\"}},\"Return\":{}}}",
+            "{}{{\"ClientId\":{client},\"Input\":{{\"op\":{op},\"key\":\"{key}\",\
+             \"value\":\"{input}\"}},\"Call\":{call},\"Output\":{{\"value\":\"{output}\"}},\
+             \"Return\":{}}}",
             if operation == 0 { "" } else { "," },
             call + 1_000 + numbers.below(8_000),
         )

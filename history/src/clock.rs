@@ -1,4 +1,5 @@
-//! [`Clock`]: the source of event timestamps. This is the only module of the crate that reads the real clock.
+//! [`Clock`]: the source of event timestamps. This is the only module of the crate that reads the
+//! real clock.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
@@ -50,7 +51,8 @@ impl ManualClock {
         ManualClock { now_ns: AtomicU64::new(now_ns) }
     }
 
-    /// Sets the time. It may go backwards: a [`Recorder`](crate::Recorder) keeps timestamps monotonic.
+    /// Sets the time. It may go backwards: a [`Recorder`](crate::Recorder) keeps timestamps
+    /// monotonic.
     pub fn set(&self, now_ns: u64) {
         self.now_ns.store(now_ns, Ordering::SeqCst);
     }

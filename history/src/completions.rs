@@ -1,4 +1,5 @@
-//! Pairs each completion with its invocation, once and for all formats, and brings the pair into the form that models expect. O(n).
+//! Pairs each completion with its invocation, once and for all formats, and brings the pair into
+//! the form that models expect. O(n).
 //!
 //! | in the file | becomes |
 //! | --- | --- |
@@ -19,15 +20,20 @@ use crate::functions::{argument_of, can_be_transaction, is_update, only_returns,
 use crate::history::is_invocation;
 use crate::order::RawEvents;
 use crate::shapes::{Shapes, says_ok};
-use crate::{Details, Event, EventKind, MicroOp, Outcome, Process, ReadOptions, Value, code, is_read};
+use crate::{
+    Details, Event, EventKind, MicroOp, Outcome, Process, ReadOptions, Value, code, is_read,
+};
 
-/// Extra field that is set to false on a read of nil if the response explicitly said that the key is absent.
+/// Extra field that is set to false on a read of nil if the response explicitly said that the key
+/// is absent.
 pub const FOUND: &str = "found";
 
-/// Extra field that holds the `value` of a completion with a `result`, until that is compared with its invocation's.
+/// Extra field that holds the `value` of a completion with a `result`, until that is compared with
+/// its invocation's.
 pub(crate) const ARGUMENT: &str = "labrys-argument";
 
-/// Matches the events, which must be in order. One that has no partner is left for the validator to refuse.
+/// Matches the events, which must be in order. One that has no partner is left for the validator to
+/// refuse.
 pub(crate) fn match_all(raw: &mut RawEvents, options: &ReadOptions) -> Result<Shapes, Diagnostic> {
     let is_plain = |event: &Event| {
         is_invocation(event)
@@ -76,7 +82,8 @@ fn is_empty_list(value: &Value) -> bool {
     value.as_sequence().is_some_and(<[Value]>::is_empty)
 }
 
-/// Renames a transaction to `txn`. If the file `keeps_names`, a list that looks like micro-operations is only a value.
+/// Renames a transaction to `txn`. If the file `keeps_names`, a list that looks like
+/// micro-operations is only a value.
 fn name_transaction(Event { f, value, .. }: &mut Event, keeps_names: bool) -> Result<(), String> {
     let may_rename = f.is_empty() || !keeps_names && f != "txn";
     if may_rename && can_be_transaction(f, value) || f.is_empty() && is_empty_list(value) {
@@ -84,13 +91,15 @@ fn name_transaction(Event { f, value, .. }: &mut Event, keeps_names: bool) -> Re
     }
     if f.is_empty() {
         return Err(
-            "expected the function of the operation, such as `read` or `write`, in `op` or `f`".to_owned()
+            "expected the function of the operation, such as `read` or `write`, in `op` or `f`"
+                .to_owned(),
         );
     }
     Ok(())
 }
 
-/// Checks that a completion repeats the key and the argument, if it has them. Returns whether only it had the argument, as Knossos allows.
+/// Checks that a completion repeats the key and the argument, if it has them. Returns whether only
+/// it had the argument, as Knossos allows.
 fn match_argument(
     invocation: &mut Event,
     completion: &mut Event,
@@ -101,7 +110,10 @@ fn match_argument(
         && completion.key != invocation.key
     {
         let invoked = invocation.key.as_ref().map_or_else(|| "none".to_owned(), visible);
-        return Err(format!("expected the key of the invocation ({invoked}), found {}", visible(key)));
+        return Err(format!(
+            "expected the key of the invocation ({invoked}), found {}",
+            visible(key)
+        ));
     }
     let f = &*invocation.f;
     let beside = completion.take_field(ARGUMENT);
@@ -109,7 +121,8 @@ fn match_argument(
         let value = &completion.value;
         // Old versions of Jepsen put an error such as `:timed-out` in the place of the value.
         let is_error = completion.kind != EventKind::Ok
-            && (matches!(value, Value::Keyword(_)) || recorded.argument && value.as_text().is_some());
+            && (matches!(value, Value::Keyword(_))
+                || recorded.argument && value.as_text().is_some());
         let is_result = recorded.result_field && completion.kind == EventKind::Ok || says_ok(value);
         let is_stored = stores_argument(f) || f == "add" && !matches!(value, Value::Bool(_));
         invocation.value = beside
@@ -118,7 +131,8 @@ fn match_argument(
         return Ok(!invocation.value.is_nil());
     }
     let Some(beside) = beside else { return Ok(false) };
-    let with_key = Value::vector([invocation.key.clone().unwrap_or_default(), invocation.value.clone()]);
+    let with_key =
+        Value::vector([invocation.key.clone().unwrap_or_default(), invocation.value.clone()]);
     if [&invocation.value, &completion.value, &with_key, &"".into()].contains(&&beside) {
         return Ok(false);
     }
@@ -129,7 +143,11 @@ fn match_argument(
     ))
 }
 
-fn match_result(invocation: &mut Event, completion: &mut Event, options: &ReadOptions) -> Result<(), String> {
+fn match_result(
+    invocation: &mut Event,
+    completion: &mut Event,
+    options: &ReadOptions,
+) -> Result<(), String> {
     if completion.kind != EventKind::Ok || options.literal {
         return Ok(());
     }
@@ -162,7 +180,9 @@ fn match_result(invocation: &mut Event, completion: &mut Event, options: &ReadOp
         {
             Some(Outcome::Ok)
         }
-        (_, result) => options.outcomes.get(&code(result)).copied().filter(|it| *it != Outcome::Invoke),
+        (_, result) => {
+            options.outcomes.get(&code(result)).copied().filter(|it| *it != Outcome::Invoke)
+        }
     };
     if let Some(outcome) = outcome {
         completion.value = invocation.value.clone();
@@ -171,8 +191,8 @@ fn match_result(invocation: &mut Event, completion: &mut Event, options: &ReadOp
     Ok(())
 }
 
-/// Checks that a committed transaction has all the micro-operations that it was invoked with, in order. The completion may have additional
-/// ones.
+/// Checks that a committed transaction has all the micro-operations that it was invoked with, in
+/// order. The completion may have additional ones.
 fn match_steps(invocation: &mut Event, completion: &Event) -> Result<(), String> {
     if invocation.value.is_nil() {
         invocation.value = argument_of("txn", &completion.value);
@@ -182,14 +202,20 @@ fn match_steps(invocation: &mut Event, completion: &Event) -> Result<(), String>
         Some([f @ Value::String(_), _key]) => f.as_name().is_some_and(is_read),
         _ => false,
     };
-    if let Some(step) = completion.value.as_sequence().unwrap_or_default().iter().find(lacks_result) {
-        return Err(format!("expected the result of {}, as null if it found nothing", visible(step)));
+    if let Some(step) = completion.value.as_sequence().unwrap_or_default().iter().find(lacks_result)
+    {
+        return Err(format!(
+            "expected the result of {}, as null if it found nothing",
+            visible(step)
+        ));
     }
     let mut completed = MicroOp::all_in(&completion.value);
     let is_same = |a: MicroOp<'_>, b: MicroOp<'_>| {
         a.f == b.f && a.key == b.key && (a.f == "r" || a.value == b.value || a.value.is_nil())
     };
-    match MicroOp::all_in(&invocation.value).find(|invoked| !completed.any(|step| is_same(*invoked, step))) {
+    match MicroOp::all_in(&invocation.value)
+        .find(|invoked| !completed.any(|step| is_same(*invoked, step)))
+    {
         Some(missing) => Err(format!(
             "expected the completion to have the micro-operation {} of its invocation",
             visible(missing.to_value())
@@ -198,13 +224,15 @@ fn match_steps(invocation: &mut Event, completion: &Event) -> Result<(), String>
     }
 }
 
-/// Applies the user's `--outcome` mappings to the errors of unsuccessful operations, and recognizes the errors that reveal something
-/// about the state, such as `not-found`.
+/// Applies the user's `--outcome` mappings to the errors of unsuccessful operations, and recognizes
+/// the errors that reveal something about the state, such as `not-found`.
 pub(crate) fn apply_outcome(event: &mut Event, options: &ReadOptions) {
-    let (EventKind::Fail | EventKind::Info, Some(error)) = (event.kind, event.error()) else { return };
+    let (EventKind::Fail | EventKind::Info, Some(error)) = (event.kind, event.error()) else {
+        return;
+    };
     let mapped = options.outcomes.get(&code(error)).copied();
-    // A standard error code such as `not-found` can make a `fail`, or the `info` of a read, more specific. It does not overrule the
-    // `info` of an update, which may have taken effect.
+    // A standard error code such as `not-found` can make a `fail`, or the `info` of a read, more
+    // specific. It does not overrule the `info` of an update, which may have taken effect.
     let refined = || {
         options.outcome(error).filter(|outcome| {
             outcome.is_observation()
@@ -212,7 +240,10 @@ pub(crate) fn apply_outcome(event: &mut Event, options: &ReadOptions) {
                 && (event.kind == EventKind::Fail || is_read(&event.f))
         })
     };
-    let Some(outcome) = mapped.or_else(refined).filter(|outcome| *outcome != Outcome::Invoke) else { return };
+    let Some(outcome) = mapped.or_else(refined).filter(|outcome| *outcome != Outcome::Invoke)
+    else {
+        return;
+    };
     if outcome == Outcome::NotFound && is_read(&event.f)
         || outcome.is_observation() && error.as_text() != Some(outcome.name())
     {

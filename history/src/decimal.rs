@@ -14,8 +14,9 @@ pub(crate) struct Decimal {
     exponent: i64,
 }
 
-/// Returns the shortest decimal that rounds to the finite `number`. Of two that are equally near, `{:?}` takes the upper one. This takes
-/// the even one, as serde_json, Python, Go and JavaScript do.
+/// Returns the shortest decimal that rounds to the finite `number`. Of two that are equally near,
+/// `{:?}` takes the upper one. This takes the even one, as serde_json, Python, Go and JavaScript
+/// do.
 pub(crate) fn shortest(number: f64) -> String {
     serde_json::Value::from(number).to_string().replace('+', "")
 }
@@ -42,12 +43,15 @@ impl Decimal {
         })
     }
 
-    /// Returns the value of a finite number. A float with a fraction stands for its shortest spelling, because no other is read as one.
+    /// Returns the value of a finite number. A float with a fraction stands for its shortest
+    /// spelling, because no other is read as one.
     pub(crate) fn of(number: &Value) -> Option<Decimal> {
         match number {
             Value::Int(number) => Decimal::parse(&number.to_string()),
             Value::BigInt(text) | Value::Decimal(text) => Decimal::parse(text),
-            Value::Float(number) if number.fract() == 0.0 => Decimal::parse(&format!("{number:.0}")),
+            Value::Float(number) if number.fract() == 0.0 => {
+                Decimal::parse(&format!("{number:.0}"))
+            }
             Value::Float(number) => Decimal::parse(&shortest(*number)),
             _ => None,
         }
@@ -59,8 +63,9 @@ impl Decimal {
 }
 
 impl Value {
-    /// Parses a number with a fraction or an exponent, without rounding it. The result is a [`Value::Float`] if that has the same digits.
-    /// Returns `None` if `text` is not a number, or is beyond the greatest float.
+    /// Parses a number with a fraction or an exponent, without rounding it. The result is a
+    /// [`Value::Float`] if that has the same digits. Returns `None` if `text` is not a number, or
+    /// is beyond the greatest float.
     #[must_use]
     pub fn decimal(text: &str) -> Option<Value> {
         let exact = Decimal::parse(text)?;
@@ -99,7 +104,9 @@ impl fmt::Display for Decimal {
         let sign = if self.is_negative { "-" } else { "" };
         let digits = &self.digits;
         match usize::try_from(self.exponent) {
-            Ok(whole) if self.is_integer() => write!(out, "{sign}{digits:0<width$}", width = whole.max(1)),
+            Ok(whole) if self.is_integer() => {
+                write!(out, "{sign}{digits:0<width$}", width = whole.max(1))
+            }
             Ok(0) => write!(out, "{sign}0.{digits}"),
             Ok(whole) => write!(out, "{sign}{}.{}", &digits[..whole], &digits[whole..]),
             Err(_) => write!(out, "{sign}0.{digits}e{}", self.exponent),

@@ -10,31 +10,44 @@ use crate::Format;
 use crate::json::{FIELDS, LOST, Name};
 use crate::record::is_field_name;
 
-/// Returns the format of `text`, or an error that says what was found. The file's extension matters only if the content is inconclusive.
+/// Returns the format of `text`, or an error that says what was found. The file's extension matters
+/// only if the content is inconclusive.
 pub(crate) fn detect(text: &[u8], file: &Path) -> Result<Format, String> {
-    let has_extension =
-        |extension: &str| file.extension().is_some_and(|found| found.eq_ignore_ascii_case(extension));
+    let has_extension = |extension: &str| {
+        file.extension().is_some_and(|found| found.eq_ignore_ascii_case(extension))
+    };
     let mut visible = text.iter().copied().filter(|byte| !byte.is_ascii_whitespace());
     match (visible.next(), visible.next(), visible.next()) {
         (Some(b'{'), Some(b'\''), _) | (Some(b'['), Some(b'{'), Some(b'\'')) => {
-            Err("expected JSON, found Python dictionaries. Write each record with `json.dumps(record, default=str)`".to_owned())
+            Err("expected JSON, found Python dictionaries. Write each record with \
+                 `json.dumps(record, default=str)`"
+                .to_owned())
         }
-        (Some(b'{'), Some(b'"'), _) | (Some(b'['), Some(b'{'), Some(b'"')) => Ok(Object::first_in(text).format()),
+        (Some(b'{'), Some(b'"'), _) | (Some(b'['), Some(b'{'), Some(b'"')) => {
+            Ok(Object::first_in(text).format())
+        }
         (Some(b'['), Some(b']') | None, None) if has_extension("json") => Ok(Format::Json),
         (None, ..) | (Some(b'{'), None, _) if !has_extension("edn") => Ok(Format::JsonLines),
         (None | Some(b'{' | b'[' | b'(' | b'#' | b';'), ..) => Ok(Format::Edn),
-        _ => Format::of_other_text(text).or(has_extension("csv").then_some(Format::Csv)).ok_or_else(|| {
-            let start = String::from_utf8_lossy(&text[..text.len().min(20)]);
-            format!("expected a history, with lines such as `{}`, found {start:?}", Format::Json.example())
-        }),
+        _ => Format::of_other_text(text)
+            .or(has_extension("csv").then_some(Format::Csv))
+            .ok_or_else(|| {
+                let start = String::from_utf8_lossy(&text[..text.len().min(20)]);
+                format!(
+                    "expected a history, with lines such as `{}`, found {start:?}",
+                    Format::Json.example()
+                )
+            }),
     }
 }
 
-/// Returns the offset at which the content starts: after any byte order mark, and any leading comment lines that begin with `# `.
+/// Returns the offset at which the content starts: after any byte order mark, and any leading
+/// comment lines that begin with `# `.
 pub(crate) fn start_of_content(text: &[u8]) -> usize {
     let mut start = if text.starts_with(b"\xef\xbb\xbf") { 3 } else { 0 };
     while text[start..].starts_with(b"# ") {
-        start = memchr::memchr(b'\n', &text[start..]).map_or(text.len(), |length| start + length + 1);
+        start =
+            memchr::memchr(b'\n', &text[start..]).map_or(text.len(), |length| start + length + 1);
     }
     start
 }
@@ -47,12 +60,14 @@ pub(crate) struct Wrapper<'t> {
     pub(crate) fields: Vec<(String, &'t str)>,
 }
 
-/// Returns the wrapper, if `text` is a single object with one array of objects, and is not a record itself.
+/// Returns the wrapper, if `text` is a single object with one array of objects, and is not a record
+/// itself.
 pub(crate) fn wrapper<'t>(text: &'t [u8], options: &crate::ReadOptions) -> Option<Wrapper<'t>> {
     if !text.trim_ascii_start().starts_with(b"{") {
         return None;
     }
-    let object = Some(Object::first_in(text)).filter(|object| object.format() != Format::JsonLines)?;
+    let object =
+        Some(Object::first_in(text)).filter(|object| object.format() != Format::JsonLines)?;
     let is_array_of_objects =
         |json: &str| json.strip_prefix('[').is_some_and(|rest| rest.trim_start().starts_with('{'));
     let (arrays, fields): (Vec<_>, Vec<_>) = object.fields.into_iter().partition(|(name, json)| {
@@ -84,11 +99,14 @@ impl<'t> Object<'t> {
     fn format(&self) -> Format {
         let has = |name: &str| self.fields.iter().any(|(field, _)| field == name);
         let has_all = |names: &[&str]| {
-            names.iter().all(|name| self.fields.iter().any(|(field, _)| field.eq_ignore_ascii_case(name)))
+            names
+                .iter()
+                .all(|name| self.fields.iter().any(|(field, _)| field.eq_ignore_ascii_case(name)))
         };
         let is_torn_event =
             !self.is_complete && self.fields.iter().all(|(name, _)| FIELDS.contains(&&**name));
-        let is_event = has("process") && has("kind") && has("f") && (has("time_ns") || !has("time"));
+        let is_event =
+            has("process") && has("kind") && has("f") && (has("time_ns") || !has("time"));
         if is_event || is_torn_event || has(LOST) {
             Format::JsonLines
         } else if has("ClientId") && has_all(&["kind", "id"])

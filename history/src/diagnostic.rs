@@ -15,7 +15,8 @@ impl Diagnostic {
     }
 }
 
-/// Returns untrusted text in a form that is safe to show in a message: its first 40 characters, with control characters escaped.
+/// Returns untrusted text in a form that is safe to show in a message: its first 40 characters,
+/// with control characters escaped.
 pub(crate) fn visible(text: impl std::fmt::Display) -> String {
     const MAX_CHARACTERS: usize = 40;
     let text = text.to_string();

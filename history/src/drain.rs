@@ -1,8 +1,10 @@
 //! Expands Jepsen's `drain`, which empties a queue and returns all its values, into dequeues.
 //!
-//! Each drained value becomes a `dequeue` on a process of its own. These dequeues all begin and end with the drain, so the order within a
-//! drain is not checked. One more `dequeue` is added that finds the queue empty, unless some drain in the history has crashed, that is, has
-//! an unknown outcome. A failed drain is dropped. A crashed drain becomes one crashed dequeue for each value that it may have taken.
+//! Each drained value becomes a `dequeue` on a process of its own. These dequeues all begin and end
+//! with the drain, so the order within a drain is not checked. One more `dequeue` is added that
+//! finds the queue empty, unless some drain in the history has crashed, that is, has an unknown
+//! outcome. A failed drain is dropped. A crashed drain becomes one crashed dequeue for each value
+//! that it may have taken.
 
 use rustc_hash::FxHashMap;
 
@@ -12,13 +14,15 @@ use crate::{Details, Event, EventKind, Process, Value};
 
 const DRAIN: &str = "drain";
 
-/// Replaces each drain in `raw` with dequeues. The events must already be in real-time order. Returns whether there were any drains.
+/// Replaces each drain in `raw` with dequeues. The events must already be in real-time order.
+/// Returns whether there were any drains.
 pub(crate) fn expand_drains(raw: &mut RawEvents) -> Result<bool, Diagnostic> {
     if !raw.events.iter().any(is_drain) {
         return Ok(false);
     }
-    let is_malformed =
-        |event: &Event| is_drain(event) && event.kind == EventKind::Ok && drained(&event.value).is_none();
+    let is_malformed = |event: &Event| {
+        is_drain(event) && event.kind == EventKind::Ok && drained(&event.value).is_none()
+    };
     if let Some(position) = raw.events.iter().position(is_malformed) {
         return Err(raw.error_at(position, "expected the drained values as the result of `drain`"));
     }
@@ -58,17 +62,21 @@ struct Drains {
 impl Drains {
     fn of(events: &[Event]) -> Drains {
         let greatest = events.iter().filter_map(|event| event.process.number()).max();
-        let mut drains =
-            Drains { next_process: greatest.map_or(0, |most| most.saturating_add(1)), ..Drains::default() };
-        // Values that were enqueued and never seen again are all attributed to the first crashed drain. Its dequeues may take effect at any
-        // later time, so they can stand in for those of later crashed drains.
+        let mut drains = Drains {
+            next_process: greatest.map_or(0, |most| most.saturating_add(1)),
+            ..Drains::default()
+        };
+        // Values that were enqueued and never seen again are all attributed to the first crashed
+        // drain. Its dequeues may take effect at any later time, so they can stand in for those of
+        // later crashed drains.
         let mut missing_values = count_missing_values(events);
         let all = drains_in(events);
         let has_crashed = |(_, completed): &(usize, Option<usize>)| {
             completed.is_none_or(|completed| events[completed].kind == EventKind::Info)
         };
-        // If there are several keys, or the queue has initial values, a crashed drain may have taken more than `missing_values`. A dequeue
-        // that finds the queue empty could then be a false violation, so none is added if any drain has crashed.
+        // If there are several keys, or the queue has initial values, a crashed drain may have
+        // taken more than `missing_values`. A dequeue that finds the queue empty could then be a
+        // false violation, so none is added if any drain has crashed.
         let empty: &[Value] = if all.iter().any(has_crashed) { &[] } else { &[Value::Nil] };
         for (invoked, completed) in all {
             let taken = match completed.map(|completed| &events[completed]) {
@@ -84,7 +92,13 @@ impl Drains {
     }
 
     /// Replaces one drain with a dequeue of each value.
-    fn replace(&mut self, events: &[Event], invoked: usize, completed: Option<usize>, taken: Vec<Value>) {
+    fn replace(
+        &mut self,
+        events: &[Event],
+        invoked: usize,
+        completed: Option<usize>,
+        taken: Vec<Value>,
+    ) {
         let mut invocations = Vec::new();
         let mut completions = Vec::new();
         for (number, value) in taken.into_iter().enumerate() {
@@ -134,10 +148,11 @@ fn count_missing_values(events: &[Event]) -> usize {
             _ => {}
         }
     }
-    let taken = events.iter().filter(|event| event.kind == EventKind::Ok).map(|event| match &*event.f {
-        "dequeue" => usize::from(!event.value.is_nil()),
-        DRAIN => drained(&event.value).unwrap_or_default().len(),
-        _ => 0,
-    });
+    let taken =
+        events.iter().filter(|event| event.kind == EventKind::Ok).map(|event| match &*event.f {
+            "dequeue" => usize::from(!event.value.is_nil()),
+            DRAIN => drained(&event.value).unwrap_or_default().len(),
+            _ => 0,
+        });
     left.saturating_sub(taken.sum())
 }

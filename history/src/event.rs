@@ -27,7 +27,8 @@ pub(crate) fn process(value: &Value, names: &Names) -> Option<Process> {
     }
 }
 
-/// The process of an event. It is a client unless it is named [`Process::NEMESIS`] or [`Process::OBSERVER`].
+/// The process of an event. It is a client unless it is named [`Process::NEMESIS`] or
+/// [`Process::OBSERVER`].
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Process {
     /// A numbered client, as in Jepsen and Labrys.
@@ -39,7 +40,8 @@ pub enum Process {
 impl Process {
     /// The process that applies and undoes faults.
     pub const NEMESIS: &'static str = "nemesis";
-    /// The process that records the harness's observations of the nodes: leaders, terms, digests and exits.
+    /// The process that records the harness's observations of the nodes: leaders, terms, digests
+    /// and exits.
     pub const OBSERVER: &'static str = "observer";
 
     /// The nemesis.
@@ -54,7 +56,8 @@ impl Process {
         Process::Named(Self::OBSERVER.into())
     }
 
-    /// Parses a process name. A name that is a decimal number denotes the client with that number, so `0` and `"0"` are the same client.
+    /// Parses a process name. A name that is a decimal number denotes the client with that number,
+    /// so `0` and `"0"` are the same client.
     pub(crate) fn called(name: &str, intern: impl FnOnce(&str) -> Text) -> Process {
         let is_canonical = name == "0" || !name.starts_with(['0', '+']);
         match name.parse() {
@@ -98,8 +101,8 @@ pub enum EventKind {
     Ok,
     /// The operation definitely did not take effect, and never will.
     Fail,
-    /// The outcome is unknown: the operation may take effect at any time after its invocation, or never. All events of
-    /// the nemesis and the observer have this kind.
+    /// The outcome is unknown: the operation may take effect at any time after its invocation, or
+    /// never. All events of the nemesis and the observer have this kind.
     Info,
 }
 
@@ -142,10 +145,11 @@ pub struct Event {
     pub kind: EventKind,
     /// The function: `read`, `write`, `cas`, …
     pub f: Text,
-    /// The independent key, if the workload has keys: as in `jepsen.independent`, each key is a separate object.
+    /// The independent key, if the workload has keys: as in `jepsen.independent`, each key is a
+    /// separate object.
     pub key: Option<Value>,
-    /// The argument of an invocation, or the result of a completion. For a `cas` it is `[expected new]`; a read is
-    /// invoked with nil.
+    /// The argument of an invocation, or the result of a completion. For a `cas` it is
+    /// `[expected new]`; a read is invoked with nil.
     pub value: Value,
     /// The error and the extra fields.
     pub details: Details,
@@ -161,7 +165,16 @@ impl Event {
         f: impl Into<Text>,
         value: Value,
     ) -> Event {
-        Event { index, time_ns, process, kind, f: f.into(), key: None, value, details: Details::default() }
+        Event {
+            index,
+            time_ns,
+            process,
+            kind,
+            f: f.into(),
+            key: None,
+            value,
+            details: Details::default(),
+        }
     }
 
     /// Returns the error of a `fail` or an `info`.
@@ -176,11 +189,12 @@ impl Event {
         self.details.0.as_ref().map_or(&[], |details| &details.extra)
     }
 
-    /// Returns whether this event shows that the history comes from a Labrys run. Such events are the observer's `run-started`,
-    /// `run-ended`, and `leader`, with which a simulated run begins.
+    /// Returns whether this event shows that the history comes from a Labrys run. Such events are
+    /// the observer's `run-started`, `run-ended`, and `leader`, with which a simulated run begins.
     #[must_use]
     pub fn marks_run(&self) -> bool {
-        let is_observer = matches!(&self.process, Process::Named(name) if &**name == Process::OBSERVER);
+        let is_observer =
+            matches!(&self.process, Process::Named(name) if &**name == Process::OBSERVER);
         is_observer
             && self.kind == EventKind::Info
             && matches!(&*self.f, "run-started" | "leader" | "run-ended")
@@ -213,7 +227,8 @@ impl Event {
     }
 }
 
-/// The error and the extra fields of an event. This type is the size of a pointer, and allocates nothing if the event has neither.
+/// The error and the extra fields of an event. This type is the size of a pointer, and allocates
+/// nothing if the event has neither.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Details(Option<Arc<DetailsInner>>);
 
@@ -256,7 +271,16 @@ pub struct Draft {
 impl Draft {
     /// Creates a draft without a key or an error.
     pub fn new(process: Process, kind: EventKind, f: impl Into<Text>, value: Value) -> Draft {
-        Draft { process, kind, f: f.into(), key: None, value, error: None, node: None, fields: Vec::new() }
+        Draft {
+            process,
+            kind,
+            f: f.into(),
+            key: None,
+            value,
+            error: None,
+            node: None,
+            fields: Vec::new(),
+        }
     }
 
     /// Creates the invocation of `f` by client `process`.

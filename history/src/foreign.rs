@@ -39,20 +39,22 @@ pub(crate) struct ForeignEvent {
     pub(crate) extra: Vec<(Text, Value)>,
     /// Whether the file declares `value` to be `[key value]`.
     pub(crate) independent: bool,
-    /// Whether `value` might be one level deeper than the depth limit. The reader must then check it, because only a `[key value]` pair is
-    /// allowed that extra level.
+    /// Whether `value` might be one level deeper than the depth limit. The reader must then check
+    /// it, because only a `[key value]` pair is allowed that extra level.
     pub(crate) may_be_too_deep: bool,
     pub(crate) recorded: Recorded,
 }
 
 impl ForeignEvent {
-    /// Converts to an [`Event`]. A missing index or time becomes [`MISSING`]. A fractional time also becomes `MISSING`; the reader fills it
-    /// in once the file's unit is known. A missing process is client 0.
+    /// Converts to an [`Event`]. A missing index or time becomes [`MISSING`]. A fractional time
+    /// also becomes `MISSING`; the reader fills it in once the file's unit is known. A missing
+    /// process is client 0.
     ///
     /// # Errors
     /// Fails if the event has no type.
     pub(crate) fn event(self) -> Result<Event, String> {
-        let kind = self.kind.ok_or("expected a field :type, one of :invoke, :ok, :fail and :info")?;
+        let kind =
+            self.kind.ok_or("expected a field :type, one of :invoke, :ok, :fail and :info")?;
         let mut event = Event {
             index: self.index.unwrap_or(MISSING),
             time_ns: match self.time {

@@ -32,7 +32,10 @@ pub const FUNCTIONS: [&[&str]; 23] = [
 
 /// Returns the standard name of a function, if it has one.
 pub(crate) fn standard(name: &str) -> Option<&'static str> {
-    FUNCTIONS.iter().find(|names| names.iter().any(|known| is_same_name(known, name))).map(|names| names[0])
+    FUNCTIONS
+        .iter()
+        .find(|names| names.iter().any(|known| is_same_name(known, name)))
+        .map(|names| names[0])
 }
 
 /// Returns the name under which models see the file's function `name`.
@@ -55,7 +58,10 @@ pub fn only_returns(f: &str) -> bool {
 
 /// Returns whether `f` stores its argument.
 pub(crate) fn stores_argument(f: &str) -> bool {
-    matches!(f, "write" | "w" | "put" | "append" | "cas" | "enqueue" | "push" | "insert" | "transfer")
+    matches!(
+        f,
+        "write" | "w" | "put" | "append" | "cas" | "enqueue" | "push" | "insert" | "transfer"
+    )
 }
 
 /// Returns whether the built-in models expect no result from `f`, other than an acknowledgement.
@@ -107,13 +113,14 @@ impl<'v> MicroOp<'v> {
 
 /// Returns whether `value` is a non-empty list of micro-operations.
 pub(crate) fn is_transaction(value: &Value) -> bool {
-    value
-        .as_sequence()
-        .is_some_and(|steps| !steps.is_empty() && steps.iter().all(|step| MicroOp::parse(step).is_some()))
+    value.as_sequence().is_some_and(|steps| {
+        !steps.is_empty() && steps.iter().all(|step| MicroOp::parse(step).is_some())
+    })
 }
 
-/// Returns whether an operation with the function `f` and this value can be a transaction. Jepsen's workloads call a transaction that only
-/// reads a `read`, and one that writes a `write` or an `append`.
+/// Returns whether an operation with the function `f` and this value can be a transaction. Jepsen's
+/// workloads call a transaction that only reads a `read`, and one that writes a `write` or an
+/// `append`.
 pub(crate) fn can_be_transaction(f: &str, value: &Value) -> bool {
     let only_reads = || MicroOp::all_in(value).all(|step| step.f == "r");
     is_transaction(value)
@@ -134,7 +141,9 @@ pub(crate) fn argument_of(f: &str, result: &Value) -> Value {
         _ => step.clone(),
     };
     match result.as_sequence() {
-        Some(steps) if can_be_transaction(f, result) => Value::Vector(steps.iter().map(invoked).collect()),
+        Some(steps) if can_be_transaction(f, result) => {
+            Value::Vector(steps.iter().map(invoked).collect())
+        }
         _ if only_returns(f) => Value::Nil,
         _ => result.clone(),
     }

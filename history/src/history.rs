@@ -16,7 +16,8 @@ pub struct History {
     index: OnceLock<Index>,
 }
 
-/// What one pass over the events has found. A pass over millions of them is limited by the speed of the memory, however little it asks.
+/// What one pass over the events has found. A pass over millions of them is limited by the speed of
+/// the memory, however little it asks.
 #[derive(Clone, Debug, Default)]
 struct Index {
     /// The position of each invocation, and that of its completion or `u32::MAX`.
@@ -85,8 +86,8 @@ pub enum Completion<'h> {
         /// The error, if one was recorded.
         error: Option<&'h Value>,
     },
-    /// The operation may take effect at any time after its invocation, or never. There is no index or time if it never
-    /// completed.
+    /// The operation may take effect at any time after its invocation, or never. There is no index
+    /// or time if it never completed.
     Info {
         /// The time when the client gave up, in nanoseconds since the start.
         time_ns: Option<u64>,
@@ -138,7 +139,8 @@ pub struct Operation<'h> {
 }
 
 impl<'h> Operation<'h> {
-    /// Pairs two events. Returns `None` unless they are an invocation and a completion of the same client.
+    /// Pairs two events. Returns `None` unless they are an invocation and a completion of the same
+    /// client.
     #[must_use]
     pub fn new(
         invocation: &'h Event,
@@ -217,14 +219,15 @@ impl<'h> Operation<'h> {
         self.order_by
     }
 
-    /// Returns the position of the invocation in the real-time order: an index or a timestamp. Operation `a` precedes
-    /// `b` if `a.completed_at() < b.invoked_at()`.
+    /// Returns the position of the invocation in the real-time order: an index or a timestamp.
+    /// Operation `a` precedes `b` if `a.completed_at() < b.invoked_at()`.
     #[must_use]
     pub fn invoked_at(&self) -> u64 {
         self.order_position(self.invocation)
     }
 
-    /// Returns the position of the completion in the real-time order, or `None` if it never completed.
+    /// Returns the position of the completion in the real-time order, or `None` if it never
+    /// completed.
     #[must_use]
     pub fn completed_at(&self) -> Option<u64> {
         self.completion.map(|completion| self.order_position(completion))
@@ -241,30 +244,45 @@ impl<'h> Operation<'h> {
     #[must_use]
     pub fn completion(&self) -> Completion<'h> {
         let Some(event) = self.completion else {
-            return Completion::Info { time_ns: None, index: None, value: &Value::Nil, error: None };
+            return Completion::Info {
+                time_ns: None,
+                index: None,
+                value: &Value::Nil,
+                error: None,
+            };
         };
         let Event { time_ns, index, ref value, .. } = *event;
         match event.kind {
             EventKind::Ok => Completion::Ok { time_ns, index, value },
             EventKind::Fail => Completion::Fail { time_ns, index, value, error: event.error() },
-            EventKind::Invoke | EventKind::Info => {
-                Completion::Info { time_ns: Some(time_ns), index: Some(index), value, error: event.error() }
-            }
+            EventKind::Invoke | EventKind::Info => Completion::Info {
+                time_ns: Some(time_ns),
+                index: Some(index),
+                value,
+                error: event.error(),
+            },
         }
     }
 }
 
 impl History {
-    /// Creates a history from events that are known to satisfy the [invariants](crate), e.g. those of a recorder.
+    /// Creates a history from events that are known to satisfy the [invariants](crate), e.g. those
+    /// of a recorder.
     #[must_use]
     pub fn from_validated(events: Vec<Event>) -> History {
         History { events, ..History::default() }
     }
 
-    /// Returns a history with the same order and source, but with `events`, which must keep the invariants.
+    /// Returns a history with the same order and source, but with `events`, which must keep the
+    /// invariants.
     #[must_use]
     pub fn with_events(&self, events: Vec<Event>) -> History {
-        History { events, order_by: self.order_by, source: self.source.clone(), index: OnceLock::new() }
+        History {
+            events,
+            order_by: self.order_by,
+            source: self.source.clone(),
+            index: OnceLock::new(),
+        }
     }
 
     pub(crate) fn with_source(self, source: Source) -> History {
@@ -277,16 +295,16 @@ impl History {
         &self.source
     }
 
-    /// Sets the source of the real-time order. With [`OrderBy::Time`], operations of different clients whose timestamps
-    /// tie are concurrent.
+    /// Sets the source of the real-time order. With [`OrderBy::Time`], operations of different
+    /// clients whose timestamps tie are concurrent.
     #[must_use]
     pub fn ordered_by(mut self, order_by: OrderBy) -> History {
         self.order_by = order_by;
         self
     }
 
-    /// Shifts the timestamps so that the first event is at 0, if they count from an epoch at least a day earlier, such as 1970 or boot.
-    /// Does nothing if the order of the events is ambiguous.
+    /// Shifts the timestamps so that the first event is at 0, if they count from an epoch at least
+    /// a day earlier, such as 1970 or boot. Does nothing if the order of the events is ambiguous.
     #[must_use]
     pub fn timed_from_start(mut self) -> History {
         const DAY_NS: u64 = 86_400_000_000_000;
@@ -297,14 +315,15 @@ impl History {
         self
     }
 
-    /// Returns the source of the real-time order. It is [`OrderBy::Time`] only if timestamps tie in a way that no ordering of the list of
-    /// events can express.
+    /// Returns the source of the real-time order. It is [`OrderBy::Time`] only if timestamps tie in
+    /// a way that no ordering of the list of events can express.
     #[must_use]
     pub fn order_by(&self) -> OrderBy {
         self.order_by
     }
 
-    /// Validates `events`. The error has the position of the first event that violates an invariant.
+    /// Validates `events`. The error has the position of the first event that violates an
+    /// invariant.
     pub fn new(events: Vec<Event>) -> Result<History, (usize, Problem)> {
         let mut validator = Validator::default();
         for (position, event) in events.iter().enumerate() {
@@ -362,8 +381,8 @@ impl History {
         self.index().detailed.iter().map(|&position| &self.events[position as usize])
     }
 
-    /// Groups the client operations by independent key. Keys and operations are in invocation order, and operations
-    /// without a key are under `None`. O(n).
+    /// Groups the client operations by independent key. Keys and operations are in invocation
+    /// order, and operations without a key are under `None`. O(n).
     #[must_use]
     pub fn by_key(&self) -> Vec<(Option<&Value>, Vec<Operation<'_>>)> {
         if !self.has_keys() && !self.index().pairs.is_empty() {

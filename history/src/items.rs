@@ -5,8 +5,8 @@ use std::ops::Deref;
 
 use triomphe::ThinArc;
 
-/// An immutable, reference-counted slice: cloning is O(1). It is a thin pointer, so that a [`Value`](crate::Value)
-/// takes two words.
+/// An immutable, reference-counted slice: cloning is O(1). It is a thin pointer, so that a
+/// [`Value`](crate::Value) takes two words.
 #[derive(Clone)]
 pub struct Items<T>(ThinArc<(), T>);
 

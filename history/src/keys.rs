@@ -1,7 +1,8 @@
 //! Values of the form `[key value]`, as in Jepsen's independent workloads.
 //!
-//! A pair may also be just a value, so there are two readings. The reader takes the keys out only if the other reading is impossible.
-//! Otherwise it leaves the pairs, and [`History::with_split_keys`] offers the second reading to the checker.
+//! A pair may also be just a value, so there are two readings. The reader takes the keys out only
+//! if the other reading is impossible. Otherwise it leaves the pairs, and
+//! [`History::with_split_keys`] offers the second reading to the checker.
 
 use rustc_hash::FxHashMap;
 
@@ -28,7 +29,9 @@ fn parts(event: &Event) -> Option<(&Value, Value)> {
 }
 
 fn may_have_key(event: &Event) -> bool {
-    event.key.is_none() && parts(event).is_some_and(|(key, _)| !key.is_nil()) && !is_transaction(&event.value)
+    event.key.is_none()
+        && parts(event).is_some_and(|(key, _)| !key.is_nil())
+        && !is_transaction(&event.value)
 }
 
 /// Returns whether an invocation leaves its key to the completion.
@@ -36,8 +39,9 @@ fn lacks_argument(event: &Event) -> bool {
     event.value.is_nil() && only_returns(&event.f)
 }
 
-/// Returns whether all arguments are `[key value]`, and some cannot be a plain pair: `[key nil]` of a function that has no argument, or
-/// `[key transaction]`; or a result `[key true]` that is no echo of its argument.
+/// Returns whether all arguments are `[key value]`, and some cannot be a plain pair: `[key nil]` of
+/// a function that has no argument, or `[key transaction]`; or a result `[key true]` that is no
+/// echo of its argument.
 pub(crate) fn must_be_split(events: &[Event]) -> bool {
     let is_no_plain_pair = |event: &Event| {
         parts(event).is_some_and(|(key, value)| {
@@ -49,7 +53,8 @@ pub(crate) fn must_be_split(events: &[Event]) -> bool {
         !invocations(events).any(has_boolean)
             && events.iter().any(|event| event.kind == EventKind::Ok && has_boolean(event))
     };
-    invocations(events).all(may_have_key) && (invocations(events).any(is_no_plain_pair) || returns_boolean())
+    invocations(events).all(may_have_key)
+        && (invocations(events).any(is_no_plain_pair) || returns_boolean())
 }
 
 /// Moves the key out of the value. A completion may lack the key.
@@ -62,7 +67,8 @@ pub(crate) fn split_key(event: &mut Event) -> Result<(), String> {
     Ok(())
 }
 
-/// Moves the keys out of the values. The invocation of a function without an argument may take its key from the completion.
+/// Moves the keys out of the values. The invocation of a function without an argument may take its
+/// key from the completion.
 ///
 /// # Errors
 /// Returns the position of the first other invocation that has no key, with a message.
@@ -89,17 +95,23 @@ pub(crate) fn split(events: &mut [Event]) -> Result<(), (usize, String)> {
 }
 
 impl History {
-    /// Returns the history under the reading that each value is `[key value]`, or `None` if its file cannot be read in that way. O(n).
+    /// Returns the history under the reading that each value is `[key value]`, or `None` if its
+    /// file cannot be read in that way. O(n).
     #[must_use]
     pub fn with_split_keys(&self) -> Option<History> {
         let mut source = self.source().clone();
         // Labrys's own format has a field for the key, so a pair there is just a value.
         let may_have_pairs = source.format.is_some_and(|format| format != Format::JsonLines);
-        // A client may choose the key of a read after invoking it. Every result then begins with that key.
-        let mut results =
-            self.events().iter().filter(|event| event.kind == EventKind::Ok && is_read(&event.f)).peekable();
+        // A client may choose the key of a read after invoking it. Every result then begins with
+        // that key.
+        let mut results = self
+            .events()
+            .iter()
+            .filter(|event| event.kind == EventKind::Ok && is_read(&event.f))
+            .peekable();
         let results_have_keys = results.peek().is_some()
-            && results.all(|event| parts(event).is_some_and(|(key, _)| key.as_sequence().is_none()));
+            && results
+                .all(|event| parts(event).is_some_and(|(key, _)| key.as_sequence().is_none()));
         let fits = |event: &Event| {
             let may_lack_key = source.lacks_real_time || results_have_keys && is_read(&event.f);
             may_have_key(event) || may_lack_key && event.key.is_none() && lacks_argument(event)

@@ -1,8 +1,8 @@
-//! Histories: the record of what clients did to a system, and when. This crate reads, writes and validates them, and
-//! knows no model, system or fault.
+//! Histories: the record of what clients did to a system, and when. This crate reads, writes and
+//! validates them, and knows no model, system or fault.
 //!
-//! A *history* is a list of [`Event`]s. A client operation is a pair of them: an *invocation* and a *completion* (`ok`,
-//! `fail` or `info`) of the same process. The terms are Jepsen's.
+//! A *history* is a list of [`Event`]s. A client operation is a pair of them: an *invocation* and a
+//! *completion* (`ok`, `fail` or `info`) of the same process. The terms are Jepsen's.
 //!
 //! The readers check these invariants of a [`History`], and the recorder maintains them:
 //! - Timestamps never decrease.
@@ -63,7 +63,9 @@ pub use json::with_exact_numbers;
 pub use notation::{Notation, NotationGuard};
 pub use options::{Outcome, ReadOptions, TRANSACTION_ORDER, argument, code};
 pub use order::OrderBy;
-pub use read::{File, Input, ReadReport, read_bytes, read_history, read_joined, read_start, read_value};
+pub use read::{
+    File, Input, ReadReport, read_bytes, read_history, read_joined, read_start, read_value,
+};
 pub use read_error::{Location, ReadError, Warning};
 pub use record::{field_names, is_field_name};
 pub use recorder::{RecordError, Recorder, Sink};

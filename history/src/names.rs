@@ -1,6 +1,7 @@
 //! [`Names`]: a string interner for functions, processes and keys.
 //!
-//! A history has millions of events but few distinct names. Interning saves an allocation per event.
+//! A history has millions of events but few distinct names. Interning saves an allocation per
+//! event.
 
 use std::cell::RefCell;
 

@@ -15,8 +15,8 @@ fn clients(events: &mut [Event]) -> impl Iterator<Item = &mut Event> {
     events.iter_mut().filter(|event| event.process.is_client())
 }
 
-/// Renames clients that happen to be called `observer` or `nemesis`. They are recognized by their operations on data, which the real
-/// observer and nemesis never perform.
+/// Renames clients that happen to be called `observer` or `nemesis`. They are recognized by their
+/// operations on data, which the real observer and nemesis never perform.
 pub(crate) fn rename_reserved_clients(events: &mut [Event], options: &ReadOptions) {
     if events.iter().all(|event| event.process.is_client() || event.kind == EventKind::Info) {
         return;
@@ -29,9 +29,9 @@ pub(crate) fn rename_reserved_clients(events: &mut [Event], options: &ReadOption
             || options.functions.contains_key(&*event.f)
             || event.process == Process::observer()
     };
-    let acting = events
-        .iter()
-        .filter(|event| !event.process.is_client() && event.kind != EventKind::Info && is_on_data(event));
+    let acting = events.iter().filter(|event| {
+        !event.process.is_client() && event.kind != EventKind::Info && is_on_data(event)
+    });
     let acting: FxHashSet<(Process, Text)> =
         acting.map(|event| (event.process.clone(), event.f.clone())).collect();
     for event in events.iter_mut().filter(|event| !event.process.is_client()) {
@@ -41,8 +41,9 @@ pub(crate) fn rename_reserved_clients(events: &mut [Event], options: &ReadOption
     }
 }
 
-/// Gives each completion an invocation, if the file has no invocations at all, as in Elle's examples. Returns whether any were added.
-/// If the file `lacks_clients`, nothing orders its operations, so each gets a process of its own.
+/// Gives each completion an invocation, if the file has no invocations at all, as in Elle's
+/// examples. Returns whether any were added. If the file `lacks_clients`, nothing orders its
+/// operations, so each gets a process of its own.
 pub(crate) fn add_invocations(raw: &mut RawEvents, lacks_clients: bool) -> bool {
     let is_result = |event: &Event| event.process.is_client() && event.kind == EventKind::Ok;
     if raw.events.iter().any(is_invocation) || !raw.events.iter().any(is_result) {
@@ -57,7 +58,12 @@ pub(crate) fn add_invocations(raw: &mut RawEvents, lacks_clients: bool) -> bool 
             }
             let value = argument_of(&completion.f, &completion.value);
             raw.push(
-                Event { kind: EventKind::Invoke, value, details: Details::default(), ..completion.clone() },
+                Event {
+                    kind: EventKind::Invoke,
+                    value,
+                    details: Details::default(),
+                    ..completion.clone()
+                },
                 origin,
             );
         }
@@ -66,8 +72,9 @@ pub(crate) fn add_invocations(raw: &mut RawEvents, lacks_clients: bool) -> bool 
     true
 }
 
-/// Removes the events of each non-standard function that clients never invoke, but only mention in `info` events without a value. Old
-/// versions of Jepsen record a test's own steps, such as collecting logs, in this way. Returns the assumption, if there were any.
+/// Removes the events of each non-standard function that clients never invoke, but only mention in
+/// `info` events without a value. Old versions of Jepsen record a test's own steps, such as
+/// collecting logs, in this way. Returns the assumption, if there were any.
 pub(crate) fn remove_remarks(raw: &mut RawEvents) -> Option<String> {
     let clients = || raw.events.iter().filter(|event| event.process.is_client());
     let may_be_remark = |event: &Event| event.kind == EventKind::Info && event.value.is_nil();
@@ -88,7 +95,8 @@ pub(crate) fn remove_remarks(raw: &mut RawEvents) -> Option<String> {
     Some(format!("functions that were never invoked had no effect: {}", names.join(", ")))
 }
 
-/// Returns whether this is a log of Porcupine's key-value example, in which every key initially holds the empty string.
+/// Returns whether this is a log of Porcupine's key-value example, in which every key initially
+/// holds the empty string.
 pub(crate) fn is_porcupine_kv_log(events: &[Event]) -> bool {
     let fits = |event: &Event| {
         let has_value = event.kind == EventKind::Ok || &*event.f != "get";
@@ -100,16 +108,19 @@ pub(crate) fn is_porcupine_kv_log(events: &[Event]) -> bool {
         && events.iter().any(|event| &*event.f == "get" && event.value.as_text() == Some(""))
 }
 
-/// Renames `get` and `put` to `read` and `write` if the history cannot be that of a key-value map, because it has no keys or because it has
-/// operations on a counter.
+/// Renames `get` and `put` to `read` and `write` if the history cannot be that of a key-value map,
+/// because it has no keys or because it has operations on a counter.
 pub(crate) fn rename_accessors(events: &mut [Event]) {
     let invocations = || events.iter().filter(|event| is_invocation(event));
-    let names_key = |event: &Event| event.key.is_some() || is_read(&event.f) && !event.value.is_nil();
+    let names_key =
+        |event: &Event| event.key.is_some() || is_read(&event.f) && !event.value.is_nil();
     let has_keys = invocations().any(|event| {
-        names_key(event) || matches!(&*event.f, "delete" | "txn" | "grant" | "keep-alive" | "revoke")
+        names_key(event)
+            || matches!(&*event.f, "delete" | "txn" | "grant" | "keep-alive" | "revoke")
     });
-    let is_counter = invocations()
-        .any(|event| ["add", "increment", "decrement"].contains(&event.f.trim_end_matches("-and-get")));
+    let is_counter = invocations().any(|event| {
+        ["add", "increment", "decrement"].contains(&event.f.trim_end_matches("-and-get"))
+    });
     if has_keys && !is_counter || !invocations().any(|event| is_read(&event.f)) {
         return;
     }

@@ -7,10 +7,12 @@ use std::marker::PhantomData;
 use crate::Value;
 use crate::decimal::shortest;
 
-/// The notation in which [`Value`] is displayed. Messages about a history show its values as its file has them.
+/// The notation in which [`Value`] is displayed. Messages about a history show its values as its
+/// file has them.
 ///
-/// Almost every message of every model and checker contains a value, so the notation is a setting of the thread, like a locale,
-/// rather than an argument of each message. It affects only `Display`: files are written and values are compared without it.
+/// Almost every message of every model and checker contains a value, so the notation is a setting
+/// of the thread, like a locale, rather than an argument of each message. It affects only
+/// `Display`: files are written and values are compared without it.
 ///
 /// ```
 /// use labrys_history::{Notation, Value};

@@ -1,4 +1,5 @@
-//! [`ReadOptions`]: how to read a file, including the user's mapping of its fields, functions and outcomes.
+//! [`ReadOptions`]: how to read a file, including the user's mapping of its fields, functions and
+//! outcomes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,24 +8,28 @@ use serde::{Deserialize, Serialize};
 
 use crate::{EventKind, Format, OrderBy, Value};
 
-/// The completion field with an integer that the database assigned to the transaction, such as its commit timestamp.
-/// Writes to a key are ordered by it. Elle has an option of the same name.
+/// The completion field with an integer that the database assigned to the transaction, such as its
+/// commit timestamp. Writes to a key are ordered by it. Elle has an option of the same name.
 pub const TRANSACTION_ORDER: &str = "transaction-order";
 
-/// How to read a history. The default reads files that use only the standard names, and refuses all others.
+/// How to read a history. The default reads files that use only the standard names, and refuses all
+/// others.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct ReadOptions {
     /// The format; detected from the content if `None`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub format: Option<Format>,
-    /// Whether values are `[key value]` pairs, as in Jepsen's independent workloads; detected from the values if `None`.
+    /// Whether values are `[key value]` pairs, as in Jepsen's independent workloads; detected from
+    /// the values if `None`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub independent: Option<bool>,
-    /// The source of the real-time order. If `None` and the file is ambiguous, see [`History::ordered_by_time`](crate::History::ordered_by_time).
+    /// The source of the real-time order. If `None` and the file is ambiguous, see
+    /// [`History::ordered_by_time`](crate::History::ordered_by_time).
     #[serde(skip_serializing_if = "Option::is_none")]
     pub order_by: Option<OrderBy>,
-    /// Maps the file's field names to standard ones. A dot selects a field of a nested object: `request.key`.
+    /// Maps the file's field names to standard ones. A dot selects a field of a nested object:
+    /// `request.key`.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub fields: BTreeMap<String, String>,
     /// Fields that do not affect the verdict. `*` stands for all non-standard fields.
@@ -36,15 +41,17 @@ pub struct ReadOptions {
     /// Maps the exact text of a type, status or error to an outcome.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub outcomes: BTreeMap<String, Outcome>,
-    /// Keeps non-standard fields in [`Event::extra`](crate::Event::extra), and all results as they are. Only for models that read them:
-    /// any other model would ignore them silently.
+    /// Keeps non-standard fields in [`Event::extra`](crate::Event::extra), and all results as they
+    /// are. Only for models that read them: any other model would ignore them silently.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub keep_fields: bool,
-    /// Applies no conventions of the built-in models, for a model of the user's own: functions and errors keep their names, fields such as
-    /// `amount` remain extra fields, and a missing result is nil. Use it with `keep_fields`.
+    /// Applies no conventions of the built-in models, for a model of the user's own: functions and
+    /// errors keep their names, fields such as `amount` remain extra fields, and a missing result
+    /// is nil. Use it with `keep_fields`.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub literal: bool,
-    /// The non-standard fields that the chosen built-in model reads. They are kept, as are the results of conditional writes.
+    /// The non-standard fields that the chosen built-in model reads. They are kept, as are the
+    /// results of conditional writes.
     #[serde(skip)]
     pub model_fields: &'static [&'static str],
     /// Approximate limit for the decompressed text and the events.
@@ -58,17 +65,21 @@ impl ReadOptions {
     pub fn arguments(&self) -> Vec<String> {
         let mut arguments = Vec::new();
         arguments.extend(self.format.map(|format| argument("format", format.name())));
-        arguments.extend(
-            self.independent
-                .map(|is_split| if is_split { "--independent" } else { "--independent=false" }.to_owned()),
-        );
+        arguments.extend(self.independent.map(|is_split| {
+            if is_split { "--independent" } else { "--independent=false" }.to_owned()
+        }));
         arguments.extend(self.order_by.map(|order_by| argument("order-by", order_by.name())));
-        arguments.extend(self.fields.iter().map(|(from, to)| argument("field", &format!("{from}={to}"))));
-        arguments.extend(self.ignore_fields.iter().map(|name| argument("ignore-field", name)));
-        arguments
-            .extend(self.functions.iter().map(|(from, to)| argument("function", &format!("{from}={to}"))));
         arguments.extend(
-            self.outcomes.iter().map(|(from, to)| argument("outcome", &format!("{from}={}", to.name()))),
+            self.fields.iter().map(|(from, to)| argument("field", &format!("{from}={to}"))),
+        );
+        arguments.extend(self.ignore_fields.iter().map(|name| argument("ignore-field", name)));
+        arguments.extend(
+            self.functions.iter().map(|(from, to)| argument("function", &format!("{from}={to}"))),
+        );
+        arguments.extend(
+            self.outcomes
+                .iter()
+                .map(|(from, to)| argument("outcome", &format!("{from}={}", to.name()))),
         );
         arguments
     }
@@ -78,7 +89,8 @@ impl ReadOptions {
         self.ignore_fields.contains(name) || self.ignore_fields.contains("*")
     }
 
-    /// Returns whether the non-standard field `name` needs no option: it is ignored, or the model reads it.
+    /// Returns whether the non-standard field `name` needs no option: it is ignored, or the model
+    /// reads it.
     pub(crate) fn accepts(&self, name: &str) -> bool {
         self.ignores(name) || self.model_reads(name)
     }
@@ -87,7 +99,8 @@ impl ReadOptions {
         name == TRANSACTION_ORDER || self.model_fields.iter().any(|known| is_same_name(known, name))
     }
 
-    /// Returns the outcome that a type, status or error stands for: the user's mapping, or else a standard code.
+    /// Returns the outcome that a type, status or error stands for: the user's mapping, or else a
+    /// standard code.
     #[must_use]
     pub fn outcome(&self, value: &Value) -> Option<Outcome> {
         let mapped = (!self.outcomes.is_empty()).then(|| self.outcomes.get(&code(value)).copied());
@@ -108,17 +121,21 @@ pub fn argument(option: &str, value: &str) -> String {
     format!("--{option} '{}'", value.replace('\'', r"'\''"))
 }
 
-/// Returns the text under which `--outcome` looks up a type, status or error. For a structured error, such as Maelstrom's `[:timeout "…"]`
-/// or `{:type :timeout, …}`, this is the error's code: `timeout`.
+/// Returns the text under which `--outcome` looks up a type, status or error. For a structured
+/// error, such as Maelstrom's `[:timeout "…"]` or `{:type :timeout, …}`, this is the error's code:
+/// `timeout`.
 #[must_use]
 pub fn code(value: &Value) -> String {
-    let inner = value.as_sequence().and_then(<[Value]>::first).or(value.get("type")).or(value.get("code"));
+    let inner =
+        value.as_sequence().and_then(<[Value]>::first).or(value.get("type")).or(value.get("code"));
     let value = inner.unwrap_or(value);
     value.as_name().map_or_else(|| value.to_string(), str::to_owned)
 }
 
 /// The meaning of a type, status or error.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema)]
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema,
+)]
 #[serde(rename_all = "kebab-case")]
 pub enum Outcome {
     /// The event is an invocation.
@@ -138,9 +155,10 @@ pub enum Outcome {
 }
 
 impl Outcome {
-    /// The standard codes of each outcome, starting with its own name. Codes match exactly, except for case, `_` and `-`. Numbers are HTTP
-    /// statuses. Words such as `failed` and `error` are missing on purpose: programs use them for timeouts too. So are 400 and 409,
-    /// which many services use for a false condition.
+    /// The standard codes of each outcome, starting with its own name. Codes match exactly, except
+    /// for case, `_` and `-`. Numbers are HTTP statuses. Words such as `failed` and `error` are
+    /// missing on purpose: programs use them for timeouts too. So are 400 and 409, which many
+    /// services use for a false condition.
     pub const CODES: [(Outcome, &'static [&'static str]); 7] = [
         (Outcome::Invoke, &["invoke", "call"]),
         (Outcome::Return, &["return"]),
@@ -188,8 +206,9 @@ impl Outcome {
             "ok" => return Some(Outcome::Ok),
             _ => {}
         }
-        let row =
-            Outcome::CODES.iter().find(|(_, codes)| codes.iter().any(|known| is_same_name(known, code)));
+        let row = Outcome::CODES
+            .iter()
+            .find(|(_, codes)| codes.iter().any(|known| is_same_name(known, code)));
         row.map(|(outcome, _)| *outcome)
     }
 

@@ -1,16 +1,20 @@
 //! The real-time order of a file's events.
 //!
-//! - The recorded order is that of the indices if every event has one, and otherwise that of the lines.
-//! - The recorded order decides, provided that the times agree with it. If they do not, the file may be several logs
-//!   concatenated, or its clock may have jumped. Both orders are then kept ([`History::ordered_by_time`]), and a verdict must hold in both.
-//! - If each record is a whole operation with a start and an end, the order of the lines means nothing, so the times decide.
+//! - The recorded order is that of the indices if every event has one, and otherwise that of the
+//!   lines.
+//! - The recorded order decides, provided that the times agree with it. If they do not, the file
+//!   may be several logs concatenated, or its clock may have jumped. Both orders are then kept
+//!   ([`History::ordered_by_time`]), and a verdict must hold in both.
+//! - If each record is a whole operation with a start and an end, the order of the lines means
+//!   nothing, so the times decide.
 //!
 //! # Ties
 //!
-//! Where times decide, intervals are closed: if one operation ends at the instant when another starts, they are concurrent, unless they
-//! belong to the same client. Usually this is expressed by putting the invocations at an instant before the completions at that instant.
-//! But if two clients each end one operation and begin the next at the same instant, no order of events can express their concurrency, and
-//! the history is marked [`OrderBy::Time`].
+//! Where times decide, intervals are closed: if one operation ends at the instant when another
+//! starts, they are concurrent, unless they belong to the same client. Usually this is expressed by
+//! putting the invocations at an instant before the completions at that instant. But if two clients
+//! each end one operation and begin the next at the same instant, no order of events can express
+//! their concurrency, and the history is marked [`OrderBy::Time`].
 //!
 //! O(n log n) if events have to be sorted, otherwise O(n).
 
@@ -30,7 +34,8 @@ use crate::{Event, EventKind, Format, History, Process, Source, Value};
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum OrderBy {
-    /// An operation precedes another if its completion comes before the other's invocation in the list of events.
+    /// An operation precedes another if its completion comes before the other's invocation in the
+    /// list of events.
     #[default]
     Record,
     /// An operation precedes another if it completed at an earlier time than the other was invoked.
@@ -70,8 +75,8 @@ pub(crate) struct Origin {
 pub(crate) const ORIGINAL_TIME: &str = "original-time";
 
 impl History {
-    /// Returns the history sorted by its recorded times, if those contradict the order of its lines and either order may be right.
-    /// Otherwise returns `None`.
+    /// Returns the history sorted by its recorded times, if those contradict the order of its lines
+    /// and either order may be right. Otherwise returns `None`.
     #[must_use]
     pub fn ordered_by_time(&self) -> Option<History> {
         if !self.source().is_order_ambiguous {
@@ -89,10 +94,12 @@ impl History {
     }
 }
 
-/// Gives each file clients of its own, if a client does not continue where its namesake in an earlier file stopped, as it does in
-/// rotated logs. They may still be one client with several logs, so the clients then count as unknown.
+/// Gives each file clients of its own, if a client does not continue where its namesake in an
+/// earlier file stopped, as it does in rotated logs. They may still be one client with several
+/// logs, so the clients then count as unknown.
 ///
-/// `records` has the offset, the process and the times of each record, in file order. `files` has the offset of each file.
+/// `records` has the offset, the process and the times of each record, in file order. `files` has
+/// the offset of each file.
 pub(crate) fn separate_clients(
     mut records: Vec<(usize, &mut Process, Range<u64>)>,
     files: &[usize],
@@ -121,7 +128,9 @@ pub(crate) fn separate_clients(
             *process = Process::Named(format!("{process} of file {}", file_of(offset)).into());
         }
     } else if is_shared {
-        source.assumptions.push("clients with the same name in several files are one client".to_owned());
+        source
+            .assumptions
+            .push("clients with the same name in several files are one client".to_owned());
     }
 }
 
@@ -143,7 +152,8 @@ impl RawEvents {
         Diagnostic::new(self.origins.get(position).map_or(0, |origin| origin.offset), message)
     }
 
-    /// Returns the times in the file's unit. `fractions` are those that are not integers, by position.
+    /// Returns the times in the file's unit. `fractions` are those that are not integers, by
+    /// position.
     pub(crate) fn times(&self, fractions: &[(usize, Time)]) -> impl Iterator<Item = Time> + Clone {
         let whole = self.events.iter().map(|event| event.time_ns).filter(|time| *time != MISSING);
         whole.map(Time::Whole).chain(fractions.iter().map(|(_, time)| *time))
@@ -174,29 +184,34 @@ impl RawEvents {
             return self.sort_by_time();
         }
         if wanted.is_none() && !is_indexed && source.untimed > 0 && self.is_one_log_per_client() {
-            let message = "the events of each client form one block, and times are missing, so the order between clients is unknown. \
-                           Record times, or add --order-by record if the clients really ran one after the other";
+            let message = "the events of each client form one block, and times are missing, so \
+                the order between clients is unknown. Record times, or add --order-by record if \
+                the clients really ran one after the other";
             return Err(self.error_at(0, message));
         }
         let client_times =
             self.events.iter().filter(|event| event.process.is_client()).map(|event| event.time_ns);
         if !client_times.filter(|time| *time != MISSING).is_sorted() {
-            // Jepsen's threads read the clock a moment before they get an index, so its times often step back a little.
-            let is_jitter = is_indexed && source.format == Some(Format::Edn) && !self.reverses_operations();
+            // Jepsen's threads read the clock a moment before they get an index, so its times often
+            // step back a little.
+            let is_jitter =
+                is_indexed && source.format == Some(Format::Edn) && !self.reverses_operations();
             source.is_order_ambiguous = wanted.is_none() && !is_jitter;
             if source.is_order_ambiguous
                 && let Err(mut error) = self.check_times()
             {
                 error.message = format!(
-                    "the times contradict the order of the lines, and cannot replace it: {}. If the lines are in real-time order, add \
-                     --order-by record. If the file consists of several logs, check those with --files joined",
+                    "the times contradict the order of the lines, and cannot replace it: {}. If \
+                     the lines are in real-time order, add --order-by record. If the file \
+                     consists of several logs, check those with --files joined",
                     error.message
                 );
                 return Err(error);
             }
             if !source.is_order_ambiguous {
                 source.assumptions.push(
-                    "the recorded order of the events is right, although their times step back".to_owned(),
+                    "the recorded order of the events is right, although their times step back"
+                        .to_owned(),
                 );
             }
         }
@@ -204,12 +219,15 @@ impl RawEvents {
         Ok(OrderBy::Record)
     }
 
-    /// Returns whether an operation is recorded wholly after another, but by its times lies wholly before it.
+    /// Returns whether an operation is recorded wholly after another, but by its times lies wholly
+    /// before it.
     fn reverses_operations(&self) -> bool {
-        // The latest start of a completed operation; and for each open operation, its start and what that latest start was then.
+        // The latest start of a completed operation; and for each open operation, its start and
+        // what that latest start was then.
         let mut latest_ns = 0;
         let mut open = FxHashMap::default();
-        for event in self.events.iter().filter(|event| event.process.is_client() && event.time_ns != MISSING)
+        for event in
+            self.events.iter().filter(|event| event.process.is_client() && event.time_ns != MISSING)
         {
             if event.kind == EventKind::Invoke {
                 open.insert(&event.process, (event.time_ns, latest_ns));
@@ -223,7 +241,8 @@ impl RawEvents {
         false
     }
 
-    /// Applies [`separate_clients`] to the events, unless their indices show that they are one recording.
+    /// Applies [`separate_clients`] to the events, unless their indices show that they are one
+    /// recording.
     pub(crate) fn separate_clients(&mut self, files: &[usize], source: &mut Source) {
         let mut indices = FxHashSet::default();
         if files.len() < 2
@@ -238,8 +257,9 @@ impl RawEvents {
         separate_clients(records, files, source);
     }
 
-    /// Fills in missing indices, and sorts the events by index if all had distinct ones. Returns whether the indices decide the order. If
-    /// each client counts its own events, they do not, and the events are renumbered in file order.
+    /// Fills in missing indices, and sorts the events by index if all had distinct ones. Returns
+    /// whether the indices decide the order. If each client counts its own events, they do not, and
+    /// the events are renumbered in file order.
     fn sort_by_index(&mut self) -> bool {
         let mut next = 0;
         let mut is_complete = true;
@@ -255,16 +275,20 @@ impl RawEvents {
         if is_ascending {
             return is_complete;
         }
-        let mut order: Vec<(u64, usize)> = self.events.iter().map(|event| event.index).zip(0..).collect();
+        let mut order: Vec<(u64, usize)> =
+            self.events.iter().map(|event| event.index).zip(0..).collect();
         order.sort_unstable();
         if is_complete && order.is_sorted_by(|a, b| a.0 < b.0) {
             self.permute(order.into_iter().map(|(_, position)| position).collect());
             return true;
         }
-        // Each client may count its own events. Any other repeated index is left for the validator to refuse.
+        // Each client may count its own events. Any other repeated index is left for the validator
+        // to refuse.
         let mut last: FxHashMap<&Process, u64> = FxHashMap::default();
-        let is_per_client =
-            self.events.iter().all(|event| last.insert(&event.process, event.index) < Some(event.index));
+        let is_per_client = self
+            .events
+            .iter()
+            .all(|event| last.insert(&event.process, event.index) < Some(event.index));
         if is_per_client {
             self.renumber();
         }
@@ -277,12 +301,16 @@ impl RawEvents {
         }
     }
 
-    /// Returns whether the file looks like the concatenated logs of its clients: no client resumes after another has begun, and at least
-    /// two blocks are too long for that to be chance.
+    /// Returns whether the file looks like the concatenated logs of its clients: no client resumes
+    /// after another has begun, and at least two blocks are too long for that to be chance.
     fn is_one_log_per_client(&self) -> bool {
         const LONG_BLOCK: usize = 16;
-        let clients: Vec<&Process> =
-            self.events.iter().map(|event| &event.process).filter(|process| process.is_client()).collect();
+        let clients: Vec<&Process> = self
+            .events
+            .iter()
+            .map(|event| &event.process)
+            .filter(|process| process.is_client())
+            .collect();
         let mut seen = FxHashSet::default();
         let blocks = || clients.chunk_by(|a, b| a == b);
         blocks().all(|block| seen.insert(block[0]))
@@ -303,8 +331,9 @@ impl RawEvents {
         }
     }
 
-    /// Fills in missing times, and makes the times non-decreasing by either raising or lowering them, whichever changes fewer events. A
-    /// changed event keeps its recorded time in the extra field `original-time`.
+    /// Fills in missing times, and makes the times non-decreasing by either raising or lowering
+    /// them, whichever changes fewer events. A changed event keeps its recorded time in the extra
+    /// field `original-time`.
     fn make_times_monotonic(&mut self) {
         let mut previous = 0;
         let mut is_sorted = true;
@@ -333,7 +362,10 @@ impl RawEvents {
         for (event, time_ns) in
             self.events.iter_mut().zip(new).filter(|(event, time_ns)| event.time_ns != *time_ns)
         {
-            event.add_extra(ORIGINAL_TIME, Value::integer(&event.time_ns.to_string()).unwrap_or_default());
+            event.add_extra(
+                ORIGINAL_TIME,
+                Value::integer(&event.time_ns.to_string()).unwrap_or_default(),
+            );
             event.time_ns = time_ns;
         }
     }
@@ -357,13 +389,17 @@ impl RawEvents {
         Ok(())
     }
 
-    /// Sorts the events by time. Returns [`OrderBy::Record`] if their new order captures the real-time order exactly.
+    /// Sorts the events by time. Returns [`OrderBy::Record`] if their new order captures the
+    /// real-time order exactly.
     pub(crate) fn sort_by_time(&mut self) -> Result<OrderBy, Diagnostic> {
         self.check_times()?;
-        let mut order: Vec<(u64, usize)> = self.events.iter().map(|event| event.time_ns).zip(0..).collect();
+        let mut order: Vec<(u64, usize)> =
+            self.events.iter().map(|event| event.time_ns).zip(0..).collect();
         order.sort_by_key(|(time_ns, _)| *time_ns);
         let mut order_by = OrderBy::Record;
-        for instant in order.chunk_by_mut(|(a, _), (b, _)| a == b).filter(|instant| instant.len() > 1) {
+        for instant in
+            order.chunk_by_mut(|(a, _), (b, _)| a == b).filter(|instant| instant.len() > 1)
+        {
             if self.break_ties(instant) == OrderBy::Time {
                 order_by = OrderBy::Time;
             }
@@ -373,24 +409,32 @@ impl RawEvents {
         Ok(order_by)
     }
 
-    /// Returns whether at least a quarter of the events are tied: they occur at an instant at which there are both invocations and
-    /// completions, of more than one client. The events must be sorted by time.
+    /// Returns whether at least a quarter of the events are tied: they occur at an instant at which
+    /// there are both invocations and completions, of more than one client. The events must be
+    /// sorted by time.
     pub(crate) fn has_coarse_clock(&self) -> bool {
         /// In a shorter history, that many ties can occur by chance.
         const MIN_EVENTS: usize = 40;
         let is_tie = |instant: &&[Event]| {
-            let invocations = instant.iter().filter(|event| event.kind == EventKind::Invoke).count();
+            let invocations =
+                instant.iter().filter(|event| event.kind == EventKind::Invoke).count();
             instant.iter().any(|event| event.process != instant[0].process)
                 && (1..instant.len()).contains(&invocations)
         };
-        let tied: usize =
-            self.events.chunk_by(|a, b| a.time_ns == b.time_ns).filter(is_tie).map(<[Event]>::len).sum();
+        let tied: usize = self
+            .events
+            .chunk_by(|a, b| a.time_ns == b.time_ns)
+            .filter(is_tie)
+            .map(<[Event]>::len)
+            .sum();
         self.events.len() >= MIN_EVENTS && 4 * tied >= self.events.len()
     }
 
-    /// Orders the events of one instant so that invocations precede the completions of other clients.
+    /// Orders the events of one instant so that invocations precede the completions of other
+    /// clients.
     fn break_ties(&self, instant: &mut [(u64, usize)]) -> OrderBy {
-        // For each process: whether it completed an operation in this instant, and whether it then invoked another.
+        // For each process: whether it completed an operation in this instant, and whether it then
+        // invoked another.
         let mut progress: FxHashMap<&Process, (bool, bool)> = FxHashMap::default();
         for (_, position) in &*instant {
             let event = &self.events[*position];

@@ -1,19 +1,22 @@
 //! Parses long texts in parallel, by speculation.
 //!
-//! A text is a sequence of items, such as operations. Their boundaries are unknown without parsing everything before
-//! them, so they are guessed: an item probably starts wherever the text looks like the beginning of the first item. A guess is confirmed if
-//! the parser of the previous part ends exactly there. After a wrong guess, parsing continues on one thread. The result always equals that
-//! of a sequential parse.
+//! A text is a sequence of items, such as operations. Their boundaries are unknown without parsing
+//! everything before them, so they are guessed: an item probably starts wherever the text looks
+//! like the beginning of the first item. A guess is confirmed if the parser of the previous part
+//! ends exactly there. After a wrong guess, parsing continues on one thread. The result always
+//! equals that of a sequential parse.
 
 use memchr::memmem;
 use rayon::iter::{IndexedParallelIterator, IntoParallelIterator, ParallelIterator};
 
 use crate::diagnostic::Diagnostic;
 
-/// The approximate size of a part: large enough to amortize the overhead, and small enough to balance the load.
+/// The approximate size of a part: large enough to amortize the overhead, and small enough to
+/// balance the load.
 pub(crate) const PART_BYTES: usize = 1 << 17;
 
-/// The maximum number of parsed parts in memory: so few that they are still in the cache when they are used.
+/// The maximum number of parsed parts in memory: so few that they are still in the cache when they
+/// are used.
 pub(crate) const PARTS_AT_A_TIME: usize = 16;
 
 /// The result of parsing one part.
@@ -25,8 +28,8 @@ pub(crate) struct Part<T> {
 }
 
 impl<T> Part<T> {
-    /// Parses the items that start before `end`, up to the first error. `find_next` advances to the next item and
-    /// returns its offset; `read` parses it.
+    /// Parses the items that start before `end`, up to the first error. `find_next` advances to the
+    /// next item and returns its offset; `read` parses it.
     pub(crate) fn read<S>(
         mut source: S,
         end: usize,
@@ -57,8 +60,8 @@ pub(crate) fn read_parts<P: Send, T: Send>(parts: Vec<P>, read: impl Fn(P) -> T 
     parts.into_par_iter().with_max_len(1).map(&read).collect()
 }
 
-/// Returns the items from `offset` with their offsets, up to the first error. `starts` are guessed item offsets,
-/// ascending. `read(start, end)` parses the items that start in that range.
+/// Returns the items from `offset` with their offsets, up to the first error. `starts` are guessed
+/// item offsets, ascending. `read(start, end)` parses the items that start in that range.
 pub(crate) fn read_items<T: Send>(
     offset: usize,
     starts: Vec<usize>,
@@ -75,7 +78,8 @@ pub(crate) fn read_items<T: Send>(
         let begins = std::iter::once(first).chain(ends.iter().copied());
         let ranges: Vec<(usize, usize)> = begins.zip(ends.iter().copied()).collect();
         let mut parts = read_parts(ranges, |(start, end)| read(start, end));
-        let is_wrong = |(part, end): (&Part<T>, &usize)| !matches!(part.next, Ok(Some(next)) if next == *end);
+        let is_wrong =
+            |(part, end): (&Part<T>, &usize)| !matches!(part.next, Ok(Some(next)) if next == *end);
         if let Some(last) = parts.iter().zip(&ends).position(is_wrong) {
             parts.truncate(last + 1);
             starts = Vec::new().into_iter();
@@ -87,7 +91,12 @@ pub(crate) fn read_items<T: Send>(
 }
 
 /// Returns occurrences of the non-empty `beginning` after `offset`, about `part_bytes` apart.
-pub(crate) fn probable_starts(text: &[u8], offset: usize, part_bytes: usize, beginning: &[u8]) -> Vec<usize> {
+pub(crate) fn probable_starts(
+    text: &[u8],
+    offset: usize,
+    part_bytes: usize,
+    beginning: &[u8],
+) -> Vec<usize> {
     let finder = memmem::Finder::new(beginning);
     let start_after = |position: usize| {
         let end = (position + part_bytes + beginning.len() - 1).min(text.len());

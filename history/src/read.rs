@@ -1,8 +1,8 @@
 //! Reads a file of any format into a validated [`History`].
 //!
-//! Every part of the input must be used, known to be metadata, or ignored by the user's option. Otherwise reading fails.
-//! `docs/formats.md` has the rules. The whole text is in memory, but no syntax tree is built. Linear in the length of the text, unless
-//! events must be sorted.
+//! Every part of the input must be used, known to be metadata, or ignored by the user's option.
+//! Otherwise reading fails. `docs/formats.md` has the rules. The whole text is in memory, but no
+//! syntax tree is built. Linear in the length of the text, unless events must be sorted.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -27,8 +27,8 @@ use crate::times::{Time, check_comparable};
 use crate::unpack::{UnpackError, decompress, unpack};
 use crate::validate::Validator;
 use crate::{
-    Event, EventKind, Format, History, MAX_DEPTH, OrderBy, Process, ReadOptions, Source, Text, Value,
-    completions, drain, functions, keys, normalize,
+    Event, EventKind, Format, History, MAX_DEPTH, OrderBy, Process, ReadOptions, Source, Text,
+    Value, completions, drain, functions, keys, normalize,
 };
 
 /// Peak memory per byte of text: the text itself, its events and their values.
@@ -39,7 +39,8 @@ const MEMORY_PER_TEXT_BYTE: usize = 4;
 pub struct File {
     /// Its name in messages.
     pub name: PathBuf,
-    /// Where it is; `-` is standard input. It differs from the name for a file that was extracted from an archive.
+    /// Where it is; `-` is standard input. It differs from the name for a file that was extracted
+    /// from an archive.
     pub path: PathBuf,
 }
 
@@ -67,11 +68,15 @@ pub struct ReadReport {
 ///
 /// # Errors
 /// See [`ReadError`].
-pub fn read_history(path: impl AsRef<Path>, options: &ReadOptions) -> Result<ReadReport, ReadError> {
+pub fn read_history(
+    path: impl AsRef<Path>,
+    options: &ReadOptions,
+) -> Result<ReadReport, ReadError> {
     read_joined(&[File::at(path)], options)
 }
 
-/// Reads files of one format as the parts of one history, such as the logs of its clients or rotated logs.
+/// Reads files of one format as the parts of one history, such as the logs of its clients or
+/// rotated logs.
 ///
 /// # Errors
 /// See [`ReadError`].
@@ -93,7 +98,8 @@ pub fn read_bytes(
     input.read(options)
 }
 
-/// Returns the content of `file`, decompressed if it is in gzip or zstd. Content longer than `limit_bytes` is cut soon after that length.
+/// Returns the content of `file`, decompressed if it is in gzip or zstd. Content longer than
+/// `limit_bytes` is cut soon after that length.
 ///
 /// # Errors
 /// Fails if the file cannot be read or decompressed.
@@ -105,9 +111,11 @@ pub fn read_start(file: &File, limit_bytes: usize) -> Result<Vec<u8>, ReadError>
     let read = std::fs::File::open(&file.path)
         .and_then(|source| source.take(compressed_bytes).read_to_end(&mut bytes));
     read.map_err(|source| ReadError::Io { file: file.name.clone(), source })?;
-    decompress(bytes.into(), limit_bytes).map(Cow::into_owned).map_err(|message| ReadError::Malformed {
-        location: Location { file: file.name.clone(), line: 1, column: 1, offset: 0 },
-        message,
+    decompress(bytes.into(), limit_bytes).map(Cow::into_owned).map_err(|message| {
+        ReadError::Malformed {
+            location: Location { file: file.name.clone(), line: 1, column: 1, offset: 0 },
+            message,
+        }
     })
 }
 
@@ -148,7 +156,8 @@ impl<'a> Input<'a> {
             let loaded = if is_stdin {
                 std::io::stdin().take(limit_bytes).read_to_end(&mut bytes)
             } else {
-                std::fs::File::open(path).and_then(|source| source.take(limit_bytes).read_to_end(&mut bytes))
+                std::fs::File::open(path)
+                    .and_then(|source| source.take(limit_bytes).read_to_end(&mut bytes))
             };
             loaded.map_err(|source| ReadError::Io { file: file.to_owned(), source })?;
             input.append(bytes.into(), file, options)?;
@@ -175,12 +184,17 @@ impl<'a> Input<'a> {
 
     /// Returns how much more text fits in the memory limit.
     fn remaining_bytes(&self, options: &ReadOptions) -> usize {
-        options
-            .memory_limit_bytes
-            .map_or(usize::MAX, |limit| (limit / MEMORY_PER_TEXT_BYTE).saturating_sub(self.text.len()))
+        options.memory_limit_bytes.map_or(usize::MAX, |limit| {
+            (limit / MEMORY_PER_TEXT_BYTE).saturating_sub(self.text.len())
+        })
     }
 
-    fn append(&mut self, bytes: Cow<'a, [u8]>, file: &Path, options: &ReadOptions) -> Result<(), ReadError> {
+    fn append(
+        &mut self,
+        bytes: Cow<'a, [u8]>,
+        file: &Path,
+        options: &ReadOptions,
+    ) -> Result<(), ReadError> {
         let file = file.to_owned();
         let too_large = || ReadError::TooLarge {
             file: file.clone(),
@@ -189,13 +203,14 @@ impl<'a> Input<'a> {
         if bytes.len() > self.remaining_bytes(options) {
             return Err(too_large());
         }
-        let text = unpack(bytes, &file, self.remaining_bytes(options)).map_err(|error| match error {
-            UnpackError::TooLarge => too_large(),
-            UnpackError::Malformed(message) => ReadError::Malformed {
-                location: Location { file: file.clone(), line: 1, column: 1, offset: 0 },
-                message,
-            },
-        })?;
+        let text =
+            unpack(bytes, &file, self.remaining_bytes(options)).map_err(|error| match error {
+                UnpackError::TooLarge => too_large(),
+                UnpackError::Malformed(message) => ReadError::Malformed {
+                    location: Location { file: file.clone(), line: 1, column: 1, offset: 0 },
+                    message,
+                },
+            })?;
         let start = self.text.len();
         if start == 0 {
             self.text = text;
@@ -214,7 +229,8 @@ impl<'a> Input<'a> {
         self.read_with_origins(options).map(|(report, _)| report)
     }
 
-    /// Returns the offset of the record that the event with this index comes from. Parses the files again.
+    /// Returns the offset of the record that the event with this index comes from. Parses the files
+    /// again.
     #[must_use]
     pub fn offset_of_event(&self, index: u64, options: &ReadOptions) -> Option<usize> {
         let (report, origins) = self.read_with_origins(options).ok()?;
@@ -222,27 +238,34 @@ impl<'a> Input<'a> {
         Some(origins.get(position)?.offset)
     }
 
-    fn read_with_origins(&self, options: &ReadOptions) -> Result<(ReadReport, Vec<Origin>), ReadError> {
+    fn read_with_origins(
+        &self,
+        options: &ReadOptions,
+    ) -> Result<(ReadReport, Vec<Origin>), ReadError> {
         let used = Used::default();
         let mut reader = Reader::new(self, options, &used);
         let mut format = options.format;
         for (file, range) in &self.files {
             reader.open(range.clone());
-            let detected = format.map_or_else(|| detect(&self.text[reader.range.clone()], file), Ok);
             let detected =
-                detected.map_err(|message| ReadError::UnknownFormat { file: file.clone(), message })?;
+                format.map_or_else(|| detect(&self.text[reader.range.clone()], file), Ok);
+            let detected = detected
+                .map_err(|message| ReadError::UnknownFormat { file: file.clone(), message })?;
             format = Some(detected);
             if let Err(error) = detected.read(&mut reader)
                 && reader.unknown.is_none()
             {
-                return Err(if reader.has_refused { self.refused(error) } else { self.syntax_error(error) });
+                return Err(if reader.has_refused {
+                    self.refused(error)
+                } else {
+                    self.syntax_error(error)
+                });
             }
         }
         let format = format.unwrap_or(Format::JsonLines);
         if reader.unknown.is_none() {
-            reader.check_pipe(format).map_err(|Diagnostic { offset, message }| ReadError::Malformed {
-                location: self.location(offset),
-                message,
+            reader.check_pipe(format).map_err(|Diagnostic { offset, message }| {
+                ReadError::Malformed { location: self.location(offset), message }
             })?;
         }
         let order_by = reader.finish(format);
@@ -258,7 +281,8 @@ impl<'a> Input<'a> {
                 problem,
             })?;
         }
-        let warning = |Diagnostic { offset, message }| Warning { location: self.location(offset), message };
+        let warning =
+            |Diagnostic { offset, message }| Warning { location: self.location(offset), message };
         let report = ReadReport {
             lines_are_events: self.files.len() == 1 && self.lines_are_events(&raw),
             history: History::from_validated(raw.events).ordered_by(order_by).with_source(source),
@@ -269,7 +293,8 @@ impl<'a> Input<'a> {
     }
 
     fn lines_are_events(&self, raw: &RawEvents) -> bool {
-        let starts = std::iter::once(0).chain(memchr_iter(b'\n', &self.text).map(|newline| newline + 1));
+        let starts =
+            std::iter::once(0).chain(memchr_iter(b'\n', &self.text).map(|newline| newline + 1));
         let mut lines = (0..).zip(starts);
         raw.events
             .iter()
@@ -281,8 +306,8 @@ impl<'a> Input<'a> {
         ReadError::Record { location: self.location(offset), message }
     }
 
-    /// Converts a parser's error. If it is in the last of several lines, and that line has no line break, adds a hint that the file may be
-    /// truncated.
+    /// Converts a parser's error. If it is in the last of several lines, and that line has no line
+    /// break, adds a hint that the file may be truncated.
     fn syntax_error(&self, mut error: Diagnostic) -> ReadError {
         let last_line = memrchr(b'\n', &self.text).map_or(0, |newline| newline + 1);
         if (1..self.text.len()).contains(&last_line) && error.offset >= last_line {
@@ -294,8 +319,13 @@ impl<'a> Input<'a> {
     /// Returns the position of a byte of the text.
     #[must_use]
     pub fn location(&self, offset: usize) -> Location {
-        let (file, range) =
-            self.files.iter().rev().find(|(_, range)| range.start <= offset).cloned().unwrap_or_default();
+        let (file, range) = self
+            .files
+            .iter()
+            .rev()
+            .find(|(_, range)| range.start <= offset)
+            .cloned()
+            .unwrap_or_default();
         let before = &self.text[range.start..offset.min(range.end)];
         let line = &before[memrchr(b'\n', before).map_or(0, |newline| newline + 1)..];
         let characters = line.iter().filter(|byte| **byte & 0xc0 != 0x80).count();
@@ -359,7 +389,8 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Selects the history within a file, skipping leading comments and an object around the records.
+    /// Selects the history within a file, skipping leading comments and an object around the
+    /// records.
     fn open(&mut self, file: Range<usize>) {
         let start = file.start + start_of_content(&self.text[file.clone()]);
         self.range = start..file.end;
@@ -375,8 +406,8 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Returns the input from its very beginning to the end of `range`, as UTF-8. Offsets in the result are therefore offsets in the whole
-    /// input.
+    /// Returns the input from its very beginning to the end of `range`, as UTF-8. Offsets in the
+    /// result are therefore offsets in the whole input.
     pub(crate) fn utf8(&self) -> Result<&'a str, Diagnostic> {
         std::str::from_utf8(&self.text[..self.range.end])
             .map_err(|error| Diagnostic::new(error.valid_up_to(), "expected UTF-8"))
@@ -393,11 +424,16 @@ impl<'a> Reader<'a> {
         self.raw.push(event, Origin { offset, recorded });
     }
 
-    pub(crate) fn push_event(&mut self, mut foreign: ForeignEvent, offset: usize) -> Result<(), Diagnostic> {
+    pub(crate) fn push_event(
+        &mut self,
+        mut foreign: ForeignEvent,
+        offset: usize,
+    ) -> Result<(), Diagnostic> {
         if let Some(time @ Time::Fraction(..)) = foreign.time {
             self.fractions.push((self.raw.events.len(), time));
         }
-        self.source.lacks_clients |= foreign.process.is_none() && foreign.kind != Some(EventKind::Info);
+        self.source.lacks_clients |=
+            foreign.process.is_none() && foreign.kind != Some(EventKind::Info);
         foreign.process.get_or_insert(Process::Client(self.files.len() as u64 - 1));
         let may_be_too_deep = foreign.may_be_too_deep;
         let recorded = foreign.recorded;
@@ -440,7 +476,8 @@ impl<'a> Reader<'a> {
         if self.operations > 0 && self.raw.events.len() != 2 * self.operations {
             return Err(self.refuse(
                 offset,
-                "expected all records to be events, or all to be operations with a start and an end",
+                "expected all records to be events, or all to be operations with a start and an \
+                 end",
             ));
         }
         Ok(())
@@ -461,7 +498,8 @@ impl<'a> Reader<'a> {
         self.warnings.push(Diagnostic::new(offset, message));
     }
 
-    /// Makes the extra field `result` the value of each success that has no other. Our recorders write a counter's total in that way.
+    /// Makes the extra field `result` the value of each success that has no other. Our recorders
+    /// write a counter's total in that way.
     fn apply_results(&mut self) {
         for (event, origin) in self.raw.events.iter_mut().zip(&mut self.raw.origins) {
             if event.kind == EventKind::Ok
@@ -478,9 +516,10 @@ impl<'a> Reader<'a> {
     fn finish(&mut self, format: Format) -> Result<OrderBy, Diagnostic> {
         let options = self.options;
         self.source.format = Some(format);
-        let embedded = self.source.extract(if self.has_extras { &mut self.raw.events } else { &mut [] });
-        let keeps_extras =
-            self.is_verbatim || (embedded.has_metadata || options.keep_fields) && options.fields.is_empty();
+        let embedded =
+            self.source.extract(if self.has_extras { &mut self.raw.events } else { &mut [] });
+        let keeps_extras = self.is_verbatim
+            || (embedded.has_metadata || options.keep_fields) && options.fields.is_empty();
         if matches!(format, Format::JsonLines | Format::Edn) && self.has_extras && !keeps_extras {
             self.apply_extras(if embedded.has_metadata { Format::Edn } else { format })?;
         } else if format == Format::JsonLines
@@ -509,11 +548,15 @@ impl<'a> Reader<'a> {
             self.rename_functions();
         }
         self.check_options_apply()?;
-        self.source.untimed += self.raw.events.iter().filter(|event| event.time_ns == MISSING).count() as u64;
+        self.source.untimed +=
+            self.raw.events.iter().filter(|event| event.time_ns == MISSING).count() as u64;
         let lacks_invocations = format != Format::JsonLines
             && normalize::add_invocations(&mut self.raw, self.source.lacks_clients);
         self.source.lacks_real_time |= lacks_invocations;
-        if format == Format::Edn && !self.is_verbatim && normalize::is_porcupine_kv_log(&self.raw.events) {
+        if format == Format::Edn
+            && !self.is_verbatim
+            && normalize::is_porcupine_kv_log(&self.raw.events)
+        {
             self.source.initial.get_or_insert_with(|| "".into());
         }
         self.split_keys(format)?;
@@ -526,13 +569,21 @@ impl<'a> Reader<'a> {
             self.source.assumptions.extend(normalize::remove_remarks(&mut self.raw));
         }
         self.interpret_results()?;
-        Ok(if embedded.is_ordered_by_time { options.order_by.unwrap_or(OrderBy::Time) } else { order_by })
+        Ok(if embedded.is_ordered_by_time {
+            options.order_by.unwrap_or(OrderBy::Time)
+        } else {
+            order_by
+        })
     }
 
     /// Applies the extra fields of the clients' events.
     fn apply_extras(&mut self, format: Format) -> Result<(), Diagnostic> {
-        let mut processes =
-            self.raw.events.iter().map(|event| &event.process).filter(|process| process.is_client());
+        let mut processes = self
+            .raw
+            .events
+            .iter()
+            .map(|event| &event.process)
+            .filter(|process| process.is_client());
         let first = processes.next();
         let has_processes =
             first != Some(&Process::Client(0)) || processes.any(|process| Some(process) != first);
@@ -543,35 +594,46 @@ impl<'a> Reader<'a> {
             if event.process.is_client() && !event.extra().is_empty() {
                 let unknown = interpreter.apply_extras(event, recorded, has_processes);
                 self.functions.insert(event.f.clone());
-                self.add_unknown(unknown.map_err(|message| Diagnostic { offset, message })?, offset);
+                self.add_unknown(
+                    unknown.map_err(|message| Diagnostic { offset, message })?,
+                    offset,
+                );
             }
         }
         // An extra field may have named the clients.
-        let is_named = |event: &Event| event.process.is_client() && event.process != Process::Client(0);
+        let is_named =
+            |event: &Event| event.process.is_client() && event.process != Process::Client(0);
         self.source.lacks_clients &= has_processes || !self.raw.events.iter().any(is_named);
         Ok(())
     }
 
-    /// Fails if the program that wrote into a pipe may have died. Nothing else tells that to the end of a pipeline.
+    /// Fails if the program that wrote into a pipe may have died. Nothing else tells that to the
+    /// end of a pipeline.
     fn check_pipe(&mut self, format: Format) -> Result<(), Diagnostic> {
         let has_brackets =
             matches!(format, Format::JsonLines | Format::Json | Format::Porcupine | Format::Edn);
-        if self.is_piped && (self.raw.events.is_empty() || !has_brackets && !self.text.ends_with(b"\n")) {
-            let message = "the input has no operations, or ends within a line. Check whether the program that writes it has failed";
+        if self.is_piped
+            && (self.raw.events.is_empty() || !has_brackets && !self.text.ends_with(b"\n"))
+        {
+            let message = "the input has no operations, or ends within a line. Check whether the \
+                program that writes it has failed";
             return Err(Diagnostic::new(self.text.len(), message));
         }
         if self.is_piped && !self.text[self.range.clone()].trim_ascii_start().starts_with(b"[") {
-            // These are what filters print, and a filter fails between two lines. Other formats are copied in blocks.
+            // These are what filters print, and a filter fails between two lines. Other formats are
+            // copied in blocks.
             let is_by_labrys =
                 format == Format::JsonLines && self.text.starts_with(br#"{"index":0,"time_ns":"#);
             if matches!(format, Format::JsonLines | Format::Json | Format::Csv) && !is_by_labrys {
-                let message = "separate lines from a pipe do not show whether the program that writes them has failed. Print one JSON \
-                               array, or save the lines in a file and check that";
+                let message = "separate lines from a pipe do not show whether the program that \
+                    writes them has failed. Print one JSON array, or save the lines in a file and \
+                    check that";
                 return Err(Diagnostic::new(self.text.len(), message));
             }
-            self.source
-                .assumptions
-                .push("the pipe gave the whole history; only an array would show a missing end".to_owned());
+            self.source.assumptions.push(
+                "the pipe gave the whole history; only an array would show a missing end"
+                    .to_owned(),
+            );
         } else if format == Format::Csv && !self.text.ends_with(b"\n") {
             self.warn(self.text.len(), "the last row has no line break, so it may be cut off");
         }
@@ -585,7 +647,8 @@ impl<'a> Reader<'a> {
                 "operations with a start and an end are ordered by time. Remove --order-by record",
             ));
         }
-        check_comparable(self.raw.times(&self.fractions)).map_err(|message| self.raw.error_at(0, message))?;
+        check_comparable(self.raw.times(&self.fractions))
+            .map_err(|message| self.raw.error_at(0, message))?;
         self.raw.scale_times(&self.fractions);
         intervals::arrange(&mut self.raw, &self.files, &mut self.source)
     }
@@ -593,7 +656,8 @@ impl<'a> Reader<'a> {
     fn rename_functions(&mut self) {
         let renamed = |name: &Text| (name.clone(), functions::mapped(name, self.options).into());
         let names: FxHashMap<Text, Text> = self.functions.iter().map(renamed).collect();
-        if self.is_verbatim && self.options.functions.is_empty() || names.iter().all(|(old, new)| old == new)
+        if self.is_verbatim && self.options.functions.is_empty()
+            || names.iter().all(|(old, new)| old == new)
         {
             return;
         }
@@ -603,17 +667,24 @@ impl<'a> Reader<'a> {
         self.functions.extend(names.into_values());
     }
 
-    /// Fails if the user mapped a field or a function that the file does not have, or to a field that nothing reads.
+    /// Fails if the user mapped a field or a function that the file does not have, or to a field
+    /// that nothing reads.
     fn check_options_apply(&self) -> Result<(), Diagnostic> {
-        let is_read =
-            |to: &str| crate::is_field_name(to) || self.options.model_reads(to) || self.options.keep_fields;
+        let is_read = |to: &str| {
+            crate::is_field_name(to) || self.options.model_reads(to) || self.options.keep_fields
+        };
         if let Some((from, to)) = self.options.fields.iter().find(|(_, to)| !is_read(to)) {
             let from = visible(from);
             let to = visible(to);
-            return Err(Diagnostic::new(0, format!("--field {from}={to} needs a --model that reads `{to}`")));
+            return Err(Diagnostic::new(
+                0,
+                format!("--field {from}={to} needs a --model that reads `{to}`"),
+            ));
         }
         let used = self.used.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
-        for (option, names) in [("field", &self.options.fields), ("function", &self.options.functions)] {
+        for (option, names) in
+            [("field", &self.options.fields), ("function", &self.options.functions)]
+        {
             if let Some(name) = names.keys().find(|name| {
                 !used
                     .iter()
@@ -621,7 +692,8 @@ impl<'a> Reader<'a> {
                     .any(|it| it == *name || functions::standard(it) == Some(name))
             }) {
                 let message = format!(
-                    "--{option} {0}=… does nothing: the file has no {option} `{0}` that can be mapped",
+                    "--{option} {0}=… does nothing: the file has no {option} `{0}` that can be \
+                     mapped",
                     visible(name)
                 );
                 return Err(Diagnostic::new(0, message));
@@ -632,13 +704,17 @@ impl<'a> Reader<'a> {
 
     fn split_keys(&mut self, format: Format) -> Result<(), Diagnostic> {
         // Labrys's own format has a field for the key, so a pair there is just a value.
-        let is_detected =
-            || format != Format::JsonLines && !self.is_verbatim && keys::must_be_split(&self.raw.events);
+        let is_detected = || {
+            format != Format::JsonLines
+                && !self.is_verbatim
+                && keys::must_be_split(&self.raw.events)
+        };
         if !self.options.independent.unwrap_or_else(is_detected) {
             return Ok(());
         }
         self.source.assumptions.push(keys::ASSUMPTION.to_owned());
-        keys::split(&mut self.raw.events).map_err(|(position, message)| self.raw.error_at(position, message))
+        keys::split(&mut self.raw.events)
+            .map_err(|(position, message)| self.raw.error_at(position, message))
     }
 
     fn sort_by_time(&mut self) -> Result<OrderBy, Diagnostic> {
@@ -648,7 +724,8 @@ impl<'a> Reader<'a> {
                 && self.raw.events.iter().any(|event| event.process != first.process);
         }
         if !self.source.lacks_real_time && self.raw.has_coarse_clock() {
-            let assumption = "operations that touch in time are concurrent. The clock is so coarse that many do, which can hide violations";
+            let assumption = "operations that touch in time are concurrent. The clock is so \
+                coarse that many do, which can hide violations";
             self.source.assumptions.push(assumption.to_owned());
         }
         Ok(order_by)
@@ -666,13 +743,18 @@ impl<'a> Reader<'a> {
             }
             return Ok(());
         }
-        if !options.keep_fields && (self.functions.contains("get") || self.functions.contains("put")) {
+        if !options.keep_fields
+            && (self.functions.contains("get") || self.functions.contains("put"))
+        {
             normalize::rename_accessors(&mut self.raw.events);
         }
         let shapes = completions::match_all(&mut self.raw, options)?;
         shapes.check()?;
         self.source.missing = shapes.missing();
-        if !options.literal && self.functions.contains("drain") && drain::expand_drains(&mut self.raw)? {
+        if !options.literal
+            && self.functions.contains("drain")
+            && drain::expand_drains(&mut self.raw)?
+        {
             self.source.has_drain = true;
             self.source.assumptions.push("a drain dequeued its values in any order".to_owned());
         }

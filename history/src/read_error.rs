@@ -53,7 +53,8 @@ pub enum ReadError {
     /// The content is in no known format.
     #[error("{}: {message}; the formats are {}", file.display(), Format::names(Format::ALL))]
     UnknownFormat { file: PathBuf, message: String },
-    /// Reading would exceed [`ReadOptions::memory_limit_bytes`](crate::ReadOptions::memory_limit_bytes).
+    /// Reading would exceed
+    /// [`ReadOptions::memory_limit_bytes`](crate::ReadOptions::memory_limit_bytes).
     #[error("{}: reading it needs more than the memory limit of {} MiB. Raise --memory-limit", file.display(), limit_bytes.div_ceil(1 << 20))]
     TooLarge { file: PathBuf, limit_bytes: usize },
     /// The content violates its format.

@@ -1,15 +1,16 @@
 //! [`Recorder`]: appends events to a file as they happen, from many threads.
 //!
-//! An event gets its index, its timestamp and its place in the buffer under one lock, so all three orders agree. A
-//! background thread flushes the buffer with one `write` at least every [`FLUSH_INTERVAL_MS`] milliseconds, and
-//! whenever it is large. Flushed events survive SIGKILL, although the last line may be torn; readers tolerate that.
-//! They do not survive a power failure: only [`Recorder::finish`] syncs.
+//! An event gets its index, its timestamp and its place in the buffer under one lock, so all three
+//! orders agree. A background thread flushes the buffer with one `write` at least every
+//! [`FLUSH_INTERVAL_MS`] milliseconds, and whenever it is large. Flushed events survive SIGKILL,
+//! although the last line may be torn; readers tolerate that. They do not survive a power failure:
+//! only [`Recorder::finish`] syncs.
 //!
-//! Memory is bounded: `record` blocks while [`BUFFER_LIMIT_BYTES`] are unwritten. The first I/O error is sticky, and
-//! every later call returns it.
+//! Memory is bounded: `record` blocks while [`BUFFER_LIMIT_BYTES`] are unwritten. The first I/O
+//! error is sticky, and every later call returns it.
 //!
-//! `record` is synchronous and O(length of the line). It takes well under a microsecond unless the disk is behind, so
-//! async tasks may call it.
+//! `record` is synchronous and O(length of the line). It takes well under a microsecond unless the
+//! disk is behind, so async tasks may call it.
 
 use std::fmt;
 use std::fs::{File, OpenOptions};
@@ -24,7 +25,8 @@ use thiserror::Error;
 use crate::validate::Validator;
 use crate::{Clock, Draft, Event, Problem};
 
-/// The flush interval. An event should reach the file within 100 ms, and half of that is left for the write itself.
+/// The flush interval. An event should reach the file within 100 ms, and half of that is left for
+/// the write itself.
 const FLUSH_INTERVAL_MS: u64 = 50;
 /// The buffer size that triggers an immediate flush.
 const BUFFER_HIGH_WATER_BYTES: usize = 256 * 1024;
@@ -97,13 +99,17 @@ struct State {
 
 struct Output {
     sink: Box<dyn Sink>,
-    /// The buffer being written. It is swapped with the state's buffer, so that neither is reallocated.
+    /// The buffer being written. It is swapped with the state's buffer, so that neither is
+    /// reallocated.
     writing: Vec<u8>,
 }
 
 impl Recorder {
     /// Creates a recorder for a new file. Fails if `path` exists.
-    pub fn create(path: impl AsRef<Path>, clock: impl Clock + 'static) -> Result<Recorder, RecordError> {
+    pub fn create(
+        path: impl AsRef<Path>,
+        clock: impl Clock + 'static,
+    ) -> Result<Recorder, RecordError> {
         let path = path.as_ref();
         let file = OpenOptions::new().append(true).create_new(true).open(path);
         let file = file.map_err(|error| io_error(path, "create", error))?;
@@ -134,7 +140,8 @@ impl Recorder {
 
     /// Assigns the next index and the current time to an event, records it, and returns it.
     ///
-    /// Record an invocation before sending any of the request, and a completion after receiving the whole response.
+    /// Record an invocation before sending any of the request, and a completion after receiving the
+    /// whole response.
     pub fn record(&self, draft: Draft) -> Result<Event, RecordError> {
         let mut state = lock(&self.shared.state);
         while state.buffer.len() >= BUFFER_LIMIT_BYTES && state.failure.is_none() {
@@ -146,20 +153,22 @@ impl Recorder {
         let length_before = state.buffer.len();
         state.append(&event)?;
         if length_before == 0
-            || length_before < BUFFER_HIGH_WATER_BYTES && state.buffer.len() >= BUFFER_HIGH_WATER_BYTES
+            || length_before < BUFFER_HIGH_WATER_BYTES
+                && state.buffer.len() >= BUFFER_HIGH_WATER_BYTES
         {
             self.shared.wake.notify_one();
         }
         Ok(event)
     }
 
-    /// Writes all recorded events to the file now. The next call of another method reports any error.
+    /// Writes all recorded events to the file now. The next call of another method reports any
+    /// error.
     pub fn flush(&self) {
         self.shared.flush();
     }
 
-    /// Flushes and syncs the file. Afterwards `record` fails, and calling `finish` again returns the same result. Dropping the
-    /// recorder also flushes, but cannot report errors.
+    /// Flushes and syncs the file. Afterwards `record` fails, and calling `finish` again returns
+    /// the same result. Dropping the recorder also flushes, but cannot report errors.
     pub fn finish(&self) -> Result<(), RecordError> {
         self.stop();
         self.shared.flush();
@@ -216,11 +225,14 @@ impl Shared {
     /// The flusher's main loop.
     fn flush_until_finished(&self) {
         loop {
-            let idle = |state: &mut State| !state.finished && state.buffer.len() < BUFFER_HIGH_WATER_BYTES;
+            let idle =
+                |state: &mut State| !state.finished && state.buffer.len() < BUFFER_HIGH_WATER_BYTES;
             let interval = Duration::from_millis(FLUSH_INTERVAL_MS);
             let is_empty = |state: &mut State| !state.finished && state.buffer.is_empty();
-            let state =
-                self.wake.wait_while(lock(&self.state), is_empty).unwrap_or_else(PoisonError::into_inner);
+            let state = self
+                .wake
+                .wait_while(lock(&self.state), is_empty)
+                .unwrap_or_else(PoisonError::into_inner);
             let waited = self.wake.wait_timeout_while(state, interval, idle);
             let finished = waited.unwrap_or_else(PoisonError::into_inner).0.finished;
             self.flush();
@@ -230,7 +242,8 @@ impl Shared {
         }
     }
 
-    /// Writes the buffer. Nothing is written after an error, because a torn line must stay the last one.
+    /// Writes the buffer. Nothing is written after an error, because a torn line must stay the last
+    /// one.
     fn flush(&self) {
         let mut output = lock(&self.output);
         let Output { sink, writing } = &mut *output;
@@ -269,7 +282,8 @@ fn io_error(path: &Path, what: &'static str, error: io::Error) -> RecordError {
     RecordError::Io { path: path.to_owned(), what, source: Arc::new(error) }
 }
 
-/// Locks `mutex`, and ignores poisoning: the state is updated last, so a panic cannot leave it inconsistent.
+/// Locks `mutex`, and ignores poisoning: the state is updated last, so a panic cannot leave it
+/// inconsistent.
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -1,7 +1,8 @@
 //! Operations of one function must be recorded alike.
 //!
-//! If some say that they succeeded and others say nothing, the silence may be a `false` that Go or Protocol Buffers left out, or the null
-//! with which Redis refuses a `SET NX`. Nothing is inferred from that: the file is refused.
+//! If some say that they succeeded and others say nothing, the silence may be a `false` that Go or
+//! Protocol Buffers left out, or the null with which Redis refuses a `SET NX`. Nothing is inferred
+//! from that: the file is refused.
 
 use std::collections::BTreeMap;
 
@@ -37,7 +38,8 @@ struct Shape {
     echo: Presence,
     /// The offset of the first update whose `result` is a number that equals its argument.
     possible_total: Option<usize>,
-    /// By the model's fields that the operation has, one bit for each. A conditional write may be acknowledged although a plain one is not.
+    /// By the model's fields that the operation has, one bit for each. A conditional write may be
+    /// acknowledged although a plain one is not.
     acknowledgements: BTreeMap<u32, Presence>,
 }
 
@@ -57,7 +59,9 @@ pub(crate) fn says_ok(value: &Value) -> bool {
 
 pub(crate) fn ambiguous_total(f: &str) -> String {
     format!(
-        "this {f} returned its own argument. If it returns nothing, record null as the result. If that number is a counter's new value, call it {f}-and-get, or add --function {f}={f}-and-get"
+        "this {f} returned its own argument. If it returns nothing, record null as the result. If \
+         that number is a counter's new value, call it {f}-and-get, or add --function \
+         {f}={f}-and-get"
     )
 }
 
@@ -66,7 +70,10 @@ fn is_empty(value: &Value) -> bool {
 }
 
 fn model_fields(invocation: &Event, options: &ReadOptions) -> u32 {
-    let set = invocation.extra().iter().filter(|(_, value)| !is_empty(value) && *value != Value::Bool(false));
+    let set = invocation
+        .extra()
+        .iter()
+        .filter(|(_, value)| !is_empty(value) && *value != Value::Bool(false));
     let positions = set.filter_map(|(name, _)| {
         options.model_fields.iter().position(|it| crate::options::is_same_name(it, name))
     });
@@ -118,8 +125,12 @@ impl Shapes {
             self.no_expected.add(!recorded.expected, origin);
         }
         if !(stores_argument(f) || matches!(&**f, "create" | "acquire")) {
-            let only_writes = f == "txn" && crate::MicroOp::all_in(argument).all(|step| step.f != "r");
-            if !is_update(f) && !only_writes && recorded.result && (recorded.result_field || !result.is_nil())
+            let only_writes =
+                f == "txn" && crate::MicroOp::all_in(argument).all(|step| step.f != "r");
+            if !is_update(f)
+                && !only_writes
+                && recorded.result
+                && (recorded.result_field || !result.is_nil())
             {
                 shape.result_field.add(recorded.result_field, origin);
             }
@@ -129,8 +140,9 @@ impl Shapes {
         if !is_empty(argument) && (is_echo || is_empty(result)) {
             shape.echo.add(is_echo && recorded.result_field, origin);
         }
-        let acknowledges =
-            says_ok(result) || *result == Value::Bool(true) || f == "acquire" && result.as_int().is_some();
+        let acknowledges = says_ok(result)
+            || *result == Value::Bool(true)
+            || f == "acquire" && result.as_int().is_some();
         if acknowledges != is_echo || is_empty(result) {
             shape
                 .acknowledgements
@@ -142,7 +154,8 @@ impl Shapes {
 
     /// Fails at the first operation that lacks what another one has.
     pub(crate) fn check(&self) -> Result<(), Diagnostic> {
-        let silent = "returned nothing, although others were acknowledged. Record the outcome of each";
+        let silent =
+            "returned nothing, although others were acknowledged. Record the outcome of each";
         let mut rules = vec![(
             "write",
             self.no_expected,
@@ -156,14 +169,35 @@ impl Shapes {
                 return Err(Diagnostic::new(offset, ambiguous_total(f)));
             }
             rules.extend([
-                (&**f, shape.success, "has no status, although others say that they succeeded. Record the outcome of each"),
-                (f, shape.late_argument, "may have taken effect, but has no argument. Record that in the invocation"),
-                (f, shape.result_field, "has no `result`, although others have one. Record it, as null if there is none"),
-                (f, shape.echo, "returned nothing, and another returned its argument, which may be the previous value. Leave out that result"),
+                (
+                    &**f,
+                    shape.success,
+                    "has no status, although others say that they succeeded. Record the outcome \
+                     of each",
+                ),
+                (
+                    f,
+                    shape.late_argument,
+                    "may have taken effect, but has no argument. Record that in the invocation",
+                ),
+                (
+                    f,
+                    shape.result_field,
+                    "has no `result`, although others have one. Record it, as null if there is \
+                     none",
+                ),
+                (
+                    f,
+                    shape.echo,
+                    "returned nothing, and another returned its argument, which may be the \
+                     previous value. Leave out that result",
+                ),
             ]);
             for (fields, presence) in &shape.acknowledgements {
-                let is_seen =
-                    shape.acknowledgements.iter().any(|(fewer, it)| it.is_seen && fewer & !fields == 0);
+                let is_seen = shape
+                    .acknowledgements
+                    .iter()
+                    .any(|(fewer, it)| it.is_seen && fewer & !fields == 0);
                 rules.push((f, Presence { is_seen, ..*presence }, silent));
             }
             // No model sees a drain, only its dequeues.
@@ -188,7 +222,8 @@ impl Shapes {
     pub(crate) fn missing(&self) -> Vec<(usize, Text, Part)> {
         let mut missing = Vec::new();
         for (f, shape) in &self.functions {
-            missing.extend(shape.argument.lacking.map(|offset| (offset, f.clone(), Part::Argument)));
+            missing
+                .extend(shape.argument.lacking.map(|offset| (offset, f.clone(), Part::Argument)));
             missing.extend(shape.result.lacking.map(|offset| (offset, f.clone(), Part::Result)));
         }
         missing.sort_unstable();

@@ -2,7 +2,8 @@
 
 use crate::{Event, Format, History, Notation, OrderBy, Text, Value};
 
-/// What a reader learned about a history besides its events. The default describes a history that was recorded in this process.
+/// What a reader learned about a history besides its events. The default describes a history that
+/// was recorded in this process.
 #[derive(Clone, Debug, Default)]
 pub struct Source {
     /// The format of the file.
@@ -13,20 +14,24 @@ pub struct Source {
     pub untimed: u64,
     /// Whether the file has times without a unit, so that durations are a guess.
     pub lacks_time_unit: bool,
-    /// Whether the file gives only the order within each process. All processes are then concurrent.
+    /// Whether the file gives only the order within each process. All processes are then
+    /// concurrent.
     pub lacks_real_time: bool,
-    /// Whether the file leaves open which operations are those of one client. The processes then only pair invocations with completions.
+    /// Whether the file leaves open which operations are those of one client. The processes then
+    /// only pair invocations with completions.
     pub lacks_clients: bool,
     /// Whether the file has a `drain`, with which a test of a queue ends.
     pub has_drain: bool,
     /// Whether the order of the lines contradicts the times, and nothing says which is right.
     pub is_order_ambiguous: bool,
-    /// Parts of the input that could not be represented, one sentence each. If there are any, the verdict cannot be `valid`.
+    /// Parts of the input that could not be represented, one sentence each. If there are any, the
+    /// verdict cannot be `valid`.
     pub omissions: Vec<String>,
     /// What the reader assumed, one sentence each.
     pub assumptions: Vec<String>,
-    /// The parts that operations lack, for the checker to refuse if the model needs them: the offset of the first such record in the
-    /// text, its function, and the part. Its event has nil or the argument in that place.
+    /// The parts that operations lack, for the checker to refuse if the model needs them: the
+    /// offset of the first such record in the text, its function, and the part. Its event has nil
+    /// or the argument in that place.
     pub missing: Vec<(usize, Text, Part)>,
 }
 
@@ -39,26 +44,36 @@ pub enum Part {
     Result,
 }
 
-/// Name of the extra field that holds a [`Source`] in a file. When a history is converted to another format, this field is added to its
-/// first client event. Other programs ignore the field.
+/// Name of the extra field that holds a [`Source`] in a file. When a history is converted to
+/// another format, this field is added to its first client event. Other programs ignore the field.
 const FIELD: &str = "labrys-source";
 
 impl History {
-    /// Returns the notation of the history's file, in which messages should show its values. A run has that of its `history.jsonl`, even
-    /// before the file is written.
+    /// Returns the notation of the history's file, in which messages should show its values. A run
+    /// has that of its `history.jsonl`, even before the file is written.
     #[must_use]
     pub fn notation(&self) -> Notation {
         match self.source().format {
-            Some(Format::JsonLines | Format::Json | Format::Csv | Format::Porcupine) => Notation::Json,
-            None if self.events().first().into_iter().chain(self.events().last()).any(Event::marks_run) => {
+            Some(Format::JsonLines | Format::Json | Format::Csv | Format::Porcupine) => {
                 Notation::Json
             }
-            Some(Format::Edn | Format::JepsenLog | Format::Awdit | Format::Plume) | None => Notation::Edn,
+            None if self
+                .events()
+                .first()
+                .into_iter()
+                .chain(self.events().last())
+                .any(Event::marks_run) =>
+            {
+                Notation::Json
+            }
+            Some(Format::Edn | Format::JepsenLog | Format::Awdit | Format::Plume) | None => {
+                Notation::Edn
+            }
         }
     }
 
-    /// Stores the history's `Source` as an extra field of its first operation, so that a file written from this history gets the same
-    /// verdict.
+    /// Stores the history's `Source` as an extra field of its first operation, so that a file
+    /// written from this history gets the same verdict.
     #[must_use]
     pub fn with_embedded_source(self) -> History {
         let source = self.source();
@@ -87,13 +102,14 @@ impl History {
     }
 }
 
-/// Flags that are stored in the `labrys-source` field but are not part of `Source`. They tell the reader how to read the converted file.
+/// Flags that are stored in the `labrys-source` field but are not part of `Source`. They tell the
+/// reader how to read the converted file.
 #[derive(Default)]
 pub(crate) struct Embedded {
     /// Whether the original history was ordered by its timestamps rather than by its lines.
     pub(crate) is_ordered_by_time: bool,
-    /// Whether the original file had non-standard fields. These fields were accepted before the conversion, so the reader
-    /// accepts them again, as metadata.
+    /// Whether the original file had non-standard fields. These fields were accepted before the
+    /// conversion, so the reader accepts them again, as metadata.
     pub(crate) has_metadata: bool,
 }
 
@@ -107,7 +123,8 @@ impl Source {
             self.lacks_real_time |= stored.get("lacks-real-time").is_some();
             self.lacks_clients |= stored.get("lacks-clients").is_some();
             self.has_drain |= stored.get("has-drain").is_some();
-            let omissions = stored.get("omissions").and_then(Value::as_sequence).unwrap_or_default();
+            let omissions =
+                stored.get("omissions").and_then(Value::as_sequence).unwrap_or_default();
             self.omissions.extend(omissions.iter().filter_map(Value::as_text).map(str::to_owned));
             embedded.is_ordered_by_time |= stored.get("ordered-by-time").is_some();
             embedded.has_metadata |= stored.get("has-metadata").is_some();

@@ -10,23 +10,26 @@ use crate::event::MISSING;
 pub(crate) enum Time {
     /// An integer.
     Whole(u64),
-    /// A non-negative number: its integer part, and the rest. One `f64` would round a Unix time to 240 ns, and so order fewer operations.
+    /// A non-negative number: its integer part, and the rest. One `f64` would round a Unix time to
+    /// 240 ns, and so order fewer operations.
     Fraction(u64, f64),
 }
 
 /// The description of a timestamp in error messages.
-pub(crate) const EXPECTED: &str =
-    "a time: an integer of nanoseconds, a fraction of seconds, or a date such as \"2026-01-05T10:00:00.5Z\"";
+pub(crate) const EXPECTED: &str = "a time: an integer of nanoseconds, a fraction of seconds, or a \
+    date such as \"2026-01-05T10:00:00.5Z\"";
 
 impl Time {
-    /// Parses a timestamp. Returns `Some(None)` for nil and negative numbers, which mean "unknown", and `None` if
-    /// `value` is not a timestamp.
+    /// Parses a timestamp. Returns `Some(None)` for nil and negative numbers, which mean "unknown",
+    /// and `None` if `value` is not a timestamp.
     pub(crate) fn of(value: &Value) -> Option<Option<Time>> {
         match value {
             Value::Nil => Some(None),
             Value::Int(number) => Some(u64::try_from(*number).ok().map(Time::Whole)),
             Value::BigInt(digits) => digits.parse().ok().map(|number| Some(Time::Whole(number))),
-            Value::Float(number) if number.is_finite() => Some((*number >= 0.0).then(|| of_float(*number))),
+            Value::Float(number) if number.is_finite() => {
+                Some((*number >= 0.0).then(|| of_float(*number)))
+            }
             Value::Decimal(text) => match of_digits(text) {
                 Some(time) => Some(Some(time)),
                 None => Time::of(&Value::Float(text.parse().ok()?)),
@@ -78,13 +81,16 @@ fn of_digits(text: &str) -> Option<Time> {
         return None;
     }
     let point = whole.len().cast_signed() + isize::from(exponent.parse::<i16>().ok()?);
-    let Ok(point) = usize::try_from(point) else { return Some(Time::Fraction(0, text.parse().ok()?)) };
+    let Ok(point) = usize::try_from(point) else {
+        return Some(Time::Fraction(0, text.parse().ok()?));
+    };
     let digits = format!("{digits:0<point$}");
     let (whole, rest) = digits.split_at(point);
     Some(Time::Fraction(format!("0{whole}").parse().ok()?, format!("0.{rest}").parse().ok()?))
 }
 
-/// A float stands for its shortest decimal form, which the file had. Only that compares correctly with times that have more digits.
+/// A float stands for its shortest decimal form, which the file had. Only that compares correctly
+/// with times that have more digits.
 fn of_float(number: f64) -> Time {
     of_digits(&number.to_string()).unwrap_or(Time::Fraction(number as u64, 0.0))
 }
@@ -109,25 +115,36 @@ fn of_text(text: &str) -> Option<Time> {
     u64::try_from(ns).ok().map(Time::Whole)
 }
 
-/// Returns whether a timestamp carries its unit: a date, seconds with nanoseconds, or a string such as `3.2ms`.
+/// Returns whether a timestamp carries its unit: a date, seconds with nanoseconds, or a string such
+/// as `3.2ms`.
 pub(crate) fn has_unit(value: &Value) -> bool {
     matches!(value, Value::Tagged(_) | Value::Map(_))
         || value.as_text().is_some_and(|text| text.parse::<f64>().is_err())
 }
 
-/// Fails if the numeric order of `times` is probably not chronological: they mix units or cross midnight.
-pub(crate) fn check_comparable(times: impl Iterator<Item = Time> + Clone) -> Result<(), &'static str> {
+/// Fails if the numeric order of `times` is probably not chronological: they mix units or cross
+/// midnight.
+pub(crate) fn check_comparable(
+    times: impl Iterator<Item = Time> + Clone,
+) -> Result<(), &'static str> {
     const HOUR_NS: f64 = 3.6e12;
     let numbers = || times.clone().map(Time::number);
     // The unit in which a number is a Unix time between 2008 and 2049.
     let unit = |number: f64| {
-        [1.0, 1e3, 1e6, 1e9].into_iter().position(|second| (1.2e9..2.5e9).contains(&(number / second)))
+        [1.0, 1e3, 1e6, 1e9]
+            .into_iter()
+            .position(|second| (1.2e9..2.5e9).contains(&(number / second)))
     };
     let first = numbers().next().and_then(unit);
-    if numbers().all(|number| unit(number).is_some()) && numbers().any(|number| unit(number) != first) {
-        return Err("expected all times in one unit, found Unix times in several. Convert them to one");
+    if numbers().all(|number| unit(number).is_some())
+        && numbers().any(|number| unit(number) != first)
+    {
+        return Err(
+            "expected all times in one unit, found Unix times in several. Convert them to one",
+        );
     }
-    let has_hours = |hours: std::ops::Range<f64>| numbers().any(|number| hours.contains(&(number / HOUR_NS)));
+    let has_hours =
+        |hours: std::ops::Range<f64>| numbers().any(|number| hours.contains(&(number / HOUR_NS)));
     if has_hours(0.0..6.0)
         && has_hours(18.0..24.0)
         && !has_hours(6.0..18.0)
@@ -148,8 +165,8 @@ pub(crate) struct Scale {
 const UNITS_NS: [u64; 3] = [1_000_000_000, 1_000_000, 1_000];
 
 impl Scale {
-    /// Guesses the unit. Fractions are seconds unless that would overflow. Integers are nanoseconds unless they are
-    /// recent Unix times in another unit.
+    /// Guesses the unit. Fractions are seconds unless that would overflow. Integers are nanoseconds
+    /// unless they are recent Unix times in another unit.
     pub(crate) fn of(times: impl Iterator<Item = Time>) -> Scale {
         let mut has_fraction = false;
         let mut least = f64::INFINITY;
@@ -164,7 +181,9 @@ impl Scale {
                 greatest < 1e10 * second
             } else {
                 // From 2008 to 2049, all within eleven days.
-                least >= 1.2e9 * second && greatest < 2.5e9 * second && greatest - least < 1e6 * second
+                least >= 1.2e9 * second
+                    && greatest < 2.5e9 * second
+                    && greatest - least < 1e6 * second
             }
         };
         Scale { unit_ns: UNITS_NS.into_iter().find(fits).unwrap_or(1) }

@@ -15,7 +15,8 @@ const UTF_16: &[u8] = b"\xff\xfe";
 const UNPACK: &str = "Unpack it first";
 const USE_HISTORY: &str = "Use the history.edn or history.txt in the same directory";
 
-/// Files that are not text: the position and the bytes of their magic number, what they are, and what to do.
+/// Files that are not text: the position and the bytes of their magic number, what they are, and
+/// what to do.
 const BINARY: [(usize, &[u8], &str, &str); 6] = [
     (0, b"PK\x03\x04", "a zip archive or a spreadsheet", UNPACK),
     (257, b"ustar", "a tar archive", UNPACK),
@@ -31,15 +32,17 @@ pub(crate) enum UnpackError {
     Malformed(String),
 }
 
-/// Returns the decoded text of the file called `name`. Fails if that text is longer than `limit_bytes`.
+/// Returns the decoded text of the file called `name`. Fails if that text is longer than
+/// `limit_bytes`.
 pub(crate) fn unpack<'a>(
     file: Cow<'a, [u8]>,
     name: &Path,
     limit_bytes: usize,
 ) -> Result<Cow<'a, [u8]>, UnpackError> {
     let content = decompress(file, limit_bytes).map_err(UnpackError::Malformed)?;
-    let has_magic =
-        |position: usize, magic: &[u8]| content.get(position..).is_some_and(|rest| rest.starts_with(magic));
+    let has_magic = |position: usize, magic: &[u8]| {
+        content.get(position..).is_some_and(|rest| rest.starts_with(magic))
+    };
     // A text can have the letters of a magic number, but hardly a zero byte too.
     let binary = BINARY.iter().find(|(position, magic, ..)| {
         has_magic(*position, magic) && (*position == 0 || content[..*position].contains(&0))
@@ -60,7 +63,10 @@ pub(crate) fn unpack<'a>(
     let Some(bytes) = content.strip_prefix(UTF_16) else { return Ok(content) };
     let unit = |bytes: &[u8]| u16::from_le_bytes([bytes[0], bytes.get(1).copied().unwrap_or(0)]);
     let text = String::from_utf16(&bytes.chunks(2).map(unit).collect::<Vec<u16>>());
-    Ok(text.map_err(|error| UnpackError::Malformed(format!("expected UTF-16: {error}")))?.into_bytes().into())
+    Ok(text
+        .map_err(|error| UnpackError::Malformed(format!("expected UTF-16: {error}")))?
+        .into_bytes()
+        .into())
 }
 
 /// Decodes gzip and zstd, but stops soon after `limit_bytes`. Returns any other file as it is.
@@ -68,7 +74,9 @@ pub(crate) fn decompress(file: Cow<'_, [u8]>, limit_bytes: usize) -> Result<Cow<
     if file.starts_with(GZIP) {
         let mut text = Vec::new();
         let mut decoder = MultiGzDecoder::new(&*file).take((limit_bytes as u64).saturating_add(1));
-        decoder.read_to_end(&mut text).map_err(|error| format!("expected a whole gzip file: {error}"))?;
+        decoder
+            .read_to_end(&mut text)
+            .map_err(|error| format!("expected a whole gzip file: {error}"))?;
         Ok(text.into())
     } else if file.starts_with(ZSTD) {
         Ok(unpack_zstd(&file, limit_bytes)
@@ -87,7 +95,8 @@ fn unpack_zstd(mut rest: &[u8], limit_bytes: usize) -> Result<Vec<u8>, String> {
         match decoder.init(&mut rest) {
             Ok(()) => {}
             Err(FrameDecoderError::ReadFrameHeaderError(ReadFrameHeaderError::SkipFrame {
-                length, ..
+                length,
+                ..
             })) => {
                 rest = rest.get(length as usize..).ok_or("the last frame is truncated")?;
                 continue;

@@ -14,7 +14,8 @@ use crate::{Event, EventKind, Process, Text};
 pub enum Problem {
     /// A completion without a pending invocation.
     #[error(
-        "process {process} completes `{f}` with `{kind}`, but has no open operation; expected its `invoke` before"
+        "process {process} completes `{f}` with `{kind}`, but has no open operation; expected its \
+         `invoke` before"
     )]
     UnmatchedCompletion {
         /// The process.
@@ -26,8 +27,8 @@ pub enum Problem {
     },
     /// A completion whose function differs from that of the pending invocation.
     #[error(
-        "process {process} completes `{f}`, but its open operation is the `{open_f}` of event {open_index}; expected a \
-         completion of that"
+        "process {process} completes `{f}`, but its open operation is the `{open_f}` of event \
+         {open_index}; expected a completion of that"
     )]
     WrongCompletion {
         /// The process.
@@ -41,8 +42,8 @@ pub enum Problem {
     },
     /// An invocation by a process that already has a pending operation.
     #[error(
-        "process {process} invokes `{f}` while its `{open_f}` of event {open_index} is still open; expected the completion \
-         of that first"
+        "process {process} invokes `{f}` while its `{open_f}` of event {open_index} is still \
+         open; expected the completion of that first"
     )]
     TwoOpenOperations {
         /// The process.
@@ -55,7 +56,10 @@ pub enum Problem {
         open_index: u64,
     },
     /// A timestamp that is earlier than the previous one.
-    #[error("time goes backwards, from {previous_ns} ns to {time_ns} ns; expected events in order of time")]
+    #[error(
+        "time goes backwards, from {previous_ns} ns to {time_ns} ns; expected events in order of \
+         time"
+    )]
     TimeBackwards {
         /// The time of the event.
         time_ns: u64,
@@ -64,7 +68,8 @@ pub enum Problem {
     },
     /// An index that is not greater than the previous one.
     #[error(
-        "index {index} follows index {previous}; expected every event to have a greater index than the one before"
+        "index {index} follows index {previous}; expected every event to have a greater index \
+         than the one before"
     )]
     IndexRepeated {
         /// The index of the event.
@@ -90,7 +95,10 @@ impl Validator {
                 return Err(Problem::IndexRepeated { index: event.index, previous: index });
             }
             if event.time_ns < time_ns {
-                return Err(Problem::TimeBackwards { time_ns: event.time_ns, previous_ns: time_ns });
+                return Err(Problem::TimeBackwards {
+                    time_ns: event.time_ns,
+                    previous_ns: time_ns,
+                });
             }
         }
         if event.process.is_client() {

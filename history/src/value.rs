@@ -10,16 +10,17 @@ use smallvec::SmallVec;
 use crate::decimal::Decimal;
 use crate::{Items, Notation, Text};
 
-/// The maximum nesting depth of a value in a file, which protects the stack. A scalar has depth 0; a collection or
-/// tagged literal is one deeper than its deepest element.
+/// The maximum nesting depth of a value in a file, which protects the stack. A scalar has depth 0;
+/// a collection or tagged literal is one deeper than its deepest element.
 pub const MAX_DEPTH: usize = 128;
 
 /// An EDN or JSON value. Jepsen's histories round-trip through it without loss.
 ///
-/// Values are totally ordered, and compare by their meaning and not by how they are written. Numbers compare numerically and exactly, so
-/// `1` equals `1.0`; NaN equals itself and is greater than all other numbers. A list equals the vector of its elements. The order of a
-/// map's entries or a set's elements does not matter. Apart from that, values of different variants compare in the order in which the
-/// variants are declared.
+/// Values are totally ordered, and compare by their meaning and not by how they are written.
+/// Numbers compare numerically and exactly, so `1` equals `1.0`; NaN equals itself and is greater
+/// than all other numbers. A list equals the vector of its elements. The order of a map's entries
+/// or a set's elements does not matter. Apart from that, values of different variants compare in
+/// the order in which the variants are declared.
 ///
 /// A value takes two words. Its contents are immutable and reference-counted, so cloning is O(1).
 #[derive(Clone, Debug, Default)]
@@ -35,7 +36,8 @@ pub enum Value {
     BigInt(Text),
     /// A floating-point number, including NaN and the infinities (EDN `##NaN`, `##Inf`).
     Float(f64),
-    /// A fraction with more digits than a float keeps, as [`Value::decimal`] spells it. It equals no integer and no float.
+    /// A fraction with more digits than a float keeps, as [`Value::decimal`] spells it. It equals
+    /// no integer and no float.
     Decimal(Text),
     /// A string.
     String(Text),
@@ -63,7 +65,8 @@ impl Value {
         Value::String(text.into())
     }
 
-    /// Creates a keyword from its name without the colon. The names of micro-operations are interned.
+    /// Creates a keyword from its name without the colon. The names of micro-operations are
+    /// interned.
     pub fn keyword(name: impl AsRef<str> + Into<Text>) -> Value {
         Value::Keyword(match name.as_ref() {
             "r" => literal!("r"),
@@ -103,8 +106,8 @@ impl Value {
         Value::Tagged(Arc::new((tag.into(), value)))
     }
 
-    /// Parses a decimal integer of any size, with an optional sign. The result is a [`Value::Int`] if it fits in 64
-    /// bits.
+    /// Parses a decimal integer of any size, with an optional sign. The result is a [`Value::Int`]
+    /// if it fits in 64 bits.
     #[must_use]
     pub fn integer(digits: &str) -> Option<Value> {
         let (sign, magnitude) = match digits.strip_prefix(['+', '-']) {
@@ -131,7 +134,9 @@ impl Value {
     pub fn as_int(&self) -> Option<i64> {
         match *self {
             Value::Int(number) => Some(number),
-            Value::Float(number) if number.fract() == 0.0 && (-TWO_TO_63..TWO_TO_63).contains(&number) => {
+            Value::Float(number)
+                if number.fract() == 0.0 && (-TWO_TO_63..TWO_TO_63).contains(&number) =>
+            {
                 Some(number as i64)
             }
             _ => None,
@@ -148,8 +153,9 @@ impl Value {
         }
     }
 
-    /// Returns the text of a value that names something, such as a micro-operation or a field. `:w`, `"w"` and `":w"` are the same name:
-    /// JSON has no keywords, and programs that convert EDN to JSON either keep the colon or drop it.
+    /// Returns the text of a value that names something, such as a micro-operation or a field.
+    /// `:w`, `"w"` and `":w"` are the same name: JSON has no keywords, and programs that convert
+    /// EDN to JSON either keep the colon or drop it.
     #[must_use]
     #[inline]
     pub fn as_name(&self) -> Option<&str> {
@@ -177,16 +183,23 @@ impl Value {
     pub(crate) fn depth(&self) -> usize {
         let deepest = |elements: &[Value]| 1 + elements.iter().map(Value::depth).max().unwrap_or(0);
         match self {
-            Value::List(elements) | Value::Vector(elements) | Value::Set(elements) => deepest(elements),
+            Value::List(elements) | Value::Vector(elements) | Value::Set(elements) => {
+                deepest(elements)
+            }
             Value::Map(entries) => {
-                1 + entries.iter().map(|(key, value)| key.depth().max(value.depth())).max().unwrap_or(0)
+                1 + entries
+                    .iter()
+                    .map(|(key, value)| key.depth().max(value.depth()))
+                    .max()
+                    .unwrap_or(0)
             }
             Value::Tagged(tagged) => 1 + tagged.1.depth(),
             _ => 0,
         }
     }
 
-    /// Returns the rank by which values of different variants are ordered. All numbers share one rank, and lists share theirs with vectors.
+    /// Returns the rank by which values of different variants are ordered. All numbers share one
+    /// rank, and lists share theirs with vectors.
     fn rank(&self) -> u8 {
         match self {
             Value::Nil => 0,
@@ -283,10 +296,13 @@ impl std::hash::Hash for Value {
                 None => number.to_bits().hash(state),
             },
             // Hash it as a float, because a float that equals this integer must have the same hash.
-            Value::BigInt(digits) => digits.parse::<f64>().unwrap_or_default().to_bits().hash(state),
-            Value::Decimal(text) | Value::String(text) | Value::Keyword(text) | Value::Symbol(text) => {
-                text.hash(state)
+            Value::BigInt(digits) => {
+                digits.parse::<f64>().unwrap_or_default().to_bits().hash(state)
             }
+            Value::Decimal(text)
+            | Value::String(text)
+            | Value::Keyword(text)
+            | Value::Symbol(text) => text.hash(state),
             Value::Char(c) => c.hash(state),
             Value::List(elements) | Value::Vector(elements) => elements[..].hash(state),
             Value::Set(elements) => sorted(elements).hash(state),

@@ -1,4 +1,5 @@
-//! Writes whole histories. The output round-trips, apart from the losses that [`write_history`] reports.
+//! Writes whole histories. The output round-trips, apart from the losses that [`write_history`]
+//! reports.
 
 use std::io::{self, BufWriter, Write};
 
@@ -20,7 +21,8 @@ pub enum WriteError {
     Io(#[from] io::Error),
 }
 
-/// Writes `history` in one of [`Format::WRITABLE`]. Returns one-line notes about anything that was changed.
+/// Writes `history` in one of [`Format::WRITABLE`]. Returns one-line notes about anything that was
+/// changed.
 pub fn write_history(
     out: &mut dyn Write,
     history: &History,
@@ -33,11 +35,14 @@ pub fn write_history(
             write_edn(out, history.events())?;
             let keyed = history.events().iter().filter(|event| event.key.is_some()).count();
             if keyed > 0 {
-                notes
-                    .push(format!("{keyed} events have a key, which EDN stores in the value as [key value]"));
+                notes.push(format!(
+                    "{keyed} events have a key, which EDN stores in the value as [key value]"
+                ));
             }
             if history.events().iter().any(|event| edn::with_keywords(event).is_some()) {
-                notes.push("the names of micro-operations became keywords, as Elle needs them".to_owned());
+                notes.push(
+                    "the names of micro-operations became keywords, as Elle needs them".to_owned(),
+                );
             }
         }
         _ => return Err(WriteError::ReadOnly(format)),
@@ -60,8 +65,12 @@ pub fn write_json_lines<'a>(
 
 /// Writes events as Jepsen operation maps in EDN, one per line.
 ///
-/// An independent key becomes `:value [key value]`, as in `jepsen.independent`, marked with `:labrys/independent true`.
-pub fn write_edn<'a>(out: &mut dyn Write, events: impl IntoIterator<Item = &'a Event>) -> io::Result<()> {
+/// An independent key becomes `:value [key value]`, as in `jepsen.independent`, marked with
+/// `:labrys/independent true`.
+pub fn write_edn<'a>(
+    out: &mut dyn Write,
+    events: impl IntoIterator<Item = &'a Event>,
+) -> io::Result<()> {
     let mut out = BufWriter::with_capacity(CHUNK_BYTES, out);
     let mut line = String::new();
     for event in events {

@@ -2,9 +2,10 @@
 //!
 //! A machine without power sends no FIN, so its peers find out only when they next send.
 //!
-//! The kernel closes a socket in repair mode without a word (`TCP_REPAIR`, which exists for migrating connections). That mode also makes
-//! reads and writes fail, which the node must not see. So its sockets are first duplicated, which keeps them open through the kill, and
-//! are changed only afterwards.
+//! The kernel closes a socket in repair mode without a word (`TCP_REPAIR`, which exists for
+//! migrating connections). That mode also makes reads and writes fail, which the node must not see.
+//! So its sockets are first duplicated, which keeps them open through the kill, and are changed
+//! only afterwards.
 
 use std::io;
 use std::net::{IpAddr, TcpStream};
@@ -16,7 +17,8 @@ use rustix::net::SocketType;
 use rustix::net::sockopt::{set_tcp_quickack, socket_type};
 use rustix::process::{Pid, PidfdFlags, PidfdGetfdFlags, pidfd_getfd, pidfd_open};
 
-/// Duplicates of a node's connections to other machines. Dropping this closes them without telling the peers.
+/// Duplicates of a node's connections to other machines. Dropping this closes them without telling
+/// the peers.
 #[derive(Debug, Default)]
 pub(crate) struct Connections(Vec<TcpStream>);
 
@@ -24,16 +26,19 @@ impl Connections {
     /// Takes hold of the connections of these local processes. Those that have exited are skipped.
     ///
     /// # Errors
-    /// Fails if this process may not duplicate their sockets, as Yama's `ptrace_scope` can forbid. The peers would then get a FIN.
+    /// Fails if this process may not duplicate their sockets, as Yama's `ptrace_scope` can forbid.
+    /// The peers would then get a FIN.
     pub fn of(pids: impl IntoIterator<Item = i32>) -> io::Result<Connections> {
         let mut connections = Vec::new();
         for pid in pids.into_iter().filter_map(Pid::from_raw) {
             if add_connections(pid, &mut connections)
                 .is_err_and(|error| error.kind() == io::ErrorKind::PermissionDenied)
-                && std::fs::read(format!("/proc/{pid}/cmdline")).is_ok_and(|command| !command.is_empty())
+                && std::fs::read(format!("/proc/{pid}/cmdline"))
+                    .is_ok_and(|command| !command.is_empty())
             {
                 let problem = format!(
-                    "a power cut must silence the connections of process {pid}, and needs the right to trace it"
+                    "a power cut must silence the connections of process {pid}, and needs the \
+                     right to trace it"
                 );
                 return Err(io::Error::other(problem));
             }
@@ -45,10 +50,13 @@ impl Connections {
 impl Drop for Connections {
     fn drop(&mut self) {
         for connection in &self.0 {
-            // A peer that still waits for a delayed acknowledgement would send again, and be told by a reset.
+            // A peer that still waits for a delayed acknowledgement would send again, and be told
+            // by a reset.
             let _ = set_tcp_quickack(connection, true);
             if let Err(error) = setsockopt(connection, sockopt::TcpRepair, &1) {
-                eprintln!("a connection ends with a FIN in spite of the power cut: TCP_REPAIR: {error}");
+                eprintln!(
+                    "a connection ends with a FIN in spite of the power cut: TCP_REPAIR: {error}"
+                );
             }
         }
     }
@@ -63,14 +71,17 @@ pub(crate) struct Activity {
     pub is_retransmitting: bool,
 }
 
-/// Returns the activity of these local processes' connections, and whether all could be inspected. That needs Linux 5.6.
+/// Returns the activity of these local processes' connections, and whether all could be inspected.
+/// That needs Linux 5.6.
 pub(crate) fn activity_of(pids: Vec<i32>) -> (Vec<Activity>, bool) {
     let mut is_complete = true;
     let mut connections = Vec::new();
     for pid in pids.into_iter().filter_map(Pid::from_raw) {
         if let Err(error) = add_connections(pid, &mut connections) {
-            is_complete &=
-                !matches!(error.kind(), io::ErrorKind::PermissionDenied | io::ErrorKind::Unsupported);
+            is_complete &= !matches!(
+                error.kind(),
+                io::ErrorKind::PermissionDenied | io::ErrorKind::Unsupported
+            );
             tracing::warn!(%error, "cannot inspect the connections of process {pid}");
         }
     }
@@ -113,7 +124,8 @@ fn add_connections(pid: Pid, connections: &mut Vec<TcpStream>) -> io::Result<()>
             Err(rustix::io::Errno::BADF) => continue,
             socket => TcpStream::from(socket?),
         };
-        // A connection within the machine must end, because its other end may be a helper that survives.
+        // A connection within the machine must end, because its other end may be a helper that
+        // survives.
         if let (Ok(peer), Ok(own)) = (socket.peer_addr(), socket.local_addr())
             && peer.ip() != own.ip()
             && socket_type(&socket)? == SocketType::STREAM

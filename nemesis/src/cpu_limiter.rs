@@ -1,11 +1,15 @@
-//! Limits CPU time with signals, like `cpulimit`. It needs no privilege beyond signalling the processes.
+//! Limits CPU time with signals, like `cpulimit`. It needs no privilege beyond signalling the
+//! processes.
 //!
-//! Each process has a token bucket of CPU time, summed over its threads and refilled every [`PERIOD`]. The process gets SIGSTOP when
-//! the bucket is empty and SIGCONT when the balance is positive again. A process can overdraw its bucket between two samples; the
-//! excess is deducted from later periods. Unused time does not accumulate. A process that stays below its share is never stopped.
+//! Each process has a token bucket of CPU time, summed over its threads and refilled every
+//! [`PERIOD`]. The process gets SIGSTOP when the bucket is empty and SIGCONT when the balance is
+//! positive again. A process can overdraw its bucket between two samples; the excess is deducted
+//! from later periods. Unused time does not accumulate. A process that stays below its share is
+//! never stopped.
 //!
-//! The limiter runs until its command file is removed or it receives a termination signal. On exit it resumes the processes,
-//! unless another fault keeps them stopped. It reports the last accepted command and the number of stops in a response file.
+//! The limiter runs until its command file is removed or it receives a termination signal. On exit
+//! it resumes the processes, unless another fault keeps them stopped. It reports the last accepted
+//! command and the number of stops in a response file.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -31,7 +35,8 @@ pub(crate) struct CpuLimitCommand {
     pub processes: Vec<ProcessIdentity>,
     /// The CPU limit of each process, in percent of one CPU.
     pub percent: u32,
-    /// Whether another fault has stopped the processes. While this is set, the limiter neither stops nor resumes them.
+    /// Whether another fault has stopped the processes. While this is set, the limiter neither
+    /// stops nor resumes them.
     pub is_held: bool,
 }
 
@@ -40,7 +45,8 @@ pub(crate) struct CpuLimitAnswer {
     /// Sequence number of the last accepted command.
     pub serial: u64,
     pub percent: u32,
-    /// The number of periods in which a process was stopped, or stayed so, summed over the processes.
+    /// The number of periods in which a process was stopped, or stayed so, summed over the
+    /// processes.
     pub stops: u64,
     /// Total CPU time of the processes at the last sample.
     pub used_ms: u64,
@@ -105,10 +111,13 @@ struct LimitedProcess {
 /// Runs the CPU limiter until `command_file` is removed.
 ///
 /// # Errors
-/// The command file is malformed, or a process cannot be signalled. The processes are resumed in this case too.
+/// The command file is malformed, or a process cannot be signalled. The processes are resumed in
+/// this case too.
 pub fn limit_cpu(command_file: &Path) -> Result<(), FileError> {
     let terminate = Arc::new(AtomicBool::new(false));
-    for signal in [signal_hook::consts::SIGINT, signal_hook::consts::SIGTERM, signal_hook::consts::SIGHUP] {
+    for signal in
+        [signal_hook::consts::SIGINT, signal_hook::consts::SIGTERM, signal_hook::consts::SIGHUP]
+    {
         let registered = signal_hook::flag::register(signal, Arc::clone(&terminate));
         registered.map_err(|error| FileError::new(command_file, error))?;
     }
@@ -124,7 +133,8 @@ fn throttle(
     terminate: &AtomicBool,
 ) -> Result<(), FileError> {
     let cpu_limiter = this_process();
-    let mut status = CpuLimitAnswer { serial: 0, percent: 0, stops: 0, used_ms: 0, at_ms: 0, cpu_limiter };
+    let mut status =
+        CpuLimitAnswer { serial: 0, percent: 0, stops: 0, used_ms: 0, at_ms: 0, cpu_limiter };
     let mut last: Option<CpuLimitCommand> = None;
     let mut period_ends = now() + PERIOD;
     for polls in 0_u64.. {
@@ -132,15 +142,21 @@ fn throttle(
             break;
         }
         if polls.is_multiple_of(POLLS_PER_READ) {
-            let Some(command) = read_command::<CpuLimitCommand>(command_file)? else { return Ok(()) };
+            let Some(command) = read_command::<CpuLimitCommand>(command_file)? else {
+                return Ok(());
+            };
             if last.as_ref().is_none_or(|last| last.serial != command.serial) {
-                // If another fault has stopped the processes, that fault resumes them. A new command resets all allowances.
+                // If another fault has stopped the processes, that fault resumes them. A new
+                // command resets all allowances.
                 let is_stopped = |process| {
-                    !command.is_held && limited.iter().any(|old| old.process == process && old.is_stopped)
+                    !command.is_held
+                        && limited.iter().any(|old| old.process == process && old.is_stopped)
                 };
-                let limit = |&process| LimitedProcess::new(process, command.percent, is_stopped(process));
+                let limit =
+                    |&process| LimitedProcess::new(process, command.percent, is_stopped(process));
                 *limited = command.processes.iter().filter_map(limit).collect();
-                status = CpuLimitAnswer { serial: command.serial, percent: command.percent, ..status };
+                status =
+                    CpuLimitAnswer { serial: command.serial, percent: command.percent, ..status };
                 status.measure(limited);
                 last = Some(command);
                 answer(command_file, &status)?;
@@ -169,7 +185,8 @@ fn throttle(
     Ok(())
 }
 
-/// Stops or continues each process as its allowance requires, and returns how many were stopped. Skips processes that have exited.
+/// Stops or continues each process as its allowance requires, and returns how many were stopped.
+/// Skips processes that have exited.
 fn update_all(limited: &mut [LimitedProcess]) -> nix::Result<u64> {
     let mut stops = 0;
     for process in limited {
@@ -200,7 +217,8 @@ impl LimitedProcess {
         Ok(i128::from(used.tv_sec()) * 1_000_000_000 + i128::from(used.tv_nsec()))
     }
 
-    /// Stops or resumes the process according to its allowance. Returns whether this call stopped it.
+    /// Stops or resumes the process according to its allowance. Returns whether this call stopped
+    /// it.
     fn update(&mut self) -> nix::Result<bool> {
         let now_used_ns = self.now_used_ns()?;
         self.allowance.spend(now_used_ns - self.used_ns);

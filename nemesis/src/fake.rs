@@ -1,12 +1,14 @@
-//! An in-memory [`Host`] for tests: a packet filter with the semantics of `iptables-restore --noflush`, one daemon, a call log,
-//! and injectable failures.
+//! An in-memory [`Host`] for tests: a packet filter with the semantics of
+//! `iptables-restore --noflush`, one daemon, a call log, and injectable failures.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use labrys_host::{ClockMechanism, DaemonSpec, Host, HostError, ProcessIdentity, ProcessState, Signal};
+use labrys_host::{
+    ClockMechanism, DaemonSpec, Host, HostError, ProcessIdentity, ProcessState, Signal,
+};
 use tempfile::TempDir;
 
 use crate::machine_clock::execute;
@@ -36,8 +38,8 @@ pub(crate) struct FakeState {
     /// The chains of `iptables` and `ip6tables`, with a packet counter for each rule.
     filters: BTreeMap<String, Chains>,
     done: Vec<String>,
-    /// Injected failures. Each has a substring that selects actions, the number of matching actions that still succeed, and the
-    /// number that then fail.
+    /// Injected failures. Each has a substring that selects actions, the number of matching actions
+    /// that still succeed, and the number that then fail.
     failures: Vec<(String, u32, u32)>,
     pub ignored_signals: Vec<Signal>,
     pub exits_at_start: bool,
@@ -59,7 +61,8 @@ struct FakeFailpoint {
     hits: u64,
 }
 
-/// The machine's and the daemon's clock. Each write to a file, such as a clock command, advances time by [`BETWEEN_COMMANDS_NS`].
+/// The machine's and the daemon's clock. Each write to a file, such as a clock command, advances
+/// time by [`BETWEEN_COMMANDS_NS`].
 #[derive(Default)]
 pub(crate) struct FakeClock {
     machine_ns: u64,
@@ -87,7 +90,11 @@ pub(crate) fn fake_host(number: u8) -> Arc<FakeHost> {
 
 pub(crate) fn fake_ipv6_host(number: u16) -> Arc<FakeHost> {
     let address = IpAddr::from([0xfd00, 0, 0, 0, 0, 0, 0, number]);
-    Arc::new(FakeHost { name: format!("n{number}"), address, state: Mutex::new(FakeState::default()) })
+    Arc::new(FakeHost {
+        name: format!("n{number}"),
+        address,
+        state: Mutex::new(FakeState::default()),
+    })
 }
 
 pub(crate) fn as_hosts(hosts: &[Arc<FakeHost>]) -> Vec<Arc<dyn Host>> {
@@ -143,7 +150,8 @@ impl FakeHost {
     pub fn requested_rate_permille(&self) -> u64 {
         let state = self.state();
         let command = state.files.get(Path::new(CLOCK_FILE));
-        let command = command.map(|command| serde_json::from_slice::<serde_json::Value>(command).unwrap());
+        let command =
+            command.map(|command| serde_json::from_slice::<serde_json::Value>(command).unwrap());
         command.map_or(1000, |command| command["rate_permille"].as_u64().unwrap())
     }
 
@@ -187,7 +195,8 @@ impl FakeHost {
         chains.get_mut("INPUT").unwrap().insert(0, (rule.to_owned(), 0));
     }
 
-    /// Delivers a packet from `source` and returns whether it gets through. Updates the counter of a rule that drops it.
+    /// Delivers a packet from `source` and returns whether it gets through. Updates the counter of
+    /// a rule that drops it.
     pub fn receives_from(&self, source: IpAddr) -> bool {
         let mut state = self.state();
         let family = if source.is_ipv4() { "iptables" } else { "ip6tables" };
@@ -263,7 +272,8 @@ impl Host for FakeHost {
                 render(chains_of(&mut state, family))
             }
             ("sh", ["-c", pipe, "sh", script]) => {
-                let family = if pipe.contains("ip6tables-restore") { "ip6tables" } else { "iptables" };
+                let family =
+                    if pipe.contains("ip6tables-restore") { "ip6tables" } else { "iptables" };
                 assert!(pipe.contains("--noflush -w"), "{pipe}");
                 let mut changed = chains_of(&mut state, family).clone();
                 restore(&mut changed, script).map_err(|detail| self.error(&command, &detail))?;
@@ -271,15 +281,18 @@ impl Host for FakeHost {
                 String::new()
             }
             ("failpoint", words) => {
-                let daemon =
-                    state.daemon.filter(|daemon| state.processes[&daemon.pid] == ProcessState::Running);
+                let daemon = state
+                    .daemon
+                    .filter(|daemon| state.processes[&daemon.pid] == ProcessState::Running);
                 daemon.ok_or_else(|| self.error(&command, "no response"))?;
                 match words {
                     ["set", at, action] => {
                         let set = FakeFailpoint { action: Some((*action).to_owned()), hits: 0 };
                         state.failpoints.insert((*at).to_owned(), set);
                     }
-                    ["clear", at] => state.failpoints.entry((*at).to_owned()).or_default().action = None,
+                    ["clear", at] => {
+                        state.failpoints.entry((*at).to_owned()).or_default().action = None
+                    }
                     _ => {}
                 }
                 let listed = state.failpoints.iter().map(|(name, failpoint)| {
@@ -308,14 +321,17 @@ impl Host for FakeHost {
 
     fn start_daemon(&self, _: &DaemonSpec) -> Result<ProcessIdentity, HostError> {
         let mut state = self.begin("start".to_owned())?;
-        let is_alive = |process: ProcessIdentity| state.processes[&process.pid] != ProcessState::Gone;
+        let is_alive =
+            |process: ProcessIdentity| state.processes[&process.pid] != ProcessState::Gone;
         if state.daemon.is_some_and(is_alive) {
             return Err(self.error("start", "it is still alive"));
         }
         let pid = 100 + i32::try_from(state.processes.len()).unwrap();
         let process = ProcessIdentity { pid, start_ticks: 7 };
         let exits_at_start = state.exits_at_start;
-        state.processes.insert(pid, if exits_at_start { ProcessState::Gone } else { ProcessState::Running });
+        state
+            .processes
+            .insert(pid, if exits_at_start { ProcessState::Gone } else { ProcessState::Running });
         state.daemon = Some(process);
         Ok(process)
     }
@@ -367,7 +383,8 @@ impl Host for FakeHost {
 
 /// If the daemon is running, executes the command in its clock file and writes the response.
 fn apply_clock_command(state: &mut FakeState) {
-    let runs = state.daemon.is_some_and(|daemon| state.processes[&daemon.pid] == ProcessState::Running);
+    let runs =
+        state.daemon.is_some_and(|daemon| state.processes[&daemon.pid] == ProcessState::Running);
     let clock = &mut state.clock;
     clock.machine_ns += BETWEEN_COMMANDS_NS;
     clock.daemon_ns += BETWEEN_COMMANDS_NS * clock.rate_permille.unwrap_or(1000) / 1000;
@@ -395,7 +412,9 @@ fn apply_clock_command(state: &mut FakeState) {
         "machine_ns": clock.machine_ns, "before_ns": before_ns, "after_ns": clock.daemon_ns,
         "is_first": is_first,
     });
-    state.files.insert(PathBuf::from(format!("{CLOCK_FILE}.reading")), reading.to_string().into_bytes());
+    state
+        .files
+        .insert(PathBuf::from(format!("{CLOCK_FILE}.reading")), reading.to_string().into_bytes());
 }
 
 fn machine_of(state: &mut FakeState) -> &mut (TempDir, FakeMachine) {
@@ -420,7 +439,8 @@ fn render(chains: &Chains) -> String {
     text + "COMMIT\n"
 }
 
-/// Mimics `iptables-restore --noflush`: declaring an existing chain flushes it. The caller discards the changes on error.
+/// Mimics `iptables-restore --noflush`: declaring an existing chain flushes it. The caller discards
+/// the changes on error.
 fn restore(chains: &mut Chains, script: &str) -> Result<(), String> {
     let body = script.strip_prefix("*filter\n").and_then(|rest| rest.strip_suffix("COMMIT\n"));
     for line in body.ok_or("no table")?.lines() {
@@ -437,11 +457,15 @@ fn restore(chains: &mut Chains, script: &str) -> Result<(), String> {
             "-I" => rules.insert(0, (rest.strip_prefix("1 ").ok_or("position")?.to_owned(), 0)),
             "-A" => rules.push((with_mask(rest), 0)),
             "-D" => {
-                let at = rules.iter().position(|(rule, _)| rule == rest).ok_or(format!("no rule {rest}"))?;
+                let at = rules
+                    .iter()
+                    .position(|(rule, _)| rule == rest)
+                    .ok_or(format!("no rule {rest}"))?;
                 rules.remove(at);
             }
             "-X" if rules.is_empty() => {
-                let is_used = chains.values().flatten().any(|(rule, _)| *rule == format!("-j {chain}"));
+                let is_used =
+                    chains.values().flatten().any(|(rule, _)| *rule == format!("-j {chain}"));
                 if is_used {
                     return Err("chain is used".to_owned());
                 }
@@ -470,5 +494,9 @@ pub(crate) fn groups() -> Vec<crate::Group> {
         role: role.to_owned(),
         nodes: numbers.map(|number| format!("n{number}")).collect(),
     };
-    vec![group("shard-1", "shard", 1..4), group("shard-2", "shard", 4..7), group("gateway", "gateway", 7..8)]
+    vec![
+        group("shard-1", "shard", 1..4),
+        group("shard-2", "shard", 4..7),
+        group("gateway", "gateway", 7..8),
+    ]
 }

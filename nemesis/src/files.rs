@@ -1,4 +1,5 @@
-//! Command and response files, through which the nemesis controls its helper processes. This module implements both sides of that protocol.
+//! Command and response files, through which the nemesis controls its helper processes. This module
+//! implements both sides of that protocol.
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -18,7 +19,10 @@ pub(crate) fn read(host: &dyn Host, file: &Path) -> Result<Option<Vec<u8>>, Host
 }
 
 /// Reads a JSON file of a host; `None` if it is missing or malformed.
-pub(crate) fn read_json<T: DeserializeOwned>(host: &dyn Host, file: &Path) -> Result<Option<T>, HostError> {
+pub(crate) fn read_json<T: DeserializeOwned>(
+    host: &dyn Host,
+    file: &Path,
+) -> Result<Option<T>, HostError> {
     Ok(read(host, file)?.and_then(|content| serde_json::from_slice(&content).ok()))
 }
 
@@ -31,8 +35,8 @@ pub(crate) fn remove(host: &dyn Host, file: &Path) -> Result<(), HostError> {
     host.run("rm", &["-f", "--", &file.to_string_lossy()]).map(drop)
 }
 
-/// Starts a helper in a new session, detached from the caller's pipes, with `command_file` as its last argument. Returns the path
-/// of its log.
+/// Starts a helper in a new session, detached from the caller's pipes, with `command_file` as its
+/// last argument. Returns the path of its log.
 pub(crate) fn start_process(
     host: &dyn Host,
     program: &[String],
@@ -49,11 +53,14 @@ pub(crate) fn start_process(
     Ok(log)
 }
 
-/// Reads the helper's own command file. `None` means that the file was removed and the helper should exit.
+/// Reads the helper's own command file. `None` means that the file was removed and the helper
+/// should exit.
 pub(crate) fn read_command<T: DeserializeOwned>(file: &Path) -> Result<Option<T>, FileError> {
     match std::fs::read(file) {
         // The file is replaced atomically, so a parse error is not a partial write.
-        Ok(text) => serde_json::from_slice(&text).map(Some).map_err(|error| FileError::new(file, error)),
+        Ok(text) => {
+            serde_json::from_slice(&text).map(Some).map_err(|error| FileError::new(file, error))
+        }
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
         Err(error) => Err(FileError::new(file, error)),
     }

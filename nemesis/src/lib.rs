@@ -1,24 +1,28 @@
 //! Fault injection: injectors, and the nemesis process, which undoes all faults even if the
 //! harness dies.
 //!
-//! Faults as data and their planner are re-exported from [`labrys_faults`]. The module `inject` decides on which nodes they happen,
-//! and how. Injectors control helper processes, which have modules of their own: `disk`, `packets`,
-//! `cpu_limiter` and [`machine_clock`].
+//! Faults as data and their planner are re-exported from [`labrys_faults`]. The module `inject`
+//! decides on which nodes they happen, and how. Injectors control helper processes, which have
+//! modules of their own: `disk`, `packets`, `cpu_limiter` and [`machine_clock`].
 //!
 //! The life of a fault:
 //!
 //! 1. The user selects a [`FaultKind`].
 //! 2. [`plan`](fn@plan) schedules [`Fault`]s with symbolic targets such as "the leader".
 //! 3. [`resolve`] maps a target to nodes and links when the fault starts.
-//! 4. [`NemesisClient`] sends the resolved fault from the harness to [`serve`] in the nemesis process.
-//! 5. [`Engine`] journals the fault, applies it through an injector and a [`Host`](labrys_host::Host), and verifies that it is applied. Later the engine
-//!    undoes the fault and verifies that it is gone.
-//! 6. The [`Evidence`] returns to the harness, which records an [`InjectedFault`] in `schedule.jsonl`.
+//! 4. [`NemesisClient`] sends the resolved fault from the harness to [`serve`] in the nemesis
+//!    process.
+//! 5. [`Engine`] journals the fault, applies it through an injector and a
+//!    [`Host`](labrys_host::Host), and verifies that it is applied. Later the engine undoes the
+//!    fault and verifies that it is gone.
+//! 6. The [`Evidence`] returns to the harness, which records an [`InjectedFault`] in
+//!    `schedule.jsonl`.
 //!
 //! [`heal`] undoes faults from the journal alone.
 //!
-//! Invariants: no host is changed before the intent to apply the fault is durable in the journal. A fault stays outstanding until its undo
-//! has been verified on every node. The planner, the resolver and the file formats are pure, which `clippy.toml` enforces.
+//! Invariants: no host is changed before the intent to apply the fault is durable in the journal. A
+//! fault stays outstanding until its undo has been verified on every node. The planner, the
+//! resolver and the file formats are pure, which `clippy.toml` enforces.
 
 #![cfg(target_os = "linux")]
 
@@ -38,13 +42,15 @@ mod tap;
 use labrys_faults::{lines, types};
 
 pub use cpu_limiter::limit_cpu;
-pub use disk::{DiskError, errors_file, points_file, run_disk, start_disk, stop_disk, with_syncs_reported};
+pub use disk::{
+    DiskError, errors_file, points_file, run_disk, start_disk, stop_disk, with_syncs_reported,
+};
 pub use inject::{
     BadRunTag, ClientError, Engine, Entry, Journal, JournalError, JournalState, MemoryLimitRecord,
-    NemesisClient, OTHER_VERSION, Programs, Resolver, RuleKind, RunTag, ServeConfig, SharedEngine, View,
-    daemon_hit_at_message, find_firewall, firewall_traces, heal, ignore_terminal_signals,
-    may_have_run_out_of_memory, memory_limits_file, read_journal, remove_control_groups, resolve, serve,
-    start_high_priority_session,
+    NemesisClient, OTHER_VERSION, Programs, Resolver, RuleKind, RunTag, ServeConfig, SharedEngine,
+    View, daemon_hit_at_message, find_firewall, firewall_traces, heal, ignore_terminal_signals,
+    may_have_run_out_of_memory, memory_limits_file, read_journal, remove_control_groups, resolve,
+    serve, start_high_priority_session,
 };
 pub use labrys_faults::plan::{
     FaultKind, FaultList, LeftOut, MINIMUM_INTERVAL_MS, Plan, PlanConfig, TimedFault, Window, plan,
@@ -54,10 +60,10 @@ pub use packets::{MAX_BACKLOG_MS, grown_delay_ms, hold_packets};
 pub use poll::Timeouts;
 pub use tap::Tap;
 pub use types::{
-    ActiveFault, ClockChange, Condition, Cut, DiskFault, DiskKind, Effect, Evidence, Failure, Family, Fault,
-    FaultReport, Group, InjectedFault, InjectionPhase, Limit, LimitMechanism, Link, LinkFault, Lost,
-    MembershipChange, MessageAction, MessagePoint, NodeFailure, Nodes, Observation, Outcome, PartitionShape,
-    PlannedCut, PointAction, PowerLoss, Quantity, Request, ResourceFault, RestartData, Schedule,
-    ScheduleWriter, Scheduled, SweepAction, SweepPoint, Target, Trigger, TriggerEvent, is_reserved,
-    read_schedule,
+    ActiveFault, ClockChange, Condition, Cut, DiskFault, DiskKind, Effect, Evidence, Failure,
+    Family, Fault, FaultReport, Group, InjectedFault, InjectionPhase, Limit, LimitMechanism, Link,
+    LinkFault, Lost, MembershipChange, MessageAction, MessagePoint, NodeFailure, Nodes,
+    Observation, Outcome, PartitionShape, PlannedCut, PointAction, PowerLoss, Quantity, Request,
+    ResourceFault, RestartData, Schedule, ScheduleWriter, Scheduled, SweepAction, SweepPoint,
+    Target, Trigger, TriggerEvent, is_reserved, read_schedule,
 };

@@ -1,12 +1,14 @@
-//! The packet process: takes packets from an NFQUEUE, and delays, reorders, rate-limits or corrupts them.
+//! The packet process: takes packets from an NFQUEUE, and delays, reorders, rate-limits or corrupts
+//! them.
 //!
-//! There is one process per fault and receiving node, and it runs in that node's network namespace. It exits when its command file is
-//! removed, after releasing all held packets.
+//! There is one process per fault and receiving node, and it runs in that node's network namespace.
+//! It exits when its command file is removed, after releasing all held packets.
 //!
 //! Delays are independent per packet, so jitter reorders packets, as with netem.
 //!
-//! The kernel computes a packet's checksum before queueing it and does not recompute it. The receiver's kernel therefore drops a
-//! corrupted packet and counts it (`InCsumErrors` in `/proc/net/snmp`), as after noise on a real link.
+//! The kernel computes a packet's checksum before queueing it and does not recompute it. The
+//! receiver's kernel therefore drops a corrupted packet and counts it (`InCsumErrors` in
+//! `/proc/net/snmp`), as after noise on a real link.
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
@@ -26,12 +28,14 @@ use crate::lines::FileError;
 pub(crate) struct PacketCommand {
     /// Number of the delay queue; 0 for none.
     pub queue: u16,
-    /// Base delay; a jitter of up to the same amount is added. If there is neither a delay nor a bandwidth limit, only the packets to be
-    /// reordered are queued, so each of them is reordered.
+    /// Base delay; a jitter of up to the same amount is added. If there is neither a delay nor a
+    /// bandwidth limit, only the packets to be reordered are queued, so each of them is reordered.
     pub delay_ms: u64,
-    /// Time over which the delay grows from 0 to `delay_ms`; 0 if it does not grow. A growing delay has no jitter.
+    /// Time over which the delay grows from 0 to `delay_ms`; 0 if it does not grow. A growing delay
+    /// has no jitter.
     pub growth_ms: u64,
-    /// Probability that a packet is reordered. Used only with a delay or a bandwidth limit, when all packets are queued.
+    /// Probability that a packet is reordered. Used only with a delay or a bandwidth limit, when
+    /// all packets are queued.
     pub reorder_permille: u16,
     /// Bandwidth limit; 0 for none.
     pub bandwidth_kbit: u64,
@@ -59,11 +63,13 @@ const PARTIAL_COPY_BYTES: u16 = 64;
 /// Resolution of the delays.
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
 
-/// After a poll without packets, the process rests for at least this many times the CPU time of that poll. It has a raised priority,
-/// and on an emulated machine it would otherwise starve the node.
+/// After a poll without packets, the process rests for at least this many times the CPU time of
+/// that poll. It has a raised priority, and on an emulated machine it would otherwise starve the
+/// node.
 const IDLE_REST_FACTOR: u32 = 4;
 
-/// Returns the delay after `passed_ms` of a linear ramp to `delay_ms` over `growth_ms`, which must not be 0.
+/// Returns the delay after `passed_ms` of a linear ramp to `delay_ms` over `growth_ms`, which must
+/// not be 0.
 pub fn grown_delay_ms(delay_ms: u64, growth_ms: u64, passed_ms: u64) -> u64 {
     delay_ms.saturating_mul(passed_ms.min(growth_ms)) / growth_ms
 }
@@ -99,7 +105,8 @@ struct RateLimiter {
 }
 
 impl RateLimiter {
-    /// Returns the time at which a packet that arrives now will have been transmitted; `None` if it is dropped.
+    /// Returns the time at which a packet that arrives now will have been transmitted; `None` if it
+    /// is dropped.
     fn pass(&mut self, now: Instant, bytes: usize) -> Option<Instant> {
         if self.bandwidth_kbit == 0 {
             return Some(now);
@@ -152,7 +159,8 @@ pub fn hold_packets(command_file: &Path) -> Result<(), FileError> {
         }
         let earlier = std::mem::replace(&mut used, cpu_time());
         let was_idle = before == (process.taken, process.held.len());
-        let rest = if was_idle { used.saturating_sub(earlier) * IDLE_REST_FACTOR } else { Duration::ZERO };
+        let rest =
+            if was_idle { used.saturating_sub(earlier) * IDLE_REST_FACTOR } else { Duration::ZERO };
         std::thread::sleep(POLL_INTERVAL.max(rest));
     }
 }
@@ -174,7 +182,10 @@ impl PacketProcess {
             queue: open(&command)?,
             started: Instant::now(),
             rng: Seed(command.seed).fork("packets").rng(),
-            limiter: RateLimiter { bandwidth_kbit: command.bandwidth_kbit, free_at: Instant::now() },
+            limiter: RateLimiter {
+                bandwidth_kbit: command.bandwidth_kbit,
+                free_at: Instant::now(),
+            },
             command,
             held: BTreeMap::new(),
             taken: 0,
@@ -194,7 +205,8 @@ impl PacketProcess {
                 continue;
             };
             let passed_ms = u64::try_from(self.started.elapsed().as_millis()).unwrap_or(u64::MAX);
-            let hold_ms = if is_corrupted { 0 } else { self.command.hold_ms(passed_ms, &mut self.rng) };
+            let hold_ms =
+                if is_corrupted { 0 } else { self.command.hold_ms(passed_ms, &mut self.rng) };
             self.held.insert((sent_at + Duration::from_millis(hold_ms), self.taken), packet);
         }
         Ok(())
@@ -222,8 +234,9 @@ fn open(command: &PacketCommand) -> std::io::Result<Queue> {
     for number in command.queues() {
         let refused = |error| std::io::Error::other(format!("queue {number}: {error}"));
         queue.bind(number).map_err(refused)?;
-        // Payloads are needed only for corruption, but the kernel reports a packet's length only if it copies part of it. The last
-        // `set_copy_range` call determines the buffer size, so the corruption queue must come last.
+        // Payloads are needed only for corruption, but the kernel reports a packet's length only if
+        // it copies part of it. The last `set_copy_range` call determines the buffer size, so the
+        // corruption queue must come last.
         queue.set_copy_range(
             number,
             if number == command.corrupt_queue { u16::MAX } else { PARTIAL_COPY_BYTES },
@@ -237,7 +250,9 @@ fn open(command: &PacketCommand) -> std::io::Result<Queue> {
 fn next(queue: &mut Queue) -> std::io::Result<Option<Message>> {
     match queue.recv() {
         Ok(packet) => Ok(Some(packet)),
-        Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted) => Ok(None),
+        Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted) => {
+            Ok(None)
+        }
         Err(error) => Err(error),
     }
 }
@@ -269,15 +284,22 @@ mod tests {
         let reordered = delays_ms(100, 0, 300).iter().filter(|ms| **ms > 200).count();
         assert!(
             (200..=300).contains(&reordered),
-            "expected 300 reordered packets, minus those whose extra delay is within the jitter; found {reordered}"
+            "expected 300 reordered packets, minus those whose extra delay is within the jitter; \
+             found {reordered}"
         );
     }
 
     #[test]
     fn a_growing_delay_keeps_the_order_of_packets_and_leaves_no_gap() {
         let delays_ms = delays_ms(300, 500, 0);
-        assert_eq!((delays_ms[0], delays_ms[250], delays_ms[500], delays_ms[999]), (0, 150, 300, 300));
-        assert!(delays_ms.windows(2).all(|pair| (0..=1).contains(&(pair[1] - pair[0]))), "{delays_ms:?}");
+        assert_eq!(
+            (delays_ms[0], delays_ms[250], delays_ms[500], delays_ms[999]),
+            (0, 150, 300, 300)
+        );
+        assert!(
+            delays_ms.windows(2).all(|pair| (0..=1).contains(&(pair[1] - pair[0]))),
+            "{delays_ms:?}"
+        );
     }
 
     #[test]
@@ -311,7 +333,10 @@ mod tests {
                 corrupt(&mut packet, &mut rng);
                 assert_eq!(packet[0], first);
                 assert!(packet[1..header_bytes].iter().all(|byte| *byte == 0), "{packet:?}");
-                assert_eq!(packet[header_bytes..].iter().map(|byte| byte.count_ones()).sum::<u32>(), 1);
+                assert_eq!(
+                    packet[header_bytes..].iter().map(|byte| byte.count_ones()).sum::<u32>(),
+                    1
+                );
             }
         }
         corrupt(&mut [], &mut rng);

@@ -44,8 +44,8 @@ impl Default for Timeouts {
 }
 
 impl Timeouts {
-    /// Returns the timeouts for the start of a helper process, which takes many seconds on a slow machine. A helper that fails says so, and
-    /// nobody waits for it that long.
+    /// Returns the timeouts for the start of a helper process, which takes many seconds on a slow
+    /// machine. A helper that fails says so, and nobody waits for it that long.
     pub(crate) fn for_start(self) -> Timeouts {
         Timeouts { settle_ms: self.settle_ms.saturating_mul(6), ..self }
     }
@@ -70,7 +70,8 @@ impl Timeouts {
         }
     }
 
-    /// Retries `attempt` within the limits `undo_attempts` and `undo_ms`, and returns whether it succeeded.
+    /// Retries `attempt` within the limits `undo_attempts` and `undo_ms`, and returns whether it
+    /// succeeded.
     #[allow(clippy::disallowed_methods, reason = "waiting is what this module is for")]
     pub(crate) fn retry_undo(&self, mut attempt: impl FnMut() -> bool) -> bool {
         let deadline = Instant::now() + Duration::from_millis(self.undo_ms);

@@ -7,7 +7,8 @@ use nix::errno::Errno;
 use nix::libc;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 
-/// Returns a descriptor that receives these `calls` of this thread, and of the threads and programs that it starts from now on.
+/// Returns a descriptor that receives these `calls` of this thread, and of the threads and programs
+/// that it starts from now on.
 #[allow(unsafe_code, reason = "seccomp has no safe form")]
 pub fn intercept(calls: &[libc::c_long]) -> nix::Result<OwnedFd> {
     // `AUDIT_ARCH_*`. The numbers of system calls depend on it.
@@ -16,9 +17,14 @@ pub fn intercept(calls: &[libc::c_long]) -> nix::Result<OwnedFd> {
         "aarch64" => 0xc000_00b7,
         _ => return Err(Errno::ENOSYS),
     };
-    let instruction = |code: u32, k: u32, jt: u8, jf: u8| libc::sock_filter { code: code as u16, jt, jf, k };
-    let load = |offset: usize| instruction(libc::BPF_LD | libc::BPF_W | libc::BPF_ABS, offset as u32, 0, 0);
-    let skip = |value, if_equal, if_not| instruction(libc::BPF_JMP | libc::BPF_JEQ, value, if_equal, if_not);
+    let instruction =
+        |code: u32, k: u32, jt: u8, jf: u8| libc::sock_filter { code: code as u16, jt, jf, k };
+    let load = |offset: usize| {
+        instruction(libc::BPF_LD | libc::BPF_W | libc::BPF_ABS, offset as u32, 0, 0)
+    };
+    let skip = |value, if_equal, if_not| {
+        instruction(libc::BPF_JMP | libc::BPF_JEQ, value, if_equal, if_not)
+    };
     let allow = instruction(libc::BPF_RET, libc::SECCOMP_RET_ALLOW, 0, 0);
     let notify = instruction(libc::BPF_RET, libc::SECCOMP_RET_USER_NOTIF, 0, 0);
     let mut filter = vec![
@@ -31,10 +37,17 @@ pub fn intercept(calls: &[libc::c_long]) -> nix::Result<OwnedFd> {
     filter.push(allow);
     let program = libc::sock_fprog { len: filter.len() as u16, filter: filter.as_mut_ptr() };
     let install = |flags: libc::c_ulong| {
-        let flags = flags | libc::SECCOMP_FILTER_FLAG_NEW_LISTENER | libc::SECCOMP_FILTER_FLAG_SPEC_ALLOW;
-        // SAFETY: `program` and the filter that it points to outlive the call, which only reads them.
+        let flags =
+            flags | libc::SECCOMP_FILTER_FLAG_NEW_LISTENER | libc::SECCOMP_FILTER_FLAG_SPEC_ALLOW;
+        // SAFETY: `program` and the filter that it points to outlive the call, which only reads
+        // them.
         let result = unsafe {
-            libc::syscall(libc::SYS_seccomp, libc::SECCOMP_SET_MODE_FILTER, flags, &raw const program)
+            libc::syscall(
+                libc::SYS_seccomp,
+                libc::SECCOMP_SET_MODE_FILTER,
+                flags,
+                &raw const program,
+            )
         };
         // SAFETY: on success, the result is a new descriptor that nothing else owns.
         Errno::result(result).map(|listener| unsafe { OwnedFd::from_raw_fd(listener as RawFd) })
@@ -46,7 +59,8 @@ pub fn intercept(calls: &[libc::c_long]) -> nix::Result<OwnedFd> {
     }
 }
 
-/// Performs each call that `listener` receives on a thread of its own, until all callers have exited.
+/// Performs each call that `listener` receives on a thread of its own, until all callers have
+/// exited.
 #[allow(unsafe_code, reason = "these ioctls have no safe form")]
 pub fn serve(
     listener: &OwnedFd,

@@ -1,7 +1,8 @@
 //! Notices packets that reach a machine, such as those that get past the firewall of a partition.
 //!
-//! A raw socket gets a copy of each packet that is delivered in its network namespace, after the firewall has seen it (raw(7)). The kernel
-//! filters and queues the copies, so nothing has to run while a tap waits.
+//! A raw socket gets a copy of each packet that is delivered in its network namespace, after the
+//! firewall has seen it (raw(7)). The kernel filters and queues the copies, so nothing has to run
+//! while a tap waits.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
@@ -10,8 +11,8 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::os::unix::fs::MetadataExt as _;
 
 use nix::libc::{
-    BPF_ABS, BPF_B, BPF_H, BPF_IMM, BPF_IND, BPF_JEQ, BPF_JMP, BPF_JSET, BPF_LD, BPF_LDX, BPF_MSH, BPF_RET,
-    BPF_W,
+    BPF_ABS, BPF_B, BPF_H, BPF_IMM, BPF_IND, BPF_JEQ, BPF_JMP, BPF_JSET, BPF_LD, BPF_LDX, BPF_MSH,
+    BPF_RET, BPF_W,
 };
 use nix::sched::{CloneFlags, setns};
 use socket2::{Domain, Protocol, SockFilter, Socket, Type};
@@ -28,15 +29,19 @@ pub(crate) struct Packets {
 pub struct Tap(Vec<Socket>);
 
 impl Tap {
-    /// Begins to watch the network namespaces of this process and of `pids`. Processes that have exited are skipped.
+    /// Begins to watch the network namespaces of this process and of `pids`. Processes that have
+    /// exited are skipped.
     pub(crate) fn open(pids: &[i32], wanted: &[Packets]) -> io::Result<Tap> {
         let mut others = BTreeMap::new();
-        for namespace in pids.iter().filter_map(|pid| File::open(format!("/proc/{pid}/ns/net")).ok()) {
+        for namespace in
+            pids.iter().filter_map(|pid| File::open(format!("/proc/{pid}/ns/net")).ok())
+        {
             others.insert(namespace.metadata()?.ino(), namespace);
         }
         others.remove(&std::fs::metadata("/proc/thread-self/ns/net")?.ino());
         let open_all = || {
-            let mut sockets: Vec<Socket> = wanted.iter().map(Packets::open).collect::<io::Result<_>>()?;
+            let mut sockets: Vec<Socket> =
+                wanted.iter().map(Packets::open).collect::<io::Result<_>>()?;
             for namespace in others.values() {
                 setns(namespace, CloneFlags::CLONE_NEWNET)?;
                 for packets in wanted {
@@ -49,7 +54,8 @@ impl Tap {
         std::thread::scope(|scope| scope.spawn(open_all).join()).expect("it does not panic")
     }
 
-    /// Begins to watch for data that other addresses send to `address`, in this network namespace. A handshake is not data.
+    /// Begins to watch for data that other addresses send to `address`, in this network namespace.
+    /// A handshake is not data.
     ///
     /// # Errors
     /// Fails without `CAP_NET_RAW`.
@@ -90,7 +96,11 @@ impl Tap {
     }
 }
 
-fn filtered_socket(domain: Domain, protocol: Protocol, filter: &[SockFilter]) -> io::Result<Socket> {
+fn filtered_socket(
+    domain: Domain,
+    protocol: Protocol,
+    filter: &[SockFilter],
+) -> io::Result<Socket> {
     let socket = Socket::new(domain, Type::RAW.nonblocking(), Some(protocol))?;
     // Until it has a filter, the socket receives all packets.
     socket.attach_filter(&[instruction(BPF_RET, 0)])?;
@@ -113,7 +123,8 @@ impl Packets {
         filtered_socket(domain, self.protocol, &self.filter())
     }
 
-    /// Returns a program in classic BPF. An IPv4 socket sees a packet from its IP header, and an IPv6 socket from its ports.
+    /// Returns a program in classic BPF. An IPv4 socket sees a packet from its IP header, and an
+    /// IPv6 socket from its ports.
     fn filter(&self) -> Vec<SockFilter> {
         let (address, address_offset, find_ports) = match self.source {
             IpAddr::V4(source) => (source.octets().to_vec(), 12, BPF_LDX | BPF_B | BPF_MSH),
@@ -129,7 +140,10 @@ impl Packets {
         for (offset, ports) in [(0, &self.source_ports), (2, &self.destination_ports)] {
             program.push(instruction(BPF_LD | BPF_H | BPF_IND, offset));
             for &port in ports {
-                program.extend([SockFilter::new(compare, 0, 1, port.into()), instruction(BPF_RET, u32::MAX)]);
+                program.extend([
+                    SockFilter::new(compare, 0, 1, port.into()),
+                    instruction(BPF_RET, u32::MAX),
+                ]);
             }
         }
         program.push(instruction(BPF_RET, 0));

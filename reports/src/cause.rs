@@ -1,7 +1,7 @@
 //! [`Cause`]: which faults a violation needs, and when it became inevitable.
 //!
-//! The evidence is *continuations*: runs that replay the failing one up to some time, and continue with another seed. All times are those of
-//! the history of that failing run.
+//! The evidence is *continuations*: runs that replay the failing one up to some time, and continue
+//! with another seed. All times are those of the history of that failing run.
 
 use maud::{Markup, PreEscaped, html};
 use plotters::prelude::*;
@@ -13,8 +13,9 @@ use crate::page::sections::head;
 use crate::plots::{LINES, SHADES, mesh, picture, seconds, text as text_style};
 use crate::report::ReportError;
 
-/// Minimum number of invalid continuations with a fault, against none without it, for the fault to count as
-/// needed. If it made no difference, all five would fall on its side at most once in 32 times.
+/// Minimum number of invalid continuations with a fault, against none without it, for the fault to
+/// count as needed. If it made no difference, all five would fall on its side at most once in 32
+/// times.
 const MIN_VIOLATIONS: u64 = 5;
 const PLOT_HEIGHT_PX: u32 = 240;
 
@@ -29,13 +30,14 @@ pub struct Cause {
     pub faults: Vec<Suspect>,
     /// For each time, how often the violation occurs if all faults stop then.
     pub curve: Vec<(u64, Rate)>,
-    /// Whether the violation is still unlikely when it becomes possible. The moment is then where it becomes
-    /// certain.
+    /// Whether the violation is still unlikely when it becomes possible. The moment is then where
+    /// it becomes certain.
     #[serde(default)]
     pub is_gradual: bool,
     /// The behaviour of a power cut that the violation depends on, as a sentence.
     pub assumption: Option<String>,
-    /// The report of the run that the times refer to, relative to this report. `None` if it is this one.
+    /// The report of the run that the times refer to, relative to this report. `None` if it is this
+    /// one.
     pub report: Option<String>,
 }
 
@@ -136,8 +138,8 @@ fn time(time_ns: u64) -> String {
 }
 
 impl Cause {
-    /// Returns the neighbouring points of the curve between which the violation has become possible, or if it
-    /// [is gradual](Cause::is_gradual), certain.
+    /// Returns the neighbouring points of the curve between which the violation has become
+    /// possible, or if it [is gradual](Cause::is_gradual), certain.
     #[must_use]
     pub fn moment(&self) -> Option<[(u64, Rate); 2]> {
         let (before, after) = self.curve.split_at(self.points_before_the_moment());
@@ -148,7 +150,10 @@ impl Cause {
     #[must_use]
     pub fn points_before_the_moment(&self) -> usize {
         if self.is_gradual {
-            self.curve.iter().rposition(|(_, rate)| rate.failed < rate.runs).map_or(0, |last| last + 1)
+            self.curve
+                .iter()
+                .rposition(|(_, rate)| rate.failed < rate.runs)
+                .map_or(0, |last| last + 1)
         } else {
             self.curve.iter().take_while(|(_, rate)| rate.failed == 0).count()
         }
@@ -171,13 +176,13 @@ impl Cause {
             }
             (None, Some((0, rate))) if rate.is_likely() => {
                 format!(
-                    "It needs no fault, and has no decisive moment: {rate} runs with other timing and no faults fail too."
+                    "It needs no fault, and has no decisive moment: {rate} runs with other timing \
+                     and no faults fail too."
                 )
             }
-            (None, _) => {
-                "The moment at which it became inevitable was not found. A larger --budget may help."
-                    .to_owned()
-            }
+            (None, _) => "The moment at which it became inevitable was not found. A larger \
+                --budget may help."
+                .to_owned(),
         }
     }
 
@@ -194,12 +199,14 @@ impl Cause {
                 .y_label_area_size(64)
                 .build_cartesian_2d(0.0..end_s, -5.0..105.0)?;
             chart.draw_series(self.faults.iter().map(|fault| {
-                let corners = [(seconds(fault.from_ns), -5.0), (seconds(fault.to_ns).min(end_s), 105.0)];
+                let corners =
+                    [(seconds(fault.from_ns), -5.0), (seconds(fault.to_ns).min(end_s), 105.0)];
                 let colour = if fault.is_needed() == Some(true) { SHADES[0] } else { SHADES[2] };
                 Rectangle::new(corners, colour.mix(0.13).filled())
             }))?;
             mesh(&mut chart, |percent| format!("{percent:.0} %"))?;
-            let points = || self.curve.iter().map(|(time_ns, rate)| (seconds(*time_ns), rate.percent()));
+            let points =
+                || self.curve.iter().map(|(time_ns, rate)| (seconds(*time_ns), rate.percent()));
             chart.draw_series(LineSeries::new(points(), LINES[3].stroke_width(2)))?;
             chart.draw_series(points().map(|point| Circle::new(point, 4, LINES[3].filled())))?;
             area.draw(&Text::new(title, (72, 9), text_style(14)))

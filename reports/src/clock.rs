@@ -1,6 +1,7 @@
 //! Plots each node's clock offset from the host clock over time, with faults shaded. O(n).
 //!
-//! The plot exists only for runs with clock faults, because only then does the observer record clocks.
+//! The plot exists only for runs with clock faults, because only then does the observer record
+//! clocks.
 
 use plotters::coord::types::RangedCoordf64;
 
@@ -32,15 +33,17 @@ pub(crate) fn svg(facts: &Facts<'_>) -> Result<Option<String>, ReportError> {
             .collect(),
     };
     let description = "one line per node, in seconds ahead of the host clock, faults shaded";
-    let picture = picture("clock", 280, "Offsets of the nodes' clocks over time", description, |area| {
-        let scale = RangedCoordf64::from(lowest - room..highest + room);
-        let mut chart = chart(area, facts, &panel, scale)?;
-        draw_lines(area, &mut chart, facts.clocks.iter().enumerate().map(line).collect(), 70)
-    });
+    let picture =
+        picture("clock", 280, "Offsets of the nodes' clocks over time", description, |area| {
+            let scale = RangedCoordf64::from(lowest - room..highest + room);
+            let mut chart = chart(area, facts, &panel, scale)?;
+            draw_lines(area, &mut chart, facts.clocks.iter().enumerate().map(line).collect(), 70)
+        });
     picture.map(Some)
 }
 
-/// Reduces a series to the lowest and the highest offset in each of about as many parts as the plot has pixels.
+/// Reduces a series to the lowest and the highest offset in each of about as many parts as the plot
+/// has pixels.
 fn extremes(offsets: &[(u64, i64)]) -> Vec<(u64, i64)> {
     let mut kept = Vec::new();
     for part in offsets.chunks(offsets.len() / WIDTH_PX as usize + 1) {

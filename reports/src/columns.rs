@@ -1,9 +1,11 @@
-//! Encodes the history for the timeline script, with one array (column) per field of an operation. Times and event indices are
-//! delta-coded, and strings are replaced by indices into one string table. This takes about 45 bytes per operation. Of a long history,
-//! only the operations that [`crate::excerpt`] ranks first are encoded.
+//! Encodes the history for the timeline script, with one array (column) per field of an operation.
+//! Times and event indices are delta-coded, and strings are replaced by indices into one string
+//! table. This takes about 45 bytes per operation. Of a long history, only the operations that
+//! [`crate::excerpt`] ranks first are encoded.
 //!
-//! The result is embedded in `<script type="application/json">`, which a `</script>` in a value would close. Every `<` is therefore written
-//! as `\u003c`. That escape is valid only in JSON strings, which is also the only place where `<` can occur.
+//! The result is embedded in `<script type="application/json">`, which a `</script>` in a value
+//! would close. Every `<` is therefore written as `\u003c`. That escape is valid only in JSON
+//! strings, which is also the only place where `<` can occur.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,20 +21,21 @@ use crate::logs::Logs;
 use crate::proof::{Proof, Statement};
 use crate::violations::{Violation, find};
 
-/// Size budget of the operations with their strings: a third of the 5 MB that a page should stay below.
+/// Size budget of the operations with their strings: a third of the 5 MB that a page should stay
+/// below.
 const OPERATIONS_BYTES: usize = 1_700_000;
 /// Typical size of one operation in the columns.
 const ROW_BYTES: usize = 50;
-/// String length limits in characters, tried in order until all operations fit the budget. Values can keep growing during a run, as the
-/// lists of an append workload do.
+/// String length limits in characters, tried in order until all operations fit the budget. Values
+/// can keep growing during a run, as the lists of an append workload do.
 const LENGTH_LIMITS: [usize; 3] = [400, 160, 60];
-/// Number of top-ranked operations that always get the longest limit, so that those near a violation stay
-/// readable.
+/// Number of top-ranked operations that always get the longest limit, so that those near a
+/// violation stay readable.
 const UNCUT_OPERATIONS: usize = 500;
 /// Maximum number of intervals in the states of all nodes. Each takes about 60 bytes.
 const SPANS_LIMIT: usize = 2_000;
-/// Total number of linearization steps, and of operations in flight, for all violations after the first. It
-/// bounds the page's size.
+/// Total number of linearization steps, and of operations in flight, for all violations after the
+/// first. It bounds the page's size.
 const SHARED_STEPS: usize = 4_000;
 /// Maximum number of violations that the timeline can select.
 pub(crate) const VIOLATIONS_LIMIT: usize = 200;
@@ -57,7 +60,8 @@ struct Page<'a> {
     faults: Vec<Value>,
     kinds: Vec<String>,
     nodes: Vec<Value>,
-    /// The keys that are not linearizable, followed by the violated invariants and transactional anomalies.
+    /// The keys that are not linearizable, followed by the violated invariants and transactional
+    /// anomalies.
     violations: Vec<Value>,
     /// (time, source, text).
     logs: Vec<(i64, &'a str, &'a str)>,
@@ -76,14 +80,16 @@ struct Columns {
     completion: Vec<u64>,
     process: Vec<Value>,
     lane: Vec<u32>,
-    /// Index into `nodes` plus one; 0 if the node is unknown. Empty if no operation has a known node.
+    /// Index into `nodes` plus one; 0 if the node is unknown. Empty if no operation has a known
+    /// node.
     node: Vec<u8>,
     f: Vec<u32>,
     /// 0 ok, 1 fail, 2 info.
     outcome: Vec<u8>,
     /// Index into `keys`; -1 if the operation has no key.
     key: Vec<i64>,
-    /// Bits for the neighbours that are left out: 1 for the previous operation and 2 for the next, 4 and 8 for those with the same key.
+    /// Bits for the neighbours that are left out: 1 for the previous operation and 2 for the next,
+    /// 4 and 8 for those with the same key.
     omitted: Vec<u8>,
     /// This and the following columns hold indices into `strings`.
     label: Vec<u32>,
@@ -102,7 +108,8 @@ struct Strings {
 
 impl Strings {
     fn new(limit: usize) -> Strings {
-        let mut strings = Strings { list: Vec::new(), position_of: BTreeMap::new(), limit, bytes: 0 };
+        let mut strings =
+            Strings { list: Vec::new(), position_of: BTreeMap::new(), limit, bytes: 0 };
         strings.intern(String::new());
         strings
     }
@@ -122,7 +129,8 @@ impl Strings {
 
 /// The operations that the page holds.
 pub(crate) struct Held {
-    /// For each operation, its position in the history, and its label, argument, result and error as indices into `strings`. Sorted.
+    /// For each operation, its position in the history, and its label, argument, result and error
+    /// as indices into `strings`. Sorted.
     rows: Vec<(usize, [u32; 4])>,
     strings: Strings,
     pub keys: BTreeSet<String>,
@@ -139,8 +147,11 @@ impl Held {
 
     /// Takes the first `required` operations of `ranked`, and as many more as fit.
     fn within_budget(facts: &Facts<'_>, ranked: &[usize], required: usize, limit: usize) -> Held {
-        let mut held =
-            Held { rows: Vec::new(), strings: Strings::new(LENGTH_LIMITS[0]), keys: BTreeSet::new() };
+        let mut held = Held {
+            rows: Vec::new(),
+            strings: Strings::new(LENGTH_LIMITS[0]),
+            keys: BTreeSet::new(),
+        };
         let mut bytes = 0;
         for (rank, &position) in ranked.iter().enumerate() {
             if rank >= required && bytes + held.strings.bytes > OPERATIONS_BYTES {
@@ -167,7 +178,8 @@ impl Held {
         self.rows.len()
     }
 
-    /// Returns where the columns have the operation at `position` of the history. The script identifies operations by that number.
+    /// Returns where the columns have the operation at `position` of the history. The script
+    /// identifies operations by that number.
     fn row(&self, position: usize) -> Option<usize> {
         self.rows.binary_search_by_key(&position, |(position, _)| *position).ok()
     }
@@ -180,9 +192,12 @@ pub(crate) fn json(facts: &Facts<'_>, logs: &Logs<'_>, held: &Held) -> String {
     let keys: Vec<&str> = keys.filter(|key| held.keys.contains(*key)).collect();
     let key_positions: BTreeMap<&str, i64> = keys.iter().copied().zip(0..).collect();
     let violations = facts.violations.iter().take(VIOLATIONS_LIMIT);
-    let violations = violations.map(|violation| violation_row(facts, held, &key_positions, violation));
-    let statements =
-        facts.statements.iter().map(|statement| statement_row(facts, held, &key_positions, statement));
+    let violations =
+        violations.map(|violation| violation_row(facts, held, &key_positions, violation));
+    let statements = facts
+        .statements
+        .iter()
+        .map(|statement| statement_row(facts, held, &key_positions, statement));
     let faults = excerpt::faults(facts, FAULTS_LIMIT);
     let (nodes, node_gaps) = node_rows(facts);
     let page = Page {
@@ -212,7 +227,12 @@ pub(crate) fn script_safe(json: &str) -> String {
     labrys_sanitize::text::json(json).replace('<', "\\u003c")
 }
 
-fn columns(facts: &Facts<'_>, held: &Held, functions: &[&str], keys: &BTreeMap<&str, i64>) -> Columns {
+fn columns(
+    facts: &Facts<'_>,
+    held: &Held,
+    functions: &[&str],
+    keys: &BTreeMap<&str, i64>,
+) -> Columns {
     let mut columns = Columns { omitted: omitted_neighbours(facts, held), ..Columns::default() };
     let has_nodes = facts.nodes.of_operation.iter().any(Option::is_some);
     let mut last_index = 0;
@@ -224,10 +244,14 @@ fn columns(facts: &Facts<'_>, held: &Held, functions: &[&str], keys: &BTreeMap<&
         columns.index.push(index.wrapping_sub(last_index));
         columns.time.push(time.saturating_sub(last_time));
         (last_index, last_time) = (index, time);
-        let duration =
-            operation.completion().time_ns().and_then(|end| i64::try_from(end.saturating_sub(time)).ok());
+        let duration = operation
+            .completion()
+            .time_ns()
+            .and_then(|end| i64::try_from(end.saturating_sub(time)).ok());
         columns.duration.push(duration.unwrap_or(-1));
-        columns.completion.push(operation.completion().index().map_or(0, |end| end.saturating_sub(index)));
+        columns
+            .completion
+            .push(operation.completion().index().map_or(0, |end| end.saturating_sub(index)));
         let process = operation.process();
         let named = || display_name(process).into();
         columns.process.push(process.number().map_or_else(named, Into::into));
@@ -255,7 +279,8 @@ fn omitted_neighbours(facts: &Facts<'_>, held: &Held) -> Vec<u8> {
     let mut previous_of_key = BTreeMap::new();
     for (position, operation) in facts.operations.iter().enumerate() {
         let row = held.row(position);
-        for (before, shift) in [(previous.replace(row), 0), (previous_of_key.insert(operation.key(), row), 2)]
+        for (before, shift) in
+            [(previous.replace(row), 0), (previous_of_key.insert(operation.key(), row), 2)]
         {
             match (before, row) {
                 (Some(None), Some(row)) => bits[row] |= 1 << shift,
@@ -298,7 +323,8 @@ fn fault_row(facts: &Facts<'_>, fault: &Fault) -> Value {
         "effect": fault.effect(),
         "evidence": shortened(&fault.evidence, 200),
         "error": shortened(&fault.errors.join("; "), 200),
-        // Start and end of apply, then start and end of undo. If the fault was never undone, the last two are the end of the history.
+        // Start and end of apply, then start and end of undo. If the fault was never undone, the
+        // last two are the end of the history.
         "times": [fault.apply_ns, fault.applied_ns.unwrap_or(fault.apply_ns), fault.undo_ns.unwrap_or(end), end],
         "open": fault.undone_ns.is_none(),
     })
@@ -314,17 +340,23 @@ fn violation_row(
     let proof = violation.proof;
     let key = violation.key.as_deref();
     let leads = facts.leading_violation().is_some_and(|first| std::ptr::eq(first, violation));
-    let limit =
-        if leads { SHARED_STEPS } else { SHARED_STEPS / facts.violations.len().min(VIOLATIONS_LIMIT) };
+    let limit = if leads {
+        SHARED_STEPS
+    } else {
+        SHARED_STEPS / facts.violations.len().min(VIOLATIONS_LIMIT)
+    };
     let steps = proof.longest_linearization.iter().rev().take(limit);
     let mut steps: Vec<_> =
         steps.map_while(|step| Some((row(step.operation)?, shortened(&step.state, 60)))).collect();
     steps.reverse();
-    let omitted =
-        proof.omitted_steps.saturating_add((proof.longest_linearization.len() - steps.len()) as u64);
+    let omitted = proof
+        .omitted_steps
+        .saturating_add((proof.longest_linearization.len() - steps.len()) as u64);
     let candidates = proof.candidates.iter().take(limit);
     let candidates: Vec<_> = candidates
-        .filter_map(|candidate| Some((row(candidate.operation)?, shortened(&candidate.reason, 300))))
+        .filter_map(|candidate| {
+            Some((row(candidate.operation)?, shortened(&candidate.reason, 300)))
+        })
         .collect();
     json!({
         "key": key.and_then(|key| keys.get(key).copied()).unwrap_or(-1),
@@ -338,14 +370,16 @@ fn violation_row(
         "operation": row(proof.operation).map_or(-1, usize::cast_signed),
         "window": violation.window_ns,
         "state": shortened(&proof.state, 200),
-        // `steps` lists the end of the linearization, as (operation, resulting state). `omitted` counts the steps before it.
+        // `steps` lists the end of the linearization, as (operation, resulting state). `omitted`
+        // counts the steps before it.
         "omitted": omitted,
         "steps": steps,
         "candidates": candidates,
     })
 }
 
-/// Encodes a violated invariant or an anomaly in the same shape as `violation_row`, with no steps and no candidates.
+/// Encodes a violated invariant or an anomaly in the same shape as `violation_row`, with no steps
+/// and no candidates.
 fn statement_row(
     facts: &Facts<'_>,
     held: &Held,
@@ -353,9 +387,12 @@ fn statement_row(
     statement: &Statement<'_>,
 ) -> Value {
     let proof = &statement.proof;
-    let mut operation_keys = proof.operations.iter().map(|shown| facts.operations[shown.position].key());
-    let shared =
-        operation_keys.next().flatten().filter(|first| operation_keys.all(|key| key == Some(*first)));
+    let mut operation_keys =
+        proof.operations.iter().map(|shown| facts.operations[shown.position].key());
+    let shared = operation_keys
+        .next()
+        .flatten()
+        .filter(|first| operation_keys.all(|key| key == Some(*first)));
     let title = statement.evidence.anomaly().title();
     json!({
         "key": shared.and_then(|key| keys.get(display_key(key).as_str()).copied()).unwrap_or(-1),
@@ -385,14 +422,22 @@ fn proof_rows<'p>(held: &Held, proof: &'p Proof) -> Vec<(usize, &'p str)> {
 /// Encodes the nodes, and returns the times at which their states are left out.
 fn node_rows(facts: &Facts<'_>) -> (Vec<Value>, Vec<Interval>) {
     let nodes = facts.nodes.list.iter().enumerate();
-    let spans = nodes.clone().flat_map(|(number, node)| node.spans.iter().map(move |span| (number, span)));
-    let excerpt = Focus::of(facts).closest(spans, SPANS_LIMIT, |(_, span)| (span.from_ns, span.to_ns));
+    let spans =
+        nodes.clone().flat_map(|(number, node)| node.spans.iter().map(move |span| (number, span)));
+    let excerpt =
+        Focus::of(facts).closest(spans, SPANS_LIMIT, |(_, span)| (span.from_ns, span.to_ns));
     let mut spans = vec![Vec::new(); facts.nodes.list.len()];
     for (number, span) in excerpt.kept {
-        spans[number].push((span.state.class(), span.from_ns, span.to_ns, shortened(&span.label, 200)));
+        spans[number].push((
+            span.state.class(),
+            span.from_ns,
+            span.to_ns,
+            shortened(&span.label, 200),
+        ));
     }
-    let rows =
-        nodes.map(|(number, node)| json!({ "name": node.name, "role": node.role, "spans": spans[number] }));
+    let rows = nodes.map(
+        |(number, node)| json!({ "name": node.name, "role": node.role, "spans": spans[number] }),
+    );
     (rows.collect(), excerpt.gaps)
 }
 
@@ -402,7 +447,8 @@ mod tests {
 
     #[test]
     fn nothing_in_a_string_can_end_the_script_element() {
-        let hostile = serde_json::to_string("</script><script>alert(1)</script><!--\u{2028}").unwrap();
+        let hostile =
+            serde_json::to_string("</script><script>alert(1)</script><!--\u{2028}").unwrap();
         let safe = script_safe(&hostile);
         assert!(!safe.contains('<') && !safe.contains('\u{2028}'));
         assert_eq!(

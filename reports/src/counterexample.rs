@@ -1,13 +1,16 @@
-//! Formats a minimal counterexample as a plain-text diagram that fits a screen, and as a history that other checkers can read.
+//! Formats a minimal counterexample as a plain-text diagram that fits a screen, and as a history
+//! that other checkers can read.
 //!
-//! The diagram preserves only the order of invocations and completions. Adjacent events are equally spaced, whether a microsecond or a
-//! minute separates them.
+//! The diagram preserves only the order of invocations and completions. Adjacent events are equally
+//! spaced, whether a microsecond or a minute separates them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 
 use labrys_checker::transactions::Counterexample;
-use labrys_checker::verdict::{Evidence, MinimalHistory, MinimalOperation, NonLinearizable, Verdict};
+use labrys_checker::verdict::{
+    Evidence, MinimalHistory, MinimalOperation, NonLinearizable, Verdict,
+};
 use labrys_history::{Event, EventKind, History, Notation, Value, write_edn, write_json_lines};
 
 use crate::ci::evidence_text;
@@ -16,11 +19,13 @@ use crate::describe::{display_name, plural, shortened};
 use crate::facts::REASON_LIMIT;
 use crate::violations::find;
 
-/// Target width of the bar area, in characters. The area is wider if there are more events than this, since each needs a column.
+/// Target width of the bar area, in characters. The area is wider if there are more events than
+/// this, since each needs a column.
 const BARS_WIDTH: usize = 56;
 /// Maximum length of a description, in characters.
 const TEXT_LIMIT: usize = 60;
-/// Maximum number of operations in a diagram. The size of a diagram is quadratic in its number of operations.
+/// Maximum number of operations in a diagram. The size of a diagram is quadratic in its number of
+/// operations.
 const OPERATIONS_SHOWN: usize = 200;
 
 /// Returns the caption, without punctuation: `These 3 operations alone are not linearizable`.
@@ -40,24 +45,32 @@ pub(crate) fn caption(minimal: &MinimalHistory) -> String {
 
 /// Draws the counterexample with one line per operation.
 ///
-/// `├──┤` spans an operation from invocation to completion. `├┄┄▷` is an operation that may take effect later or never.
+/// `├──┤` spans an operation from invocation to completion. `├┄┄▷` is an operation that may take
+/// effect later or never.
 #[must_use]
 pub fn diagram(minimal: &MinimalHistory, history: &History) -> String {
-    let (shown, hidden) = minimal.operations.split_at(minimal.operations.len().min(OPERATIONS_SHOWN));
+    let (shown, hidden) =
+        minimal.operations.split_at(minimal.operations.len().min(OPERATIONS_SHOWN));
     let columns = Columns::of(shown);
     let mut text = String::new();
     let process = |operation: &MinimalOperation| {
         let event = history.event(operation.operation);
         event.map(|event| format!("process {}", display_name(&event.process))).unwrap_or_default()
     };
-    let processes = shown.iter().map(|operation| process(operation).chars().count()).max().unwrap_or(0);
-    let digits = shown.iter().map(|operation| operation.operation.to_string().len()).max().unwrap_or(0);
+    let processes =
+        shown.iter().map(|operation| process(operation).chars().count()).max().unwrap_or(0);
+    let digits =
+        shown.iter().map(|operation| operation.operation.to_string().len()).max().unwrap_or(0);
     let bars = columns.width;
     for operation in shown {
         let bar = columns.bar(operation);
         let index = operation.operation;
         let what = shortened(&operation.description, TEXT_LIMIT);
-        let _ = writeln!(text, "{:processes$}  {bar:bars$}  #{index:<digits$}  {what}", process(operation));
+        let _ = writeln!(
+            text,
+            "{:processes$}  {bar:bars$}  #{index:<digits$}  {what}",
+            process(operation)
+        );
     }
     if !hidden.is_empty() {
         let _ = writeln!(text, "… and {}", plural(hidden.len() as u64, "more operation"));
@@ -65,18 +78,20 @@ pub fn diagram(minimal: &MinimalHistory, history: &History) -> String {
     text
 }
 
-/// Returns the caption and the [`diagram`] of a violation's counterexample, or `None` if it has none. A long counterexample is reduced to a
-/// few operations and a summary of the others.
+/// Returns the caption and the [`diagram`] of a violation's counterexample, or `None` if it has
+/// none. A long counterexample is reduced to a few operations and a summary of the others.
 pub(crate) fn abridged(proof: &NonLinearizable, history: &History) -> Option<(String, String)> {
     let minimal = proof.minimal.as_ref()?;
     let (kept, omitted) = crate::proof::abridge(minimal, proof, &history.operations());
-    let diagram = diagram(&kept, history) + &omitted.map(|omitted| omitted + "\n").unwrap_or_default();
+    let diagram =
+        diagram(&kept, history) + &omitted.map(|omitted| omitted + "\n").unwrap_or_default();
     Some((format!("{} (the distances are not to scale):", caption(minimal)), diagram))
 }
 
 /// Horizontal layout of the diagram.
 struct Columns {
-    /// Column of each event, keyed by (time, is completion), so that invocations precede completions at the same time.
+    /// Column of each event, keyed by (time, is completion), so that invocations precede
+    /// completions at the same time.
     of_event: BTreeMap<(u64, bool), usize>,
     width: usize,
 }
@@ -92,7 +107,11 @@ impl Columns {
         // Leave room for `▷` after the last event.
         let width = events.len().saturating_sub(1) * distance + 2;
         Columns {
-            of_event: events.into_iter().enumerate().map(|(rank, end)| (end, rank * distance)).collect(),
+            of_event: events
+                .into_iter()
+                .enumerate()
+                .map(|(rank, end)| (end, rank * distance))
+                .collect(),
             width,
         }
     }
@@ -110,10 +129,12 @@ impl Columns {
     }
 }
 
-/// Returns the counterexample as a standalone history, in the notation of `history`: EDN or JSON Lines.
+/// Returns the counterexample as a standalone history, in the notation of `history`: EDN or JSON
+/// Lines.
 ///
-/// An operation that was still open at the end of the shortest non-linearizable prefix gets an `:info` completion. The result is still a
-/// counterexample, because it is not linearizable whether or not that operation takes effect.
+/// An operation that was still open at the end of the shortest non-linearizable prefix gets an
+/// `:info` completion. The result is still a counterexample, because it is not linearizable whether
+/// or not that operation takes effect.
 pub fn standalone(minimal: &MinimalHistory, history: &History) -> std::io::Result<String> {
     let operations = history.operations();
     let mut events: Vec<Event> = Vec::new();
@@ -121,8 +142,8 @@ pub fn standalone(minimal: &MinimalHistory, history: &History) -> std::io::Resul
     for shown in &minimal.operations {
         let Some(invocation) = history.event(shown.operation) else { continue };
         events.push(invocation.clone());
-        let ended =
-            find(&operations, shown.operation).and_then(|position| operations[position].completion().index());
+        let ended = find(&operations, shown.operation)
+            .and_then(|position| operations[position].completion().index());
         let info = Event { kind: EventKind::Info, ..invocation.clone() }
             .with_error(Some(Value::keyword("not-completed")));
         match ended.and_then(|index| history.event(index)) {
@@ -160,14 +181,22 @@ fn language(notation: Notation) -> &'static str {
     }
 }
 
-/// Returns a Markdown section for the first partition that has a minimal counterexample: the explanation, the diagram, and the
-/// [`standalone`] history. Returns `None` if no partition has one.
-pub fn markdown(title: &str, verdict: &Verdict, history: &History) -> std::io::Result<Option<String>> {
+/// Returns a Markdown section for the first partition that has a minimal counterexample: the
+/// explanation, the diagram, and the [`standalone`] history. Returns `None` if no partition has
+/// one.
+pub fn markdown(
+    title: &str,
+    verdict: &Verdict,
+    history: &History,
+) -> std::io::Result<Option<String>> {
     let partitions = verdict.checks.iter().flat_map(|check| &check.partitions);
-    let found = partitions.flat_map(|partition| &partition.evidence).find_map(|evidence| match evidence {
-        Evidence::NonLinearizable(proof) => proof.minimal.as_ref().map(|minimal| (proof, minimal)),
-        Evidence::Broken(_) | Evidence::Anomaly(_) => None,
-    });
+    let found =
+        partitions.flat_map(|partition| &partition.evidence).find_map(|evidence| match evidence {
+            Evidence::NonLinearizable(proof) => {
+                proof.minimal.as_ref().map(|minimal| (proof, minimal))
+            }
+            Evidence::Broken(_) | Evidence::Anomaly(_) => None,
+        });
     let Some((proof, minimal)) = found else { return Ok(None) };
     Ok(Some(format!(
         "## {}\n\n{}\n\n{}, of {} in the history:\n\n{}\n{}\n",
@@ -190,10 +219,14 @@ pub fn markdown_of_transactions(
     let all = history.operations().len();
     let why = evidence_text(std::iter::once(&found.evidence), &found.history);
     Ok(format!(
-        "## {}\n\n{number} of {all} transactions, without their reads of other transactions:\n\n{}\n{}\n",
+        "## {}\n\n{number} of {all} transactions, without their reads of other transactions:\n\n\
+         {}\n{}\n",
         escape(title),
         code_block("text", &why),
-        code_block(language(history.notation()), &text_of(found.history.events(), history.notation())?)
+        code_block(
+            language(history.notation()),
+            &text_of(found.history.events(), history.notation())?
+        )
     ))
 }
 
@@ -242,8 +275,9 @@ mod tests {
     fn the_diagram_preserves_event_order() {
         let (minimal, history) = stale_read();
         let diagram = diagram(&minimal, &history);
-        let column =
-            |line: usize, mark: char| diagram.lines().nth(line).unwrap().chars().position(|c| c == mark);
+        let column = |line: usize, mark: char| {
+            diagram.lines().nth(line).unwrap().chars().position(|c| c == mark)
+        };
         assert!(column(0, '┤') < column(1, '├') && column(1, '├') < column(2, '├'), "{diagram}");
         assert!(column(2, '┤') < column(3, '├') && column(3, '┤') <= column(1, '▷'), "{diagram}");
         assert!(diagram.lines().all(|line| line.chars().count() <= 100), "{diagram}");
@@ -263,8 +297,9 @@ mod tests {
             ..MinimalHistory::default()
         };
         let diagram = diagram(&touching, &History::default());
-        let column =
-            |line: usize, mark: char| diagram.lines().nth(line).unwrap().chars().position(|c| c == mark);
+        let column = |line: usize, mark: char| {
+            diagram.lines().nth(line).unwrap().chars().position(|c| c == mark)
+        };
         assert!(column(1, '├') < column(0, '┤'), "{diagram}");
     }
 
@@ -272,8 +307,10 @@ mod tests {
     fn the_edn_history_ends_with_info_for_open_operations() {
         let (minimal, history) = stale_read();
         let text = standalone(&minimal, &history).unwrap();
-        let report = labrys_history::read_bytes(text.as_bytes(), "x.edn", &Default::default()).unwrap();
-        let kinds: Vec<EventKind> = report.history.events().iter().map(|event| event.kind).collect();
+        let report =
+            labrys_history::read_bytes(text.as_bytes(), "x.edn", &Default::default()).unwrap();
+        let kinds: Vec<EventKind> =
+            report.history.events().iter().map(|event| event.kind).collect();
         assert_eq!(kinds.len(), 8, "{text}");
         assert_eq!(kinds[7], EventKind::Info);
         assert_eq!(report.history.operations().len(), 4);

@@ -9,8 +9,9 @@ use crate::describe::{count, display_name, plural};
 use crate::facts::Facts;
 use crate::summary::milliseconds;
 
-/// Returns the lines that follow the counts of operations and faults: the recovery, the faults on each group, and how often the
-/// situations occurred that expose many bugs. Empty for an imported history.
+/// Returns the lines that follow the counts of operations and faults: the recovery, the faults on
+/// each group, and how often the situations occurred that expose many bugs. Empty for an imported
+/// history.
 pub(crate) fn lines(facts: &Facts<'_>) -> Vec<String> {
     let Some(coverage) = &facts.inputs.verdict.coverage else { return Vec::new() };
     let recovery = |ms| {
@@ -21,8 +22,14 @@ pub(crate) fn lines(facts: &Facts<'_>) -> Vec<String> {
     if coverage.faults.is_empty() {
         return lines;
     }
-    lines
-        .extend(facts.inputs.run.groups.iter().map(|(group, nodes)| faults_on_group(coverage, group, nodes)));
+    lines.extend(
+        facts
+            .inputs
+            .run
+            .groups
+            .iter()
+            .map(|(group, nodes)| faults_on_group(coverage, group, nodes)),
+    );
     let situations = [
         ("leader changes", coverage.leader_changes.unwrap_or(0)),
         ("unknown outcomes", coverage.unknown_outcomes),
@@ -39,19 +46,25 @@ pub(crate) fn lines(facts: &Facts<'_>) -> Vec<String> {
     lines
 }
 
-/// Returns a line for each distinct error that was excused. The rarest come first, since a wrong result is rarer than a lost connection.
+/// Returns a line for each distinct error that was excused. The rarest come first, since a wrong
+/// result is rarer than a lost connection.
 pub(crate) fn excused_errors(facts: &Facts<'_>) -> Vec<String> {
-    let mut errors: Vec<_> = facts.inputs.verdict.coverage.iter().flat_map(|it| &it.excused_errors).collect();
+    let mut errors: Vec<_> =
+        facts.inputs.verdict.coverage.iter().flat_map(|it| &it.excused_errors).collect();
     errors.sort_by_key(|error| error.count);
     errors
         .iter()
-        .map(|error| format!("excused {} × {} (first in {})", error.count, error.message, error.source))
+        .map(|error| {
+            format!("excused {} × {} (first in {})", error.count, error.message, error.source)
+        })
         .collect()
 }
 
 fn faults_on_group(coverage: &Coverage, group: &str, nodes: &[String]) -> String {
-    let families =
-        coverage.faults.iter().filter(|(_, faults)| nodes.iter().any(|node| faults.nodes.contains(node)));
+    let families = coverage
+        .faults
+        .iter()
+        .filter(|(_, faults)| nodes.iter().any(|node| faults.nodes.contains(node)));
     let families: Vec<String> = families.map(|(family, _)| display_name(family)).collect();
     let families = if families.is_empty() { "none".to_owned() } else { families.join(", ") };
     format!("faults on {}: {families}", display_name(group))
@@ -103,10 +116,15 @@ pub(crate) fn properties(facts: &Facts<'_>) -> Vec<[String; 3]> {
         AssertionOutcome::Held => "held",
         AssertionOutcome::Failed => "failed",
     };
-    let commands =
-        commands.into_iter().map(|(name, executions)| [name, "command".to_owned(), executions.text()]);
+    let commands = commands
+        .into_iter()
+        .map(|(name, executions)| [name, "command".to_owned(), executions.text()]);
     commands
-        .chain(assertions.into_iter().map(|((name, kind), outcome)| [name, kind, text(outcome).to_owned()]))
+        .chain(
+            assertions
+                .into_iter()
+                .map(|((name, kind), outcome)| [name, kind, text(outcome).to_owned()]),
+        )
         .collect()
 }
 
@@ -117,13 +135,20 @@ pub(crate) fn of_family<'a>(facts: &Facts<'a>, family: &str) -> Option<&'a Fault
 
 /// `; 2 more skipped; 3,969 of 4,000 operations succeeded meanwhile`.
 pub(crate) fn family_text(faults: &FaultCoverage) -> String {
-    let skipped =
-        if faults.skipped > 0 { format!("; {} more skipped", count(faults.skipped)) } else { String::new() };
+    let skipped = if faults.skipped > 0 {
+        format!("; {} more skipped", count(faults.skipped))
+    } else {
+        String::new()
+    };
     let Tally { attempts, succeeded, .. } = faults.operations;
     if attempts == 0 {
         return skipped;
     }
-    format!("{skipped}; {} of {} succeeded meanwhile", count(succeeded), plural(attempts, "operation"))
+    format!(
+        "{skipped}; {} of {} succeeded meanwhile",
+        count(succeeded),
+        plural(attempts, "operation")
+    )
 }
 
 /// `31 of 40, on n1 n2`.

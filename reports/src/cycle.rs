@@ -1,8 +1,9 @@
-//! Draws a dependency cycle as a column of transactions, one micro-operation per line. Each edge has the colour of its kind and joins the
-//! two micro-operations that cause it, as in Elle. The last edge leads back to the first transaction.
+//! Draws a dependency cycle as a column of transactions, one micro-operation per line. Each edge
+//! has the colour of its kind and joins the two micro-operations that cause it, as in Elle. The
+//! last edge leads back to the first transaction.
 //!
-//! The SVG is narrow enough for a phone's screen. It inherits the page's colours and fonts, so it cannot be used as a standalone file.
-//! Text is wrapped here because SVG does not wrap.
+//! The SVG is narrow enough for a phone's screen. It inherits the page's colours and fonts, so it
+//! cannot be used as a standalone file. Text is wrapped here because SVG does not wrap.
 
 use labrys_checker::verdict::{DependencyKind, IsolationAnomaly, TransactionDependency};
 use maud::{Markup, html};
@@ -39,15 +40,19 @@ struct Row<'a> {
 }
 
 impl Row<'_> {
-    /// Returns the Y coordinate of the centre of a micro-operation's line. For `None`, returns that of the box's heading.
+    /// Returns the Y coordinate of the centre of a micro-operation's line. For `None`, returns that
+    /// of the box's heading.
     fn y(&self, micro_op: Option<usize>) -> f64 {
         self.top + LINE_PX * micro_op.map_or(0.75, |micro_op| micro_op as f64 + 1.75)
     }
 }
 
-/// Draws the anomaly's cycle. `describe_node` names the node that served an operation, e.g. `on n2`.
-/// Returns `None` if there is no cycle, or if it is too long.
-pub(crate) fn svg(anomaly: &IsolationAnomaly, describe_node: impl Fn(u64) -> String) -> Option<Markup> {
+/// Draws the anomaly's cycle. `describe_node` names the node that served an operation, e.g.
+/// `on n2`. Returns `None` if there is no cycle, or if it is too long.
+pub(crate) fn svg(
+    anomaly: &IsolationAnomaly,
+    describe_node: impl Fn(u64) -> String,
+) -> Option<Markup> {
     if anomaly.transactions.len() > OPERATIONS_LIMIT {
         return None;
     }
@@ -78,8 +83,9 @@ fn kind(dependency: &TransactionDependency) -> &'static str {
     }
 }
 
-/// Draws the edge from transaction `number` to the next. Edges run to the right of the boxes, alternating between two distances so that
-/// they do not overlap. The last edge, which leads back to the first transaction, runs on the left.
+/// Draws the edge from transaction `number` to the next. Edges run to the right of the boxes,
+/// alternating between two distances so that they do not overlap. The last edge, which leads back
+/// to the first transaction, runs on the left.
 fn edge(rows: &[Row<'_>], number: usize) -> Markup {
     let source = &rows[number];
     let target = &rows[(number + 1) % rows.len()];

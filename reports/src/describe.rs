@@ -11,8 +11,9 @@ const NAME_LIMIT: usize = 60;
 const KEY_LIMIT: usize = 400;
 
 /// A definition of linearizability for readers who do not know the term.
-pub(crate) const LINEARIZABLE: &str = "Linearizable: each operation takes effect at one moment between its call and its return, so every read \
-     returns the latest write that had finished, or one still running.";
+pub(crate) const LINEARIZABLE: &str = "Linearizable: each operation takes effect at one moment \
+    between its call and its return, so every read returns the latest write that had finished, or \
+    one still running.";
 
 /// Returns a short label for a timeline bar: `w 3`, `r → 1`, `cas 1→2 ✗`.
 pub(crate) fn label(operation: &Operation) -> String {
@@ -56,7 +57,9 @@ fn format_operation(operation: &Operation, name: &str, arrow: &str) -> String {
     match operation.completion() {
         Completion::Ok { value, .. } => {
             let is_read = text == name;
-            if (is_read && operation.f() == "read") || (!value.is_nil() && *value != *operation.value()) {
+            if (is_read && operation.f() == "read")
+                || (!value.is_nil() && *value != *operation.value())
+            {
                 text.push_str(&format!(" → {value}"));
             }
         }
@@ -80,7 +83,11 @@ pub(crate) enum Times {
 impl Times {
     pub(crate) fn of(events: &[Event]) -> Times {
         let by_position = |event: &Event| event.time_ns == event.index;
-        if !events.is_empty() && events.iter().all(by_position) { Times::Positions } else { Times::Measured }
+        if !events.is_empty() && events.iter().all(by_position) {
+            Times::Positions
+        } else {
+            Times::Measured
+        }
     }
 
     pub(crate) fn time(self, time: u64) -> String {
@@ -97,8 +104,8 @@ impl Times {
         }
     }
 
-    /// Formats the end of an operation. An operation with an unknown outcome stays open even after its client gives up; the client's error
-    /// is included if it is short.
+    /// Formats the end of an operation. An operation with an unknown outcome stays open even after
+    /// its client gives up; the client's error is included if it is short.
     pub(crate) fn end(self, completion: Completion<'_>) -> String {
         match completion {
             Completion::Info { time_ns: Some(time), error, .. } => {
@@ -121,7 +128,8 @@ fn time(time_ns: u64) -> String {
     format!("{}.{:06} s", time_ns / 1_000_000_000, time_ns % 1_000_000_000 / 1_000)
 }
 
-/// Formats a latency from a histogram of whole microseconds, in which 0 stands for any latency below 1 µs.
+/// Formats a latency from a histogram of whole microseconds, in which 0 stands for any latency
+/// below 1 µs.
 pub(crate) fn format_latency(latency_us: u64) -> String {
     if latency_us == 0 { "< 1 µs".to_owned() } else { duration(latency_us.saturating_mul(1_000)) }
 }
@@ -164,18 +172,26 @@ pub(crate) fn plural(number: u64, noun: &str) -> String {
 
 /// Returns `text` on one line without control characters, truncated to `limit` characters.
 ///
-/// Every string from a history, a verdict or a run description must pass through this function or [`clean`] before it is displayed.
+/// Every string from a history, a verdict or a run description must pass through this function or
+/// [`clean`] before it is displayed.
 pub(crate) fn shortened(text: &str, limit: usize) -> String {
     clean(&truncated(text, limit))
 }
 
-/// Returns the first `limit` characters of `text`, followed by the number of omitted characters, unless that is no shorter.
+/// Returns the first `limit` characters of `text`, followed by the number of omitted characters,
+/// unless that is no shorter.
 pub(crate) fn truncated(text: &str, limit: usize) -> String {
     /// Approximate length of the note that replaces the omitted text.
     const NOTE_CHARS: usize = 20;
-    match text.char_indices().nth(limit).filter(|(end, _)| text[*end..].chars().nth(NOTE_CHARS).is_some()) {
+    match text
+        .char_indices()
+        .nth(limit)
+        .filter(|(end, _)| text[*end..].chars().nth(NOTE_CHARS).is_some())
+    {
         None => text.to_owned(),
-        Some((end, _)) => format!("{}… ({} more characters)", &text[..end], text[end..].chars().count()),
+        Some((end, _)) => {
+            format!("{}… ({} more characters)", &text[..end], text[end..].chars().count())
+        }
     }
 }
 
@@ -189,13 +205,17 @@ pub(crate) fn display_key(key: impl Display) -> String {
     shortened(&key.to_string(), KEY_LIMIT)
 }
 
-/// Wraps `text` at spaces into at most `lines` lines of at most `limit` characters. Longer words are truncated.
+/// Wraps `text` at spaces into at most `lines` lines of at most `limit` characters. Longer words
+/// are truncated.
 pub fn wrapped(text: &str, limit: usize, lines: usize) -> Vec<String> {
     let mut wrapped: Vec<String> = Vec::new();
     for word in text.split(' ') {
         let is_long = word.chars().count() > limit;
-        let word: String =
-            if is_long { word.chars().take(limit - 1).chain(['…']).collect() } else { word.to_owned() };
+        let word: String = if is_long {
+            word.chars().take(limit - 1).chain(['…']).collect()
+        } else {
+            word.to_owned()
+        };
         let full = wrapped.len() == lines;
         match wrapped.last_mut() {
             Some(line) if line.chars().count() + 1 + word.chars().count() <= limit => {
@@ -218,9 +238,11 @@ mod tests {
 
     use super::*;
 
-    /// Returns an invocation and its completion. `end` gives the completion's kind and value; `None` leaves the operation open.
+    /// Returns an invocation and its completion. `end` gives the completion's kind and value;
+    /// `None` leaves the operation open.
     fn events(f: &str, value: Value, end: Option<(EventKind, Value)>) -> (Event, Option<Event>) {
-        let event = |index, kind, value| Event::new(index, index, Process::Client(0), kind, f, value);
+        let event =
+            |index, kind, value| Event::new(index, index, Process::Client(0), kind, f, value);
         (event(0, EventKind::Invoke, value), end.map(|(kind, value)| event(1, kind, value)))
     }
 
@@ -240,7 +262,8 @@ mod tests {
             (events("dequeue", Value::Nil, ok(Value::Int(9))), "dequeue → 9", "dequeue → 9"),
         ];
         for ((invocation, completion), short, long) in cases {
-            let operation = Operation::new(&invocation, completion.as_ref(), OrderBy::Record).unwrap();
+            let operation =
+                Operation::new(&invocation, completion.as_ref(), OrderBy::Record).unwrap();
             assert_eq!((label(&operation).as_str(), sentence(&operation).as_str()), (short, long));
         }
     }
@@ -258,7 +281,10 @@ mod tests {
         };
         assert_eq!(end(None), "open (client gave up at 7)");
         assert_eq!(end(Some(Value::keyword("timeout"))), "open (client gave up at 7: timeout)");
-        assert_eq!(end(Some(Value::from("reset by peer"))), "open (client gave up at 7: reset by peer)");
+        assert_eq!(
+            end(Some(Value::from("reset by peer"))),
+            "open (client gave up at 7: reset by peer)"
+        );
         assert_eq!(end(Some(Value::from("x".repeat(100)))), "open (client gave up at 7)");
     }
 

@@ -1,5 +1,5 @@
-//! Selects what the page of a long run includes: whatever is closest to the violations or, if there are none,
-//! to the start and the end of the run. O(n log n).
+//! Selects what the page of a long run includes: whatever is closest to the violations or, if there
+//! are none, to the start and the end of the run. O(n log n).
 
 use std::collections::BTreeMap;
 
@@ -12,8 +12,8 @@ use crate::violations::find;
 
 /// Maximum number of faults that are listed, and drawn in the timeline. Each takes about 600 bytes.
 pub(crate) const FAULTS_LIMIT: usize = 500;
-/// The page includes this many times more operations around the first violation than around each other one,
-/// because that is where the reader starts.
+/// The page includes this many times more operations around the first violation than around each
+/// other one, because that is where the reader starts.
 const LEADING_WEIGHT: u64 = 8;
 
 /// An interval of times or positions, including both ends.
@@ -21,13 +21,15 @@ pub(crate) type Interval = (u64, u64);
 
 /// Returns the proofs of the violations that the timeline can select.
 pub(crate) fn proofs<'f>(facts: &'f Facts<'_>) -> impl Iterator<Item = &'f Proof> {
-    let violations = facts.violations.iter().take(VIOLATIONS_LIMIT).map(|violation| &violation.shown);
+    let violations =
+        facts.violations.iter().take(VIOLATIONS_LIMIT).map(|violation| &violation.shown);
     violations.chain(facts.statements.iter().map(|statement| &statement.proof))
 }
 
 /// Returns the times of a proof's invocations and of its violation.
 fn times_of(facts: &Facts<'_>, proof: &Proof) -> impl Iterator<Item = u64> {
-    let invocations = proof.operations.iter().map(|shown| facts.operations[shown.position].invoke_time_ns());
+    let invocations =
+        proof.operations.iter().map(|shown| facts.operations[shown.position].invoke_time_ns());
     invocations.chain([proof.at_ns])
 }
 
@@ -43,11 +45,16 @@ impl Focus {
     /// Returns the times of all violations.
     pub fn of(facts: &Facts<'_>) -> Focus {
         let focus = Focus::on(facts, proofs(facts));
-        if focus.all.is_empty() { Focus { leading: Vec::new(), all: vec![0, facts.end_ns] } } else { focus }
+        if focus.all.is_empty() {
+            Focus { leading: Vec::new(), all: vec![0, facts.end_ns] }
+        } else {
+            focus
+        }
     }
 
     fn on<'f>(facts: &Facts<'_>, proofs: impl Iterator<Item = &'f Proof>) -> Focus {
-        let first = facts.leading_statement().map(|statement| &statement.proof).or(facts.first_proof());
+        let first =
+            facts.leading_statement().map(|statement| &statement.proof).or(facts.first_proof());
         let mut focus = Focus { leading: Vec::new(), all: Vec::new() };
         for proof in proofs {
             focus.all.extend(times_of(facts, proof));
@@ -65,7 +72,8 @@ impl Focus {
         let closest = |points: &[u64]| {
             let next = points.partition_point(|point| *point < from);
             let neighbours = points[next.saturating_sub(1)..].iter().take(2);
-            let distances = neighbours.map(|point| from.saturating_sub(*point).max(point.saturating_sub(to)));
+            let distances =
+                neighbours.map(|point| from.saturating_sub(*point).max(point.saturating_sub(to)));
             distances.min().unwrap_or(u64::MAX)
         };
         closest(&self.leading).min(closest(&self.all).saturating_mul(LEADING_WEIGHT))
@@ -85,7 +93,8 @@ impl Focus {
         // One gap covers all that is omitted between two neighbouring points.
         let mut gaps: BTreeMap<usize, Interval> = BTreeMap::new();
         for (from, to) in omitted.iter().map(|(_, item)| interval(item)) {
-            let gap = gaps.entry(self.all.partition_point(|point| *point < from)).or_insert((from, to));
+            let gap =
+                gaps.entry(self.all.partition_point(|point| *point < from)).or_insert((from, to));
             *gap = (gap.0.min(from), gap.1.max(to));
         }
         Excerpt {
@@ -94,11 +103,14 @@ impl Focus {
         }
     }
 
-    /// Returns how far each of `operations` is from these times, counted in invocations, so that an idle hour counts for nothing.
+    /// Returns how far each of `operations` is from these times, counted in invocations, so that an
+    /// idle hour counts for nothing.
     fn distances(&self, operations: &[&Operation]) -> Vec<u64> {
-        let starts: Vec<u64> = operations.iter().map(|operation| operation.invoke_time_ns()).collect();
+        let starts: Vec<u64> =
+            operations.iter().map(|operation| operation.invoke_time_ns()).collect();
         let position = |time_ns: &u64| starts.partition_point(|start| start < time_ns) as u64;
-        let [leading, all] = [&self.leading, &self.all].map(|times| times.iter().map(position).collect());
+        let [leading, all] =
+            [&self.leading, &self.all].map(|times| times.iter().map(position).collect());
         let positions = Focus { leading, all };
         let distance = |(operation, start): (&&Operation, &u64)| {
             let end = operation.completion().time_ns().unwrap_or(*start);
@@ -117,13 +129,16 @@ pub(crate) struct Excerpt<T> {
 
 /// Returns the positions of the `limit` faults that are closest to the violations.
 pub(crate) fn faults(facts: &Facts<'_>, limit: usize) -> Excerpt<usize> {
-    let interval = |at: &usize| (facts.faults[*at].apply_ns, facts.faults[*at].end_ns(facts.end_ns));
+    let interval =
+        |at: &usize| (facts.faults[*at].apply_ns, facts.faults[*at].end_ns(facts.end_ns));
     Focus::of(facts).closest(0..facts.faults.len(), limit, interval)
 }
 
-/// Returns the positions of all operations, the most important first, and how many of them belong to proofs.
+/// Returns the positions of all operations, the most important first, and how many of them belong
+/// to proofs.
 ///
-/// An operation on a key of a proof is also ranked among those of its key, since the timeline opens on that key alone.
+/// An operation on a key of a proof is also ranked among those of its key, since the timeline opens
+/// on that key alone.
 pub(crate) fn ranked_operations(facts: &Facts<'_>) -> (Vec<usize>, usize) {
     let mut distances = Focus::of(facts).distances(&facts.operations.iter().collect::<Vec<_>>());
     let mut is_proof = vec![false; distances.len()];
@@ -142,13 +157,15 @@ pub(crate) fn ranked_operations(facts: &Facts<'_>) -> (Vec<usize>, usize) {
         }
     }
     for (proofs, positions) in keys.into_values() {
-        let operations: Vec<&Operation> = positions.iter().map(|at| &facts.operations[*at]).collect();
+        let operations: Vec<&Operation> =
+            positions.iter().map(|at| &facts.operations[*at]).collect();
         let within_key = Focus::on(facts, proofs.into_iter()).distances(&operations);
         for (position, distance) in positions.into_iter().zip(within_key) {
             distances[position] = distances[position].min(distance);
         }
     }
-    // An operation that timed out long ago can still be in flight, or take effect just before the violation.
+    // An operation that timed out long ago can still be in flight, or take effect just before the
+    // violation.
     for violation in facts.violations.iter().take(VIOLATIONS_LIMIT) {
         let steps = violation.proof.longest_linearization.iter().rev().map(|step| step.operation);
         let candidates = violation.proof.candidates.iter().map(|candidate| candidate.operation);
@@ -159,13 +176,15 @@ pub(crate) fn ranked_operations(facts: &Facts<'_>) -> (Vec<usize>, usize) {
         }
     }
     let mut ranked: Vec<usize> = (0..distances.len()).collect();
-    // Break ties by position, because with a coarse clock thousands of operations have the same distance.
+    // Break ties by position, because with a coarse clock thousands of operations have the same
+    // distance.
     let in_order = Focus {
         leading: Vec::new(),
         all: ranked.iter().filter(|at| is_proof[**at]).map(|at| *at as u64).collect(),
     };
-    ranked
-        .sort_by_cached_key(|&at| (!is_proof[at], distances[at], in_order.distance((at as u64, at as u64))));
+    ranked.sort_by_cached_key(|&at| {
+        (!is_proof[at], distances[at], in_order.distance((at as u64, at as u64)))
+    });
     let in_proofs = ranked.partition_point(|at| is_proof[*at]);
     (ranked, in_proofs)
 }
@@ -177,7 +196,8 @@ mod tests {
     #[test]
     fn the_closest_intervals_are_kept_and_gaps_cover_the_others() {
         let focus = Focus { leading: Vec::new(), all: vec![50, 100] };
-        let intervals = [(0, 1), (2, 60), (10, 20), (48, 49), (70, 71), (75, 80), (102, 103), (200, 201)];
+        let intervals =
+            [(0, 1), (2, 60), (10, 20), (48, 49), (70, 71), (75, 80), (102, 103), (200, 201)];
         let excerpt = focus.closest(intervals, 3, |interval| *interval);
         assert_eq!(excerpt.kept, [(2, 60), (48, 49), (102, 103)]);
         assert_eq!(excerpt.gaps, [(0, 20), (70, 80), (200, 201)]);

@@ -1,4 +1,5 @@
-//! Data that several outputs need, computed once: operations, lanes, faults, counts, and the locations of violations.
+//! Data that several outputs need, computed once: operations, lanes, faults, counts, and the
+//! locations of violations.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -91,8 +92,14 @@ impl<'a> Facts<'a> {
         let faults = faults(history);
         let kinds: BTreeSet<&String> = faults.iter().map(|fault| &fault.kind).collect();
         let names = &inputs.run.nodes;
-        let sources =
-            Sources { history, operations: &operations, faults: &faults, leaders: &leaders, names, end_ns };
+        let sources = Sources {
+            history,
+            operations: &operations,
+            faults: &faults,
+            leaders: &leaders,
+            names,
+            end_ns,
+        };
         Facts {
             nodes: Nodes::of(&sources),
             statements: statements(inputs.verdict, history, &operations),
@@ -114,7 +121,9 @@ impl<'a> Facts<'a> {
 
     /// Returns the number of operations per outcome, in the order of [`OUTCOMES`].
     pub fn outcomes(&self) -> [u64; 3] {
-        std::array::from_fn(|at| self.functions.values().map(|function| function.outcomes[at]).sum())
+        std::array::from_fn(|at| {
+            self.functions.values().map(|function| function.outcomes[at]).sum()
+        })
     }
 
     /// Returns the index of the fault's kind in `fault_kinds`.
@@ -122,13 +131,15 @@ impl<'a> Facts<'a> {
         self.fault_kinds.binary_search(&fault.kind).unwrap_or(0)
     }
 
-    /// Returns the palette index of a fault kind. A built-in kind has the same colour in every report. Other kinds get the colours that
-    /// this run leaves unused.
+    /// Returns the palette index of a fault kind. A built-in kind has the same colour in every
+    /// report. Other kinds get the colours that this run leaves unused.
     pub fn colour_of(&self, kind: &str) -> usize {
         let built_in = FAMILIES.iter().position(|family| *family == kind);
         built_in.unwrap_or_else(|| {
-            let is_free = |colour: &usize| !self.fault_kinds.iter().any(|kind| kind == FAMILIES[*colour]);
-            let others = self.fault_kinds.iter().filter(|other| !FAMILIES.contains(&other.as_str()));
+            let is_free =
+                |colour: &usize| !self.fault_kinds.iter().any(|kind| kind == FAMILIES[*colour]);
+            let others =
+                self.fault_kinds.iter().filter(|other| !FAMILIES.contains(&other.as_str()));
             let rank = others.take_while(|other| *other != kind).count();
             (0..FAMILIES.len()).filter(is_free).nth(rank).unwrap_or(rank % FAMILIES.len())
         })
@@ -136,16 +147,22 @@ impl<'a> Facts<'a> {
 
     /// Returns the faults that overlap an interval, except those known to have had no effect.
     pub fn faults_during(&self, from_ns: u64, to_ns: u64) -> Vec<&Fault> {
-        let overlaps = |fault: &&Fault| fault.apply_ns <= to_ns && fault.end_ns(u64::MAX) >= from_ns;
-        self.faults.iter().filter(overlaps).filter(|fault| fault.took_effect != Some(false)).collect()
+        let overlaps =
+            |fault: &&Fault| fault.apply_ns <= to_ns && fault.end_ns(u64::MAX) >= from_ns;
+        self.faults
+            .iter()
+            .filter(overlaps)
+            .filter(|fault| fault.took_effect != Some(false))
+            .collect()
     }
 
-    /// Returns the nodes involved in a violation: those that served the operations of `proof`, and those
-    /// named by `events`, which are indices into the history. If the proof has no operations and the events
-    /// name no node, returns all nodes.
+    /// Returns the nodes involved in a violation: those that served the operations of `proof`, and
+    /// those named by `events`, which are indices into the history. If the proof has no operations
+    /// and the events name no node, returns all nodes.
     pub fn nodes_of(&self, proof: &Proof, events: &[u64]) -> BTreeSet<String> {
         let served = proof.operations.iter().filter_map(|shown| self.nodes.serving(shown.position));
-        let named = events.iter().filter_map(|index| self.inputs.history.event(*index)?.value.get("node"));
+        let named =
+            events.iter().filter_map(|index| self.inputs.history.event(*index)?.value.get("node"));
         let nodes: BTreeSet<_> = served
             .map(|node| node.name.clone())
             .chain(named.map(|node| display_name(unquoted(node))))
@@ -155,8 +172,8 @@ impl<'a> Facts<'a> {
         if proof.operations.is_empty() && nodes.is_disjoint(&all) { all } else { nodes }
     }
 
-    /// Returns the last few faults that hit `nodes` and had ended before `proof` begins, in order. The damage that a fault does can
-    /// outlast it.
+    /// Returns the last few faults that hit `nodes` and had ended before `proof` begins, in order.
+    /// The damage that a fault does can outlast it.
     pub fn earlier_faults(&self, proof: &Proof, nodes: &BTreeSet<String>) -> Vec<&Fault> {
         /// Older faults are less likely to matter, and would lengthen the summary.
         const MAX_EARLIER_FAULTS: usize = 3;
@@ -168,25 +185,37 @@ impl<'a> Facts<'a> {
         earlier.split_off(earlier.len().saturating_sub(MAX_EARLIER_FAULTS))
     }
 
-    /// Returns the proof of the first non-linearizable sub-history, or else of the first other violation.
+    /// Returns the proof of the first non-linearizable sub-history, or else of the first other
+    /// violation.
     pub fn first_proof(&self) -> Option<&Proof> {
         let other = self.statements.iter().find(|statement| statement.is_violation);
-        self.violations.first().map(|violation| &violation.shown).or(other.map(|statement| &statement.proof))
+        self.violations
+            .first()
+            .map(|violation| &violation.shown)
+            .or(other.map(|statement| &statement.proof))
     }
 
-    /// Returns the non-linearizable sub-history that every output leads with; `None` if another kind of evidence leads.
+    /// Returns the non-linearizable sub-history that every output leads with; `None` if another
+    /// kind of evidence leads.
     pub fn leading_violation(&self) -> Option<&Violation<'a>> {
         let evidence = leading_check(self.inputs.verdict)?.violations().next();
-        if let Some(Evidence::NonLinearizable(_)) = evidence { self.violations.first() } else { None }
+        if let Some(Evidence::NonLinearizable(_)) = evidence {
+            self.violations.first()
+        } else {
+            None
+        }
     }
 
-    /// Returns the statement that every output leads with, unless a non-linearizable sub-history leads.
+    /// Returns the statement that every output leads with, unless a non-linearizable sub-history
+    /// leads.
     pub fn leading_statement(&self) -> Option<&Statement<'a>> {
-        self.statements.first().filter(|first| first.is_violation && self.leading_violation().is_none())
+        self.statements
+            .first()
+            .filter(|first| first.is_violation && self.leading_violation().is_none())
     }
 
-    /// For an invalid verdict, returns the name of the anomaly that [`Facts::reason`] describes. For a valid or unknown verdict, returns
-    /// a fixed phrase.
+    /// For an invalid verdict, returns the name of the anomaly that [`Facts::reason`] describes.
+    /// For a valid or unknown verdict, returns a fixed phrase.
     pub fn headline(&self) -> String {
         let verdict = self.inputs.verdict;
         match verdict.validity {
@@ -196,7 +225,8 @@ impl<'a> Facts<'a> {
         }
     }
 
-    /// Summarizes the verdict in one sentence: the first reason among the checks with the worst result, or the list of checks that passed.
+    /// Summarizes the verdict in one sentence: the first reason among the checks with the worst
+    /// result, or the list of checks that passed.
     pub fn reason(&self) -> String {
         shortened(&self.full_reason(), REASON_LIMIT)
     }
@@ -209,7 +239,8 @@ impl<'a> Facts<'a> {
     fn full_reason(&self) -> String {
         let verdict = self.inputs.verdict;
         let worst = verdict.checks.iter().filter(|check| check.validity == verdict.validity);
-        let explained = leading_check(verdict).into_iter().chain(worst).find(|it| !it.reason.is_empty());
+        let explained =
+            leading_check(verdict).into_iter().chain(worst).find(|it| !it.reason.is_empty());
         match (verdict.validity, explained) {
             (Validity::Valid, _) => {
                 let names: Vec<String> =
@@ -217,8 +248,12 @@ impl<'a> Facts<'a> {
                 format!("Every check passed: {}.", names.join(", "))
             }
             (_, Some(check)) => check.reason.clone(),
-            (Validity::Unknown, None) if verdict.checks.is_empty() => "Nothing was checked.".to_owned(),
-            (Validity::Unknown, None) => "A check could not be decided and gave no reason.".to_owned(),
+            (Validity::Unknown, None) if verdict.checks.is_empty() => {
+                "Nothing was checked.".to_owned()
+            }
+            (Validity::Unknown, None) => {
+                "A check could not be decided and gave no reason.".to_owned()
+            }
             (Validity::Invalid, None) => self.violations.first().map_or_else(
                 || "A check found a violation and gave no reason.".to_owned(),
                 |violation| violation.proof.what.clone(),
@@ -243,7 +278,9 @@ fn functions(operations: &[Operation]) -> BTreeMap<String, FunctionFacts> {
         let function = functions.entry(operation.f().to_owned()).or_insert_with(empty);
         function.outcomes[outcome_index(operation.completion())] += 1;
         if let Completion::Ok { time_ns, .. } = operation.completion() {
-            function.latency_us.saturating_record(time_ns.saturating_sub(operation.invoke_time_ns()) / 1_000);
+            function
+                .latency_us
+                .saturating_record(time_ns.saturating_sub(operation.invoke_time_ns()) / 1_000);
         }
     }
     functions

@@ -1,8 +1,10 @@
 //! Extracts fault intervals and observations from the events of the nemesis and the observer.
 //!
-//! Each nemesis action records two events, at its start and at its end. A fault becomes active during its `apply` action and ends during
-//! its `undo` action. Histories from other tools have no `action` field, so Jepsen's naming convention is used instead: an event whose
-//! `f` begins with `start` counts as apply, one that begins with `stop` as undo, and any other as an instantaneous fault.
+//! Each nemesis action records two events, at its start and at its end. A fault becomes active
+//! during its `apply` action and ends during its `undo` action. Histories from other tools have no
+//! `action` field, so Jepsen's naming convention is used instead: an event whose `f` begins with
+//! `start` counts as apply, one that begins with `stop` as undo, and any other as an instantaneous
+//! fault.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -91,7 +93,8 @@ impl Fault {
     }
 }
 
-/// Counts the recorded effects of `faults`: `2 took effect, 1 had no effect`. Returns `None` if none is recorded, as in an imported history.
+/// Counts the recorded effects of `faults`: `2 took effect, 1 had no effect`. Returns `None` if
+/// none is recorded, as in an imported history.
 pub(crate) fn effects<'f>(faults: impl Iterator<Item = &'f Fault>) -> Option<String> {
     let (took_effect, missed): (Vec<bool>, Vec<bool>) =
         faults.filter_map(|fault| fault.took_effect).partition(|effect| *effect);
@@ -131,7 +134,8 @@ enum Action {
     Instant,
 }
 
-/// Returns the faults in the order in which they were applied. O(events + faults²) in the worst case, when all faults are open at once.
+/// Returns the faults in the order in which they were applied. O(events + faults²) in the worst
+/// case, when all faults are open at once.
 pub(crate) fn faults(history: &History) -> Vec<Fault> {
     let mut faults: Vec<Fault> = Vec::new();
     let mut open: Vec<usize> = Vec::new();
@@ -229,7 +233,8 @@ fn update(fault: &mut Fault, event: &Event) {
     }
 }
 
-/// Returns the links that a nemesis event cuts, as (sender, receiver). Jepsen records them as `[:isolated {receiver #{sender …}}]`.
+/// Returns the links that a nemesis event cuts, as (sender, receiver). Jepsen records them as
+/// `[:isolated {receiver #{sender …}}]`.
 fn cut_links(value: &Value) -> Vec<(&Value, &Value)> {
     if let Some([tag, Value::Map(grudge)]) = value.as_sequence()
         && tag.as_text() == Some("isolated")
@@ -245,13 +250,16 @@ fn cut_links(value: &Value) -> Vec<(&Value, &Value)> {
         return links.collect();
     }
     let links = value.get("cut").and_then(Value::as_sequence).unwrap_or_default().iter();
-    links.filter_map(|link| Some((link.as_sequence()?.first()?, link.as_sequence()?.get(1)?))).collect()
+    links
+        .filter_map(|link| Some((link.as_sequence()?.first()?, link.as_sequence()?.get(1)?)))
+        .collect()
 }
 
 /// Each node's clock samples: (time in nanoseconds, offset from the host clock in microseconds).
 pub(crate) type Clocks = BTreeMap<String, Vec<(u64, i64)>>;
 
-/// Splits the observer's events into observed leaders, clock offsets and other observations, each in time order.
+/// Splits the observer's events into observed leaders, clock offsets and other observations, each
+/// in time order.
 pub(crate) fn observations(history: &History) -> (Vec<Leader>, Clocks, Vec<Observation>) {
     let mut leaders = Vec::new();
     let mut clocks = Clocks::new();
@@ -269,9 +277,15 @@ pub(crate) fn observations(history: &History) -> (Vec<Leader>, Clocks, Vec<Obser
             Seen::Role { .. } | Seen::RunStarted { .. } | Seen::Planned(_) | Seen::Assertion { .. }
         ) {
             // Other parts of the report show the exceptions.
-            let error = event.error().map(|error| format!(" ({})", unquoted(error))).unwrap_or_default();
+            let error =
+                event.error().map(|error| format!(" ({})", unquoted(error))).unwrap_or_default();
             let detail = format!("{}{error}", unquoted(&event.value));
-            others.push(Observation { time_ns, index: event.index, what: display_name(&*event.f), detail });
+            others.push(Observation {
+                time_ns,
+                index: event.index,
+                what: display_name(&*event.f),
+                detail,
+            });
         }
     }
     (leaders, clocks, others)
@@ -308,7 +322,10 @@ mod tests {
             (fault.apply_ns, fault.applied_ns, fault.undo_ns, fault.undone_ns),
             (10, Some(12), Some(50), Some(55))
         );
-        assert_eq!((fault.took_effect, fault.evidence.as_str()), (Some(true), "12 packets dropped"));
+        assert_eq!(
+            (fault.took_effect, fault.evidence.as_str()),
+            (Some(true), "12 packets dropped")
+        );
     }
 
     #[test]
@@ -323,11 +340,16 @@ mod tests {
 
     #[test]
     fn jepsen_start_and_stop_delimit_a_fault() {
-        let names = ["start-partition", "start-partition", "stop-partition", "stop-partition", "bump-clock"];
-        let events = names
-            .iter()
-            .zip(1..)
-            .map(|(f, time)| Event::new(time, time, Process::nemesis(), EventKind::Info, *f, Value::Nil));
+        let names = [
+            "start-partition",
+            "start-partition",
+            "stop-partition",
+            "stop-partition",
+            "bump-clock",
+        ];
+        let events = names.iter().zip(1..).map(|(f, time)| {
+            Event::new(time, time, Process::nemesis(), EventKind::Info, *f, Value::Nil)
+        });
         let found = faults(&History::from_validated(events.collect()));
         let intervals: Vec<_> =
             found.iter().map(|fault| (&*fault.kind, fault.apply_ns, fault.end_ns(9))).collect();

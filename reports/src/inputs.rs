@@ -41,7 +41,8 @@ pub struct RunDescription {
     pub faults: Vec<String>,
     /// The nodes' log files. Only the HTML report reads them.
     pub logs: Vec<NodeLog>,
-    /// Path of the history file, which reports use to cite line numbers. Empty unless every event is on line `index + 1` of that file.
+    /// Path of the history file, which reports use to cite line numbers. Empty unless every event
+    /// is on line `index + 1` of that file.
     pub history: String,
     /// Start time, formatted for display: `2026-11-21T03:33:56Z`. Empty if unknown.
     pub started: String,
@@ -49,8 +50,8 @@ pub struct RunDescription {
     pub seed: Option<u64>,
     /// The command line that repeats the run. Empty if unknown.
     pub command: String,
-    /// The number of client threads. Process `p` ran on thread `p mod concurrency` and is drawn in that thread's lane. If `None`, the lanes
-    /// are derived from the history.
+    /// The number of client threads. Process `p` ran on thread `p mod concurrency` and is drawn in
+    /// that thread's lane. If `None`, the lanes are derived from the history.
     pub concurrency: Option<u64>,
     /// The resolved configuration as (name, value), in display order.
     pub configuration: Vec<(String, String)>,
@@ -58,7 +59,8 @@ pub struct RunDescription {
     pub files: Vec<(String, String)>,
     /// Versions of Labrys, the system under test and the kernel, as (name, version).
     pub versions: Vec<(String, String)>,
-    /// The cause of the violation, if `labrys shrink` has looked for it. Only the HTML report reads it.
+    /// The cause of the violation, if `labrys shrink` has looked for it. Only the HTML report reads
+    /// it.
     pub cause: Option<Cause>,
     /// The story of the violation, if the run was simulated.
     pub story: Option<Story>,

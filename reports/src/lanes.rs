@@ -1,8 +1,9 @@
 //! Assigns operations to lanes, the rows of the timeline. Each client has one.
 //!
-//! In Labrys and Jepsen, a client continues as a new process after an `info` completion, and process `p` belongs to client
-//! `p mod concurrency`. In other histories, each process is a client. If there are too many of those, they share a lane when their
-//! lifetimes do not overlap. They are assigned greedily in order of start time (interval partitioning), which uses the fewest possible
+//! In Labrys and Jepsen, a client continues as a new process after an `info` completion, and
+//! process `p` belongs to client `p mod concurrency`. In other histories, each process is a client.
+//! If there are too many of those, they share a lane when their lifetimes do not overlap. They are
+//! assigned greedily in order of start time (interval partitioning), which uses the fewest possible
 //! lanes. O(n log n).
 
 use std::cmp::Reverse;
@@ -14,8 +15,8 @@ use crate::describe::display_name;
 
 /// Maximum number of clients that get a lane each, if their number is not configured.
 const CLIENTS_LIMIT: usize = 200;
-/// With this many processes or fewer, a match with Jepsen's numbering may be chance. It is Jepsen's default
-/// number of clients.
+/// With this many processes or fewer, a match with Jepsen's numbering may be chance. It is Jepsen's
+/// default number of clients.
 const FEW_PROCESSES: usize = 5;
 
 /// The lane assignment of all client operations.
@@ -68,13 +69,16 @@ fn name(client: &Process) -> String {
     client.number().map_or_else(|| display_name(client), |number| format!("client {number}"))
 }
 
-/// Returns the smallest `n` such that every process `p ≥ n` begins after process `p − n` has ended with `info`, as in Jepsen.
+/// Returns the smallest `n` such that every process `p ≥ n` begins after process `p − n` has ended
+/// with `info`, as in Jepsen.
 fn infer_concurrency(operations: &[Operation]) -> Option<u64> {
     // For each process, the index of its first event, and that of its last if it is `info`.
     let mut lives: BTreeMap<u64, (u64, Option<u64>)> = BTreeMap::new();
     for operation in operations {
-        let life = lives.entry(operation.process().number()?).or_insert((operation.invoke_index(), None));
-        life.1 = if let Completion::Info { index, .. } = operation.completion() { index } else { None };
+        let life =
+            lives.entry(operation.process().number()?).or_insert((operation.invoke_index(), None));
+        life.1 =
+            if let Completion::Info { index, .. } = operation.completion() { index } else { None };
     }
     if lives.len() <= FEW_PROCESSES {
         return None;
@@ -147,7 +151,10 @@ mod tests {
     #[test]
     fn the_number_of_clients_is_inferred_from_the_numbering_of_processes() {
         let history = history(&(0..20).map(|p| (p, 10 * p, Some(10 * p + 25))).collect::<Vec<_>>());
-        assert_eq!(Lanes::new(&history.operations(), None).names, ["client 0", "client 1", "client 2"]);
+        assert_eq!(
+            Lanes::new(&history.operations(), None).names,
+            ["client 0", "client 1", "client 2"]
+        );
     }
 
     #[test]

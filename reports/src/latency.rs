@@ -1,8 +1,9 @@
-//! Plots latency over time on a logarithmic scale, with faults shaded: a scatter plot by outcome, and below it the quantiles of successful
-//! operations.
+//! Plots latency over time on a logarithmic scale, with faults shaded: a scatter plot by outcome,
+//! and below it the quantiles of successful operations.
 //!
-//! To bound its size, the scatter plot is divided into a grid. For each outcome, only the slowest operation in each cell is drawn, which
-//! preserves outliers. The grid is coarsened until few enough points remain; each pass is O(n).
+//! To bound its size, the scatter plot is divided into a grid. For each outcome, only the slowest
+//! operation in each cell is drawn, which preserves outliers. The grid is coarsened until few
+//! enough points remain; each pass is O(n).
 
 use std::collections::BTreeMap;
 
@@ -10,15 +11,16 @@ use plotters::prelude::*;
 
 use crate::facts::{FAIL, Facts, INFO, OK, OUTCOMES, histogram, outcome_index};
 use crate::plots::{
-    Area, Error, LINES, Line, OUTCOME_COLOURS, Panel, WIDTH_PX, chart, draw_lines, picture, rounded, seconds,
-    seconds_range, text,
+    Area, Error, LINES, Line, OUTCOME_COLOURS, Panel, WIDTH_PX, chart, draw_lines, picture,
+    rounded, seconds, seconds_range, text,
 };
 use crate::report::ReportError;
 
 const SCATTER_HEIGHT_PX: u32 = 330;
 const QUANTILES_HEIGHT_PX: u32 = 230;
-/// Maximum number of points for `ok`, `fail` and `info`. A point costs about 100 bytes of SVG, or twice that for the cross of a `fail`.
-/// `fail` and `info` have larger markers, so they get lower limits in order not to hide the `ok` points.
+/// Maximum number of points for `ok`, `fail` and `info`. A point costs about 100 bytes of SVG, or
+/// twice that for the cross of a `fail`. `fail` and `info` have larger markers, so they get lower
+/// limits in order not to hide the `ok` points.
 const POINTS_LIMITS: [usize; 3] = [6_000, 1_000, 800];
 /// Number of time windows for quantiles. More would show finer detail, but have fewer samples each.
 const WINDOWS: u64 = 60;
@@ -38,7 +40,8 @@ pub(crate) fn svg(facts: &Facts<'_>) -> Result<String, ReportError> {
     let range = latency_range(&points);
     let height_px = SCATTER_HEIGHT_PX + QUANTILES_HEIGHT_PX;
     // The text for screen readers.
-    let description = "every operation by outcome, quantiles of the successful ones below, faults shaded";
+    let description =
+        "every operation by outcome, quantiles of the successful ones below, faults shaded";
     picture("latency", height_px, "Latency over time", description, |area| {
         let (above, below) = area.split_vertically(SCATTER_HEIGHT_PX);
         scatter(&above, facts, &points, &range)?;
@@ -51,7 +54,8 @@ fn points(facts: &Facts<'_>) -> Vec<Point> {
         let end_ns = operation.completion().time_ns()?;
         Some(Point {
             seconds: seconds(operation.invoke_time_ns()),
-            milliseconds: (end_ns.saturating_sub(operation.invoke_time_ns()) as f64 / 1e6).max(0.001),
+            milliseconds: (end_ns.saturating_sub(operation.invoke_time_ns()) as f64 / 1e6)
+                .max(0.001),
             outcome: outcome_index(operation.completion()),
         })
     });
@@ -60,7 +64,8 @@ fn points(facts: &Facts<'_>) -> Vec<Point> {
 
 /// Returns the range of the latency axis in milliseconds, with some padding.
 fn latency_range(points: &[Point]) -> std::ops::Range<f64> {
-    let widen = |(low, high): (f64, f64), p: &Point| (low.min(p.milliseconds), high.max(p.milliseconds));
+    let widen =
+        |(low, high): (f64, f64), p: &Point| (low.min(p.milliseconds), high.max(p.milliseconds));
     let (low, high) = points.iter().fold((f64::INFINITY, 0.0_f64), widen);
     if points.is_empty() {
         return 0.1..100.0;
@@ -68,8 +73,8 @@ fn latency_range(points: &[Point]) -> std::ops::Range<f64> {
     low * 0.7..(high * 1.5).max(low * 20.0)
 }
 
-/// Keeps the slowest point with this outcome in each cell of a grid. Uses the finest grid that leaves at most `POINTS_LIMITS[outcome]`
-/// points.
+/// Keeps the slowest point with this outcome in each cell of a grid. Uses the finest grid that
+/// leaves at most `POINTS_LIMITS[outcome]` points.
 fn downsampled(
     points: &[Point],
     outcome: usize,
@@ -113,14 +118,17 @@ fn scatter(
     points: &[Point],
     range: &std::ops::Range<f64>,
 ) -> Result<(), Error> {
-    let panel = Panel { title: "Latency of each operation", label: milliseconds_text, is_bottom: false };
+    let panel =
+        Panel { title: "Latency of each operation", label: milliseconds_text, is_bottom: false };
     let mut chart = chart(area, facts, &panel, LogCoord::from(range.clone().log_scale()))?;
     let coordinates = |outcome: usize| {
         let points = downsampled(points, outcome, facts, range).into_iter();
         points.map(|point| (point.seconds, point.milliseconds))
     };
     let [ok, fail, info] = OUTCOME_COLOURS;
-    chart.draw_series(coordinates(FAIL).map(|at| Cross::new(at, 2, fail.mix(0.8).stroke_width(1))))?;
+    chart.draw_series(
+        coordinates(FAIL).map(|at| Cross::new(at, 2, fail.mix(0.8).stroke_width(1))),
+    )?;
     chart.draw_series(coordinates(OK).map(|at| Circle::new(at, 1, ok.mix(0.8).filled())))?;
     chart.draw_series(coordinates(INFO).map(|at| TriangleMarker::new(at, 4, info.filled())))?;
     outcome_legend(area, points)
@@ -144,31 +152,42 @@ fn outcome_legend(area: &Area<'_>, points: &[Point]) -> Result<(), Error> {
     Ok(())
 }
 
-/// Returns one series per quantile: the latency of successful operations in milliseconds, at the midpoint of each window.
+/// Returns one series per quantile: the latency of successful operations in milliseconds, at the
+/// midpoint of each window.
 fn series(facts: &Facts<'_>) -> [Vec<(f64, f64)>; QUANTILES.len()] {
     let window_ns = (facts.end_ns / WINDOWS).max(1);
     let mut windows: BTreeMap<u64, hdrhistogram::Histogram<u64>> = BTreeMap::new();
-    for operation in facts.operations.iter().filter(|operation| outcome_index(operation.completion()) == OK) {
+    for operation in
+        facts.operations.iter().filter(|operation| outcome_index(operation.completion()) == OK)
+    {
         let Some(end_ns) = operation.completion().time_ns() else { continue };
         let latency_us = end_ns.saturating_sub(operation.invoke_time_ns()) / 1_000;
-        let window = windows.entry(operation.invoke_time_ns() / window_ns).or_insert_with(histogram);
+        let window =
+            windows.entry(operation.invoke_time_ns() / window_ns).or_insert_with(histogram);
         window.saturating_record(latency_us.max(1));
     }
-    let middle =
-        |number: u64| seconds((number * window_ns).saturating_add(window_ns / 2)).min(seconds(facts.end_ns));
+    let middle = |number: u64| {
+        seconds((number * window_ns).saturating_add(window_ns / 2)).min(seconds(facts.end_ns))
+    };
     QUANTILES.map(|(quantile, _)| {
-        let value = |window: &hdrhistogram::Histogram<u64>| window.value_at_quantile(quantile) as f64 / 1e3;
+        let value =
+            |window: &hdrhistogram::Histogram<u64>| window.value_at_quantile(quantile) as f64 / 1e3;
         windows.iter().map(|(number, window)| (middle(*number), value(window))).collect()
     })
 }
 
-fn quantiles(area: &Area<'_>, facts: &Facts<'_>, range: &std::ops::Range<f64>) -> Result<(), Error> {
+fn quantiles(
+    area: &Area<'_>,
+    facts: &Facts<'_>,
+    range: &std::ops::Range<f64>,
+) -> Result<(), Error> {
     let title = "Latency quantiles of successful operations";
     let panel = Panel { title, label: milliseconds_text, is_bottom: true };
     let mut chart = chart(area, facts, &panel, LogCoord::from(range.clone().log_scale()))?;
     let mut lines = Vec::new();
     for ((points, (_, name)), colour) in series(facts).into_iter().zip(QUANTILES).zip(LINES) {
-        // Mark each point, because a series with only one time window would otherwise be an invisible line of zero length.
+        // Mark each point, because a series with only one time window would otherwise be an
+        // invisible line of zero length.
         chart.draw_series(points.iter().map(|&at| Circle::new(at, 2, colour.filled())))?;
         lines.push(Line { name: name.to_owned(), colour, dash: None, points });
     }

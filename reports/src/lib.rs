@@ -1,18 +1,21 @@
-//! Renders a verdict and its history: the HTML report with its timeline, latency and throughput plots, the terminal summary, and results
-//! for CI pipelines.
+//! Renders a verdict and its history: the HTML report with its timeline, latency and throughput
+//! plots, the terminal summary, and results for CI pipelines.
 //!
-//! This crate checks nothing. It displays the evidence in a [`Verdict`](labrys_checker::verdict::Verdict), even if the verdict comes from
-//! another release or names operations that the history lacks.
+//! This crate checks nothing. It displays the evidence in a
+//! [`Verdict`](labrys_checker::verdict::Verdict), even if the verdict comes from another release or
+//! names operations that the history lacks.
 //!
-//! Start with [`Inputs`]. The `facts` module derives from them the data that is needed by both [`report`] (the HTML page and SVG files)
-//! and [`summary`] (terminal text). For pipelines, [`ci::Suite`] turns the inputs into test cases. [`runs`] has the pages about several
-//! runs.
+//! Start with [`Inputs`]. The `facts` module derives from them the data that is needed by both
+//! [`report`] (the HTML page and SVG files) and [`summary`] (terminal text). For pipelines,
+//! [`ci::Suite`] turns the inputs into test cases. [`runs`] has the pages about several runs.
 //!
 //! Invariants:
 //! - Output is deterministic: it depends on no clock, randomness or hash order.
-//! - Inputs are untrusted. The `describe` module cleans and shortens every string, maud escapes HTML and SVG, and `columns` escapes the
-//!   embedded JSON. Arithmetic on numbers from a verdict saturates.
-//! - Time is linear in the history, apart from sorting. The size of a page is bounded: `excerpt` chooses what it holds of a long run.
+//! - Inputs are untrusted. The `describe` module cleans and shortens every string, maud escapes
+//!   HTML and SVG, and `columns` escapes the embedded JSON. Arithmetic on numbers from a verdict
+//!   saturates.
+//! - Time is linear in the history, apart from sorting. The size of a page is bounded: `excerpt`
+//!   chooses what it holds of a long run.
 
 #![warn(missing_docs)]
 

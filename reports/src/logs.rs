@@ -1,7 +1,9 @@
-//! Merges the nodes' logs with the events of the nemesis and the observer into one list, ordered by the history's time.
+//! Merges the nodes' logs with the events of the nemesis and the observer into one list, ordered by
+//! the history's time.
 //!
-//! A line is placed by the first timestamp in it, and a line without one follows the previous line. The `run-started` event relates
-//! wall-clock time to the history. Large logs are reduced to the lines closest to the violations and to the faults.
+//! A line is placed by the first timestamp in it, and a line without one follows the previous line.
+//! The `run-started` event relates wall-clock time to the history. Large logs are reduced to the
+//! lines closest to the violations and to the faults.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -26,12 +28,16 @@ const EVENTS_LIMIT: usize = 1_000;
 const VIOLATIONS_LIMIT: usize = 10;
 /// Maximum length of a line, in characters.
 const LINE_LIMIT: usize = 400;
-/// A timestamp must start within this many bytes of the start of its line. A later one is more likely to be
-/// part of the message.
+/// A timestamp must start within this many bytes of the start of its line. A later one is more
+/// likely to be part of the message.
 const TIMESTAMP_WITHIN: usize = 120;
 /// Timestamp formats, in order: RFC 3339; PostgreSQL, MariaDB and Log4j; Go; Redis.
-const FORMATS: [&str; 4] =
-    ["%Y-%m-%dT%H:%M:%S%.f", "%Y-%m-%d %H:%M:%S%.f", "%Y/%m/%d %H:%M:%S%.f", "%d %b %Y %H:%M:%S%.f"];
+const FORMATS: [&str; 4] = [
+    "%Y-%m-%dT%H:%M:%S%.f",
+    "%Y-%m-%d %H:%M:%S%.f",
+    "%Y/%m/%d %H:%M:%S%.f",
+    "%d %b %Y %H:%M:%S%.f",
+];
 /// Every time zone's offset is a multiple of this.
 const ZONE_STEP_NS: i128 = 15 * 60 * 1_000_000_000;
 
@@ -67,7 +73,9 @@ impl<'a> Logs<'a> {
     pub fn of(facts: &Facts<'a>) -> Logs<'a> {
         let anchors = Anchors::of(facts);
         let mut logs = Logs::default();
-        for (source, events) in [(Process::NEMESIS, faults(facts)), (Process::OBSERVER, observed(facts))] {
+        for (source, events) in
+            [(Process::NEMESIS, faults(facts)), (Process::OBSERVER, observed(facts))]
+        {
             let line = |(time_ns, text): (i64, String)| Line {
                 time_ns,
                 source: source.to_owned(),
@@ -86,8 +94,11 @@ impl<'a> Logs<'a> {
             let kept = anchors.closest(timed, limit);
             let lines = log.text.lines().count();
             logs.files.push(File { log, lines, included: kept.len(), is_truncated });
-            let line =
-                |(time_ns, text)| Line { time_ns, source: display_name(&log.node), text: readable(text) };
+            let line = |(time_ns, text)| Line {
+                time_ns,
+                source: display_name(&log.node),
+                text: readable(text),
+            };
             logs.lines.extend(kept.into_iter().map(line));
         }
         logs.lines.sort_by_key(|line| line.time_ns);
@@ -104,15 +115,22 @@ fn faults(facts: &Facts<'_>) -> Vec<(i64, String)> {
     let mut lines = Vec::new();
     for fault in &facts.faults {
         lines.push((signed(fault.apply_ns), format!("start: {}", fault.what)));
-        let evidence =
-            if fault.evidence.is_empty() { String::new() } else { format!(" ({})", fault.evidence) };
-        lines.extend(fault.undone_ns.map(|at_ns| (signed(at_ns), format!("end: {}{evidence}", fault.what))));
+        let evidence = if fault.evidence.is_empty() {
+            String::new()
+        } else {
+            format!(" ({})", fault.evidence)
+        };
+        lines.extend(
+            fault.undone_ns.map(|at_ns| (signed(at_ns), format!("end: {}{evidence}", fault.what))),
+        );
     }
     lines
 }
 
 fn observed(facts: &Facts<'_>) -> Vec<(i64, String)> {
-    let line = |(event, seen): (&Event, Observation)| Some((signed(event.time_ns), describe(event, seen)?));
+    let line = |(event, seen): (&Event, Observation)| {
+        Some((signed(event.time_ns), describe(event, seen)?))
+    };
     observations(facts.inputs.history).filter_map(line).collect()
 }
 
@@ -157,8 +175,8 @@ fn describe(event: &Event, seen: Observation) -> Option<String> {
     })
 }
 
-/// Returns the Unix time, in nanoseconds, at which the history starts. A history without a `run-started` event, such as that of a
-/// simulated run, is taken to start at the epoch.
+/// Returns the Unix time, in nanoseconds, at which the history starts. A history without a
+/// `run-started` event, such as that of a simulated run, is taken to start at the epoch.
 fn origin_ns(history: &History) -> i128 {
     let origin_ns = observations(history).find_map(|(event, seen)| {
         let Observation::RunStarted { unix_us, .. } = seen else { return None };
@@ -167,22 +185,31 @@ fn origin_ns(history: &History) -> i128 {
     origin_ns.unwrap_or(0)
 }
 
-/// Returns the non-empty lines of a log with their times on the history's clock, or nothing if no line has a timestamp.
+/// Returns the non-empty lines of a log with their times on the history's clock, or nothing if no
+/// line has a timestamp.
 ///
-/// Many logs use local time without naming the zone. If the first timestamp is far outside the run, the log is assumed to use the time
-/// zone that puts this timestamp closest to the start of the run.
+/// Many logs use local time without naming the zone. If the first timestamp is far outside the run,
+/// the log is assumed to use the time zone that puts this timestamp closest to the start of the
+/// run.
 fn timed(text: &str, origin_ns: i128, end_ns: u64) -> Vec<(i64, &str)> {
-    let Some(first_ns) = text.lines().find_map(timestamp_ns).map(|unix_ns| unix_ns - origin_ns) else {
+    let Some(first_ns) = text.lines().find_map(timestamp_ns).map(|unix_ns| unix_ns - origin_ns)
+    else {
         return Vec::new();
     };
     let is_utc = (-ZONE_STEP_NS / 2..i128::from(end_ns) + ZONE_STEP_NS / 2).contains(&first_ns);
-    let zone_ns =
-        if is_utc { 0 } else { (first_ns + ZONE_STEP_NS / 2).div_euclid(ZONE_STEP_NS) * ZONE_STEP_NS };
+    let zone_ns = if is_utc {
+        0
+    } else {
+        (first_ns + ZONE_STEP_NS / 2).div_euclid(ZONE_STEP_NS) * ZONE_STEP_NS
+    };
     let mut time_ns = first_ns - zone_ns;
     let line = |line| {
         let rest_of_run = time_ns..i128::from(end_ns) + ZONE_STEP_NS;
-        let in_seconds =
-            || unix_seconds_ns(line).map(|unix_ns| unix_ns - origin_ns).filter(|ns| rest_of_run.contains(ns));
+        let in_seconds = || {
+            unix_seconds_ns(line)
+                .map(|unix_ns| unix_ns - origin_ns)
+                .filter(|ns| rest_of_run.contains(ns))
+        };
         time_ns = timestamp_ns(line)
             .map(|unix_ns| unix_ns - origin_ns - zone_ns)
             .or_else(in_seconds)
@@ -192,7 +219,8 @@ fn timed(text: &str, origin_ns: i128, end_ns: u64) -> Vec<(i64, &str)> {
     text.lines().filter(|line| !line.trim().is_empty()).map(line).collect()
 }
 
-/// Reads Unix seconds in parentheses, as in `71:signal-handler (1798548882) Received SIGTERM`, which Redis logs. Returns nanoseconds.
+/// Reads Unix seconds in parentheses, as in `71:signal-handler (1798548882) Received
+/// SIGTERM`, which Redis logs. Returns nanoseconds.
 fn unix_seconds_ns(line: &str) -> Option<i128> {
     let (digits, _) = line.split_once('(')?.1.split_once(')')?;
     Some(i128::from(digits.parse::<u32>().ok()?) * 1_000_000_000)
@@ -202,14 +230,15 @@ fn timestamp_ns(line: &str) -> Option<i128> {
     timestamp(line).map(|(unix_ns, _)| unix_ns)
 }
 
-/// Returns the first timestamp in a line, as Unix time in nanoseconds, and its byte range. The timestamp is read as UTC, even if it names
-/// another zone.
+/// Returns the first timestamp in a line, as Unix time in nanoseconds, and its byte range. The
+/// timestamp is read as UTC, even if it names another zone.
 fn timestamp(line: &str) -> Option<(i128, Range<usize>)> {
     let bytes = line.as_bytes();
     let starts_number =
         |at: &usize| bytes[*at].is_ascii_digit() && (*at == 0 || !bytes[at - 1].is_ascii_digit());
     (0..bytes.len().min(TIMESTAMP_WITHIN)).filter(starts_number).find_map(|at| {
-        let candidate = bytes[at..].iter().take(40).map(|&byte| if byte == b',' { b'.' } else { byte });
+        let candidate =
+            bytes[at..].iter().take(40).map(|&byte| if byte == b',' { b'.' } else { byte });
         let candidate: Vec<u8> = candidate.collect();
         FORMATS.iter().find_map(|format| {
             let (parsed, length) = BrokenDownTime::parse_prefix(format, &candidate).ok()?;
@@ -219,7 +248,8 @@ fn timestamp(line: &str) -> Option<(i128, Range<usize>)> {
     })
 }
 
-/// Formats a line for display, without its timestamp. A JSON object becomes `LEVEL message name=value …`, without its source location.
+/// Formats a line for display, without its timestamp. A JSON object becomes
+/// `LEVEL message name=value …`, without its source location.
 fn readable(line: &str) -> String {
     let line = secrets::mask(line).replace('\t', " ");
     let Ok(serde_json::Value::Object(mut fields)) = serde_json::from_str(&line) else {
@@ -230,8 +260,11 @@ fn readable(line: &str) -> String {
         });
         return shortened(&rest.unwrap_or(line), LINE_LIMIT);
     };
-    let text = |value: &serde_json::Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
-    fields.retain(|name, _| !matches!(name.as_str(), "timestamp" | "ts" | "time" | "target" | "caller"));
+    let text =
+        |value: &serde_json::Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+    fields.retain(|name, _| {
+        !matches!(name.as_str(), "timestamp" | "ts" | "time" | "target" | "caller")
+    });
     let mut words: Vec<String> = ["level", "message", "msg"]
         .iter()
         .filter_map(|name| fields.remove(*name))
@@ -251,7 +284,8 @@ struct Anchors {
 
 impl Anchors {
     fn of(facts: &Facts<'_>) -> Anchors {
-        let ends = facts.faults.iter().flat_map(|fault| [fault.apply_ns, fault.end_ns(facts.end_ns)]);
+        let ends =
+            facts.faults.iter().flat_map(|fault| [fault.apply_ns, fault.end_ns(facts.end_ns)]);
         let faults_ns: BTreeSet<i64> = ends.chain([0]).map(signed).collect();
         let statements = facts.statements.iter().filter(|it| it.is_violation);
         let proofs = facts
@@ -268,8 +302,9 @@ impl Anchors {
         }
     }
 
-    /// Keeps at most `limit` lines, in their original order. If there are violations, half of the limit goes to the lines closest to them.
-    /// The rest goes to the lines closest to the start of the run, or to the start or end of a fault.
+    /// Keeps at most `limit` lines, in their original order. If there are violations, half of the
+    /// limit goes to the lines closest to them. The rest goes to the lines closest to the start of
+    /// the run, or to the start or end of a fault.
     fn closest<T>(&self, lines: Vec<(i64, T)>, limit: usize) -> Vec<(i64, T)> {
         if lines.len() <= limit {
             return lines;
@@ -282,7 +317,12 @@ impl Anchors {
         }
         order[reserved..].sort_by_cached_key(|&at| distance(&self.faults_ns, lines[at].0));
         let kept: BTreeSet<usize> = order[..limit].iter().copied().collect();
-        lines.into_iter().enumerate().filter(|(at, _)| kept.contains(at)).map(|(_, line)| line).collect()
+        lines
+            .into_iter()
+            .enumerate()
+            .filter(|(at, _)| kept.contains(at))
+            .map(|(_, line)| line)
+            .collect()
     }
 }
 
@@ -318,16 +358,20 @@ mod tests {
 
     #[test]
     fn a_line_without_a_timestamp_follows_the_previous_one() {
-        let log = "banner\n2026-11-21T03:33:55Z a\n\n2026-11-21T03:33:58Z panicked\n  at main.rs:12";
-        let times: Vec<i64> = timed(log, ORIGIN_NS, 1).iter().map(|(at, _)| at / 1_000_000_000).collect();
+        let log =
+            "banner\n2026-11-21T03:33:55Z a\n\n2026-11-21T03:33:58Z panicked\n  at main.rs:12";
+        let times: Vec<i64> =
+            timed(log, ORIGIN_NS, 1).iter().map(|(at, _)| at / 1_000_000_000).collect();
         assert_eq!(times, [-1, -1, 2, 2]);
         assert_eq!(timed("no time\n12:30", ORIGIN_NS, 1), []);
     }
 
     #[test]
     fn unix_seconds_count_as_a_timestamp_only_if_they_are_close_to_the_run() {
-        let log = "1:M 21 Nov 2026 05:33:57.250 * Ready\nerror (28)\n1:signal-handler (1795232046) Received SIGTERM\nid (1895232046)";
-        let times: Vec<i64> = timed(log, ORIGIN_NS, 1).iter().map(|(at, _)| at / 1_000_000).collect();
+        let log = "1:M 21 Nov 2026 05:33:57.250 * Ready\nerror (28)\n\
+                   1:signal-handler (1795232046) Received SIGTERM\nid (1895232046)";
+        let times: Vec<i64> =
+            timed(log, ORIGIN_NS, 1).iter().map(|(at, _)| at / 1_000_000).collect();
         assert_eq!(times, [1_250, 1_250, 10_000, 10_000]);
     }
 
@@ -335,7 +379,10 @@ mod tests {
     fn a_long_log_is_cut_around_the_violation_and_the_faults() {
         let anchors = Anchors { violations_ns: vec![900], faults_ns: vec![0, 300] };
         let kept = anchors.closest((100..1000).map(|time| (time, ())).collect(), 6);
-        assert_eq!(kept.iter().map(|(time, ())| *time).collect::<Vec<_>>(), [299, 300, 301, 899, 900, 901]);
+        assert_eq!(
+            kept.iter().map(|(time, ())| *time).collect::<Vec<_>>(),
+            [299, 300, 301, 899, 900, 901]
+        );
     }
 
     #[test]

@@ -1,4 +1,5 @@
-//! The nodes of a run: which one served each operation, and when each was the leader, down, paused or cut off.
+//! The nodes of a run: which one served each operation, and when each was the leader, down, paused
+//! or cut off.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,7 +9,8 @@ use labrys_history::{Completion, Event, History, Operation, Value};
 use crate::describe::display_name;
 use crate::faults::{Family, Fault, Leader, unquoted};
 
-/// Maximum number of nodes. An operation on a node beyond this limit is shown as if its node were unknown.
+/// Maximum number of nodes. An operation on a node beyond this limit is shown as if its node were
+/// unknown.
 const NODES_LIMIT: usize = 64;
 /// The name that stands for all clients when it appears as an endpoint of a cut link.
 pub const CLIENTS: &str = "clients";
@@ -47,8 +49,8 @@ pub(crate) struct Span {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Node {
     pub name: String,
-    /// The node's role when it is running and not the leader: `follower`, `follower in shard-1`, or the name of a leaderless group, such as
-    /// `gateway`. Empty if unknown.
+    /// The node's role when it is running and not the leader: `follower`, `follower in shard-1`, or
+    /// the name of a leaderless group, such as `gateway`. Empty if unknown.
     pub role: String,
     /// Sorted by state, then by time.
     pub spans: Vec<Span>,
@@ -76,7 +78,8 @@ pub(crate) struct Sources<'a> {
     pub operations: &'a [Operation<'a>],
     pub faults: &'a [Fault],
     pub leaders: &'a [Leader],
-    /// The node names from the configuration. They are listed before nodes that appear only in the history.
+    /// The node names from the configuration. They are listed before nodes that appear only in the
+    /// history.
     pub names: &'a [String],
     pub end_ns: u64,
 }
@@ -92,8 +95,11 @@ fn exits(history: &History, are_expected: bool) -> impl Iterator<Item = (&Event,
 
 impl Nodes {
     pub fn of(sources: &Sources<'_>) -> Nodes {
-        let served: Vec<Option<&Value>> =
-            sources.operations.iter().map(|operation| node_field(sources.history, operation)).collect();
+        let served: Vec<Option<&Value>> = sources
+            .operations
+            .iter()
+            .map(|operation| node_field(sources.history, operation))
+            .collect();
         let distinct: BTreeSet<&Value> = served.iter().flatten().copied().collect();
         let node = |name| Node { name, role: String::new(), spans: Vec::new() };
         let list = names(sources, &distinct).into_iter().map(node);
@@ -122,21 +128,25 @@ impl Nodes {
         self.list.get(usize::from((*self.of_operation.get(position)?)?))
     }
 
-    /// Describes a node during an interval: `leader of term 3, cut off from n3 n4 n5, then down`. Empty if nothing is known.
+    /// Describes a node during an interval: `leader of term 3, cut off from n3 n4 n5, then
+    /// down`. Empty if nothing is known.
     pub fn describe(&self, node: &Node, from_ns: u64, to_ns: u64) -> String {
         let mut spans: Vec<&Span> = node.during(from_ns, to_ns).take(6).collect();
         spans.sort_by_key(|span| span.from_ns.max(from_ns));
-        let is_role =
-            |span: &&Span| span.from_ns <= from_ns && matches!(span.state, State::Leader | State::Down);
-        let role =
-            (!node.name.starts_with(&node.role) && !spans.iter().any(is_role)).then(|| node.role.clone());
-        let label =
-            |span: &&Span| format!("{}{}", if span.from_ns > from_ns { "then " } else { "" }, span.label);
-        let end = spans.last().filter(|span| span.to_ns < to_ns).and_then(|span| match span.state {
-            State::Down => Some("then restarted".to_owned()),
-            State::CutOff => Some("then reconnected".to_owned()),
-            State::Leader | State::Paused => None,
-        });
+        let is_role = |span: &&Span| {
+            span.from_ns <= from_ns && matches!(span.state, State::Leader | State::Down)
+        };
+        let role = (!node.name.starts_with(&node.role) && !spans.iter().any(is_role))
+            .then(|| node.role.clone());
+        let label = |span: &&Span| {
+            format!("{}{}", if span.from_ns > from_ns { "then " } else { "" }, span.label)
+        };
+        let end =
+            spans.last().filter(|span| span.to_ns < to_ns).and_then(|span| match span.state {
+                State::Down => Some("then restarted".to_owned()),
+                State::CutOff => Some("then reconnected".to_owned()),
+                State::Leader | State::Paused => None,
+            });
         role.into_iter().chain(spans.iter().map(label)).chain(end).collect::<Vec<_>>().join(", ")
     }
 
@@ -160,7 +170,10 @@ impl Nodes {
                 Family::Clock | Family::Disk | Family::Message | Family::Other => None,
             };
             if let Some(state) = state {
-                fault.nodes.iter().for_each(|name| self.add(name, state, interval, state.class().to_owned()));
+                fault
+                    .nodes
+                    .iter()
+                    .for_each(|name| self.add(name, state, interval, state.class().to_owned()));
             }
             for (name, label) in self.cut_off(fault) {
                 self.add(&name, State::CutOff, interval, label);
@@ -168,37 +181,44 @@ impl Nodes {
         }
     }
 
-    /// Returns the nodes that the fault cuts off, each with a label. A node is cut off if it can no longer exchange messages in both
-    /// directions with a majority of the nodes (counting itself), or with the clients.
+    /// Returns the nodes that the fault cuts off, each with a label. A node is cut off if it can no
+    /// longer exchange messages in both directions with a majority of the nodes (counting itself),
+    /// or with the clients.
     fn cut_off(&self, fault: &Fault) -> Vec<(String, String)> {
         if fault.cut.is_empty() {
             return Vec::new();
         }
         let cut_off_label = |node: &Node| {
-            let is_cut = |other: &&str| fault.drops(&node.name, other) || fault.drops(other, &node.name);
+            let is_cut =
+                |other: &&str| fault.drops(&node.name, other) || fault.drops(other, &node.name);
             let mut lost: Vec<&str> =
                 self.list.iter().map(|other| other.name.as_str()).filter(is_cut).collect();
             if (self.list.len() - lost.len()) * 2 > self.list.len() {
                 lost.clear();
             }
             lost.extend(Some(CLIENTS).filter(is_cut));
-            (!lost.is_empty()).then(|| (node.name.clone(), format!("cut off from {}", lost.join(" "))))
+            (!lost.is_empty())
+                .then(|| (node.name.clone(), format!("cut off from {}", lost.join(" "))))
         };
         self.list.iter().filter_map(cut_off_label).collect()
     }
 
-    /// After an unexpected exit, a node counts as down until it serves an operation or its policy or a later fault restarts it.
+    /// After an unexpected exit, a node counts as down until it serves an operation or its policy
+    /// or a later fault restarts it.
     fn add_crashes(&mut self, sources: &Sources<'_>) {
         /// How long a node is shown as down if its restart policy brings it back.
         const RESTART_DELAY_NS: u64 = 1_000_000_000;
         self.add_exits_during_disk_faults(sources);
         for (exit, name, is_restarted) in exits(sources.history, false) {
             let Some(position) = self.position(&name) else { continue };
-            let restarts = self.list[position].spans.iter().filter(|span| span.state == State::Down);
+            let restarts =
+                self.list[position].spans.iter().filter(|span| span.state == State::Down);
             let ends = restarts.map(|span| span.to_ns).filter(|to_ns| *to_ns > exit.time_ns);
             let by_policy = is_restarted.then(|| exit.time_ns.saturating_add(RESTART_DELAY_NS));
-            let to_ns =
-                ends.chain(by_policy).chain(self.next_success_ns(sources, position, exit.time_ns)).min();
+            let to_ns = ends
+                .chain(by_policy)
+                .chain(self.next_success_ns(sources, position, exit.time_ns))
+                .min();
             let interval = (exit.time_ns, to_ns.unwrap_or(sources.end_ns));
             self.add(&name, State::Down, interval, "crashed".to_owned());
         }
@@ -206,13 +226,16 @@ impl Nodes {
 
     /// Returns the start of the first operation after `time_ns` that a node has served.
     fn next_success_ns(&self, sources: &Sources<'_>, position: usize, time_ns: u64) -> Option<u64> {
-        let served = sources.operations.iter().zip(&self.of_operation).filter(|(operation, node)| {
-            **node == Some(position as u8) && matches!(operation.completion(), Completion::Ok { .. })
-        });
+        let served =
+            sources.operations.iter().zip(&self.of_operation).filter(|(operation, node)| {
+                **node == Some(position as u8)
+                    && matches!(operation.completion(), Completion::Ok { .. })
+            });
         served.map(|(operation, _)| operation.invoke_time_ns()).find(|start_ns| *start_ns > time_ns)
     }
 
-    /// A disk fault can make a node exit at any moment. The node then counts as down until undoing the fault restarts it.
+    /// A disk fault can make a node exit at any moment. The node then counts as down until undoing
+    /// the fault restarts it.
     fn add_exits_during_disk_faults(&mut self, sources: &Sources<'_>) {
         for (exit, name, _) in exits(sources.history, true) {
             let Some(position) = self.position(&name) else { continue };
@@ -239,13 +262,15 @@ impl Nodes {
             let group = self.groups.get(&leader.node).map(display_name);
             led.insert(group.clone());
             let Some(position) = self.position(&leader.node) else { continue };
-            // In a system with terms, a leader loses its leadership when it goes down. In a system without terms, a primary may still be
-            // the primary after a restart, so going down ends its leadership only if it stays down until that would have ended anyway.
+            // In a system with terms, a leader loses its leadership when it goes down. In a system
+            // without terms, a primary may still be the primary after a restart, so going down ends
+            // its leadership only if it stays down until that would have ended anyway.
             let down = self.list[position].spans.iter().filter(|span| span.state == State::Down);
             let down = down.filter(|span| leader.term.is_some() || span.to_ns >= to_ns);
             let down = down.map(|span| span.from_ns).filter(|at| *at > leader.time_ns);
             let to_ns = down.fold(to_ns, u64::min);
-            let mut label = leader.term.map_or("leader".to_owned(), |term| format!("leader of term {term}"));
+            let mut label =
+                leader.term.map_or("leader".to_owned(), |term| format!("leader of term {term}"));
             label.extend(group.map(|group| format!(" in {group}")));
             self.add(&leader.node, State::Leader, (leader.time_ns, to_ns), label);
         }
@@ -275,8 +300,12 @@ fn names(sources: &Sources<'_>, served: &BTreeSet<&Value>) -> Vec<String> {
         fault.nodes.iter().chain(fault.cut.iter().flat_map(|(from, to)| [from, to])).cloned()
     });
     let leader_names = sources.leaders.iter().map(|leader| leader.node.clone());
-    let others =
-        served.iter().map(|value| unquoted(value)).chain(in_faults).chain(leader_names).map(display_name);
+    let others = served
+        .iter()
+        .map(|value| unquoted(value))
+        .chain(in_faults)
+        .chain(leader_names)
+        .map(display_name);
     let others: BTreeSet<(usize, String)> = others.map(|name| (name.len(), name)).collect();
     // The options of a recorded run do not say what its roles are called.
     let of_groups: Vec<_> = groups(sources.history).into_keys().collect();
@@ -289,8 +318,9 @@ fn names(sources: &Sources<'_>, served: &BTreeSet<&Value>) -> Vec<String> {
     all.filter(|name| seen.insert(name.clone())).take(NODES_LIMIT).collect()
 }
 
-/// Returns each leadership and its end. `role` events record when a leadership starts and ends. If the history has no such events, each
-/// leadership is assumed to last until the next leader is observed.
+/// Returns each leadership and its end. `role` events record when a leadership starts and ends. If
+/// the history has no such events, each leadership is assumed to last until the next leader is
+/// observed.
 fn leaderships(sources: &Sources<'_>) -> Vec<(Leader, u64)> {
     let mut ended = Vec::new();
     let mut current: BTreeMap<String, Leader> = BTreeMap::new();

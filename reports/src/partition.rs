@@ -1,4 +1,5 @@
-//! Draws a network partition as a small graph of the links that still work. The SVG takes its colours from the page.
+//! Draws a network partition as a small graph of the links that still work. The SVG takes its
+//! colours from the page.
 
 use std::f64::consts::TAU;
 
@@ -15,8 +16,8 @@ const NODE_PX: f64 = 12.0;
 /// Maximum number of nodes in a graph. With more, it would be unreadable, so none is drawn.
 const NODES_LIMIT: usize = 10;
 
-/// Draws the nodes on a circle, with a line for a link that works both ways and an arrow for one that works one way. Returns `None` if the
-/// fault cuts no link.
+/// Draws the nodes on a circle, with a line for a link that works both ways and an arrow for one
+/// that works one way. Returns `None` if the fault cuts no link.
 pub(crate) fn svg(fault: &Fault, nodes: &Nodes) -> Option<Markup> {
     let mut names: Vec<&str> = nodes.list.iter().map(|node| node.name.as_str()).collect();
     if fault.cut.iter().any(|(from, to)| from == CLIENTS || to == CLIENTS) {
@@ -25,9 +26,12 @@ pub(crate) fn svg(fault: &Fault, nodes: &Nodes) -> Option<Markup> {
     if fault.cut.is_empty() || names.len() > NODES_LIMIT {
         return None;
     }
-    // Nodes with the same peers become neighbours on the circle, so that the sides of a partition do not interleave.
+    // Nodes with the same peers become neighbours on the circle, so that the sides of a partition
+    // do not interleave.
     let all = names.clone();
-    names.sort_by_cached_key(|name| all.iter().map(|other| fault.drops(name, other)).collect::<Vec<_>>());
+    names.sort_by_cached_key(|name| {
+        all.iter().map(|other| fault.drops(name, other)).collect::<Vec<_>>()
+    });
     let centre = |position: usize| {
         let (sin, cos) = (TAU * position as f64 / names.len() as f64).sin_cos();
         let radius = SIZE_PX / 2.0 - NODE_PX - 2.0;
@@ -55,7 +59,8 @@ pub(crate) fn svg(fault: &Fault, nodes: &Nodes) -> Option<Markup> {
     })
 }
 
-/// Abbreviates a node's name to its last three characters, because that is where node names usually differ.
+/// Abbreviates a node's name to its last three characters, because that is where node names usually
+/// differ.
 fn label(name: &str) -> String {
     match name {
         CLIENTS => "cli".to_owned(),

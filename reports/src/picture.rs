@@ -1,8 +1,8 @@
-//! Draws `timeline.svg`, a static timeline for READMEs, print and browsers without JavaScript. It shows the first violation, or else the
-//! start of the run.
+//! Draws `timeline.svg`, a static timeline for READMEs, print and browsers without JavaScript. It
+//! shows the first violation, or else the start of the run.
 //!
-//! The SVG is written with maud, which escapes text; a plotting library would not help with bars, hatching and gradients. Every element
-//! needs an end tag, because SVG is XML.
+//! The SVG is written with maud, which escapes text; a plotting library would not help with bars,
+//! hatching and gradients. Every element needs an end tag, because SVG is XML.
 
 use std::collections::BTreeMap;
 
@@ -29,7 +29,8 @@ const CHARACTER_PX: f64 = 6.6;
 /// Number of operations shown when there is no violation.
 const OPERATIONS_SHOWN: usize = 120;
 const LEADERS_SHOWN: usize = 40;
-/// Maximum number of candidates (operations in flight at the violation) that are listed with the reason why they do not help.
+/// Maximum number of candidates (operations in flight at the violation) that are listed with the
+/// reason why they do not help.
 const NOTES_SHOWN: usize = 6;
 /// Number of final linearization steps that are labelled with their position.
 const NUMBERED_STEPS: u64 = 40;
@@ -37,7 +38,8 @@ const NUMBERED_STEPS: u64 = 40;
 /// An operation's role in the violation.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Role {
-    /// Its completion ends the shortest non-linearizable prefix, or it is part of the evidence for a violated invariant or an anomaly.
+    /// Its completion ends the shortest non-linearizable prefix, or it is part of the evidence for
+    /// a violated invariant or an anomaly.
     Offending,
     /// It is in flight, but linearizing it does not resolve the violation.
     Candidate,
@@ -96,10 +98,13 @@ struct Scene<'a> {
 
 /// Returns a time window that mostly precedes the violation and extends a little past it.
 fn window_around(proof: &Proof, facts: &Facts<'_>) -> Scale {
-    let position = facts.operations.partition_point(|operation| operation.invoke_time_ns() <= proof.at_ns);
-    let time_of =
-        |position: usize| facts.operations.get(position).map(|operation| operation.invoke_time_ns());
-    let from_ns = time_of(position.saturating_sub(OPERATIONS_SHOWN / 2)).unwrap_or(0).min(proof.from_ns);
+    let position =
+        facts.operations.partition_point(|operation| operation.invoke_time_ns() <= proof.at_ns);
+    let time_of = |position: usize| {
+        facts.operations.get(position).map(|operation| operation.invoke_time_ns())
+    };
+    let from_ns =
+        time_of(position.saturating_sub(OPERATIONS_SHOWN / 2)).unwrap_or(0).min(proof.from_ns);
     let after = (proof.at_ns - from_ns) / 4 + 1;
     Scale { from_ns, to_ns: proof.at_ns.saturating_add(after) }
 }
@@ -108,7 +113,9 @@ pub(crate) fn svg(facts: &Facts<'_>) -> String {
     let violation = facts.leading_violation();
     let statement = facts.leading_statement();
     let scale = match (violation, statement) {
-        (Some(violation), _) => Scale { from_ns: violation.window_ns.0, to_ns: violation.window_ns.1 },
+        (Some(violation), _) => {
+            Scale { from_ns: violation.window_ns.0, to_ns: violation.window_ns.1 }
+        }
         (None, Some(statement)) => window_around(&statement.proof, facts),
         (None, None) => Scale { from_ns: 0, to_ns: beginning_ns(facts) },
     };
@@ -116,14 +123,17 @@ pub(crate) fn svg(facts: &Facts<'_>) -> String {
     roles.extend(statement.iter().flat_map(|statement| &statement.proof.operations).map(|shown| {
         (shown.position, if shown.part == Part::Context { Role::Context } else { Role::Offending })
     }));
-    let invoked_before =
-        |time_ns| facts.operations.partition_point(|operation| operation.invoke_time_ns() < time_ns);
+    let invoked_before = |time_ns| {
+        facts.operations.partition_point(|operation| operation.invoke_time_ns() < time_ns)
+    };
     let is_crowded = statement.is_some()
         && invoked_before(scale.to_ns) - invoked_before(scale.from_ns) > 4 * OPERATIONS_SHOWN;
     let mut lanes: BTreeMap<u32, Vec<(usize, Role)>> = BTreeMap::new();
     for (position, operation) in facts.operations.iter().enumerate() {
         let role = roles.get(&position).copied().unwrap_or(Role::Context);
-        if is_shown(operation, role, violation, scale) && (!is_crowded || roles.contains_key(&position)) {
+        if is_shown(operation, role, violation, scale)
+            && (!is_crowded || roles.contains_key(&position))
+        {
             lanes.entry(facts.lanes.of_operation[position]).or_default().push((position, role));
         }
     }
@@ -136,8 +146,9 @@ pub(crate) fn svg(facts: &Facts<'_>) -> String {
         }
         lanes.retain(|_, lane| !lane.is_empty());
     }
-    let overlaps =
-        |fault: &&Fault| fault.apply_ns <= scale.to_ns && fault.end_ns(facts.end_ns) >= scale.from_ns;
+    let overlaps = |fault: &&Fault| {
+        fault.apply_ns <= scale.to_ns && fault.end_ns(facts.end_ns) >= scale.from_ns
+    };
     let faults = excerpt::faults(facts, FAULTS_LIMIT).kept.into_iter().map(|at| &facts.faults[at]);
     let faults = faults.filter(overlaps).collect();
     Scene { facts, scale, violation, statement, lanes, faults }.draw()
@@ -173,7 +184,12 @@ fn roles(facts: &Facts<'_>, violation: &Violation<'_>) -> BTreeMap<usize, Role> 
     roles
 }
 
-fn is_shown(operation: &Operation, role: Role, violation: Option<&Violation<'_>>, scale: Scale) -> bool {
+fn is_shown(
+    operation: &Operation,
+    role: Role,
+    violation: Option<&Violation<'_>>,
+    scale: Scale,
+) -> bool {
     if operation.invoke_time_ns() > scale.to_ns {
         return false;
     }
@@ -303,7 +319,8 @@ impl Scene<'_> {
             return html! {};
         }
         let leaders = &self.facts.leaders;
-        let before = leaders.partition_point(|seen| seen.time_ns < self.scale.from_ns).saturating_sub(1);
+        let before =
+            leaders.partition_point(|seen| seen.time_ns < self.scale.from_ns).saturating_sub(1);
         let visible = leaders[before..].iter().take_while(|seen| seen.time_ns <= self.scale.to_ns);
         let shown: Vec<_> = visible.take(LEADERS_SHOWN).collect();
         html! {
@@ -347,11 +364,13 @@ impl Scene<'_> {
 
     /// Returns the last process visible in a lane, which is the one closest to the violation.
     fn processes(&self, lane: u32, operations: &[(usize, Role)]) -> String {
-        let last = operations.last().map(|(position, _)| self.facts.operations[*position].process());
+        let last =
+            operations.last().map(|(position, _)| self.facts.operations[*position].process());
         last.map_or_else(|| self.facts.lanes.names[lane as usize].clone(), display_name)
     }
 
-    /// Lays out a lane's bars. An operation with an unknown outcome extends to the next operation, or to the right edge.
+    /// Lays out a lane's bars. An operation with an unknown outcome extends to the next operation,
+    /// or to the right edge.
     fn bars(&self, operations: &[(usize, Role)], y: f64) -> Vec<Bar<'_>> {
         let bar = |(number, (position, role)): (usize, &(usize, Role))| {
             let operation = &self.facts.operations[*position];
@@ -440,7 +459,10 @@ impl Scene<'_> {
             (Some(violation), _) => {
                 let headline = summary::headline(violation.proof);
                 let event = violation.proof.prefix_end;
-                (violation.prefix_end_ns, format!("not linearizable from here on{headline} (event {event})"))
+                (
+                    violation.prefix_end_ns,
+                    format!("not linearizable from here on{headline} (event {event})"),
+                )
             }
             (None, Some(statement)) => (statement.proof.at_ns, shortened(statement.what, 110)),
             (None, None) => return html! {},
@@ -452,10 +474,11 @@ impl Scene<'_> {
         }
     }
 
-    /// Draws the model's state after the longest linearization, and the reason for rejecting each candidate. Returns the markup and its
-    /// height in pixels.
+    /// Draws the model's state after the longest linearization, and the reason for rejecting each
+    /// candidate. Returns the markup and its height in pixels.
     fn notes(&self, y: f64) -> (Markup, f64) {
-        let Some(violation) = self.violation.filter(|violation| !violation.proof.state.is_empty()) else {
+        let Some(violation) = self.violation.filter(|violation| !violation.proof.state.is_empty())
+        else {
             return (html! {}, 0.0);
         };
         let proof = violation.proof;
@@ -469,8 +492,10 @@ impl Scene<'_> {
             ),
         )];
         for candidate in proof.candidates.iter().take(NOTES_SHOWN) {
-            let caption =
-                format!("✗  #{}  {}:  {}", candidate.operation, candidate.description, candidate.reason);
+            let caption = format!(
+                "✗  #{}  {}:  {}",
+                candidate.operation, candidate.description, candidate.reason
+            );
             lines.push(("lt-note", shortened(&caption, 150)));
         }
         if proof.candidates.len() > NOTES_SHOWN {
@@ -503,8 +528,11 @@ fn definitions() -> Markup {
 }
 
 fn legend(y: f64, scene: &Scene<'_>) -> Markup {
-    let mut entries =
-        vec![("lt-ok", "ok"), ("lt-fail", "fail: did not happen"), ("lt-info", "info: outcome unknown")];
+    let mut entries = vec![
+        ("lt-ok", "ok"),
+        ("lt-fail", "fail: did not happen"),
+        ("lt-info", "info: outcome unknown"),
+    ];
     if scene.statement.is_some_and(|statement| !statement.proof.operations.is_empty()) {
         entries.push(("lt-unplaceable lt-ok", "part of the violation"));
     }

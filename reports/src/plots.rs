@@ -1,7 +1,9 @@
-//! Shared plotting code: the palette, panels with a time axis and shaded faults, labelled lines, and the SVG wrapper.
+//! Shared plotting code: the palette, panels with a time axis and shaded faults, labelled lines,
+//! and the SVG wrapper.
 //!
-//! Plotters writes colours as presentation attributes, and CSS takes precedence over these. Each plot therefore gets its dark theme from
-//! embedded CSS rules that replace the palette's colours. This works both in a standalone SVG and inside the page.
+//! Plotters writes colours as presentation attributes, and CSS takes precedence over these. Each
+//! plot therefore gets its dark theme from embedded CSS rules that replace the palette's colours.
+//! This works both in a standalone SVG and inside the page.
 
 use plotters::coord::Shift;
 use plotters::coord::ranged1d::ValueFormatter;
@@ -22,7 +24,8 @@ const LABELS_PX: i32 = 64;
 const TITLE_PX: i32 = 24;
 /// Maximum number of series that a legend names.
 const LEGEND_LIMIT: usize = 8;
-/// Maximum number of faults that are shaded. More would be about two pixels wide each, and tint the whole plot.
+/// Maximum number of faults that are shaded. More would be about two pixels wide each, and tint the
+/// whole plot.
 const SHADES_LIMIT: usize = 500;
 
 const BACKGROUND: RGBColor = RGBColor(255, 255, 255);
@@ -108,11 +111,13 @@ pub(crate) fn picture(
     for (light, dark) in DARK {
         let light = hex(light);
         style.push_str(&format!(
-            ".{class} [fill=\"{light}\"]{{fill:{dark}}}.{class} [stroke=\"{light}\"]{{stroke:{dark}}}"
+            ".{class} [fill=\"{light}\"]{{fill:{dark}}}.{class} \
+             [stroke=\"{light}\"]{{stroke:{dark}}}"
         ));
     }
     style.push('}');
-    let head = format!("<svg class=\"{class}\" role=\"img\" aria-label=\"{title}: {description}\" ");
+    let head =
+        format!("<svg class=\"{class}\" role=\"img\" aria-label=\"{title}: {description}\" ");
     let svg = svg.replacen("<svg ", &head, 1);
     let (opening, rest) = svg.split_at(svg.find('>').map_or(0, |position| position + 1));
     Ok(format!("{opening}<title>{title}</title><style>{style}</style>{rest}"))
@@ -145,7 +150,10 @@ pub(crate) fn chart<'a, Y: Ranged<ValueType = f64> + ValueFormatter<f64>>(
     chart.draw_series(shaded.iter().map(|fault| {
         let from = seconds(fault.apply_ns);
         let to = seconds(fault.end_ns(facts.end_ns));
-        Rectangle::new([(from, range.start), (to, range.end)], shade(facts, fault).mix(0.13).filled())
+        Rectangle::new(
+            [(from, range.start), (to, range.end)],
+            shade(facts, fault).mix(0.13).filled(),
+        )
     }))?;
     mesh(&mut chart, panel.label)?;
     area.draw(&Text::new(panel.title, (MARGIN_PX + LABELS_PX, 9), text(14)))?;
@@ -178,7 +186,8 @@ fn fault_legend(area: &Area<'_>, facts: &Facts<'_>) -> Result<(), Error> {
     let mut x = MARGIN_PX + LABELS_PX;
     let y = area.dim_in_pixel().1 as i32 - 14;
     if facts.faults.len() > SHADES_LIMIT {
-        let note = format!("The {} faults are too many to shade.", count(facts.faults.len() as u64));
+        let note =
+            format!("The {} faults are too many to shade.", count(facts.faults.len() as u64));
         return area.draw(&Text::new(note, (x, y - 6), text(12)));
     }
     for kind in facts.fault_kinds.iter().take(2 * SHADES.len()) {
@@ -214,7 +223,9 @@ pub(crate) fn draw_lines<'a, Y: Ranged<ValueType = f64>>(
         let style = line.colour.stroke_width(2);
         match line.dash {
             None => chart.draw_series(LineSeries::new(line.points, style))?,
-            Some((dash, gap)) => chart.draw_series(DashedLineSeries::new(line.points, dash, gap, style))?,
+            Some((dash, gap)) => {
+                chart.draw_series(DashedLineSeries::new(line.points, dash, gap, style))?
+            }
         };
         if position < LEGEND_LIMIT {
             let (dash, gap) = line.dash.unwrap_or((20, 0));
@@ -246,13 +257,14 @@ pub(crate) fn shade(facts: &Facts<'_>, fault: &Fault) -> RGBColor {
     SHADES[facts.colour_of(&fault.kind)]
 }
 
-/// Returns a text style. `size_px` is the SVG font size. It is scaled up because plotters interprets a size as the height of a line,
-/// which is larger.
+/// Returns a text style. `size_px` is the SVG font size. It is scaled up because plotters
+/// interprets a size as the height of a line, which is larger.
 pub(crate) fn text(size_px: u32) -> TextStyle<'static> {
     ("sans-serif", f64::from(size_px) * 1.24).into_font().color(&FOREGROUND)
 }
 
-/// Returns a tick spacing of 1, 2 or 5 times a power of ten, such that about `wanted` ticks fit into `length`.
+/// Returns a tick spacing of 1, 2 or 5 times a power of ten, such that about `wanted` ticks fit
+/// into `length`.
 pub(crate) fn step(length: f64, wanted: f64) -> f64 {
     let raw = (length / wanted).max(1e-9);
     let power = 10f64.powf(raw.log10().floor());

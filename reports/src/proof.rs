@@ -1,4 +1,5 @@
-//! Selects the few operations that a report shows as the proof of a violation, whichever checker found it.
+//! Selects the few operations that a report shows as the proof of a violation, whichever checker
+//! found it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -25,7 +26,8 @@ const DESCRIPTION_LIMIT: usize = 120;
 pub(crate) struct Proof {
     /// In order of invocation.
     pub operations: Vec<Shown>,
-    /// A summary of the operations that were left out, if the counterexample was too long to show in full.
+    /// A summary of the operations that were left out, if the counterexample was too long to show
+    /// in full.
     pub omitted: Option<String>,
     /// The time of the violation: that of the last event needed to establish it.
     pub at_ns: u64,
@@ -44,8 +46,9 @@ pub(crate) struct Shown {
 }
 
 impl Shown {
-    /// Returns the label of the operation's bar, which is usually its description. A transaction in an anomaly is labelled with only its
-    /// name, such as `T1`, because its micro-operations are listed beside the diagram.
+    /// Returns the label of the operation's bar, which is usually its description. A transaction in
+    /// an anomaly is labelled with only its name, such as `T1`, because its micro-operations are
+    /// listed beside the diagram.
     pub fn label(&self) -> String {
         self.transaction.map_or_else(|| self.description.clone(), |number| format!("T{number}"))
     }
@@ -71,18 +74,25 @@ impl Proof {
         let part = |index| if index == found.operation { Part::Culprit } else { Part::Premise };
         if let Some((minimal, _)) = &abridged {
             let kept = minimal.operations.iter();
-            wanted.extend(kept.map(|kept| (kept.operation, Some(&*kept.description), part(kept.operation))));
+            wanted.extend(
+                kept.map(|kept| (kept.operation, Some(&*kept.description), part(kept.operation))),
+            );
         }
         wanted.push((found.operation, None, Part::Culprit));
         wanted.extend(found.named.iter().map(|&index| (index, None, Part::Context)));
         if abridged.is_none() {
             let steps = found.longest_linearization.iter().rev().take(4);
-            wanted.extend(steps.map(|step| (step.operation, Some(&*step.description), Part::Premise)));
+            wanted.extend(
+                steps.map(|step| (step.operation, Some(&*step.description), Part::Premise)),
+            );
             let pending = found.candidates.iter().take(4);
-            wanted.extend(pending.map(|next| (next.operation, Some(&*next.description), Part::Premise)));
+            wanted.extend(
+                pending.map(|next| (next.operation, Some(&*next.description), Part::Premise)),
+            );
         }
         let mut proof = Proof { omitted, ..Proof::of(wanted, operations, at_ns) };
-        // In a long result, the wrong part is hard to see, or was cut off. Append the headline, which says what is wrong.
+        // In a long result, the wrong part is hard to see, or was cut off. Append the headline,
+        // which says what is wrong.
         let is_long = |shown: &&mut Shown| {
             shown.part == Part::Culprit && shown.description.len() > DESCRIPTION_LIMIT / 2
         };
@@ -99,20 +109,24 @@ impl Proof {
         let mut seen = BTreeSet::new();
         let show = |(index, description, part): (u64, Option<&str>, Part)| {
             let position = find(operations, index).filter(|position| seen.insert(*position))?;
-            let description = description.map_or_else(|| with_key(&operations[position]), str::to_owned);
+            let description =
+                description.map_or_else(|| with_key(&operations[position]), str::to_owned);
             let description = shortened(&description, DESCRIPTION_LIMIT);
             Some(Shown { position, description, transaction: None, part })
         };
-        let mut shown: Vec<Shown> = wanted.into_iter().filter_map(show).take(OPERATIONS_LIMIT).collect();
+        let mut shown: Vec<Shown> =
+            wanted.into_iter().filter_map(show).take(OPERATIONS_LIMIT).collect();
         shown.sort_by_key(|shown| shown.position);
-        let from_ns =
-            shown.first().map_or(at_ns, |first| operations[first.position].invoke_time_ns().min(at_ns));
+        let from_ns = shown
+            .first()
+            .map_or(at_ns, |first| operations[first.position].invoke_time_ns().min(at_ns));
         Proof { operations: shown, omitted: None, at_ns, from_ns }
     }
 
     /// Returns a time window that contains the whole proof, with a margin.
     pub fn window_ns(&self, end_ns: u64) -> (u64, u64) {
-        let length_ns = if self.operations.is_empty() { end_ns / 2 } else { self.at_ns - self.from_ns };
+        let length_ns =
+            if self.operations.is_empty() { end_ns / 2 } else { self.at_ns - self.from_ns };
         let length_ns = length_ns.max(12);
         (self.from_ns.saturating_sub(length_ns / 12), self.at_ns.saturating_add(length_ns / 6))
     }
@@ -124,8 +138,9 @@ fn with_key(operation: &Operation) -> String {
     shortened(&sentence(operation), DESCRIPTION_LIMIT / 2 + 10) + &key.unwrap_or_default()
 }
 
-/// Reduces a long counterexample of `found` to the operations that make the contradiction, and summarizes the others. It keeps the
-/// operations that the explanation names. If that is only the culprit, it also keeps the operations that completed last.
+/// Reduces a long counterexample of `found` to the operations that make the contradiction, and
+/// summarizes the others. It keeps the operations that the explanation names. If that is only the
+/// culprit, it also keeps the operations that completed last.
 pub(crate) fn abridge(
     minimal: &MinimalHistory,
     found: &NonLinearizable,
@@ -151,8 +166,8 @@ pub(crate) fn abridge(
     let mut groups: BTreeMap<(usize, String), u64> = BTreeMap::new();
     for operation in rest.iter() {
         let when = operation.completed_at.map_or(2, |at| usize::from(at >= began));
-        let function =
-            find(operations, operation.operation).map_or("operation", |position| operations[position].f());
+        let function = find(operations, operation.operation)
+            .map_or("operation", |position| operations[position].f());
         *groups.entry((when, display_name(function))).or_default() += 1;
     }
     let index = kept[0].operation;
@@ -175,7 +190,8 @@ pub(crate) fn abridge(
     (MinimalHistory { operations, ..minimal.clone() }, Some(omitted))
 }
 
-/// Evidence other than a non-linearizable partition: a violated invariant, or a transactional anomaly.
+/// Evidence other than a non-linearizable partition: a violated invariant, or a transactional
+/// anomaly.
 #[derive(Clone, Debug)]
 pub(crate) struct Statement<'a> {
     pub check: &'a CheckVerdict,
@@ -187,8 +203,8 @@ pub(crate) struct Statement<'a> {
     pub proof: Proof,
 }
 
-/// Returns whether `evidence` counts against the history. It may not, because an isolation check also reports anomalies that the
-/// requested level allows.
+/// Returns whether `evidence` counts against the history. It may not, because an isolation check
+/// also reports anomalies that the requested level allows.
 pub(crate) fn is_violation(check: &CheckVerdict, evidence: &Evidence) -> bool {
     check.validity == Validity::Invalid && !evidence.is_allowed()
 }
@@ -207,13 +223,17 @@ pub(crate) fn statements<'a>(
     all.sort_by_cached_key(|(check, evidence)| !is_violation(check, evidence));
     let statement = |(check, evidence): (&'a CheckVerdict, &'a Evidence)| {
         let (what, events) = evidence.statement()?;
-        let time_of = |index: &u64| match find(operations, *index).map(|position| &operations[position]) {
-            Some(operation) => operation.completion().time_ns().or(Some(operation.invoke_time_ns())),
-            None => history.event(*index).map(|event| {
-                let age_ms = event.value.get("age-ms").and_then(|age| u64::try_from(age.as_int()?).ok());
-                event.time_ns.saturating_sub(age_ms.unwrap_or(0).saturating_mul(1_000_000))
-            }),
-        };
+        let time_of =
+            |index: &u64| match find(operations, *index).map(|position| &operations[position]) {
+                Some(operation) => {
+                    operation.completion().time_ns().or(Some(operation.invoke_time_ns()))
+                }
+                None => history.event(*index).map(|event| {
+                    let age_ms =
+                        event.value.get("age-ms").and_then(|age| u64::try_from(age.as_int()?).ok());
+                    event.time_ns.saturating_sub(age_ms.unwrap_or(0).saturating_mul(1_000_000))
+                }),
+            };
         let end_ns = || history.events().last().map_or(0, |event| event.time_ns);
         let at_ns = events.iter().filter_map(time_of).max().unwrap_or_else(end_ns);
         let names: Vec<(u64, String)> = match evidence {
@@ -227,13 +247,14 @@ pub(crate) fn statements<'a>(
         };
         let named = names.iter().map(|(index, name)| (*index, Some(name.as_str()), Part::Premise));
         // No transaction of a cycle is more at fault than the others.
-        let last = if names.is_empty() { events.iter().max_by_key(|index| time_of(index)) } else { None };
+        let last =
+            if names.is_empty() { events.iter().max_by_key(|index| time_of(index)) } else { None };
         // Likewise, do not single out one of several overlapping operations.
         let began_ns = last
             .and_then(|last| find(operations, *last))
             .map(|position| operations[position].invoke_time_ns());
-        let last =
-            last.filter(|last| events.iter().all(|other| other == *last || time_of(other) <= began_ns));
+        let last = last
+            .filter(|last| events.iter().all(|other| other == *last || time_of(other) <= began_ns));
         let part = |index| if Some(index) == last { Part::Culprit } else { Part::Premise };
         let context: Vec<u64> = match evidence {
             Evidence::Broken(broken) => broken.context.clone(),
@@ -243,12 +264,15 @@ pub(crate) fn statements<'a>(
             Evidence::NonLinearizable(_) => Vec::new(),
         };
         let cited = events.iter().map(|index| (*index, None, part(index)));
-        let wanted =
-            named.chain(cited).chain(context.into_iter().map(|index| (index, None, Part::Context))).collect();
+        let wanted = named
+            .chain(cited)
+            .chain(context.into_iter().map(|index| (index, None, Part::Context)))
+            .collect();
         let mut proof = Proof::of(wanted, operations, at_ns);
         for shown in &mut proof.operations {
             let index = operations[shown.position].invoke_index();
-            shown.transaction = names.iter().position(|(named, _)| *named == index).map(|rank| rank + 1);
+            shown.transaction =
+                names.iter().position(|(named, _)| *named == index).map(|rank| rank + 1);
         }
         let start_ns = |index: &u64| {
             let event = history.event(*index)?;
@@ -258,12 +282,20 @@ pub(crate) fn statements<'a>(
             Some(event.time_ns.saturating_sub(took_ms.saturating_mul(1_000_000)))
         };
         proof.from_ns = events.iter().filter_map(start_ns).fold(proof.from_ns, u64::min);
-        Some(Statement { check, evidence, what, events, is_violation: is_violation(check, evidence), proof })
+        Some(Statement {
+            check,
+            evidence,
+            what,
+            events,
+            is_violation: is_violation(check, evidence),
+            proof,
+        })
     };
     all.into_iter().filter_map(statement).take(STATEMENTS_LIMIT).collect()
 }
 
-/// Returns the check whose violation a report leads with: the first invalid one, preferably with evidence.
+/// Returns the check whose violation a report leads with: the first invalid one, preferably with
+/// evidence.
 pub(crate) fn leading_check(verdict: &Verdict) -> Option<&CheckVerdict> {
     let invalid = verdict.checks.iter().filter(|check| check.validity == Validity::Invalid);
     invalid.min_by_key(|check| check.violations().next().is_none())

@@ -7,8 +7,8 @@ use plotters::coord::types::RangedCoordf64;
 use crate::describe::{count, shortened};
 use crate::facts::{Facts, OK, OUTCOMES, outcome_index};
 use crate::plots::{
-    Area, Error, LINES, Line, OUTCOME_COLOURS, Panel, chart, draw_lines, picture, seconds, seconds_range,
-    step,
+    Area, Error, LINES, Line, OUTCOME_COLOURS, Panel, chart, draw_lines, picture, seconds,
+    seconds_range, step,
 };
 use crate::report::ReportError;
 
@@ -20,31 +20,44 @@ const FUNCTIONS_LIMIT: usize = 6;
 
 pub(crate) fn svg(facts: &Facts<'_>) -> Result<String, ReportError> {
     let description = "by outcome above, by function below, faults shaded";
-    picture("rate", 2 * PANEL_HEIGHT_PX + 14, "Operations per second over time", description, |area| {
-        let (above, below) = area.split_vertically(PANEL_HEIGHT_PX);
-        let label = |rate: &f64| count(*rate as u64);
-        let by_outcomes = Panel { title: "Completions per second, by outcome", label, is_bottom: false };
-        let by_functions =
-            Panel { title: "Successful operations per second, by function", label, is_bottom: true };
-        draw(&above, facts, &by_outcomes, by_outcome(facts))?;
-        draw(&below, facts, &by_functions, by_function(facts))
-    })
+    picture(
+        "rate",
+        2 * PANEL_HEIGHT_PX + 14,
+        "Operations per second over time",
+        description,
+        |area| {
+            let (above, below) = area.split_vertically(PANEL_HEIGHT_PX);
+            let label = |rate: &f64| count(*rate as u64);
+            let by_outcomes =
+                Panel { title: "Completions per second, by outcome", label, is_bottom: false };
+            let by_functions = Panel {
+                title: "Successful operations per second, by function",
+                label,
+                is_bottom: true,
+            };
+            draw(&above, facts, &by_outcomes, by_outcome(facts))?;
+            draw(&below, facts, &by_functions, by_function(facts))
+        },
+    )
 }
 
 fn draw(area: &Area<'_>, facts: &Facts<'_>, panel: &Panel, lines: Vec<Line>) -> Result<(), Error> {
-    let highest = lines.iter().flat_map(|line| &line.points).map(|point| point.1).fold(1.0, f64::max) * 1.08;
+    let highest =
+        lines.iter().flat_map(|line| &line.points).map(|point| point.1).fold(1.0, f64::max) * 1.08;
     let mut chart = chart(area, facts, panel, RangedCoordf64::from(0.0..highest))?;
     draw_lines(area, &mut chart, lines, 130)
 }
 
-/// Returns the length of a time window in seconds: a round number, large enough that most windows contain several operations.
+/// Returns the length of a time window in seconds: a round number, large enough that most windows
+/// contain several operations.
 fn window(facts: &Facts<'_>) -> f64 {
     let duration = seconds_range(facts).end;
     let busy_windows = (facts.operations.len() as f64 / 10.0).clamp(10.0, WINDOWS);
     step(duration, busy_windows)
 }
 
-/// Returns the completions per second of the `wanted` operations in every window, including empty windows.
+/// Returns the completions per second of the `wanted` operations in every window, including empty
+/// windows.
 fn rate(facts: &Facts<'_>, wanted: impl Fn(&labrys_history::Operation) -> bool) -> Vec<(f64, f64)> {
     let window = window(facts);
     let duration = seconds_range(facts).end;
@@ -52,7 +65,8 @@ fn rate(facts: &Facts<'_>, wanted: impl Fn(&labrys_history::Operation) -> bool) 
     let mut numbers: BTreeMap<usize, u64> = BTreeMap::new();
     for operation in facts.operations.iter().filter(|operation| wanted(operation)) {
         if let Some(time_ns) = operation.completion().time_ns() {
-            *numbers.entry(((seconds(time_ns) / window) as usize).min(windows - 1)).or_default() += 1;
+            *numbers.entry(((seconds(time_ns) / window) as usize).min(windows - 1)).or_default() +=
+                1;
         }
     }
     // The last window is stretched or shortened to end with the run.
@@ -79,13 +93,14 @@ fn by_outcome(facts: &Facts<'_>) -> Vec<Line> {
 fn by_function(facts: &Facts<'_>) -> Vec<Line> {
     let mut functions: Vec<_> = facts.functions.iter().collect();
     functions.sort_by_key(|(_, function)| std::cmp::Reverse(function.outcomes[0]));
-    let line = |(position, (name, function)): (usize, (&String, &crate::facts::FunctionFacts))| Line {
-        name: format!("{} ({})", shortened(name, 16), count(function.outcomes[0])),
-        colour: LINES[position % LINES.len()],
-        dash: None,
-        points: rate(facts, |operation| {
-            *operation.f() == **name && outcome_index(operation.completion()) == OK
-        }),
-    };
+    let line =
+        |(position, (name, function)): (usize, (&String, &crate::facts::FunctionFacts))| Line {
+            name: format!("{} ({})", shortened(name, 16), count(function.outcomes[0])),
+            colour: LINES[position % LINES.len()],
+            dash: None,
+            points: rate(facts, |operation| {
+                *operation.f() == **name && outcome_index(operation.completion()) == OK
+            }),
+        };
     functions.into_iter().take(FUNCTIONS_LIMIT).enumerate().map(line).collect()
 }

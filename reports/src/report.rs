@@ -1,5 +1,5 @@
-//! Renders and writes the files of a report: `index.html`, `timeline.svg`, `latency.svg`, `rate.svg`, and where they apply, `clock.svg`,
-//! `total.svg` and `cause.svg`.
+//! Renders and writes the files of a report: `index.html`, `timeline.svg`, `latency.svg`,
+//! `rate.svg`, and where they apply, `clock.svg`, `total.svg` and `cause.svg`.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -68,8 +68,8 @@ pub fn render(inputs: &Inputs<'_>) -> Result<Rendered, ReportError> {
     Ok(rendered)
 }
 
-/// Renders a report into `directory` and returns the path of the page. Creates the directory if necessary, and replaces the files of an
-/// earlier report.
+/// Renders a report into `directory` and returns the path of the page. Creates the directory if
+/// necessary, and replaces the files of an earlier report.
 ///
 /// # Errors
 /// Fails if `directory` is a symbolic link, or a file cannot be written.

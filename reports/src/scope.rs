@@ -1,5 +1,6 @@
-//! The scope of a verdict: what it assumes, and what was not checked. If the history can be interpreted in several ways that give
-//! different verdicts, the scope also lists these interpretations. Every output shows the scope.
+//! The scope of a verdict: what it assumes, and what was not checked. If the history can be
+//! interpreted in several ways that give different verdicts, the scope also lists these
+//! interpretations. Every output shows the scope.
 
 use labrys_checker::coverage::Gap;
 use labrys_checker::verdict::{Validity, Verdict};
@@ -32,12 +33,15 @@ pub(crate) fn entries(verdict: &Verdict) -> Vec<(&'static str, String)> {
     });
     // A violation may have ended the run before its faults.
     let is_moot = |gap: &Gap| {
-        verdict.validity == Validity::Invalid && matches!(gap, Gap::Fault { is_required: false, .. })
+        verdict.validity == Validity::Invalid
+            && matches!(gap, Gap::Fault { is_required: false, .. })
     };
     let gaps: Vec<String> = gaps.filter(|gap| !is_moot(gap)).map(Gap::to_string).collect();
-    for (label, sentences) in
-        [("assumed", &verdict.assumptions), ("not covered", &gaps), ("not checked", &verdict.not_checked)]
-    {
+    for (label, sentences) in [
+        ("assumed", &verdict.assumptions),
+        ("not covered", &gaps),
+        ("not checked", &verdict.not_checked),
+    ] {
         for sentence in sentences.iter().take(LINES_LIMIT) {
             entries.push((label, text::line(shortened(sentence, SENTENCE_LIMIT))));
         }
@@ -48,5 +52,8 @@ pub(crate) fn entries(verdict: &Verdict) -> Vec<(&'static str, String)> {
 /// Returns the scope for a terminal, as indented lines.
 #[must_use]
 pub fn text(verdict: &Verdict) -> String {
-    entries(verdict).into_iter().map(|(label, sentence)| format!("  {label:12} {sentence}\n")).collect()
+    entries(verdict)
+        .into_iter()
+        .map(|(label, sentence)| format!("  {label:12} {sentence}\n"))
+        .collect()
 }

@@ -1,6 +1,7 @@
-//! Formats a verdict for the terminal, on one screen. For a violation: the counterexample with its nodes and faults, and one line for each
-//! other anomaly. Otherwise: operation and fault counts. Then what was not covered, and the next command. The rest is in the report. The
-//! text depends on neither the machine nor the current time.
+//! Formats a verdict for the terminal, on one screen. For a violation: the counterexample with its
+//! nodes and faults, and one line for each other anomaly. Otherwise: operation and fault counts.
+//! Then what was not covered, and the next command. The rest is in the report. The text depends on
+//! neither the machine nor the current time.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -9,7 +10,8 @@ use std::path::Path;
 use labrys_checker::invariants::RUN_COMPLETED;
 use labrys_checker::statistics::Statistics;
 use labrys_checker::verdict::{
-    Broken, CheckVerdict, Evidence, ExplanationPart, IsolationAnomaly, NonLinearizable, Validity, Verdict,
+    Broken, CheckVerdict, Evidence, ExplanationPart, IsolationAnomaly, NonLinearizable, Validity,
+    Verdict,
 };
 use labrys_checker::violation::{self, ViolationId};
 use labrys_checker::{Checker as _, coverage};
@@ -160,7 +162,8 @@ fn listed_checks(verdict: &Verdict) -> Vec<&CheckVerdict> {
         .checks
         .iter()
         .any(|check| check.checker == RUN_COMPLETED.name() && check.validity != Validity::Valid);
-    // The statistics check is only worth a line when it fails. Violations have their own lines, and then passed checks do not matter.
+    // The statistics check is only worth a line when it fails. Violations have their own lines, and
+    // then passed checks do not matter.
     let is_shown = |check: &&CheckVerdict| match check.validity {
         Validity::Valid => !is_invalid && check.checker != Statistics::NAME,
         // Incomplete coverage is expected if the run stopped at its violation.
@@ -178,18 +181,26 @@ fn checks(out: &mut String, facts: &Facts<'_>, colour: Colour) {
     }
     out.push('\n');
     // The checks that have passed without a remark share a line.
-    let (plain, checks): (Vec<&CheckVerdict>, Vec<&CheckVerdict>) =
-        listed.into_iter().partition(|check| check.validity == Validity::Valid && check.reason.is_empty());
+    let (plain, checks): (Vec<&CheckVerdict>, Vec<&CheckVerdict>) = listed
+        .into_iter()
+        .partition(|check| check.validity == Validity::Valid && check.reason.is_empty());
     if !plain.is_empty() {
-        let names = plain.iter().map(|check| display_name(&check.checker)).collect::<Vec<_>>().join(", ");
-        let _ = writeln!(out, "  {}   {names}", colour.validity(Validity::Valid, word(Validity::Valid)));
+        let names =
+            plain.iter().map(|check| display_name(&check.checker)).collect::<Vec<_>>().join(", ");
+        let _ = writeln!(
+            out,
+            "  {}   {names}",
+            colour.validity(Validity::Valid, word(Validity::Valid))
+        );
     }
-    let width = checks.iter().map(|check| display_name(&check.checker).chars().count()).max().unwrap_or(0);
+    let width =
+        checks.iter().map(|check| display_name(&check.checker).chars().count()).max().unwrap_or(0);
     for check in checks {
         let word = colour.validity(check.validity, &format!("{:<9}", word(check.validity)));
         // The title already states the main reason.
         let reason = if facts.is_main_reason(&check.reason) { "" } else { &check.reason };
-        let _ = writeln!(out, "  {word} {:width$}  {}", display_name(&check.checker), one_line(reason));
+        let _ =
+            writeln!(out, "  {word} {:width$}  {}", display_name(&check.checker), one_line(reason));
     }
     trim_line_ends(out);
 }
@@ -208,7 +219,8 @@ fn explanation(out: &mut String, facts: &Facts<'_>, violation: &Violation<'_>) {
             let _ = writeln!(out, "    {line}");
         }
     }
-    for cut_short in proof.cut_short.iter().filter(|missing| missing.part == ExplanationPart::MinimalHistory)
+    for cut_short in
+        proof.cut_short.iter().filter(|missing| missing.part == ExplanationPart::MinimalHistory)
     {
         let part = one_line(&surviving::missing_part(cut_short));
         let _ = writeln!(out, "  Missing from this explanation: {part}");
@@ -240,7 +252,12 @@ fn statement_lines(out: &mut String, facts: &Facts<'_>, statement: &Statement<'_
             for shown in &statement.proof.operations {
                 let operation = &facts.operations[shown.position];
                 let context = process_and_times(facts, operation);
-                let _ = writeln!(out, "    #{}  {context}  {}", operation.invoke_index(), shown.description);
+                let _ = writeln!(
+                    out,
+                    "    #{}  {context}  {}",
+                    operation.invoke_index(),
+                    shown.description
+                );
             }
         }
         Evidence::NonLinearizable(_) => {}
@@ -252,12 +269,18 @@ fn statement_lines(out: &mut String, facts: &Facts<'_>, statement: &Statement<'_
 
 fn earlier_faults(out: &mut String, facts: &Facts<'_>, proof: &Proof, events: &[u64]) {
     let nodes = facts.nodes_of(proof, events);
-    let describe =
-        |fault: &Fault| format!("{} at {:.1} s", shortened(&fault.what, 60), fault.apply_ns as f64 / 1e9);
-    let earlier: Vec<String> = facts.earlier_faults(proof, &nodes).into_iter().map(describe).collect();
+    let describe = |fault: &Fault| {
+        format!("{} at {:.1} s", shortened(&fault.what, 60), fault.apply_ns as f64 / 1e9)
+    };
+    let earlier: Vec<String> =
+        facts.earlier_faults(proof, &nodes).into_iter().map(describe).collect();
     if !earlier.is_empty() {
-        let _ =
-            writeln!(out, "  Earlier faults of {}: {}.", Vec::from_iter(nodes).join(" "), earlier.join(", "));
+        let _ = writeln!(
+            out,
+            "  Earlier faults of {}: {}.",
+            Vec::from_iter(nodes).join(" "),
+            earlier.join(", ")
+        );
     }
 }
 
@@ -267,7 +290,8 @@ fn faults_during(out: &mut String, facts: &Facts<'_>, proof: &Proof) {
     }
 }
 
-/// Writes a line for each distinct anomaly besides the leading one, and for each violated check that has no evidence.
+/// Writes a line for each distinct anomaly besides the leading one, and for each violated check
+/// that has no evidence.
 fn other_anomalies(out: &mut String, facts: &Facts<'_>) {
     let verdict = facts.inputs.verdict;
     let Some(leading) = leading_check(verdict) else { return };
@@ -283,13 +307,18 @@ fn other_anomalies(out: &mut String, facts: &Facts<'_>) {
     out.push_str("\nAlso found\n");
     let (shown, rest) = others.split_at(others.len().min(ANOMALIES_SHOWN));
     for violation in shown {
-        let summary =
-            if violation.id.anomaly.is_some() { violation.message.clone() } else { violation.to_string() };
+        let summary = if violation.id.anomaly.is_some() {
+            violation.message.clone()
+        } else {
+            violation.to_string()
+        };
         let _ = writeln!(out, "  {}", one_line(&summary));
     }
     if !rest.is_empty() {
         let name = |id: &ViolationId| {
-            display_name(id.name.as_deref().or(id.anomaly.map(|it| it.name())).unwrap_or(&id.checker))
+            display_name(
+                id.name.as_deref().or(id.anomaly.map(|it| it.name())).unwrap_or(&id.checker),
+            )
         };
         let names: Vec<String> = rest.iter().map(|violation| name(&violation.id)).collect();
         let _ = writeln!(out, "  and {}", shortened(&names.join(", "), REASON_LIMIT));
@@ -303,7 +332,11 @@ fn served(out: &mut String, facts: &Facts<'_>, proof: &Proof) {
         let Some(node) = facts.nodes.serving(shown.position) else { continue };
         let operation = &facts.operations[shown.position];
         let from_ns = operation.invoke_time_ns();
-        let state = facts.nodes.describe(node, from_ns, operation.completion().time_ns().unwrap_or(from_ns));
+        let state = facts.nodes.describe(
+            node,
+            from_ns,
+            operation.completion().time_ns().unwrap_or(from_ns),
+        );
         let server = if state.is_empty() {
             node.name.clone()
         } else {
@@ -322,9 +355,14 @@ fn served(out: &mut String, facts: &Facts<'_>, proof: &Proof) {
     }
 }
 
-/// Returns the headline as a suffix, e.g. `: #1258 read 4 instead of 1`, or an empty string if there is none.
+/// Returns the headline as a suffix, e.g. `: #1258 read 4 instead of 1`, or an empty string if
+/// there is none.
 pub(crate) fn headline(proof: &NonLinearizable) -> String {
-    if proof.headline.is_empty() { String::new() } else { format!(": {}", one_line(&proof.headline)) }
+    if proof.headline.is_empty() {
+        String::new()
+    } else {
+        format!(": {}", one_line(&proof.headline))
+    }
 }
 
 /// Returns the length of the linearization, including the steps that the verdict omits.
@@ -343,14 +381,16 @@ pub(crate) fn linearized_before(proof: &NonLinearizable, shown: usize) -> String
     }
 }
 
-/// Formats a state as a clause: `the state is 3`, or the model's own description, such as `register = 3`.
+/// Formats a state as a clause: `the state is 3`, or the model's own description, such as
+/// `register = 3`.
 pub(crate) fn state(state: &str) -> String {
     if state.contains(' ') { one_line(state) } else { format!("the state is {}", one_line(state)) }
 }
 
 fn process_and_times(facts: &Facts<'_>, operation: &Operation<'_>) -> String {
     let start = match (operation.invoke_time_ns(), operation.completion().time_ns()) {
-        // An end within the first microsecond is shown in nanoseconds, so show the start in the same unit.
+        // An end within the first microsecond is shown in nanoseconds, so show the start in the
+        // same unit.
         (0, Some(1..1_000)) if facts.times == Times::Measured => "0 ns".to_owned(),
         (start_ns, _) => facts.times.time(start_ns),
     };
@@ -364,12 +404,16 @@ fn process_and_times(facts: &Facts<'_>, operation: &Operation<'_>) -> String {
 /// Names the anomalies that the requested level allows.
 fn allowed_anomalies(out: &mut String, facts: &Facts<'_>) {
     let evidence = facts.inputs.verdict.checks.iter().flat_map(|check| &check.evidence);
-    let allowed: BTreeSet<&str> =
-        evidence.filter(|evidence| evidence.is_allowed()).map(|evidence| evidence.anomaly().name()).collect();
+    let allowed: BTreeSet<&str> = evidence
+        .filter(|evidence| evidence.is_allowed())
+        .map(|evidence| evidence.anomaly().name())
+        .collect();
     if !allowed.is_empty() {
         let names = one_line(&allowed.into_iter().collect::<Vec<_>>().join(", "));
-        let _ =
-            writeln!(out, "\n  Anomalies that this isolation level allows: {names}. The report shows them.");
+        let _ = writeln!(
+            out,
+            "\n  Anomalies that this isolation level allows: {names}. The report shows them."
+        );
     }
 }
 
@@ -404,8 +448,10 @@ pub(crate) fn anomaly_lines(out: &mut String, anomaly: &IsolationAnomaly) {
 
 /// Formats a checker's message with its first ten events.
 pub(crate) fn statement(broken: &Broken) -> String {
-    let named: Vec<String> = broken.events.iter().take(10).map(|index| format!("#{index}")).collect();
-    let events = if named.is_empty() { String::new() } else { format!("  (events {})", named.join(", ")) };
+    let named: Vec<String> =
+        broken.events.iter().take(10).map(|index| format!("#{index}")).collect();
+    let events =
+        if named.is_empty() { String::new() } else { format!("  (events {})", named.join(", ")) };
     format!("{}{events}", shortened(&broken.to_string(), 2 * TEXT_LIMIT))
 }
 
@@ -426,8 +472,8 @@ fn exercised(out: &mut String, facts: &Facts<'_>) {
             .collect();
         let _ = write!(out, "  {:width$} {}", display_name(name), counts.join(" "));
         if function.outcomes[0] > 0 && has_unit && facts.times == Times::Measured {
-            let [median, high] =
-                [0.5, 0.99].map(|quantile| format_latency(function.latency_us.value_at_quantile(quantile)));
+            let [median, high] = [0.5, 0.99]
+                .map(|quantile| format_latency(function.latency_us.value_at_quantile(quantile)));
             let _ = write!(out, "   median {median}, p99 {high}");
         }
         out.push('\n');
@@ -437,8 +483,11 @@ fn exercised(out: &mut String, facts: &Facts<'_>) {
         let _ = writeln!(out, "  {outcome:<16} {}", one_line(&format!("{kind}: {name}")));
     }
     if properties.len() > PROPERTIES_SHOWN {
-        let _ =
-            writeln!(out, "  … and {} more properties, see the report", properties.len() - PROPERTIES_SHOWN);
+        let _ = writeln!(
+            out,
+            "  … and {} more properties, see the report",
+            properties.len() - PROPERTIES_SHOWN
+        );
     }
     if facts.functions.is_empty() && properties.is_empty() {
         out.push_str("  no operations\n");
@@ -456,7 +505,9 @@ fn exercised(out: &mut String, facts: &Facts<'_>) {
         out.push('\n');
     }
     // The verdict of a sweep also covers the faults of its other runs.
-    if facts.faults.is_empty() && facts.inputs.verdict.coverage.iter().all(|it| it.faults.is_empty()) {
+    if facts.faults.is_empty()
+        && facts.inputs.verdict.coverage.iter().all(|it| it.faults.is_empty())
+    {
         out.push_str("  no faults\n");
     }
     for line in crate::coverage::lines(facts) {
@@ -470,7 +521,11 @@ fn excused_errors(out: &mut String, facts: &Facts<'_>) {
         let _ = writeln!(out, "  {}", one_line(error));
     }
     if errors.len() > PROPERTIES_SHOWN {
-        let _ = writeln!(out, "  … and {} more errors, see the report", errors.len() - PROPERTIES_SHOWN);
+        let _ = writeln!(
+            out,
+            "  … and {} more errors, see the report",
+            errors.len() - PROPERTIES_SHOWN
+        );
     }
 }
 

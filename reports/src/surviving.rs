@@ -1,5 +1,6 @@
-//! Formats linearizations, the parts missing from an explanation, and the configurations that were still possible just before a
-//! violation. A configuration is a state of the model together with the pending operations that were linearized to reach it.
+//! Formats linearizations, the parts missing from an explanation, and the configurations that were
+//! still possible just before a violation. A configuration is a state of the model together with
+//! the pending operations that were linearized to reach it.
 
 use std::fmt::Write as _;
 
@@ -26,8 +27,9 @@ pub(crate) fn linearized(configuration: &Configuration) -> String {
     let in_flight: Vec<String> = configuration.linearized.iter().map(name).collect();
     let crashed: Vec<String> =
         configuration.crashed.iter().rev().take(CRASHED_NAMED).rev().map(name).collect();
-    let more =
-        configuration.omitted_crashed.saturating_add((configuration.crashed.len() - crashed.len()) as u64);
+    let more = configuration
+        .omitted_crashed
+        .saturating_add((configuration.crashed.len() - crashed.len()) as u64);
     let mut description = if in_flight.is_empty() {
         "no pending operation linearized".to_owned()
     } else {
@@ -40,7 +42,8 @@ pub(crate) fn linearized(configuration: &Configuration) -> String {
     description
 }
 
-/// Describes a part that is missing from an explanation: `the minimal counterexample (the time limit of 1s ran out)`.
+/// Describes a part that is missing from an explanation:
+/// `the minimal counterexample (the time limit of 1s ran out)`.
 pub(crate) fn missing_part(cut_short: &CutShort) -> String {
     let what = match cut_short.part {
         ExplanationPart::ShortestPrefix => "the shortest prefix that is not linearizable",
@@ -51,7 +54,8 @@ pub(crate) fn missing_part(cut_short: &CutShort) -> String {
     format!("{what} ({})", shortened(&cut_short.reason, REASON_LIMIT))
 }
 
-/// Formats the first and last operations of each linearization in a verdict. Returns an empty string if there is none.
+/// Formats the first and last operations of each linearization in a verdict. Returns an empty
+/// string if there is none.
 #[must_use]
 pub fn linearizations(verdict: &Verdict, history: &History) -> String {
     let _notation = history.notation().enter();
@@ -80,7 +84,8 @@ pub fn linearizations(verdict: &Verdict, history: &History) -> String {
     }
     let more = linearizations.len().saturating_sub(PARTITIONS_SHOWN);
     if more > 0 {
-        let _ = writeln!(text, "  … and {}; --json prints them all", plural(more as u64, "more key"));
+        let _ =
+            writeln!(text, "  … and {}; --json prints them all", plural(more as u64, "more key"));
     }
     text
 }
@@ -96,16 +101,23 @@ mod tests {
     fn a_long_linearization_shows_only_its_first_and_last_steps() {
         let events = (0..40).map(|index| {
             let kind = if index % 2 == 0 { EventKind::Invoke } else { EventKind::Ok };
-            Event::new(index, index, Process::Client(0), kind, "write", Value::Int(index as i64 / 2))
+            Event::new(
+                index,
+                index,
+                Process::Client(0),
+                kind,
+                "write",
+                Value::Int(index as i64 / 2),
+            )
         });
         let history = History::from_validated(events.collect());
         let config = CheckConfig::linearizable("register", None).unwrap().with_linearization(true);
         let verdict = config.check(&history).unwrap();
         assert_eq!(
             linearizations(&verdict, &history),
-            "  a linearization with 20 operations:\n    #0 write 0\n    #2 write 1\n    #4 write 2\n    #6 write 3\n    \
-             #8 write 4\n    … 10 more\n    #30 write 15\n    #32 write 16\n    #34 write 17\n    #36 write 18\n    \
-             #38 write 19\n"
+            "  a linearization with 20 operations:\n    #0 write 0\n    #2 write 1\n    #4 write \
+             2\n    #6 write 3\n    #8 write 4\n    … 10 more\n    #30 write 15\n    #32 write \
+             16\n    #34 write 17\n    #36 write 18\n    #38 write 19\n"
         );
         let without = CheckConfig::linearizable("register", None).unwrap();
         assert_eq!(linearizations(&without.check(&history).unwrap(), &history), "");
@@ -124,7 +136,8 @@ mod tests {
         (configuration.linearized, configuration.crashed) = (vec![3, 7], (10..20).collect());
         assert_eq!(
             linearized(&configuration),
-            "#3, #7 linearized, crashed #12, #13, #14, #15, #16, #17, #18, #19 and 2 more taking effect"
+            "#3, #7 linearized, crashed #12, #13, #14, #15, #16, #17, #18, #19 and 2 more taking \
+             effect"
         );
     }
 }

@@ -1,4 +1,5 @@
-//! For the bank workload, plots the sum of the balances that each read returned. In a correct system the sum is constant. O(n log n).
+//! For the bank workload, plots the sum of the balances that each read returned. In a correct
+//! system the sum is constant. O(n log n).
 
 use std::collections::BTreeMap;
 
@@ -10,7 +11,8 @@ use crate::facts::Facts;
 use crate::plots::{OUTCOME_COLOURS, Panel, chart, picture, rounded, seconds, seconds_range};
 use crate::report::ReportError;
 
-/// Reads that fall into the same cell of this grid share one point. That bounds the size of the SVG.
+/// Reads that fall into the same cell of this grid share one point. That bounds the size of the
+/// SVG.
 const GRID: (f64, f64) = (250.0, 40.0);
 
 /// Returns `None` unless the history has transfers and reads of balances.
@@ -33,11 +35,17 @@ pub(crate) fn svg(facts: &Facts<'_>) -> Result<Option<String>, ReportError> {
         label: |sum| rounded(*sum).to_string(),
         is_bottom: true,
     };
-    let description = "one point per read, in another colour if it differs from the first, faults shaded";
+    let description =
+        "one point per read, in another colour if it differs from the first, faults shaded";
     let picture = picture("total", 260, "Sum of the balances over time", description, |area| {
-        let mut chart = chart(area, facts, &panel, RangedCoordf64::from(lowest - margin..highest + margin))?;
+        let mut chart =
+            chart(area, facts, &panel, RangedCoordf64::from(lowest - margin..highest + margin))?;
         let point = |(&(.., is_first), &at): (&(u32, u32, bool), &(f64, f64))| {
-            Circle::new(at, if is_first { 2 } else { 3 }, OUTCOME_COLOURS[usize::from(!is_first)].filled())
+            Circle::new(
+                at,
+                if is_first { 2 } else { 3 },
+                OUTCOME_COLOURS[usize::from(!is_first)].filled(),
+            )
         };
         chart.draw_series(points.iter().map(point)).map(drop)
     });
@@ -49,6 +57,7 @@ fn total(operation: &Operation) -> Option<(f64, f64)> {
     let Completion::Ok { value: Value::Map(balances), time_ns, .. } = operation.completion() else {
         return None;
     };
-    let sum = balances.iter().map(|(_, balance)| Some(balance.as_int()? as f64)).sum::<Option<f64>>();
+    let sum =
+        balances.iter().map(|(_, balance)| Some(balance.as_int()? as f64)).sum::<Option<f64>>();
     if operation.f() == "read" { Some((seconds(time_ns), sum?)) } else { None }
 }

@@ -7,11 +7,13 @@ use crate::describe::shortened;
 const NEEDS_CLOCK_STEP: &str = "needs a clock step: it does not show if the same run has steady clocks. \
     If the system may rely on them, add `relies-on-clocks = true` to its description";
 
-/// The violations of a run that look like the same known bug, or else that are [alike](labrys_checker::violation::ViolationId::is_alike).
+/// The violations of a run that look like the same known bug, or else that are
+/// [alike](labrys_checker::violation::ViolationId::is_alike).
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ViolationSummary {
-    /// The name of the known bug, or else the checker and which crash or invariant it is. It is the same in other runs.
+    /// The name of the known bug, or else the checker and which crash or invariant it is. It is the
+    /// same in other runs.
     pub name: String,
     /// The first of the violations, in words.
     pub message: String,

@@ -42,12 +42,15 @@ pub(crate) fn event_of(evidence: &Evidence) -> Option<u64> {
     match evidence {
         Evidence::NonLinearizable(proof) => Some(proof.operation),
         Evidence::Broken(broken) => broken.events.first().copied(),
-        Evidence::Anomaly(anomaly) => anomaly.transactions.first().map(|transaction| transaction.operation),
+        Evidence::Anomaly(anomaly) => {
+            anomaly.transactions.first().map(|transaction| transaction.operation)
+        }
     }
 }
 
-/// Locates an event, and its completion if it has one, in the history file: `#6 is in lines 7 and 9 of history.jsonl.` Returns `None` if
-/// the file's lines do not correspond to events.
+/// Locates an event, and its completion if it has one, in the history file:
+/// `#6 is in lines 7 and 9 of history.jsonl.` Returns `None` if the file's lines do not correspond
+/// to events.
 pub(crate) fn describe_location(event: u64, inputs: &Inputs<'_>) -> Option<String> {
     let file = Some(&inputs.run.history).filter(|file| !file.is_empty())?;
     let invocation = inputs.history.event(event).filter(|event| event.kind == EventKind::Invoke);
@@ -63,9 +66,11 @@ pub(crate) fn describe_location(event: u64, inputs: &Inputs<'_>) -> Option<Strin
     Some(format!("#{event} is in {lines} of {}.", text::line(file)))
 }
 
-/// Names the faults that were active between the last consistent operation and the offending one. The last consistent operation is the
-/// latest successful one in the linearization that completed before the offending one began. Returns `None` if there is no such operation
-/// or no such fault. For example: `Faults between the last consistent operation #12 (read → 4) and #31 (read → nil): pause n1, kill n1.`
+/// Names the faults that were active between the last consistent operation and the offending one.
+/// The last consistent operation is the latest successful one in the linearization that completed
+/// before the offending one began. Returns `None` if there is no such operation or no such fault.
+/// For example: `Faults between the last consistent operation #12 (read → 4) and #31 (read → nil):
+/// pause n1, kill n1.`
 pub(crate) fn faults_before(
     proof: &NonLinearizable,
     operations: &[Operation],
@@ -75,8 +80,8 @@ pub(crate) fn faults_before(
     let steps = proof.longest_linearization.iter();
     let ended_before = steps.filter_map(|step| {
         let operation = &operations[find(operations, step.operation)?];
-        // A failed operation, such as a `cas` that did not match, is consistent with many states, so it does not show that the state was
-        // still correct.
+        // A failed operation, such as a `cas` that did not match, is consistent with many states,
+        // so it does not show that the state was still correct.
         let Completion::Ok { time_ns, .. } = operation.completion() else { return None };
         (time_ns <= offending.invoke_time_ns()).then_some((time_ns, operation))
     });
@@ -88,8 +93,9 @@ pub(crate) fn faults_before(
     };
     let describe = |text: &str| shortened(text, DESCRIPTION_LIMIT);
     let active = list_faults(&faults.iter().filter(was_active).collect::<Vec<_>>())?;
-    let call =
-        |operation: &Operation| format!("#{} ({})", operation.invoke_index(), describe(&sentence(operation)));
+    let call = |operation: &Operation| {
+        format!("#{} ({})", operation.invoke_index(), describe(&sentence(operation)))
+    };
     Some(format!(
         "Faults between the last consistent operation {} and {}: {active}.",
         call(last),
@@ -116,7 +122,8 @@ pub(crate) fn list_faults(faults: &[&Fault]) -> Option<String> {
     (!named.is_empty()).then(|| named.join(", ") + &more)
 }
 
-/// Formats a partition's key exactly like the key of its operations. A key that is not a valid history value is shown as JSON.
+/// Formats a partition's key exactly like the key of its operations. A key that is not a valid
+/// history value is shown as JSON.
 pub(crate) fn key_text(key: &serde_json::Value) -> Option<String> {
     match serde_json::from_value::<Value>(key.clone()) {
         Ok(Value::Nil) => None,
@@ -139,14 +146,16 @@ pub(crate) fn violations<'a>(
             Some(event) => event.time_ns,
             None => offending.and_then(|it| it.completion().time_ns()).unwrap_or(end_ns),
         };
-        let key = offending.and_then(|it| it.key()).map(display_key).or_else(|| key_text(&partition.key));
+        let key =
+            offending.and_then(|it| it.key()).map(display_key).or_else(|| key_text(&partition.key));
         let shown = Proof::of_violation(proof, operations, prefix_end_ns);
         let window_ns = shown.window_ns(end_ns);
         Violation { checker, proof, operation, key, prefix_end_ns, shown, window_ns }
     };
     let mut found = Vec::new();
     for check in &verdict.checks {
-        let invalid = check.partitions.iter().filter(|partition| partition.validity == Validity::Invalid);
+        let invalid =
+            check.partitions.iter().filter(|partition| partition.validity == Validity::Invalid);
         for partition in invalid {
             for evidence in &partition.evidence {
                 if let Evidence::NonLinearizable(proof) = evidence {

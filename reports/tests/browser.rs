@@ -35,14 +35,22 @@ impl Opened {
     /// Returns the body's attribute `data-NAME`.
     fn number(&mut self, name: &str) -> u64 {
         self.browser.wait_for(READY);
-        self.browser.evaluate(&format!("+document.body.getAttribute('data-{name}')")).as_u64().unwrap()
+        self.browser
+            .evaluate(&format!("+document.body.getAttribute('data-{name}')"))
+            .as_u64()
+            .unwrap()
     }
 
     fn wait_for_text(&mut self, selector: &str, text: &str) {
-        self.browser.wait_for(&format!("$({}).innerText.includes({})", json!(selector), json!(text)));
+        self.browser.wait_for(&format!(
+            "$({}).innerText.includes({})",
+            json!(selector),
+            json!(text)
+        ));
     }
 
-    /// Redraws the timeline, and returns the text on its canvas and the pairs that overlap, as `canvas_text.js` sees them.
+    /// Redraws the timeline, and returns the text on its canvas and the pairs that overlap, as
+    /// `canvas_text.js` sees them.
     fn labels(&mut self) -> (Vec<String>, Vec<String>) {
         self.browser.wait_for(READY);
         self.browser.evaluate(include_str!("canvas_text.js"));
@@ -71,7 +79,8 @@ fn a_valid_run_opens_on_its_summary_and_its_timeline_can_be_filtered() {
     let mut page = Opened::page(&valid_run().rendered().index_html, 1400);
     assert_eq!(page.browser.evaluate("$('main section').id"), "exercised");
     assert_eq!((page.number("operations"), page.number("selected-operations")), (400, 400));
-    // Fewer than 400 may be drawn, because several bars that are narrower than a pixel can fall on the same pixel.
+    // Fewer than 400 may be drawn, because several bars that are narrower than a pixel can fall on
+    // the same pixel.
     assert!(page.number("drawn") > 300);
     page.browser.click("#interactive fieldset input");
     let not_ok = valid_run()
@@ -93,7 +102,8 @@ fn links_lead_to_a_key_an_operation_and_back_to_the_violation() {
     let invalid = partitions.iter().find(|partition| !partition.evidence.is_empty()).unwrap();
     let opening_view = page.browser.text(".range");
     assert!(
-        opening_view.starts_with(&format!("key {}, {} of 400 operations", invalid.key, invalid.operations))
+        opening_view
+            .starts_with(&format!("key {}, {} of 400 operations", invalid.key, invalid.operations))
     );
     page.browser.click("a[href='#key=1']");
     page.wait_for_text(".range", &format!("key 1, {} of 400", partitions[1].operations));
@@ -127,7 +137,8 @@ fn the_page_names_the_node_at_fault_and_its_logs_follow_the_timeline() {
     );
     assert!(page.browser.text(".excerpt").contains("n1\ttick 49"));
     let inside = "$$('#log-viewer .inside').map(row => row.lastChild.textContent)";
-    page.browser.wait_for(&format!("{inside}.includes('tick 49') && !{inside}.includes('tick 90')"));
+    page.browser
+        .wait_for(&format!("{inside}.includes('tick 49') && !{inside}.includes('tick 90')"));
     page.browser.type_into("#interactive canvas", "0");
     page.browser.wait_for(&format!("{inside}.includes('tick 90')"));
     page.browser.type_into("#log-viewer input", "tick 90");
@@ -150,7 +161,8 @@ fn the_address_restores_the_view() {
         "$('.range').innerText != {} && location.hash.includes('op=')",
         json!(opening_view)
     ));
-    let view = "[$('.range').innerText.split('(')[1], $('.panel').innerText, $('#group').value, $('.search input').value]";
+    let view = "[$('.range').innerText.split('(')[1], $('.panel').innerText, $('#group').value, \
+                $('.search input').value]";
     let before = page.browser.evaluate(view);
     let fragment = page.browser.evaluate("location.hash");
     assert_eq!((&before[2], &before[3]), (&json!("node"), &json!("n1")));
@@ -162,7 +174,9 @@ fn the_address_restores_the_view() {
 #[requires("a browser")]
 #[test]
 fn no_labels_overlap() {
-    for (run, width) in [(run(), 1400), (run(), 390), (split_brain(), 1400), (busy_run(600, &[500]), 1400)] {
+    for (run, width) in
+        [(run(), 1400), (run(), 390), (split_brain(), 1400), (busy_run(600, &[500]), 1400)]
+    {
         let mut page = Opened::page(&run.rendered().index_html, width);
         // The opening view, zoomed out twice, in real time, zoomed out again, and the whole run.
         for keys in ["", "-", "--", "vt", "--", "0"] {
@@ -184,7 +198,8 @@ fn overlaps_are_found_if_the_timeline_does_not_avoid_them() {
     assert!(!page.labels().1.is_empty());
 }
 
-/// Returns the ends of the labels of a stale round of [`busy_run`], and of the three before it on the same key.
+/// Returns the ends of the labels of a stale round of [`busy_run`], and of the three before it on
+/// the same key.
 fn labels_up_to(stale: u64) -> Vec<String> {
     let rounds = (stale - 6..=stale).step_by(2);
     let labels = rounds.flat_map(|round| [format!(" {}", round + 1_000_000), format!("→ {round}")]);
@@ -200,8 +215,8 @@ fn a_violation_opens_in_stretched_time_and_real_time_is_one_click_away() {
     let (opening, _) = page.labels();
     // The key has a thousand operations before the stale round, all of which the linearization has.
     assert!((990..=1_000).all(|step| opening.contains(&step.to_string())), "{opening:?}");
-    let runs_forward =
-        "canvasText.dots.length > 900 && canvasText.dots.every((x, at, all) => at == 0 || all[at - 1] < x)";
+    let runs_forward = "canvasText.dots.length > 900 && canvasText.dots.every((x, at, all) => at \
+        == 0 || all[at - 1] < x)";
     assert_eq!(page.browser.evaluate(runs_forward), true);
     page.browser.click("#axis [aria-pressed=false]");
     assert!(!page.labels().0.iter().any(|label| label.starts_with("r → ")), "2 µs are a sliver");
@@ -240,12 +255,19 @@ fn hostile_text_runs_nothing_and_a_phone_needs_no_sideways_scrolling() {
     for rendered in [hostile(), split_brain().rendered()] {
         let mut page = Opened::page(&rendered.index_html, 390);
         assert!(page.number("selected-operations") > 0);
-        let wide = "$$('body *').filter(e => !e.closest('.scroll, figure, .lines') && e.getBoundingClientRect().right > 390)";
-        assert_eq!(page.browser.evaluate(&format!("{wide}.map(e => e.outerHTML.slice(0, 60))")), json!([]));
+        let wide = "$$('body *').filter(e => !e.closest('.scroll, figure, .lines') && \
+                    e.getBoundingClientRect().right > 390)";
+        assert_eq!(
+            page.browser.evaluate(&format!("{wide}.map(e => e.outerHTML.slice(0, 60))")),
+            json!([])
+        );
         assert_eq!(page.browser.evaluate("document.documentElement.scrollWidth"), 390);
         for svg in [rendered.timeline_svg, rendered.latency_svg, rendered.rate_svg] {
             let parse = format!("new DOMParser().parseFromString({}, 'image/svg+xml')", json!(svg));
-            assert_eq!(page.browser.evaluate(&format!("{parse}.querySelectorAll('parsererror').length")), 0);
+            assert_eq!(
+                page.browser.evaluate(&format!("{parse}.querySelectorAll('parsererror').length")),
+                0
+            );
         }
         page.assert_clean();
     }
@@ -277,7 +299,10 @@ fn the_index_sorts_filters_and_groups_runs() {
     let runs: Vec<RunSummary> = (1..=1_000).map(summary).collect();
     let mut page = Opened::page(&index(HOSTILE, &runs, Links::Files), 1400);
     assert_eq!(page.browser.text("td.seed"), "7", "invalid runs come first");
-    assert_eq!(page.browser.evaluate("$$('a[href]').every(link => link.protocol == 'file:')"), true);
+    assert_eq!(
+        page.browser.evaluate("$$('a[href]').every(link => link.protocol == 'file:')"),
+        true
+    );
     for first in ["1", "1000"] {
         page.browser.click(".runs th:nth-child(8) button");
         assert_eq!(page.browser.text("td.seed"), first);

@@ -1,8 +1,8 @@
 //! Recognizes test runners that may report a pass from their cache, without running the test.
 //!
-//! No variable turns off the caches of Bazel and Gradle, and their reports do not show a cached result. So
-//! this looks at the arguments of their processes, whichever script has started them. `GOFLAGS` does turn off
-//! the cache of Go, but a script or an image may have its own.
+//! No variable turns off the caches of Bazel and Gradle, and their reports do not show a cached
+//! result. So this looks at the arguments of their processes, whichever script has started them.
+//! `GOFLAGS` does turn off the cache of Go, but a script or an image may have its own.
 
 use std::fs::{self, File};
 use std::io::{self, Read as _};
@@ -23,7 +23,8 @@ const MARK_VARIABLE: &str = "LABRYS_MARK";
 pub enum CachingRunner {
     Bazel,
     Go,
-    /// A script has given Go other settings, for example in another home, but our `GOENV` hides them. They may select other tests.
+    /// A script has given Go other settings, for example in another home, but our `GOENV` hides
+    /// them. They may select other tests.
     GoWithHiddenSettings,
     Gradle,
 }
@@ -37,14 +38,14 @@ impl CachingRunner {
                  Add --nocache_test_results to each command line of Bazel"
             }
             CachingRunner::Go => {
-                "it starts `go test`, which skips tests that have passed before. Labrys cannot prevent that \
-                 in an image, under `env -i`, if GOFLAGS is set, or if GOENV is set or removed. \
-                 Add -count=1 to each `go test`"
+                "it starts `go test`, which skips tests that have passed before. Labrys cannot \
+                 prevent that in an image, under `env -i`, if GOFLAGS is set, or if GOENV is set \
+                 or removed. Add -count=1 to each `go test`"
             }
             CachingRunner::GoWithHiddenSettings => {
                 "it gives Go another home directory or changes its saved settings, but Labrys has \
-                 pointed GOENV at a copy of those settings. Unset GOENV for the whole command, as in \
-                 `-- env -u GOENV make test`, and add -count=1 to each `go test`"
+                 pointed GOENV at a copy of those settings. Unset GOENV for the whole command, as \
+                 in `-- env -u GOENV make test`, and add -count=1 to each `go test`"
             }
             CachingRunner::Gradle => {
                 "it starts Gradle, which skips tests that have passed before. \
@@ -73,8 +74,9 @@ impl CachingRunner {
 fn is_caching_gradle(words: &[&str]) -> bool {
     const EXEMPTIONS: [&str; 5] = ["--rerun-tasks", "--stop", "--status", "--version", "-v"];
     // Both `gradle` and `gradlew` start Java with this property.
-    let is_gradle =
-        |word: &&str| word.starts_with("-Dorg.gradle.appname=") || word.ends_with("gradle-wrapper.jar");
+    let is_gradle = |word: &&str| {
+        word.starts_with("-Dorg.gradle.appname=") || word.ends_with("gradle-wrapper.jar")
+    };
     words.iter().any(is_gradle) && !words.iter().any(|word| EXEMPTIONS.contains(word))
 }
 
@@ -83,7 +85,9 @@ fn is_caching_bazel(words: &[&str]) -> bool {
     let is_on = words.iter().rev().find_map(|word| match *word {
         "--nocache_test_results" | "-t-" => Some(false),
         "--cache_test_results" | "-t" => Some(true),
-        _ => word.strip_prefix("--cache_test_results=").map(|value| !["no", "false", "0"].contains(&value)),
+        _ => word
+            .strip_prefix("--cache_test_results=")
+            .map(|value| !["no", "false", "0"].contains(&value)),
     });
     (words.contains(&"test") || words.contains(&"coverage")) && is_on != Some(false)
 }
@@ -97,10 +101,12 @@ fn is_caching_go(arguments: &[&str]) -> bool {
     match arguments {
         ["test", rest @ ..] => {
             // Without a package, Go tests the current directory, and never caches that.
-            let may_name_package = rest.iter().any(|word| !word.is_empty() && !word.starts_with('-'));
+            let may_name_package =
+                rest.iter().any(|word| !word.is_empty() && !word.starts_with('-'));
             // In `-tags $EMPTY -count=1`, Go takes the count for a tag.
-            let has_flag =
-                arguments.windows(2).any(|pair| !takes_any_text(pair[0]) && turns_off_go_cache(pair[1]));
+            let has_flag = arguments
+                .windows(2)
+                .any(|pair| !takes_any_text(pair[0]) && turns_off_go_cache(pair[1]));
             may_name_package && !has_flag
         }
         ["-C" | "--C", _, rest @ ..] => is_caching_go(rest),
@@ -109,10 +115,20 @@ fn is_caching_go(arguments: &[&str]) -> bool {
     }
 }
 
-/// Returns whether Go accepts the next word as the value of this flag, even if that word looks like a flag.
+/// Returns whether Go accepts the next word as the value of this flag, even if that word looks like
+/// a flag.
 fn takes_any_text(flag: &str) -> bool {
-    const NAMES: [&str; 9] =
-        ["tags", "run", "skip", "coverpkg", "coverprofile", "outputdir", "o", "installsuffix", "pkgdir"];
+    const NAMES: [&str; 9] = [
+        "tags",
+        "run",
+        "skip",
+        "coverpkg",
+        "coverprofile",
+        "outputdir",
+        "o",
+        "installsuffix",
+        "pkgdir",
+    ];
     let Some(name) = flag.strip_prefix('-') else { return false };
     let name = name.trim_start_matches('-').trim_start_matches("test.");
     NAMES.contains(&name) || name.ends_with("flags") && !name.contains('=')
@@ -121,7 +137,8 @@ fn takes_any_text(flag: &str) -> bool {
 /// With `-c`, the tests are only compiled.
 fn turns_off_go_cache(flag: &str) -> bool {
     let name = flag.trim_start_matches('-').trim_start_matches("test.").split('=').next();
-    flag == "-c" || flag.starts_with('-') && matches!(name, Some("count" | "bench" | "fuzz" | "shuffle"))
+    flag == "-c"
+        || flag.starts_with('-') && matches!(name, Some("count" | "bench" | "fuzz" | "shuffle"))
 }
 
 /// Returns a variable of a process, unless it is empty.
@@ -132,7 +149,8 @@ fn variable_of(pid: i32, name: &str) -> Option<String> {
     (!value.is_empty()).then(|| value.to_owned())
 }
 
-/// Returns the content of the file that a process has at this absolute path, if its user may read it.
+/// Returns the content of the file that a process has at this absolute path, if its user may read
+/// it.
 fn file_of(pid: i32, path: &str) -> Option<String> {
     const MAX_BYTES: u64 = 1 << 20;
     let path = format!("/proc/{pid}/root/{}", path.strip_prefix('/')?);
@@ -146,7 +164,8 @@ fn file_of(pid: i32, path: &str) -> Option<String> {
     io::read_to_string(file.take(MAX_BYTES)).ok()
 }
 
-/// Returns the `GOFLAGS` of a process: its variable, or else the value in the file that `GOENV` names.
+/// Returns the `GOFLAGS` of a process: its variable, or else the value in the file that `GOENV`
+/// names.
 fn go_flags_of(pid: i32) -> Option<String> {
     let saved = || saved_go_flags(&file_of(pid, &variable_of(pid, "GOENV")?)?).map(str::to_owned);
     variable_of(pid, "GOFLAGS").or_else(saved)
@@ -155,12 +174,16 @@ fn go_flags_of(pid: i32) -> Option<String> {
 /// See [`CachingRunner::GoWithHiddenSettings`].
 fn has_hidden_go_settings(pid: i32) -> bool {
     let variable = |name| variable_of(pid, name);
-    let Some(copy) = variable("GOENV").filter(|path| path.contains(GO_COPY_PREFIX)) else { return false };
-    let own = default_go_settings(variable).and_then(|path| file_of(pid, &path)).unwrap_or_default();
+    let Some(copy) = variable("GOENV").filter(|path| path.contains(GO_COPY_PREFIX)) else {
+        return false;
+    };
+    let own =
+        default_go_settings(variable).and_then(|path| file_of(pid, &path)).unwrap_or_default();
     !copy.contains(&prefix_of_go_copy(&own))
 }
 
-/// Returns how the name of our copy of these settings must start. It shows later whether the copy is still true.
+/// Returns how the name of our copy of these settings must start. It shows later whether the copy
+/// is still true.
 pub fn prefix_of_go_copy(settings: &str) -> String {
     format!("{GO_COPY_PREFIX}{:016x}-", xxh3_64(settings.as_bytes()))
 }
@@ -178,8 +201,8 @@ pub fn saved_go_flags(settings: &str) -> Option<&str> {
 
 /// Tells the processes of one command from all others.
 ///
-/// It is in a variable, and also their soft limit on file locks, which Linux passes on but does not enforce.
-/// The limit survives `exec env -i`, and the variable survives `ulimit`.
+/// It is in a variable, and also their soft limit on file locks, which Linux passes on but does not
+/// enforce. The limit survives `exec env -i`, and the variable survives `ulimit`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Mark(pub u64);
 
@@ -200,10 +223,14 @@ impl Mark {
 
     fn of(pid: i32) -> Vec<Mark> {
         let limits = fs::read_to_string(format!("/proc/{pid}/limits")).unwrap_or_default();
-        let limit =
-            limits.lines().find_map(|line| line.strip_prefix("Max file locks")?.split_whitespace().next());
+        let limit = limits
+            .lines()
+            .find_map(|line| line.strip_prefix("Max file locks")?.split_whitespace().next());
         let variable = variable_of(pid, MARK_VARIABLE);
-        [limit, variable.as_deref()].into_iter().filter_map(|text| text?.parse().ok().map(Mark)).collect()
+        [limit, variable.as_deref()]
+            .into_iter()
+            .filter_map(|text| text?.parse().ok().map(Mark))
+            .collect()
     }
 }
 
@@ -229,10 +256,12 @@ impl CachingProcess {
         let runner = if is_name_of_go(&name) && has_hidden_go_settings(pid) {
             CachingRunner::GoWithHiddenSettings
         } else {
-            CachingRunner::of(&words).or_else(|| CachingRunner::of(&[&[&*name], &words[1..]].concat()))?
+            CachingRunner::of(&words)
+                .or_else(|| CachingRunner::of(&[&[&*name], &words[1..]].concat()))?
         };
         let is_off = runner == CachingRunner::Go
-            && go_flags_of(pid).is_some_and(|flags| flags.split_whitespace().any(turns_off_go_cache));
+            && go_flags_of(pid)
+                .is_some_and(|flags| flags.split_whitespace().any(turns_off_go_cache));
         // If it has ended or become another program meanwhile, what was read says nothing.
         if is_off || read_line()? != line {
             return None;

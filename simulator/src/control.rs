@@ -1,11 +1,12 @@
 //! Requests from a traced program to the supervisor.
 //!
-//! A request is a `readlink` of [`PREFIX`] followed by the request as JSON. The reply is the link's target,
-//! also JSON. Any language can make this system call, and it takes effect at a deterministic point.
+//! A request is a `readlink` of [`PREFIX`] followed by the request as JSON. The reply is the link's
+//! target, also JSON. Any language can make this system call, and it takes effect at a
+//! deterministic point.
 //!
-//! Only the first process and its descendants may send requests. A process loses that right permanently, as
-//! do its future children, when it executes a file other than the first program, executes anything on another
-//! machine, or creates a mount namespace.
+//! Only the first process and its descendants may send requests. A process loses that right
+//! permanently, as do its future children, when it executes a file other than the first program,
+//! executes anything on another machine, or creates a mount namespace.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -25,33 +26,34 @@ pub const PREFIX: &str = "/labrys-simulator/";
 #[serde(rename_all = "kebab-case")]
 #[allow(missing_docs, reason = "the variants document their fields")]
 pub enum Request {
-    /// Moves the calling thread to the machine with this address, which is created if it is new. Threads and
-    /// processes start on the machine of their creator. Each machine has its own ports, clock and random
-    /// numbers. Replies with the bits of the address of the thread's former machine.
+    /// Moves the calling thread to the machine with this address, which is created if it is new.
+    /// Threads and processes start on the machine of their creator. Each machine has its own ports,
+    /// clock and random numbers. Replies with the bits of the address of the thread's former
+    /// machine.
     Join(Ipv4Addr),
-    /// Impairs the traffic from each address in `from` to each in `to`. Replaces an earlier rule of the same
-    /// name.
+    /// Impairs the traffic from each address in `from` to each in `to`. Replaces an earlier rule of
+    /// the same name.
     Impair { name: String, from: Vec<Ipv4Addr>, to: Vec<Ipv4Addr>, impairment: Impairment },
-    /// Replies with the number of segments that the rule has affected. Fails with `ENOENT` if there is no
-    /// such rule.
+    /// Replies with the number of segments that the rule has affected. Fails with `ENOENT` if there
+    /// is no such rule.
     Affected(String),
     /// Removes the rule, if it exists.
     Repair(String),
-    /// Sets the wall clock of a machine to the true time plus `offset_ns`. From now on, all its clocks gain
-    /// `drift_ppm` microseconds a second, which must be more than -1,000,000.
+    /// Sets the wall clock of a machine to the true time plus `offset_ns`. From now on, all its
+    /// clocks gain `drift_ppm` microseconds a second, which must be more than -1,000,000.
     SetClock { machine: Ipv4Addr, offset_ns: i64, drift_ppm: i64 },
     /// Replies with the wall clock of a machine minus the true time, in nanoseconds.
     ClockOffset(Ipv4Addr),
-    /// Makes a machine forget its connections without telling its peers, as a power cut does. Its processes
-    /// must be stopped, and are to be killed next.
+    /// Makes a machine forget its connections without telling its peers, as a power cut does. Its
+    /// processes must be stopped, and are to be killed next.
     ForgetConnections(Ipv4Addr),
     /// Replies with a list of what is [missing](crate::Summary::missing) so far.
     Missing,
-    /// Replies with the exit code of a process that has ended, or 128 plus the signal that killed it. Fails
-    /// with `ENOENT` if it has not.
+    /// Replies with the exit code of a process that has ended, or 128 plus the signal that killed
+    /// it. Fails with `ENOENT` if it has not.
     ExitOf(i32),
-    /// Starts a [device](crate::device) whose output goes to a file, and waits until it is ready or has
-    /// ended.
+    /// Starts a [device](crate::device) whose output goes to a file, and waits until it is ready or
+    /// has ended.
     StartDevice { command: Vec<String>, output: PathBuf },
     /// Sets the mean extra latency of each segment between two nodes, and of each disk sync.
     SetLatency { link_us: u32, sync_us: u32 },
@@ -66,33 +68,39 @@ pub enum Request {
     Prelude,
     /// Makes the current time the zero from which [probes](crate::probe) measure time.
     Origin,
-    /// Replies with the element at this index of [`Branch::note`](crate::probe::Branch::note). Fails with
-    /// `ENOENT` if the index is out of range or the branch has not begun.
+    /// Replies with the element at this index of [`Branch::note`](crate::probe::Branch::note).
+    /// Fails with `ENOENT` if the index is out of range or the branch has not begun.
     Note(usize),
     /// Replies with the machines to which a machine has connected or sent a datagram.
     Peers(Ipv4Addr),
-    /// Replies with an activity counter for each machine, which grows when a process there is scheduled or
-    /// exits. It does not count writes, because an added log line must not change what the caller does.
+    /// Replies with an activity counter for each machine, which grows when a process there is
+    /// scheduled or exits. It does not count writes, because an added log line must not change what
+    /// the caller does.
     Changes,
     /// Replies with the bytes of data that other addresses have sent to this one.
     BytesTo(Ipv4Addr),
-    /// Says which role the machine with this address has. From now on, the kinds of messages that it sends to
-    /// other roles are appended to `log`, each at most once a second. A line is e.g. `app to db: COMMIT`.
+    /// Says which role the machine with this address has. From now on, the kinds of messages that
+    /// it sends to other roles are appended to `log`, each at most once a second. A line is e.g.
+    /// `app to db: COMMIT`.
     Role { address: Ipv4Addr, role: String, log: Option<PathBuf> },
-    /// From now on, appends each [message](crate::message::Message) between roles to this file, as a line of
-    /// JSON. `None` ends that.
+    /// From now on, appends each [message](crate::message::Message) between roles to this file, as
+    /// a line of JSON. `None` ends that.
     Journal(Option<PathBuf>),
-    /// Arms a trap. Of those with the same name, only the first to be reached fires. `Repair` disarms them.
+    /// Arms a trap. Of those with the same name, only the first to be reached fires. `Repair`
+    /// disarms them.
     Arm(Trap),
-    /// Replies with the daemon on which a trap of this name has fired. Fails with `ENOENT` if none has.
+    /// Replies with the daemon on which a trap of this name has fired. Fails with `ENOENT` if none
+    /// has.
     Fired(String),
     /// Fails with `ENOENT` unless a trap has killed this daemon.
     KilledByTrap(i32),
-    /// Declares that the nodes run a standalone command, such as a test suite, and not a server. Each process
-    /// then gets breakpoints as soon as it creates a thread, instead of after a minimum age.
+    /// Declares that the nodes run a standalone command, such as a test suite, and not a server.
+    /// Each process then gets breakpoints as soon as it creates a thread, instead of after a
+    /// minimum age.
     StandaloneCommand,
-    /// Enables deadlock detection for the processes that nodes start from now on. The caller guarantees that
-    /// nothing external will wake them. If they all block indefinitely, they get SIGKILL.
+    /// Enables deadlock detection for the processes that nodes start from now on. The caller
+    /// guarantees that nothing external will wake them. If they all block indefinitely, they get
+    /// SIGKILL.
     WatchForDeadlock,
     /// Replies with the stacks of the deadlocked threads, if a deadlock was detected.
     Deadlock,
@@ -105,7 +113,8 @@ pub enum Request {
 pub struct Trap {
     /// The name by which requests refer to it.
     pub name: String,
-    /// A file of JSON whose `pid` is the node's daemon. Only that process and its descendants are affected.
+    /// A file of JSON whose `pid` is the node's daemon. Only that process and its descendants are
+    /// affected.
     pub daemon_file: PathBuf,
     /// The pattern that the message's name must [match](crate::message::matches).
     pub message: String,
@@ -132,7 +141,8 @@ pub enum TrapAction {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Impairment {
-    /// Nothing arrives until the rule is removed. TCP retransmits, so it loses no byte unless it gives up.
+    /// Nothing arrives until the rule is removed. TCP retransmits, so it loses no byte unless it
+    /// gives up.
     Cut,
     /// Like `Cut`, but connections can still be opened.
     CutData,
@@ -168,8 +178,8 @@ pub fn is_inside() -> bool {
 /// Sends a request whose reply is a number, and returns that.
 ///
 /// # Errors
-/// Fails with `ENOENT` outside the supervisor, with `EPERM` if this process may not send requests, and with
-/// `EINVAL` if the request names an unknown machine or an impossible drift.
+/// Fails with `ENOENT` outside the supervisor, with `EPERM` if this process may not send requests,
+/// and with `EINVAL` if the request names an unknown machine or an impossible drift.
 pub fn request(request: &Request) -> io::Result<i64> {
     reply_to(request)
 }

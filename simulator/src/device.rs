@@ -1,13 +1,14 @@
-//! Devices: helper processes that run outside the schedule, because threads wait for them inside the kernel.
-//! A FUSE server is one.
+//! Devices: helper processes that run outside the schedule, because threads wait for them inside
+//! the kernel. A FUSE server is one.
 //!
-//! A program starts a device with [`Request::StartDevice`](crate::control::Request::StartDevice). The device
-//! shares the run's files and process IDs, but is not traced. The run stays deterministic if the device acts
-//! only while the supervisor waits for it: on behalf of the running thread, or on a [`Notice`]. That includes
-//! starting threads, which use up IDs. It must take the time from [`Clock`].
+//! A program starts a device with [`Request::StartDevice`](crate::control::Request::StartDevice).
+//! The device shares the run's files and process IDs, but is not traced. The run stays
+//! deterministic if the device acts only while the supervisor waits for it: on behalf of the
+//! running thread, or on a [`Notice`]. That includes starting threads, which use up IDs. It must
+//! take the time from [`Clock`].
 //!
-//! A device may kill the process of the thread that it serves, together with any others. In `/proc`, programs
-//! see its start time as 0.
+//! A device may kill the process of the thread that it serves, together with any others. In
+//! `/proc`, programs see its start time as 0.
 
 use std::fs::File;
 use std::io::{self, BufRead, Write};
@@ -20,14 +21,14 @@ use serde::{Deserialize, Serialize};
 
 use crate::CLOCK_FILE;
 
-/// The offsets of three words in [`CLOCK_FILE`]: two times in nanoseconds since the start of the run, and a
-/// flag.
+/// The offsets of three words in [`CLOCK_FILE`]: two times in nanoseconds since the start of the
+/// run, and a flag.
 const NOW: u64 = 24;
 const HELD_UNTIL: u64 = NOW + 8;
 const IS_POWER_CUT: u64 = NOW + 16;
 
-/// The virtual time between periodic ticks. A shorter interval would make a device's timers more precise, but
-/// each tick costs a round trip to every device.
+/// The virtual time between periodic ticks. A shorter interval would make a device's timers more
+/// precise, but each tick costs a round trip to every device.
 pub const TICK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// What the supervisor tells a device. Nothing else runs until the device has answered.
@@ -44,8 +45,8 @@ pub enum Notice {
     },
 }
 
-/// Reports that the device is ready, or has handled the last notice with the error number `errno` or 0, and
-/// waits for the next notice. Returns `None` at the end of the run.
+/// Reports that the device is ready, or has handled the last notice with the error number `errno`
+/// or 0, and waits for the next notice. Returns `None` at the end of the run.
 ///
 /// # Errors
 /// Fails if this process was not started as a device.
@@ -80,8 +81,8 @@ impl Clock {
         self.word(NOW)
     }
 
-    /// Announces that the running thread is about to be killed by a power cut, so that its machine sends
-    /// nothing more.
+    /// Announces that the running thread is about to be killed by a power cut, so that its machine
+    /// sends nothing more.
     ///
     /// # Errors
     /// Fails if the file cannot be written.
@@ -89,16 +90,18 @@ impl Clock {
         self.0.write_all_at(&1_u64.to_le_bytes(), IS_POWER_CUT)
     }
 
-    /// Delays the return of `thread`'s current system call until the virtual time `until`. The device must
-    /// still complete the call immediately in real time.
+    /// Delays the return of `thread`'s current system call until the virtual time `until`. The
+    /// device must still complete the call immediately in real time.
     ///
     /// # Errors
     /// Fails if there is no such thread.
     pub fn hold(&self, thread: u32, until: Duration) -> io::Result<()> {
-        // The signal makes the thread stop before it returns to the program. The supervisor discards it.
+        // The signal makes the thread stop before it returns to the program. The supervisor
+        // discards it.
         let thread = Pid::from_raw(thread.cast_signed()).ok_or(io::ErrorKind::NotFound)?;
         kill_process(thread, Signal::STOP)?;
-        let until_ns = u64::try_from(until.max(self.word(HELD_UNTIL)).as_nanos()).unwrap_or(u64::MAX);
+        let until_ns =
+            u64::try_from(until.max(self.word(HELD_UNTIL)).as_nanos()).unwrap_or(u64::MAX);
         self.0.write_all_at(&until_ns.to_le_bytes(), HELD_UNTIL)
     }
 }

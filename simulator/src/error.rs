@@ -15,7 +15,8 @@ pub enum Error {
     #[error("{thread} is blocked in {call}, which the supervisor cannot wait for")]
     Blocked { thread: String, call: String },
     #[error(
-        "{thread} seems to run a copy of its own code, with the simulator's breakpoints. Strip its symbols, so that it gets none"
+        "{thread} seems to run a copy of its own code, with the simulator's breakpoints. Strip \
+         its symbols, so that it gets none"
     )]
     CopiedCode { thread: String },
     #[error("interrupted, and the programs did not end by themselves")]
@@ -34,6 +35,9 @@ pub(crate) trait Doing<T> {
 
 impl<T, E: Display> Doing<T> for Result<T, E> {
     fn doing(self, doing: &str) -> Result<T, Error> {
-        self.map_err(|error| Error::Environment { doing: doing.to_owned(), detail: error.to_string() })
+        self.map_err(|error| Error::Environment {
+            doing: doing.to_owned(),
+            detail: error.to_string(),
+        })
     }
 }

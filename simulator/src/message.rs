@@ -1,38 +1,42 @@
 //! Classifies network messages without knowing their protocol.
 //!
-//! A message is what one system call writes to a TCP socket. Its *kind* is its first few words, such as
-//! `INSERT INTO orders`, or its size if it has no words. Kinds only guide where faults are injected, and in
-//! which order. No checker relies on them.
+//! A message is what one system call writes to a TCP socket. Its *kind* is its first few words,
+//! such as `INSERT INTO orders`, or its size if it has no words. Kinds only guide where faults are
+//! injected, and in which order. No checker relies on them.
 
 use std::net::SocketAddrV4;
 
 use serde::{Deserialize, Serialize};
 
-/// The number of words in a kind: enough for a verb and its object, as in `UPDATE accounts SET balance`. More
-/// words would tend to include data.
+/// The number of words in a kind: enough for a verb and its object, as in
+/// `UPDATE accounts SET balance`. More words would tend to include data.
 const WORDS: usize = 4;
 /// The length of the prefix that is searched for words. It bounds the work for each message.
 const FIRST_BYTES: usize = 200;
 
 const DATES: &str = "Mon Tue Wed Thu Fri Sat Sun Jan Feb Mar Apr May Jun Jul Aug Sep Oct Nov Dec";
 
-/// Messages without words are classified by exact length up to this size, and by the next power of two above
-/// it, where the length is more likely to depend on the data.
+/// Messages without words are classified by exact length up to this size, and by the next power of
+/// two above it, where the length is more likely to depend on the data.
 const SHORT_BYTES: usize = 64;
 
 /// The wildcard suffix of a pattern. It matches any further words.
 pub const ANY_WORDS: &str = " …";
 
 /// The verbs of SQL, HTTP, Redis, MongoDB and NATS.
-const WRITES: &str = "INSERT UPDATE DELETE UPSERT REPLACE MERGE COMMIT POST PUT PATCH SET SETEX SETNX MSET DEL INCR INCRBY DECR DECRBY HSET \
-                      HDEL HINCRBY LPUSH RPUSH LREM SADD SREM ZADD ZREM XADD XACK EVAL EVALSHA EXEC PUBLISH PUB HPUB findAndModify";
-const READS: &str = "SELECT SHOW SAVEPOINT RELEASE ROLLBACK GET HEAD MGET HGET HMGET HGETALL EXISTS LLEN LRANGE SISMEMBER SMEMBERS WATCH find";
+const WRITES: &str = "INSERT UPDATE DELETE UPSERT REPLACE MERGE COMMIT POST PUT PATCH SET SETEX \
+    SETNX MSET DEL INCR INCRBY DECR DECRBY HSET HDEL HINCRBY LPUSH RPUSH LREM SADD SREM ZADD ZREM \
+    XADD XACK EVAL EVALSHA EXEC PUBLISH PUB HPUB findAndModify";
+const READS: &str = "SELECT SHOW SAVEPOINT RELEASE ROLLBACK GET HEAD MGET HGET HMGET HGETALL \
+    EXISTS LLEN LRANGE SISMEMBER SMEMBERS WATCH find";
 const BEGINNINGS: &str = "BEGIN START TRANSACTION MULTI";
 
 /// How handshakes and heartbeats begin.
-const HOUSEKEEPING: &str = "PING, PONG, HELLO, AUTH, QUIT, AMQP, isMaster, heartbeat, CLIENT SETINFO, CLIENT SETNAME, \
-                            CLIENT MAINT_NOTIFICATIONS, SET NAMES, SET autocommit, SET TIME ZONE, SELECT set_config";
-/// Words that occur only in housekeeping messages: MariaDB's login, and Celery's events and bindings.
+const HOUSEKEEPING: &str = "PING, PONG, HELLO, AUTH, QUIT, AMQP, isMaster, heartbeat, CLIENT \
+    SETINFO, CLIENT SETNAME, CLIENT MAINT_NOTIFICATIONS, SET NAMES, SET autocommit, SET TIME \
+    ZONE, SELECT set_config";
+/// Words that occur only in housekeeping messages: MariaDB's login, and Celery's events and
+/// bindings.
 const HOUSEKEEPING_WORDS: &str = "mysql_native_password celeryev _kombu";
 
 /// A line of the [journal](crate::control::Request::Journal).
@@ -66,7 +70,9 @@ impl Message {
 #[must_use]
 pub fn matches(wanted: &str, name: &str) -> bool {
     match wanted.strip_suffix(ANY_WORDS) {
-        Some(start) => name.strip_prefix(start).is_some_and(|rest| rest.is_empty() || rest.starts_with(' ')),
+        Some(start) => {
+            name.strip_prefix(start).is_some_and(|rest| rest.is_empty() || rest.starts_with(' '))
+        }
         None => name == wanted,
     }
 }
@@ -89,9 +95,11 @@ impl Intent {
     #[must_use]
     pub fn of(kind: &str) -> Intent {
         let words: Vec<_> = kind.split(' ').collect();
-        let is_in = |list: &str, word: &str| list.split(' ').any(|known| known.eq_ignore_ascii_case(word));
-        let begins_with =
-            |start: &str| format!("{kind} ").to_lowercase().starts_with(&format!("{start} ").to_lowercase());
+        let is_in =
+            |list: &str, word: &str| list.split(' ').any(|known| known.eq_ignore_ascii_case(word));
+        let begins_with = |start: &str| {
+            format!("{kind} ").to_lowercase().starts_with(&format!("{start} ").to_lowercase())
+        };
         let is_login = words.contains(&"user") && words.contains(&"database");
         let writes = words.iter().any(|word| is_in(WRITES, word));
         let verb = words.iter().find(|word| !is_in(BEGINNINGS, word));
@@ -129,16 +137,18 @@ pub(crate) fn kind_of(bytes: &[u8]) -> String {
         words.join(" ")
     } else if bytes.len() <= SHORT_BYTES {
         // In text, a number counts as one byte, so that an id which grows does not change the kind.
-        let further_digits =
-            bytes.windows(2).filter(|pair| bytes.is_ascii() && pair.iter().all(u8::is_ascii_digit)).count();
+        let further_digits = bytes
+            .windows(2)
+            .filter(|pair| bytes.is_ascii() && pair.iter().all(u8::is_ascii_digit))
+            .count();
         format!("{} bytes", bytes.len() - further_digits)
     } else {
         format!("up to {} bytes", bytes.len().next_power_of_two())
     }
 }
 
-/// Returns the first `count` bytes of a message, with plausible 32-bit big-endian length fields zeroed. Their
-/// last byte could be mistaken for a letter, as in PostgreSQL's `mUPDATE`.
+/// Returns the first `count` bytes of a message, with plausible 32-bit big-endian length fields
+/// zeroed. Their last byte could be mistaken for a letter, as in PostgreSQL's `mUPDATE`.
 pub(crate) fn start_without_lengths(bytes: &[u8], count: usize) -> Vec<u8> {
     let mut start = bytes[..bytes.len().min(count)].to_vec();
     let mut position = 0;
@@ -161,7 +171,10 @@ mod tests {
     fn a_kind_leaves_out_the_data() {
         let kinds: [(&[u8], &str); 7] = [
             (b"Q\0\0\0\x0bCOMMIT\0", "COMMIT"),
-            (b"PUT /orders/9f3c-ab HTTP/1.1\r\nHost: 10.0.0.1\r\nAccept: x", "PUT orders HTTP Host"),
+            (
+                b"PUT /orders/9f3c-ab HTTP/1.1\r\nHost: 10.0.0.1\r\nAccept: x",
+                "PUT orders HTTP Host",
+            ),
             (b"*3\r\n$5\r\nLPUSH\r\n$4\r\njobs\r\n$5\r\njob17\r\n", "LPUSH jobs"),
             (b"PUB $KV.done.2216 1\r\n", "PUB done"),
             (b":1234\r\n", "4 bytes"),

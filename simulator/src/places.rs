@@ -1,22 +1,23 @@
-//! The fixed paths at which programs see the user's files, so that a run does not depend on where those are.
+//! The fixed paths at which programs see the user's files, so that a run does not depend on where
+//! those are.
 
 use std::path::{Path, PathBuf};
 
 /// The directory below which files can be [moved](crate::Config::moved).
 pub const MOVED: &str = "/run/labrys-files";
 
-/// Where the [user's directory](crate::Config::here) appears. The directories `_` have the content of its
-/// ancestors, so `..` works.
+/// Where the [user's directory](crate::Config::here) appears. The directories `_` have the content
+/// of its ancestors, so `..` works.
 pub const HERE: &str = "/run/labrys-files/_/_/_/_/here";
 
-/// A writable overlay of [`HERE`]. If the kernel cannot mount the overlay, this is a symbolic link to the
-/// read-only directory: see [`copy_error`].
+/// A writable overlay of [`HERE`]. If the kernel cannot mount the overlay, this is a symbolic link
+/// to the read-only directory: see [`copy_error`].
 pub const COPY: &str = "/run/labrys-files/_/_/_/_/labrys-copy";
 
 pub(crate) const COPY_ERROR: &str = "/run/labrys-files/copy-error";
 
-/// Returns the error from mounting [`COPY`], or `None` if that succeeded or this process is outside the
-/// sandbox.
+/// Returns the error from mounting [`COPY`], or `None` if that succeeded or this process is outside
+/// the sandbox.
 pub fn copy_error() -> Option<String> {
     std::fs::read_to_string(COPY_ERROR).ok()
 }
@@ -44,17 +45,20 @@ pub(crate) fn checkout(here: &Path) -> &Path {
     here.ancestors().find(|directory| directory.join(".git").exists()).unwrap_or(here)
 }
 
-/// Returns the path at which programs see a file of the checkout that contains `here`. Other paths stay as
-/// they are.
+/// Returns the path at which programs see a file of the checkout that contains `here`. Other paths
+/// stay as they are.
 pub fn inside(path: &Path, here: &Path) -> PathBuf {
     let top = checkout(here);
-    let mut levels = levels(here).filter(|(real, _)| real.starts_with(top) && real.parent().is_some());
+    let mut levels =
+        levels(here).filter(|(real, _)| real.starts_with(top) && real.parent().is_some());
     levels.find_map(|(real, fixed)| rebased(path, real, fixed)).unwrap_or_else(|| path.to_owned())
 }
 
 /// The inverse of [`inside`].
 pub fn outside(path: &Path, here: &Path) -> PathBuf {
-    levels(here).find_map(|(real, fixed)| rebased(path, fixed, real)).unwrap_or_else(|| path.to_owned())
+    levels(here)
+        .find_map(|(real, fixed)| rebased(path, fixed, real))
+        .unwrap_or_else(|| path.to_owned())
 }
 
 /// Returns the path that a file has outside the simulator, whether or not this process is inside.

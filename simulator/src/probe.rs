@@ -1,7 +1,8 @@
-//! [`Probes`]: instrumentation for diagnosing a run. The execution is unchanged until a probe takes effect.
+//! [`Probes`]: instrumentation for diagnosing a run. The execution is unchanged until a probe takes
+//! effect.
 //!
-//! Times are relative to the [origin](crate::control::Request::Origin). If a run sets no origin, they are
-//! never reached.
+//! Times are relative to the [origin](crate::control::Request::Origin). If a run sets no origin,
+//! they are never reached.
 
 use std::net::{Ipv4Addr, SocketAddrV4};
 use std::ops::RangeInclusive;
@@ -14,14 +15,15 @@ use serde::{Deserialize, Serialize};
 /// The maximum length of the data in an [`Effect`]. It trades detail in reports against memory.
 pub const KEPT_BYTES: usize = 1024;
 
-/// The maximum number of effects kept, which bounds memory. The oldest are dropped, since those next to a
-/// violation matter most.
+/// The maximum number of effects kept, which bounds memory. The oldest are dropped, since those
+/// next to a violation matter most.
 pub const MAX_EFFECTS: usize = 500_000;
 
 /// What to do besides running the program.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Probes {
-    /// Pairs of files on this machine. Throughout the run, programs see the first in place of the second.
+    /// Pairs of files on this machine. Throughout the run, programs see the first in place of the
+    /// second.
     pub substitutes: Vec<(PathBuf, PathBuf)>,
     /// The point at which the run diverges from the original execution.
     pub branch: Option<Branch>,
@@ -40,13 +42,13 @@ pub struct Probes {
 pub enum Watch {
     /// These times after the origin.
     Period(RangeInclusive<Duration>),
-    /// From [`Request::Prelude`](crate::control::Request::Prelude) to the origin. Times then count from that
-    /// request.
+    /// From [`Request::Prelude`](crate::control::Request::Prelude) to the origin. Times then count
+    /// from that request.
     Prelude,
 }
 
-/// A deliberate divergence: the run repeats the original execution up to a given time, and continues with
-/// another seed or other parameters.
+/// A deliberate divergence: the run repeats the original execution up to a given time, and
+/// continues with another seed or other parameters.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Branch {
     /// When it begins.
@@ -58,8 +60,8 @@ pub struct Branch {
     pub note: Vec<i64>,
 }
 
-/// A recorded event: a system call that tried to change a file or send data, or a stall. Writes through
-/// memory mappings are not recorded.
+/// A recorded event: a system call that tried to change a file or send data, or a stall. Writes
+/// through memory mappings are not recorded.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Effect {
     /// When it was made.
@@ -72,8 +74,8 @@ pub struct Effect {
     pub call: String,
     /// What it acted on.
     pub object: Object,
-    /// The time at which the call returned, and its result or negated error number. `None` if the thread was
-    /// killed first, or the call is not on a file.
+    /// The time at which the call returned, and its result or negated error number. `None` if the
+    /// thread was killed first, or the call is not on a file.
     pub result: Option<(Duration, i64)>,
     /// The number of bytes that it was to write.
     pub length: usize,
@@ -133,7 +135,9 @@ const LIBRARIES: [&str; 9] = [
 impl Frame {
     /// Returns whether its source is known, and is not that of a library.
     pub fn is_of_user(&self) -> bool {
-        self.source.as_ref().is_some_and(|(file, _)| LIBRARIES.iter().all(|part| !file.contains(part)))
+        self.source
+            .as_ref()
+            .is_some_and(|(file, _)| LIBRARIES.iter().all(|part| !file.contains(part)))
     }
 }
 
@@ -141,7 +145,12 @@ impl std::fmt::Display for Frame {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match &self.source {
             Some((file, line)) if self.is_of_user() => {
-                write!(formatter, "{} ({}:{line})", self.function, file.rsplit('/').next().unwrap_or(file))
+                write!(
+                    formatter,
+                    "{} ({}:{line})",
+                    self.function,
+                    file.rsplit('/').next().unwrap_or(file)
+                )
             }
             Some(_) | None => formatter.write_str(&self.function),
         }

@@ -1,6 +1,6 @@
-//! The trace of a run: one fixed-size record when a system call that stopped in the supervisor begins to
-//! wait, and one when it returns. Lookups of the machine's own files are left out, because they depend on
-//! search paths and caches.
+//! The trace of a run: one fixed-size record when a system call that stopped in the supervisor
+//! begins to wait, and one when it returns. Lookups of the machine's own files are left out,
+//! because they depend on search paths and caches.
 //!
 //! Comparing the traces of two runs shows the first call at which they diverge.
 
@@ -29,8 +29,8 @@ pub struct Record {
     pub thread: u32,
     /// The system call number.
     pub number: u64,
-    /// A hash of its arguments apart from addresses, of the paths that it opens or changes, and of the bytes
-    /// that it writes.
+    /// A hash of its arguments apart from addresses, of the paths that it opens or changes, and of
+    /// the bytes that it writes.
     pub data: u64,
     /// The return value, or `None` if the call has not returned yet.
     pub result: Option<i64>,
@@ -39,7 +39,13 @@ pub struct Record {
 impl Record {
     fn to_words(self) -> [u64; 5] {
         let caller = u64::from(self.machine.to_bits()) << 32 | u64::from(self.thread);
-        [self.time_ns, caller, self.number, self.data, self.result.unwrap_or(NO_RESULT).cast_unsigned()]
+        [
+            self.time_ns,
+            caller,
+            self.number,
+            self.data,
+            self.result.unwrap_or(NO_RESULT).cast_unsigned(),
+        ]
     }
 
     /// Reads the next record, or returns `None` at the end of the trace.
@@ -66,7 +72,11 @@ impl fmt::Display for Record {
         let seconds = Duration::from_nanos(self.time_ns).as_secs_f64();
         let thread = self.thread;
         let machine = self.machine;
-        write!(formatter, "{} by thread {thread} on {machine} at {seconds:.6} s", name_of(self.number))?;
+        write!(
+            formatter,
+            "{} by thread {thread} on {machine} at {seconds:.6} s",
+            name_of(self.number)
+        )?;
         write!(formatter, " (arguments with the hash {:016x}", self.data)?;
         match self.result {
             Some(result) => write!(formatter, ", result {result})"),
@@ -94,7 +104,11 @@ impl fmt::Display for Difference {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         let [first, second] =
             self.calls.map(|call| call.map_or("missing".to_owned(), |call| call.to_string()));
-        write!(formatter, "call {} was {first} in the first run, and {second} in the second", self.index)
+        write!(
+            formatter,
+            "call {} was {first} in the first run, and {second} in the second",
+            self.index
+        )
     }
 }
 
@@ -115,8 +129,8 @@ pub fn first_difference(first: &Path, second: &Path) -> io::Result<Option<Differ
     }
 }
 
-/// Returns the virtual time that a trace has reached, also while it is being written. Returns `None` if it
-/// has no record yet.
+/// Returns the virtual time that a trace has reached, also while it is being written. Returns
+/// `None` if it has no record yet.
 pub fn time_reached(path: &Path) -> Option<Duration> {
     let mut file = File::open(path).ok()?;
     let last = (file.metadata().ok()?.len() / RECORD_BYTES as u64).checked_sub(1)?;

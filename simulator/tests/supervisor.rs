@@ -15,8 +15,10 @@ use tempfile::TempDir;
 const PYTHON: &str = "/usr/bin/python3";
 
 /// The modules of CPython's tests that exercise system calls.
-const CPYTHON_MODULES: &str = "test_socket test_select test_poll test_epoll test_selectors test_signal test_threading test_os test_posix
-    test_subprocess test_time test_mmap test_fcntl test_asyncio.test_events test_asyncio.test_streams test_asyncio.test_sock_lowlevel
+const CPYTHON_MODULES: &str = "test_socket test_select test_poll test_epoll test_selectors \
+    test_signal test_threading test_os test_posix
+    test_subprocess test_time test_mmap test_fcntl test_asyncio.test_events \
+    test_asyncio.test_streams test_asyncio.test_sock_lowlevel
     test_asyncio.test_sendfile";
 
 fn programs() -> PathBuf {
@@ -37,8 +39,13 @@ impl Run {
             std::fs::copy(programs().join(name), work.join(name)).unwrap();
         }
         let mut command = Command::new(env!("CARGO_BIN_EXE_supervise"));
-        let output =
-            command.arg(seed.to_string()).arg(work).args([PYTHON, "-SB"]).args(arguments).output().unwrap();
+        let output = command
+            .arg(seed.to_string())
+            .arg(work)
+            .args([PYTHON, "-SB"])
+            .args(arguments)
+            .output()
+            .unwrap();
         assert!(output.status.success(), "{output:?}");
         Run { directory, result: serde_json::from_slice(&output.stdout).unwrap() }
     }
@@ -81,7 +88,11 @@ fn on_the_real_kernel(arguments: &[&str]) -> String {
 #[requires("/usr/bin/python3", "IPv6")]
 fn emulated_calls_behave_as_on_the_real_kernel() {
     for (seed, case) in (0..).zip(on_the_real_kernel(&[]).split_whitespace()) {
-        assert_eq!(Run::new(seed, &["calls.py", case]).output(), on_the_real_kernel(&[case]), "{case}");
+        assert_eq!(
+            Run::new(seed, &["calls.py", case]).output(),
+            on_the_real_kernel(&[case]),
+            "{case}"
+        );
     }
 }
 
@@ -121,7 +132,8 @@ fn a_hostile_program_gets_nothing() {
 #[test]
 #[requires("/usr/bin/python3")]
 fn the_seed_decides_everything_that_varies() {
-    let [first, again, other] = [1, 1, 2].map(|seed| Run::new(seed, &["effects.py", "print_what_varies"]));
+    let [first, again, other] =
+        [1, 1, 2].map(|seed| Run::new(seed, &["effects.py", "print_what_varies"]));
     assert_eq!(first.output(), again.output());
     assert_eq!(first.digest(), again.digest());
     assert_eq!(first_difference(&first.trace(), &again.trace()).unwrap(), None);
@@ -132,7 +144,10 @@ fn the_seed_decides_everything_that_varies() {
     }
     let difference = first_difference(&first.trace(), &other.trace()).unwrap().unwrap();
     // Even the id of the first thread differs.
-    assert!(difference.index == 0 && difference.to_string().contains(" on 10.0.0.254 at "), "{difference}");
+    assert!(
+        difference.index == 0 && difference.to_string().contains(" on 10.0.0.254 at "),
+        "{difference}"
+    );
 }
 
 #[test]
@@ -207,7 +222,8 @@ fn the_digest_covers_arguments_and_results() {
     assert!(first_difference(&first.trace(), &other.trace()).unwrap().unwrap().index > 0);
 }
 
-/// Returns the tests of a module of CPython that have passed, from the file that `cpython.py` writes.
+/// Returns the tests of a module of CPython that have passed, from the file that `cpython.py`
+/// writes.
 fn passed(results: &str) -> BTreeSet<&str> {
     results.lines().filter_map(|line| line.strip_prefix("passed ")).collect()
 }
@@ -215,7 +231,8 @@ fn passed(results: &str) -> BTreeSet<&str> {
 #[test]
 #[ignore = "slow: runs 2,000 of CPython's tests twice"]
 fn the_tests_of_cpython_differ_only_as_listed() {
-    let listed = include_str!("cpython-differences.txt").lines().filter(|line| line.starts_with("test."));
+    let listed =
+        include_str!("cpython-differences.txt").lines().filter(|line| line.starts_with("test."));
     let listed: Vec<_> = listed.into_iter().collect();
     for module in CPYTHON_MODULES.split_whitespace() {
         // Some of the listed tests would end the run.

@@ -28,14 +28,17 @@ pub fn run(arguments: &Arguments) -> Outcome {
     Ok(0)
 }
 
-/// Returns a command without its hidden subcommands and options, which the generator would otherwise include.
+/// Returns a command without its hidden subcommands and options, which the generator would
+/// otherwise include.
 fn listed(all: &Command) -> Command {
     let options = all.get_arguments().filter(|option| !option.is_hide_set());
     // The rules between options may name hidden ones, and completions need none.
     let options = options.map(|option| option.clone().conflicts_with(Resettable::Reset));
     let commands = all.get_subcommands().filter(|command| !command.is_hide_set()).map(listed);
     let about = all.get_about().cloned().unwrap_or_default();
-    let command =
-        Command::new(&*all.get_name().to_owned().leak()).about(about).args(options).subcommands(commands);
+    let command = Command::new(&*all.get_name().to_owned().leak())
+        .about(about)
+        .args(options)
+        .subcommands(commands);
     if all.get_version().is_some() { command.version(env!("CARGO_PKG_VERSION")) } else { command }
 }

@@ -7,23 +7,26 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{anyhow, bail, ensure};
 use labrys_common::memory::memory_budget_bytes;
-use labrys_history::{Format, History, ReadOptions, ReadReport, WriteError, read_history, write_history};
+use labrys_history::{
+    Format, History, ReadOptions, ReadReport, WriteError, read_history, write_history,
+};
 
 use crate::commands::format_named;
 use crate::commands::reading::Reading;
 use crate::exit::{Failure, Outcome};
 
-const EXAMPLES: &str = "\
-Examples:
+const EXAMPLES: &str = "Examples:
   labrys convert history.jsonl history.edn                    for Knossos, Elle and elle-cli
   labrys convert store/latest/history.edn history.jsonl       from Jepsen
   labrys convert --independent history.edn history.jsonl      split [key value] into two fields
   ssh host cat history.edn | labrys convert - - --to jsonl | head
 
-The command writes jsonl (Labrys) and edn (Jepsen), and reads every format that `labrys check --help` lists. It reports on \
-standard error what the other format cannot keep; see docs/formats.md.
+The command writes jsonl (Labrys) and edn (Jepsen), and reads every format that `labrys check \
+    --help` lists. It reports on standard error what the other format cannot keep; see \
+    docs/formats.md.
 
-Exit codes: 0 converted, 254 wrong usage or an input that cannot be read, 255 an output that cannot be written.";
+Exit codes: 0 converted, 254 wrong usage or an input that cannot be read, 255 an output that \
+    cannot be written.";
 
 /// The path for standard input and standard output.
 const STDIO_PATH: &str = "-";
@@ -66,14 +69,21 @@ pub fn run(arguments: &Arguments) -> Outcome {
         Err(error @ WriteError::Io(_)) => {
             return Err(Failure::environment(anyhow!(error).context(format!("writing {name}"))));
         }
-        Err(error) => return Err(Failure::usage(anyhow!(error).context(format!("writing {name}")))),
+        Err(error) => {
+            return Err(Failure::usage(anyhow!(error).context(format!("writing {name}"))));
+        }
     };
     let events = report.history.events().len();
     let operations = report.history.operations().len();
-    eprintln!("{source} ({}) → {name} ({format}): {operations} operations, {events} events", report.format);
+    eprintln!(
+        "{source} ({}) → {name} ({format}): {operations} operations, {events} events",
+        report.format
+    );
     let untimed = report.history.source().untimed;
     if untimed > 0 {
-        eprintln!("note: {untimed} events have no time in {source}; their positions are used instead");
+        eprintln!(
+            "note: {untimed} events have no time in {source}; their positions are used instead"
+        );
     }
     notes.iter().for_each(|note| eprintln!("note: {note}"));
     Ok(0)
@@ -103,7 +113,8 @@ fn read(arguments: &Arguments) -> anyhow::Result<ReadReport> {
         .map_err(|error| anyhow!("{}: {error}", arguments.source.display()))?;
     ensure!(
         !report.history.source().is_order_ambiguous,
-        "{}: the order of the lines contradicts the times. Add --order-by record or --order-by time",
+        "{}: the order of the lines contradicts the times. Add --order-by record or --order-by \
+         time",
         arguments.source.display()
     );
     Ok(ReadReport { history: report.history.with_embedded_source(), ..report })
@@ -128,9 +139,13 @@ impl<'a> Target<'a> {
             return Ok(Target::StandardOutput);
         }
         match path.metadata() {
-            Ok(metadata) if metadata.is_dir() => bail!("{} is a directory. Use a file", path.display()),
+            Ok(metadata) if metadata.is_dir() => {
+                bail!("{} is a directory. Use a file", path.display())
+            }
             Ok(metadata) if !metadata.is_file() => Ok(Target::Special(path)),
-            Ok(_) if !arguments.force => bail!("{} exists. Add --force to overwrite it", path.display()),
+            Ok(_) if !arguments.force => {
+                bail!("{} exists. Add --force to overwrite it", path.display())
+            }
             _ => Ok(Target::File { path, overwrite: arguments.force }),
         }
     }
@@ -152,7 +167,8 @@ impl<'a> Target<'a> {
                 let notes = write_history(&mut writer, history, format)?;
                 writer.flush()?;
                 drop(writer);
-                let persisted = if *overwrite { file.persist(path) } else { file.persist_noclobber(path) };
+                let persisted =
+                    if *overwrite { file.persist(path) } else { file.persist_noclobber(path) };
                 persisted.map_err(|error| error.error)?;
                 Ok(notes)
             }

@@ -17,8 +17,8 @@ use labrys_history::Format;
 pub use linux::*;
 #[cfg(not(target_os = "linux"))]
 pub use needs_linux::{
-    self as doctor, self as gate, self as heal, self as inspect, self as serve, self as shrink, self as sim,
-    self as system, self as test,
+    self as doctor, self as gate, self as heal, self as inspect, self as serve, self as shrink,
+    self as sim, self as system, self as test,
 };
 
 pub fn format_named(name: &str) -> Result<Format, String> {

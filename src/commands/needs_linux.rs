@@ -29,7 +29,8 @@ mod tests {
 
     #[test]
     fn any_arguments_give_the_message_and_exit_code_255() {
-        for line in ["test", "test --help", "test --system etcd --json", "test a.toml -- pytest -x"] {
+        for line in ["test", "test --help", "test --system etcd --json", "test a.toml -- pytest -x"]
+        {
             let command = Arguments::augment_args(Command::new("test"));
             let matches = command.try_get_matches_from(line.split(' ')).unwrap();
             let failure = run(Arguments::from_arg_matches(&matches).unwrap()).unwrap_err();

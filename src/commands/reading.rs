@@ -6,26 +6,30 @@ use labrys_history::{FUNCTIONS, OrderBy, Outcome, ReadOptions, TRANSACTION_ORDER
 #[derive(Clone, Debug, clap::Args)]
 #[command(next_help_heading = "Reading the file")]
 pub struct Reading {
-    /// Read values as [key value] pairs, as in Jepsen's independent workloads, and check each key separately; with =false,
-    /// a pair is just a value. If both fit, and the two verdicts disagree, the result is unknown [default: check both ways]
+    /// Read values as [key value] pairs, as in Jepsen's independent workloads, and check each key
+    /// separately; with =false, a pair is just a value. If both fit, and the two verdicts disagree,
+    /// the result is unknown [default: check both ways]
     #[arg(long, value_name = "true|false", num_args = 0..=1, require_equals = true, default_missing_value = "true",
         hide_possible_values = true, hide_short_help = true)]
     independent: Option<bool>,
-    /// Order events by their position in the file (record) or by their timestamps (time). If the two orders give different verdicts, the
-    /// result is unknown [default: check both ways]
+    /// Order events by their position in the file (record) or by their timestamps (time). If the
+    /// two orders give different verdicts, the result is unknown [default: check both ways]
     #[arg(long, value_name = "record|time", value_parser = order, hide_short_help = true)]
     order_by: Option<OrderBy>,
-    /// Read the file's field NAME as a standard field or a model's, e.g. request.k=key or t0=start_ms; repeatable
+    /// Read the file's field NAME as a standard field or a model's, e.g. request.k=key or
+    /// t0=start_ms; repeatable
     #[arg(long, value_name = "NAME=FIELD", value_parser = field, hide_short_help = true)]
     field: Vec<(String, String)>,
-    /// Declare that a field does not affect the verdict: a name, or '*' for all that are not standard; repeatable
+    /// Declare that a field does not affect the verdict: a name, or '*' for all that are not
+    /// standard; repeatable
     #[arg(long, value_name = "NAME", value_parser = for_whole_file, hide_short_help = true)]
     ignore_field: Vec<String>,
     /// Read the file's function NAME as a function of the model, e.g. fetch=read; repeatable
     #[arg(long, value_name = "NAME=FUNCTION", value_parser = pair, hide_short_help = true)]
     function: Vec<(String, String)>,
-    /// Read a type, status or error with exactly this TEXT as invoke, return, ok, fail (no effect), info (unknown effect), not-found or
-    /// precondition-failed. '*' stands for all other statuses and errors; repeatable
+    /// Read a type, status or error with exactly this TEXT as invoke, return, ok, fail (no effect),
+    /// info (unknown effect), not-found or precondition-failed. '*' stands for all other statuses
+    /// and errors; repeatable
     #[arg(long, value_name = "TEXT=OUTCOME", value_parser = outcome, hide_short_help = true, allow_hyphen_values = true)]
     outcome: Vec<(String, Outcome)>,
 }
@@ -43,7 +47,10 @@ impl Reading {
 }
 
 fn order(name: &str) -> Result<OrderBy, String> {
-    OrderBy::ALL.into_iter().find(|order| order.name() == name).ok_or_else(|| "use record or time".to_owned())
+    OrderBy::ALL
+        .into_iter()
+        .find(|order| order.name() == name)
+        .ok_or_else(|| "use record or time".to_owned())
 }
 
 /// Refuses a name such as `get:result`, which would match nothing.
@@ -52,7 +59,9 @@ fn for_whole_file(name: &str) -> Result<String, String> {
         .split_once(':')
         .is_some_and(|(f, rest)| !rest.starts_with(' ') && FUNCTIONS.concat().contains(&f));
     if name.is_empty() || is_of_function {
-        return Err("options rename for the whole file. One function or a missing field needs a filter: see docs/formats.md".to_owned());
+        return Err("options rename for the whole file. One function or a missing field needs a \
+                    filter: see docs/formats.md"
+            .to_owned());
     }
     Ok(name.to_owned())
 }
@@ -63,16 +72,23 @@ fn pair(text: &str) -> Result<(String, String), String> {
         .filter(|(_, to)| !to.is_empty())
         .ok_or("write the file's name, `=`, and its meaning")?;
     // The readers drop the colon of a name.
-    Ok((from.strip_prefix(':').map_or_else(|| for_whole_file(from), for_whole_file)?, to.to_owned()))
+    Ok((
+        from.strip_prefix(':').map_or_else(|| for_whole_file(from), for_whole_file)?,
+        to.to_owned(),
+    ))
 }
 
 fn field(text: &str) -> Result<(String, String), String> {
     let (from, to) = pair(text)?;
-    let names = || labrys_history::field_names().map(|names| names[0]).collect::<Vec<_>>().join(", ");
+    let names =
+        || labrys_history::field_names().map(|names| names[0]).collect::<Vec<_>>().join(", ");
     if is_field_name(&to) || to == TRANSACTION_ORDER || models_with_field(&to).next().is_some() {
         Ok((from, to))
     } else {
-        Err(format!("`{to}` is not a standard field. Use one of {}, or a field of a model", names()))
+        Err(format!(
+            "`{to}` is not a standard field. Use one of {}, or a field of a model",
+            names()
+        ))
     }
 }
 

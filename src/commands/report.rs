@@ -14,13 +14,14 @@ use labrys_reports::{Inputs, summary};
 
 use crate::exit::{self, Failure, Outcome};
 
-const EXAMPLES: &str = "\
-Examples:
+const EXAMPLES: &str = "Examples:
   labrys report labrys-runs/latest  the report of the newest run
   labrys report labrys-runs         an index of all runs, with their violations grouped
 
-If the run was interrupted before its verdict, the command checks the history first. See docs/reports.md.
-Exit codes: 0 valid, 1 invalid, 2 unknown, 254 usage error or no run, 255 the report cannot be written. For several runs, the worst counts.";
+If the run was interrupted before its verdict, the command checks the history first. See \
+    docs/reports.md.
+Exit codes: 0 valid, 1 invalid, 2 unknown, 254 usage error or no run, 255 the report cannot be \
+    written. For several runs, the worst counts.";
 
 #[derive(clap::Args)]
 #[command(after_help = EXAMPLES)]
@@ -41,7 +42,8 @@ pub fn run(Arguments { directory }: &Arguments) -> Outcome {
     } else {
         check_now(&config, &directory)?
     };
-    let history = read_history(directory.history(), &ReadOptions::default()).map_err(Failure::usage)?;
+    let history =
+        read_history(directory.history(), &ReadOptions::default()).map_err(Failure::usage)?;
     for warning in &history.warnings {
         warning!("{warning}");
     }
@@ -55,7 +57,8 @@ pub fn run(Arguments { directory }: &Arguments) -> Outcome {
 fn index(root: &Path) -> Outcome {
     let all = runs::find(root);
     let Some(worst) = all.iter().map(|run| run.validity.unwrap_or(Validity::Unknown)).max() else {
-        let hint = "Give a run directory with a test.toml, e.g. labrys-runs/latest, or a directory of runs";
+        let hint = "Give a run directory with a test.toml, e.g. labrys-runs/latest, or a \
+                    directory of runs";
         return Err(Failure::usage(anyhow!("{} has no runs. {hint}", root.display())));
     };
     let page = runs::write_index(root, &all)?;

@@ -32,25 +32,28 @@ fn without_rust_links(mut text: &str) -> String {
     while let Some((before, rest)) = text.split_once("[`")
         && let Some((path, after)) = rest.split_once("`]")
     {
-        let name = words(path.rsplit("::").next().unwrap_or(path)).to_lowercase().replace([' ', '_'], "-");
+        let name =
+            words(path.rsplit("::").next().unwrap_or(path)).to_lowercase().replace([' ', '_'], "-");
         let is_constant = !path.contains(char::is_lowercase);
         let name = if is_constant { path } else { &name };
         write!(plain, "{before}`{name}`").unwrap();
-        text =
-            after.strip_prefix('(').and_then(|target| target.split_once(')')).map_or(after, |(_, rest)| rest);
+        text = after
+            .strip_prefix('(')
+            .and_then(|target| target.split_once(')'))
+            .map_or(after, |(_, rest)| rest);
     }
     plain + text
 }
 
 /// Turns `` `some_field` `` into `` `some-field` ``.
 fn with_toml_names(text: &str) -> String {
-    let is_field =
-        |code: &str| code.chars().all(|character| character.is_ascii_lowercase() || character == '_');
+    let is_field = |code: &str| {
+        code.chars().all(|character| character.is_ascii_lowercase() || character == '_')
+    };
     let parts = text.split('`').enumerate();
-    let parts =
-        parts.map(
-            |(at, part)| if at % 2 == 1 && is_field(part) { part.replace('_', "-") } else { part.to_owned() },
-        );
+    let parts = parts.map(|(at, part)| {
+        if at % 2 == 1 && is_field(part) { part.replace('_', "-") } else { part.to_owned() }
+    });
     parts.into_iter().collect::<Vec<_>>().join("`")
 }
 
@@ -77,7 +80,8 @@ pub fn values(schema: &Value) -> Vec<(String, String)> {
 
 /// Lists all keys: first those of the top level, then a section for each type that they use.
 pub fn describe(root: &Value) -> String {
-    let mut writer = Writer { root, named: BTreeSet::new(), waiting: VecDeque::new(), text: String::new() };
+    let mut writer =
+        Writer { root, named: BTreeSet::new(), waiting: VecDeque::new(), text: String::new() };
     writer.keys(root, "");
     while let Some(name) = writer.waiting.pop_front() {
         writer.section(name);
@@ -110,8 +114,9 @@ impl<'a> Writer<'a> {
     }
 
     fn alternative(&mut self, schema: &'a Value) {
-        let meaning =
-            description(schema).map(|text| format!(": {}", indented(&text, ""))).unwrap_or_default();
+        let meaning = description(schema)
+            .map(|text| format!(": {}", indented(&text, "")))
+            .unwrap_or_default();
         let only_key = schema["properties"]
             .as_object()
             .filter(|keys| keys.len() == 1)
@@ -169,7 +174,8 @@ impl<'a> Writer<'a> {
             if name == "TestOptions" {
                 return "a [campaign](campaign.md)".to_owned();
             }
-            if ["properties", "oneOf", "anyOf", "enum"].iter().all(|key| defined.get(key).is_none()) {
+            if ["properties", "oneOf", "anyOf", "enum"].iter().all(|key| defined.get(key).is_none())
+            {
                 return self.type_of(defined);
             }
             if self.named.insert(name) {
@@ -181,8 +187,10 @@ impl<'a> Writer<'a> {
                 words(name).to_lowercase().replace(' ', "-")
             );
         }
-        let allowed =
-            list(schema, "enum").iter().chain(schema.get("const")).map(|value| format!("`{value}`"));
+        let allowed = list(schema, "enum")
+            .iter()
+            .chain(schema.get("const"))
+            .map(|value| format!("`{value}`"));
         let mut names: Vec<String> = allowed.collect();
         names.extend(alternatives(schema).map(|alternative| self.type_of(alternative)));
         if !names.is_empty() {

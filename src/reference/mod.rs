@@ -1,5 +1,5 @@
-//! Derives the references and the JSON Schemas in `docs/` from the types. Only tests compile this module: they compare its output with the
-//! committed files.
+//! Derives the references and the JSON Schemas in `docs/` from the types. Only tests compile this
+//! module: they compare its output with the committed files.
 
 mod keys;
 
@@ -23,9 +23,9 @@ use crate::commands::run_output::RunSummary;
 
 const UPDATE: &str = "LABRYS_UPDATE_REFERENCE=1 cargo test -p labrys --bin labrys reference";
 
-const VERDICT: &str = "The file verdict.json of a run. `labrys test --json` prints a `RunSummary`, and \
-    `labrys check --json` an array of `FileResult`. Events are identified by their index in the history. Fields may be added \
-    within a schema version.";
+const VERDICT: &str = "The file verdict.json of a run. `labrys test --json` prints a \
+    `RunSummary`, and `labrys check --json` an array of `FileResult`. Events are identified by \
+    their index in the history. Fields may be added within a schema version.";
 
 fn verdict_schema() -> String {
     let mut generator = SchemaSettings::draft2020_12().for_serialize().into_generator();
@@ -46,7 +46,8 @@ fn schema_of<T: JsonSchema>() -> Value {
             .map(|(name, it)| (name.to_owned(), it.to_value()));
         schema = generator.root_schema_for::<T>().to_value();
         let settings: serde_json::Map<_, _> = settings.into_iter().collect();
-        schema["definitions"]["ClientKind"]["anyOf"][0]["examples"] = json!(Vec::from_iter(settings.keys()));
+        schema["definitions"]["ClientKind"]["anyOf"][0]["examples"] =
+            json!(Vec::from_iter(settings.keys()));
         schema["definitions"]["ClientKind"]["anyOf"][2]["properties"] = settings.into();
     }
     keys::adapt_to_toml(&mut schema);
@@ -56,16 +57,18 @@ fn schema_of<T: JsonSchema>() -> Value {
 /// A client's settings may come from an option.
 fn system_schema() -> Value {
     let mut schema = schema_of::<Description>();
-    let variable =
-        json!({ "type": "string", "pattern": "\\{", "description": "A variable, such as `{read-mode}`." });
+    let variable = json!({ "type": "string", "pattern": "\\{", "description": "A variable, such as `{read-mode}`." });
     schema["definitions"]["EtcdReads"]["oneOf"].as_array_mut().unwrap().push(variable);
     schema
 }
 
 fn campaign_schema() -> Value {
     let mut schema = schema_of::<TestOptions>();
-    let Ok(Value::Object(defaults)) = serde_json::to_value(TestConfig::defaults()) else { unreachable!() };
-    for (key, default) in defaults.into_iter().filter(|(key, it)| key != "seed" && !it.is_object()) {
+    let Ok(Value::Object(defaults)) = serde_json::to_value(TestConfig::defaults()) else {
+        unreachable!()
+    };
+    for (key, default) in defaults.into_iter().filter(|(key, it)| key != "seed" && !it.is_object())
+    {
         schema["properties"][key]["default"] = default;
     }
     schema
@@ -77,13 +80,17 @@ fn files() -> [(&'static str, &'static str, &'static str, Value); 4] {
         (
             "system",
             "system.toml",
-            "A description of a system under test. [Test your own system](../systems.md) explains how to write one, and lists the variables.",
+            "A description of a system under test. [Test your own system](../systems.md) explains \
+             how to write one, and lists the variables.",
             system_schema(),
         ),
         (
             "campaign",
             "Campaign files",
-            "A campaign is a file of options for `labrys test` and `labrys sim`. Most keys are also [flags](commands.md#labrys-test). See [Configure runs](../runs.md). A default applies unless the system's description sets another, or `swarm` randomizes the option.",
+            "A campaign is a file of options for `labrys test` and `labrys sim`. Most keys are \
+             also [flags](commands.md#labrys-test). See [Configure runs](../runs.md). A default \
+             applies unless the system's description sets another, or `swarm` randomizes the \
+             option.",
             campaign_schema(),
         ),
         (
@@ -95,7 +102,8 @@ fn files() -> [(&'static str, &'static str, &'static str, Value); 4] {
         (
             "hosts",
             "hosts.toml",
-            "The machines for `--testbed ssh` and `--attach`. See [Test on other machines](../ssh.md).",
+            "The machines for `--testbed ssh` and `--attach`. See [Test on other \
+             machines](../ssh.md).",
             schema_of::<Inventory>(),
         ),
     ]
@@ -111,7 +119,8 @@ fn commands() -> String {
         let lines: Vec<&str> = help.trim_end().lines().map(str::trim_end).collect();
         let name = command.get_bin_name().unwrap_or(command.get_name());
         writeln!(text, "## {name}\n\n```text\n{}\n```\n", lines.join("\n")).unwrap();
-        let listed = command.get_subcommands().filter(|it| !it.is_hide_set() && it.get_name() != "help");
+        let listed =
+            command.get_subcommands().filter(|it| !it.is_hide_set() && it.get_name() != "help");
         listed.for_each(|subcommand| describe(subcommand, text));
     }
     let mut command = crate::command();
@@ -136,22 +145,27 @@ fn phenomena() -> Vec<Phenomenon> {
         LostUpdate,
     ];
     let shapes = [Shape::G0, Shape::G1c, Shape::GSingle, Shape::GNonadjacent, Shape::G2];
-    let cycles =
-        shapes.map(|shape| [Order::Data, Order::Process, Order::Realtime].map(|order| Cycle(shape, order)));
+    let cycles = shapes.map(|shape| {
+        [Order::Data, Order::Process, Order::Realtime].map(|order| Cycle(shape, order))
+    });
     [&simple, cycles.as_flattened()].concat()
 }
 
 fn levels() -> String {
-    let mut text = "`--consistency` takes one of these. [Isolation levels and weaker guarantees](../transactions.md) explains how they are \
-        checked.\n\n## Isolation levels\n\nThey have Elle's names, and weaker ones come first. A level forbids all that the levels which it \
-        includes forbid.\n\n"
+    let mut text = "`--consistency` takes one of these. [Isolation levels and weaker \
+        guarantees](../transactions.md) explains how they are checked.\n\n## Isolation levels\n\n\
+        They have Elle's names, and weaker ones come first. A level forbids all that the levels \
+        which it includes forbid.\n\n"
         .to_owned();
     for (level, row) in Level::all().zip(&LEVELS) {
-        let includes = row.includes.iter().map(|(name, source)| format!("[{name}](#{name}) ({source})"));
-        let forbids =
-            phenomena().into_iter().filter(|it| it.violates().iter().any(|(name, _)| *name == row.name));
-        let forbids =
-            forbids.map(Anomaly::from).map(|it| format!("[{it}](anomalies.md#{})", it.name().to_lowercase()));
+        let includes =
+            row.includes.iter().map(|(name, source)| format!("[{name}](#{name}) ({source})"));
+        let forbids = phenomena()
+            .into_iter()
+            .filter(|it| it.violates().iter().any(|(name, _)| *name == row.name));
+        let forbids = forbids
+            .map(Anomaly::from)
+            .map(|it| format!("[{it}](anomalies.md#{})", it.name().to_lowercase()));
         writeln!(text, "### {level}\n").unwrap();
         for (verb, list) in
             [("Includes", includes.into_iter().collect::<Vec<_>>()), ("Forbids", forbids.collect())]
@@ -170,18 +184,25 @@ fn levels() -> String {
 }
 
 fn anomalies() -> String {
-    let mut text = "An anomaly is the kind of a violation. Its name appears in `verdict.json` and in a gate's waivers, and its title \
-        in headlines. In a cycle of transactions, an edge means that one transaction overwrote what another wrote (*ww*), read what another \
-        wrote (*wr*), or overwrote what another had read (*rw*).\n\n"
+    let mut text = "An anomaly is the kind of a violation. Its name appears in `verdict.json` and \
+        in a gate's waivers, and its title in headlines. In a cycle of transactions, an edge \
+        means that one transaction overwrote what another wrote (*ww*), read what another wrote \
+        (*wr*), or overwrote what another had read (*rw*).\n\n"
         .to_owned();
     let meanings = keys::values(&schema_of::<Anomaly>());
     assert_eq!(meanings.len(), Anomaly::ALL.len());
     for (anomaly, (_, meaning)) in Anomaly::ALL.iter().zip(meanings) {
         write!(text, "### {anomaly}\n\n*{}.* {meaning}", anomaly.title()).unwrap();
-        if let Some(phenomenon) = phenomena().into_iter().find(|it| Anomaly::from(*it) == *anomaly) {
-            let levels = phenomenon.violates().iter().map(|(name, _)| format!("[{name}](levels.md#{name})"));
-            write!(text, " It violates {} and all stronger levels.", Vec::from_iter(levels).join(", "))
-                .unwrap();
+        if let Some(phenomenon) = phenomena().into_iter().find(|it| Anomaly::from(*it) == *anomaly)
+        {
+            let levels =
+                phenomenon.violates().iter().map(|(name, _)| format!("[{name}](levels.md#{name})"));
+            write!(
+                text,
+                " It violates {} and all stronger levels.",
+                Vec::from_iter(levels).join(", ")
+            )
+            .unwrap();
         }
         text.push_str("\n\n");
     }
@@ -198,8 +219,9 @@ fn the_committed_references_are_current() {
     ];
     for (name, title, introduction, schema) in files() {
         let editors = format!(
-            "An editor that supports JSON Schemas for TOML completes and checks the file if its first line is `#:schema PATH`, with the path \
-             of [{name}.schema.json](../schemas/{name}.schema.json)."
+            "An editor that supports JSON Schemas for TOML completes and checks the file if its \
+             first line is `#:schema PATH`, with the path of \
+             [{name}.schema.json](../schemas/{name}.schema.json)."
         );
         let body = format!("{introduction}\n\n{editors}\n\n{}", keys::describe(&schema));
         generated.push((format!("reference/{name}.md"), page(title, &body)));
@@ -221,6 +243,7 @@ fn the_committed_references_are_current() {
 #[test]
 fn every_key_is_explained() {
     let pages = files().map(|(.., schema)| keys::describe(&schema)).concat();
-    let unexplained: Vec<&str> = pages.lines().filter(|line| line.ends_with(keys::UNEXPLAINED)).collect();
+    let unexplained: Vec<&str> =
+        pages.lines().filter(|line| line.ends_with(keys::UNEXPLAINED)).collect();
     assert!(unexplained.is_empty(), "give these fields a doc comment: {unexplained:#?}");
 }

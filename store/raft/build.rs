@@ -1,5 +1,5 @@
-//! Generates `enum Defect` from `store/defects/`: one variant per file, named after the file and described by its first
-//! line.
+//! Generates `enum Defect` from `store/defects/`: one variant per file, named after the file and
+//! described by its first line.
 
 use std::error::Error;
 use std::path::{Path, PathBuf};

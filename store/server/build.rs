@@ -1,4 +1,5 @@
-//! Generates the gRPC services of a node and of a gateway. Their messages are this crate's own types, so there is no `.proto` file.
+//! Generates the gRPC services of a node and of a gateway. Their messages are this crate's own
+//! types, so there is no `.proto` file.
 
 use tonic_build::manual::{Builder, Method, MethodBuilder, Service};
 
@@ -11,18 +12,24 @@ fn main() {
     println!("cargo::rerun-if-changed=build.rs");
     let watch = method("watch", "Watch", "crate::api::WatchRequest", "crate::api::WatchReply");
     let deliver = method("deliver", "Deliver", "Vec<crate::raft::Message>", "crate::api::Nothing");
-    let failpoints =
-        ("crate::server::failpoints::FailpointCommand", "Vec<crate::server::failpoints::PointStatus>");
+    let failpoints = (
+        "crate::server::failpoints::FailpointCommand",
+        "Vec<crate::server::failpoints::PointStatus>",
+    );
     let timestamp = "crate::api::Answer<crate::percolator::Timestamp>";
     let service = Service::builder()
         .package("labrys.store")
         .name("Node")
         .comment("The service of one node; see `labrys_store::api`.")
-        .method(method("ask", "Ask", "crate::api::TimedRequest", "crate::client::logic::Reply").build())
+        .method(
+            method("ask", "Ask", "crate::api::TimedRequest", "crate::client::logic::Reply").build(),
+        )
         .method(watch.server_streaming().build())
         .method(deliver.client_streaming().build())
         .method(method("status", "Status", "Option<u64>", "crate::api::NodeStatus").build())
-        .method(method("take_snapshot", "TakeSnapshot", "bool", "crate::api::SnapshotTaken").build())
+        .method(
+            method("take_snapshot", "TakeSnapshot", "bool", "crate::api::SnapshotTaken").build(),
+        )
         .method(method("timestamps", "Timestamps", "u32", timestamp).build())
         .method(method("failpoints", "Failpoints", failpoints.0, failpoints.1).build());
     let page = "crate::api::Answer<crate::percolator::Page>";
@@ -39,7 +46,8 @@ fn main() {
 
 fn services_of_etcd() -> [Service; 6] {
     let method = |name: &str, route: &str, request: &str, reply: &str| {
-        let [request, reply] = [request, reply].map(|message| format!("crate::api::etcd::{message}"));
+        let [request, reply] =
+            [request, reply].map(|message| format!("crate::api::etcd::{message}"));
         method(name, route, &request, &reply).codec_path("tonic_prost::ProstCodec")
     };
     let service = |package: &str, name: &str, methods: Vec<MethodBuilder>| {
@@ -53,15 +61,21 @@ fn services_of_etcd() -> [Service; 6] {
         method("txn", "Txn", "TxnRequest", "TxnResponse"),
         method("compact", "Compact", "CompactionRequest", "HeaderResponse"),
     ];
-    let watch =
-        method("watch", "Watch", "WatchRequest", "WatchResponse").client_streaming().server_streaming();
+    let watch = method("watch", "Watch", "WatchRequest", "WatchResponse")
+        .client_streaming()
+        .server_streaming();
     let lease = vec![
         method("grant", "LeaseGrant", "LeaseGrantRequest", "LeaseResponse"),
         method("revoke", "LeaseRevoke", "LeaseReference", "HeaderResponse"),
         method("keep_alive", "LeaseKeepAlive", "LeaseReference", "LeaseResponse")
             .client_streaming()
             .server_streaming(),
-        method("time_to_live", "LeaseTimeToLive", "LeaseTimeToLiveRequest", "LeaseTimeToLiveResponse"),
+        method(
+            "time_to_live",
+            "LeaseTimeToLive",
+            "LeaseTimeToLiveRequest",
+            "LeaseTimeToLiveResponse",
+        ),
         method("list", "LeaseLeases", "Empty", "LeaseLeasesResponse"),
     ];
     let members = method("member_list", "MemberList", "MemberListRequest", "MemberListResponse");

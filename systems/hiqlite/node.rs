@@ -1,4 +1,5 @@
-//! A Hiqlite node that exposes the library's `Client` over HTTP. It is configured by the library's `HQL_*` variables.
+//! A Hiqlite node that exposes the library's `Client` over HTTP. It is configured by the library's
+//! `HQL_*` variables.
 //!
 //! Arguments: the address to listen on, and Raft's heartbeat interval in milliseconds.
 
@@ -61,7 +62,9 @@ async fn call(client: &'static Client, method: String, body: Value) -> Result<Va
             };
             json!(rows.iter_mut().map(|row| row.get("value")).collect::<Vec<Option<String>>>())
         }
-        "counter_add" => json!(client.counter_add(Cache, text(&body[0]), body[1].as_i64().unwrap()).await?),
+        "counter_add" => {
+            json!(client.counter_add(Cache, text(&body[0]), body[1].as_i64().unwrap()).await?)
+        }
         "lock" => {
             let (key, owner) = (text(&body[0]), text(&body[1]));
             LOCKS.lock().unwrap().insert(owner.clone(), None);
@@ -96,11 +99,13 @@ async fn serve(
 
 async fn leads(Path(group): Path<String>) -> StatusCode {
     let Some(client) = CLIENT.get() else { return StatusCode::SERVICE_UNAVAILABLE };
-    let metrics = if group == "cache" { client.metrics_cache().await } else { client.metrics_db().await };
+    let metrics =
+        if group == "cache" { client.metrics_cache().await } else { client.metrics_db().await };
     if metrics.unwrap().state.is_leader() { StatusCode::OK } else { StatusCode::NOT_FOUND }
 }
 
-/// Exits once Raft has stopped after a fatal error, in place of the liveness probe that Hiqlite's README configures.
+/// Exits once Raft has stopped after a fatal error, in place of the liveness probe that Hiqlite's
+/// README configures.
 async fn watch(client: &Client) {
     loop {
         for metrics in [client.metrics_db().await, client.metrics_cache().await] {
@@ -118,7 +123,9 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     tracing_subscriber::fmt::init();
     let arguments: Vec<String> = std::env::args().collect();
     let router = Router::new().route("/{method}", post(serve)).route("/leads/{group}", get(leads));
-    tokio::spawn(axum::serve(tokio::net::TcpListener::bind(&arguments[1]).await?, router).into_future());
+    tokio::spawn(
+        axum::serve(tokio::net::TcpListener::bind(&arguments[1]).await?, router).into_future(),
+    );
 
     let mut config = NodeConfig::from_env();
     let raft = &mut config.raft_config;

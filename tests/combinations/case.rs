@@ -18,7 +18,8 @@ use crate::table::{Detection, Subject};
 use crate::user::{Complaint, Excuses, User, Words, code_of, words};
 use crate::writers::Style;
 
-/// Attempts to generate a history with the wanted verdict. After the first tenth, it need not be a telling one.
+/// Attempts to generate a history with the wanted verdict. After the first tenth, it need not be a
+/// telling one.
 const ATTEMPTS: usize = 3_000;
 
 /// What a test has covered and found.
@@ -60,15 +61,16 @@ fn draw(subject: &Subject, start: Start, is_valid: bool, seed: Seed) -> Draw {
     draw.keys = draw.pick(Keys::ALL);
     // Some formats can hold only integers, and no timeouts.
     if draw.chance(0.8) {
-        (draw.key_shape, draw.value_shape) = (draw.pick(subject.key_shapes), draw.pick(subject.value_shapes));
+        (draw.key_shape, draw.value_shape) =
+            (draw.pick(subject.key_shapes), draw.pick(subject.value_shapes));
         (draw.has_failures, draw.has_timeouts) = (draw.chance(0.6), draw.chance(0.6));
     }
     draw.repeats_values = draw.chance(0.5);
     draw
 }
 
-/// Returns whether each function succeeded at least once and some result can show an update, as Labrys requires. Labrys also counts
-/// rejections and versions as results.
+/// Returns whether each function succeeded at least once and some result can show an update, as
+/// Labrys requires. Labrys also counts rejections and versions as results.
 fn is_complete(history: &History, model: ModelId, start: Start) -> bool {
     let operations = &history.operations;
     let has_succeeded =
@@ -76,12 +78,13 @@ fn is_complete(history: &History, model: ModelId, start: Start) -> bool {
     let accesses: Vec<Access> =
         operations.iter().flat_map(|operation| Access::all_of(operation, model)).collect();
     // A store that drops everything stays empty too.
-    let leaves_empty =
-        |update: &Access| start.is_empty() && matches!(update.operation.call.f, "delete" | "remove");
+    let leaves_empty = |update: &Access| {
+        start.is_empty() && matches!(update.operation.call.f, "delete" | "remove")
+    };
     operations.iter().all(|operation| has_succeeded(operation.call.f))
-        && accesses
-            .iter()
-            .any(|result| accesses.iter().any(|update| result.can_show(update) && !leaves_empty(update)))
+        && accesses.iter().any(|result| {
+            accesses.iter().any(|update| result.can_show(update) && !leaves_empty(update))
+        })
 }
 
 /// What an operation, or a step of it, does with one key.
@@ -114,7 +117,9 @@ impl<'h> Access<'h> {
         }
         let (updates, observes) = match model.declaration().function(call.f).unwrap().mode {
             Mode::Read => (false, true),
-            Mode::Write => (true, outcome.result().is_some_and(|it| !it.is_nil() && *it != call.argument)),
+            Mode::Write => {
+                (true, outcome.result().is_some_and(|it| !it.is_nil() && *it != call.argument))
+            }
             Mode::ReadWrite => (outcome.result() != Some(&Data::Nil), true),
         };
         vec![access(call.key.as_ref(), updates, observes)]
@@ -122,8 +127,10 @@ impl<'h> Access<'h> {
 
     fn can_show(&self, update: &Access) -> bool {
         let Operation { call, outcome, .. } = self.operation;
-        let is_range = call.f == "list" || call.field("prefix").or(call.field("range_end")).is_some();
-        let has_found_keys = is_range && outcome.result().is_some_and(|found| !found.items().is_empty());
+        let is_range =
+            call.f == "list" || call.field("prefix").or(call.field("range_end")).is_some();
+        let has_found_keys =
+            is_range && outcome.result().is_some_and(|found| !found.items().is_empty());
         self.observes
             && update.updates
             && (self.key == update.key || has_found_keys)
@@ -132,19 +139,22 @@ impl<'h> Access<'h> {
     }
 }
 
-/// Returns whether two keys use one lease, as they may with that of the initial state. Labrys refuses such a history.
+/// Returns whether two keys use one lease, as they may with that of the initial state. Labrys
+/// refuses such a history.
 fn has_shared_lease(history: &History) -> bool {
     let calls = history.operations.iter().map(|operation| &operation.call);
     let uses = calls.filter(|call| !matches!(call.f, "grant" | "read"));
-    let uses: Vec<_> =
-        uses.map(|call| (call.argument.items().first().unwrap_or(&call.argument), &call.key)).collect();
+    let uses: Vec<_> = uses
+        .map(|call| (call.argument.items().first().unwrap_or(&call.argument), &call.key))
+        .collect();
     uses.iter().any(|(lease, key)| uses.iter().any(|(same, other)| lease == same && key != other))
 }
 
 /// Makes each read of an absent key fail with `not-found`, which means the same.
 fn report_absence_as_error(history: &mut History) {
     for operation in &mut history.operations {
-        if matches!(operation.call.f, "read" | "get") && operation.outcome == Outcome::of(Data::Nil) {
+        if matches!(operation.call.f, "read" | "get") && operation.outcome == Outcome::of(Data::Nil)
+        {
             operation.outcome = Outcome::NOT_FOUND;
             // The oracle does not know this spelling.
             history.oracle = None;
@@ -155,7 +165,8 @@ fn report_absence_as_error(history: &mut History) {
 /// Returns the exit code of `labrys check` for a file with `text`.
 pub fn exit_code(text: &str, spec: &CheckSpec) -> i32 {
     let Ok(read) = read_bytes(text.as_bytes(), "history", &spec.read) else { return USAGE };
-    let verdict = labrys_checker::check(&read.history.timed_from_start(), spec, &Context::default());
+    let verdict =
+        labrys_checker::check(&read.history.timed_from_start(), spec, &Context::default());
     verdict.map_or(USAGE, |verdict| match verdict.validity {
         Validity::Valid => 0,
         Validity::Invalid => INVALID,
@@ -189,7 +200,8 @@ impl<'s> Case<'s> {
             }
         }
         let failure = format!(
-            "FAILED {origin}: the generator found no history with the start {start:?} and validity {is_valid}\n"
+            "FAILED {origin}: the generator found no history with the start {start:?} and \
+             validity {is_valid}\n"
         );
         results.failures.push(failure);
         None
@@ -235,7 +247,11 @@ impl<'s> Case<'s> {
     }
 
     pub fn expected_code(&self, style: Style) -> i32 {
-        if self.subject.needs_times && !style.has_times() { USAGE } else { code_of(self.history.is_valid) }
+        if self.subject.needs_times && !style.has_times() {
+            USAGE
+        } else {
+            code_of(self.history.is_valid)
+        }
     }
 
     /// Gives `files` to a user. If the user complains, keeps them and records the failure.
@@ -246,8 +262,9 @@ impl<'s> Case<'s> {
         let Err(complaint) = result else { return };
         let is_named = |path: &String| complaint.contains(path.split('/').next().unwrap());
         let texts = files.iter().filter(|(path, _)| is_named(path));
-        let texts = texts
-            .filter_map(|(path, content)| Some(format!("--- {path}\n{}", str::from_utf8(content).ok()?)));
+        let texts = texts.filter_map(|(path, content)| {
+            Some(format!("--- {path}\n{}", str::from_utf8(content).ok()?))
+        });
         let origin = &self.origin;
         let texts = texts.collect::<String>();
         let directory = user.directory.keep();
@@ -290,8 +307,9 @@ impl<'s> Case<'s> {
         }
     }
 
-    /// Writes the history in every style that can hold it, and checks it with options that leave nothing open. This calls the functions
-    /// that `labrys check` calls, because starting the program takes twenty times as long as the check.
+    /// Writes the history in every style that can hold it, and checks it with options that leave
+    /// nothing open. This calls the functions that `labrys check` calls, because starting the
+    /// program takes twenty times as long as the check.
     pub fn check_in_every_style(&mut self) {
         self.cover_history();
         for style in self.styles() {
@@ -301,7 +319,8 @@ impl<'s> Case<'s> {
             let text = style.text(&style.records(&self.history.operations));
             let code = self.expected_code(style);
             if exit_code(&text, &spec) != code {
-                let arguments = shlex::split(&format!("{path} {}", spec.arguments().join(" "))).unwrap();
+                let arguments =
+                    shlex::split(&format!("{path} {}", spec.arguments().join(" "))).unwrap();
                 return self.try_with(&Files::from([(path, text.into())]), |user| {
                     let answer = user.check(arguments);
                     answer.expect_code(code)?;
@@ -331,12 +350,13 @@ impl<'s> Case<'s> {
         }
     }
 
-    /// Writes the history with some habit, checks it with few options, and follows Labrys's advice to the verdict.
+    /// Writes the history with some habit, checks it with few options, and follows Labrys's advice
+    /// to the verdict.
     pub fn check_as_a_user_has_it(&mut self) {
         let (style, layout, quirk) = self.habits();
         let records = style.records(&self.history.operations);
-        let (files, mut arguments) =
-            layout.files(style, &quirk.into_iter().fold(records, |records, quirk| quirk.apply(records)));
+        let (files, mut arguments) = layout
+            .files(style, &quirk.into_iter().fold(records, |records, quirk| quirk.apply(records)));
         self.cover("layout", layout);
         self.cover("quirk", quirk);
         let mut excuses = Excuses::default();
@@ -346,7 +366,10 @@ impl<'s> Case<'s> {
         }
         arguments.extend(self.level_option());
         // Nothing else in these histories shows that their last reads are final.
-        if matches!(self.subject.model, ModelId::SetFull | ModelId::RecordAppend | ModelId::TotalQueue) {
+        if matches!(
+            self.subject.model,
+            ModelId::SetFull | ModelId::RecordAppend | ModelId::TotalQueue
+        ) {
             arguments.push("--finished".to_owned());
         }
         self.state_model(&mut arguments, &mut excuses);
@@ -369,7 +392,9 @@ impl<'s> Case<'s> {
 
     /// Names the model, or leaves it to detection if the table allows that.
     fn state_model(&mut self, arguments: &mut Words, excuses: &mut Excuses) {
-        let has = |functions: &[&str]| functions.iter().all(|f| self.any(|operation| operation.call.f == *f));
+        let has = |functions: &[&str]| {
+            functions.iter().all(|f| self.any(|operation| operation.call.f == *f))
+        };
         let is_detected = match self.subject.detection {
             Detection::By(functions) | Detection::Proposed(functions) => has(functions),
             Detection::Never => false,
@@ -384,7 +409,9 @@ impl<'s> Case<'s> {
 
     fn state_initial(&self, style: Style, arguments: &mut Words, excuses: &mut Excuses) {
         match self.draw.start {
-            Start::Empty | Start::Given | Start::Unknown => arguments.extend(self.initial_option(style)),
+            Start::Empty | Start::Given | Start::Unknown => {
+                arguments.extend(self.initial_option(style))
+            }
             Start::Unstated | Start::Forgotten if self.history.depends_on_initial => {
                 excuses.readings.push(self.initial_option(style));
             }
@@ -393,7 +420,9 @@ impl<'s> Case<'s> {
         // For Knossos, a read of nil matches any state.
         let is_nil_step = |step: &Data| matches!(step.items(), [Data::Name("r"), _, Data::Nil]);
         let has_nil = |result: &Data| result.is_nil() || result.items().iter().any(is_nil_step);
-        if style.is_jepsen() && self.any(|operation| operation.outcome.result().is_some_and(has_nil)) {
+        if style.is_jepsen()
+            && self.any(|operation| operation.outcome.result().is_some_and(has_nil))
+        {
             excuses.readings.push(words(&["--nil-read", "absent"]));
         }
     }
@@ -402,8 +431,11 @@ impl<'s> Case<'s> {
         let is_pair = |operation: &Operation| {
             // A client may choose the key of a read after invoking it.
             let is_read = ["read", "get"].contains(&operation.call.f);
-            let result =
-                if is_read || style == Style::EdnCompletions { operation.outcome.result() } else { None };
+            let result = if is_read || style == Style::EdnCompletions {
+                operation.outcome.result()
+            } else {
+                None
+            };
             is_read && result.is_none()
                 || matches!(result.unwrap_or(&operation.call.argument).items(), [key, _] if !key.is_nil())
         };
@@ -425,7 +457,8 @@ impl<'s> Case<'s> {
         let (files, paths) =
             Layout::File.files(Style::Native, &Style::Native.records(&self.history.operations));
         let arguments =
-            [paths, self.model_option(), self.level_option(), words(&["--initial", initial])].concat();
+            [paths, self.model_option(), self.level_option(), words(&["--initial", initial])]
+                .concat();
         self.try_with(&files, |user| {
             let answer = user.check(arguments);
             answer.expect_code(USAGE)?;

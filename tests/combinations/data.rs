@@ -68,7 +68,8 @@ impl Data {
             Data::Name(name) => format!(":{name}"),
             Data::List(items) => format!("[{}]", join(items.iter().map(Data::edn), " ")),
             Data::Map(entries) => {
-                let entries = entries.iter().map(|(key, value)| format!("{} {}", key.edn(), value.edn()));
+                let entries =
+                    entries.iter().map(|(key, value)| format!("{} {}", key.edn(), value.edn()));
                 format!("{{{}}}", join(entries, ", "))
             }
             Data::Bool(_) | Data::Int(_) | Data::Text(_) => self.json(),
@@ -84,14 +85,16 @@ impl Data {
             Data::Name(name) => format!("{name:?}"),
             Data::List(items) => format!("[{}]", join(items.iter().map(Data::json), ",")),
             Data::Map(entries) => {
-                let entries =
-                    entries.iter().map(|(key, value)| format!("{:?}:{}", key.plain(), value.json()));
+                let entries = entries
+                    .iter()
+                    .map(|(key, value)| format!("{:?}:{}", key.plain(), value.json()));
                 format!("{{{}}}", join(entries, ","))
             }
         }
     }
 
-    /// Returns JSON, except that a string has no quotes and nil is empty, as in the cell of a table.
+    /// Returns JSON, except that a string has no quotes and nil is empty, as in the cell of a
+    /// table.
     pub fn plain(&self) -> String {
         match self {
             Data::Nil => String::new(),
@@ -111,7 +114,8 @@ pub fn join(parts: impl IntoIterator<Item = String>, separator: &str) -> String 
 pub enum Shape {
     Integer,
     Text,
-    /// A pair that begins with a string. A reader could mistake it for `[key value]`, and a list of them for a transaction.
+    /// A pair that begins with a string. A reader could mistake it for `[key value]`, and a list of
+    /// them for a transaction.
     Pair,
     Map,
 }
@@ -126,7 +130,8 @@ impl Shape {
     /// The length of a value of the shape `Text`.
     pub const TEXT_LENGTH: usize = 3;
 
-    /// Returns the value with this number, which must be below 100. Values are ordered as their numbers are.
+    /// Returns the value with this number, which must be below 100. Values are ordered as their
+    /// numbers are.
     pub fn value(self, number: usize) -> Data {
         let integer = Data::count(number);
         let text = Data::Text(format!("v{number:02}"));
@@ -134,7 +139,9 @@ impl Shape {
             Shape::Integer => integer,
             Shape::Text => text,
             Shape::Pair => Data::list([text, integer]),
-            Shape::Map => Data::record([("id", integer), ("tags", Data::list([Data::list([text])]))]),
+            Shape::Map => {
+                Data::record([("id", integer), ("tags", Data::list([Data::list([text])]))])
+            }
         }
     }
 

@@ -1,4 +1,5 @@
-//! What users' programs do to a history besides choosing a format: they name things their own way, and spread it over files.
+//! What users' programs do to a history besides choosing a format: they name things their own way,
+//! and spread it over files.
 
 use std::collections::BTreeMap;
 use std::io::Write as _;
@@ -10,7 +11,8 @@ use crate::data::Data;
 use crate::history::{History, Outcome};
 use crate::writers::{Record, Style, renamed};
 
-/// A peculiarity of the records. Labrys must ask about it, and propose the option that deals with it.
+/// A peculiarity of the records. Labrys must ask about it, and propose the option that deals with
+/// it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Quirk {
     OwnFieldNames,
@@ -64,14 +66,18 @@ impl Quirk {
         match self {
             Quirk::OwnFieldNames | Quirk::TraceIds => style.has_intervals() || has_events,
             Quirk::OwnStatus => {
-                style.has_intervals() && operations().any(|operation| operation.outcome == Outcome::Unknown)
+                style.has_intervals()
+                    && operations().any(|operation| operation.outcome == Outcome::Unknown)
             }
             Quirk::Durations => style.has_intervals(),
-            Quirk::OwnFunction => has_events && operations().any(|operation| operation.call.f == "read"),
+            Quirk::OwnFunction => {
+                has_events && operations().any(|operation| operation.call.f == "read")
+            }
             // The file must spell some number in both ways.
             Quirk::NumbersAsText => {
-                let is_written =
-                    |number: &Data| operations().any(|operation| operation.call.argument == *number);
+                let is_written = |number: &Data| {
+                    operations().any(|operation| operation.call.argument == *number)
+                };
                 matches!(style, Style::JsonOperations | Style::JsonLinesOperations)
                     && operations()
                         .filter_map(|operation| operation.outcome.result())
@@ -101,24 +107,25 @@ impl Quirk {
                 ];
                 return renamed(records, &names);
             }
-            Quirk::TraceIds => {
-                records.iter_mut().for_each(|record| record.fields.push(("trace_id", Data::text("f00d"))))
-            }
-            Quirk::OwnStatus => {
-                replace("status", &|_, old| (*old == Data::Name("timeout")).then_some(Data::Name("reset")))
-            }
+            Quirk::TraceIds => records
+                .iter_mut()
+                .for_each(|record| record.fields.push(("trace_id", Data::text("f00d")))),
+            Quirk::OwnStatus => replace("status", &|_, old| {
+                (*old == Data::Name("timeout")).then_some(Data::Name("reset"))
+            }),
             Quirk::Durations => {
                 replace("end", &|record, end| {
-                    (!end.is_nil()).then(|| Data::Int(end.int() - record.get("start").unwrap().int()))
+                    (!end.is_nil())
+                        .then(|| Data::Int(end.int() - record.get("start").unwrap().int()))
                 });
                 return renamed(records, &[("start", "start_ns"), ("end", "duration")]);
             }
             Quirk::OwnFunction => {
                 replace("f", &|_, old| (*old == Data::Name("read")).then_some(Data::Name("fetch")))
             }
-            Quirk::NumbersAsText => {
-                replace("result", &|_, old| matches!(old, Data::Int(_)).then(|| Data::Text(old.plain())))
-            }
+            Quirk::NumbersAsText => replace("result", &|_, old| {
+                matches!(old, Data::Int(_)).then(|| Data::Text(old.plain()))
+            }),
             Quirk::LinesByClient => records.sort_by_key(|record| record.process),
         }
         records
@@ -183,7 +190,8 @@ impl Layout {
         let part = |name: String, records: &[Record]| {
             (format!("{name}.{extension}"), style.text(records).into_bytes())
         };
-        // Every run directory has the history in a second format, and the verdict of Jepsen's own checker.
+        // Every run directory has the history in a second format, and the verdict of Jepsen's own
+        // checker.
         let run = |directory: &str, others: Vec<(&str, Vec<u8>)>| -> Files {
             let common = [
                 ("history.txt", Style::HistoryTxt.text(records).into()),
@@ -203,7 +211,9 @@ impl Layout {
                 let mut records = records.to_vec();
                 records.sort_by_key(|record| record.process);
                 let clients = records.chunk_by(|a, b| a.process == b.process);
-                clients.map(|records| part(format!("logs/client-{}", records[0].process), records)).collect()
+                clients
+                    .map(|records| part(format!("logs/client-{}", records[0].process), records))
+                    .collect()
             }
             Layout::Rotated => {
                 let (first, second) = records.split_at(records.len() / 2);

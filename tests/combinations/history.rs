@@ -87,15 +87,18 @@ pub struct History {
     pub operations: Vec<Operation>,
     /// The argument of `--initial` that describes the state before the first operation.
     pub initial: Data,
-    /// The verdict. If the start is [hidden](Start::is_hidden), it says whether any initial state explains the history.
+    /// The verdict. If the start is [hidden](Start::is_hidden), it says whether any initial state
+    /// explains the history.
     pub is_valid: bool,
     /// Whether the history may be invalid from an empty state, but valid from another one.
     pub depends_on_initial: bool,
     /// Whether the verdict depends on the order of operations of different processes.
     pub needs_real_time: bool,
-    /// Whether a checker that is nearly right could get this history wrong. Such histories are preferred.
+    /// Whether a checker that is nearly right could get this history wrong. Such histories are
+    /// preferred.
     pub is_telling: bool,
-    /// Returns whether other operations are valid from the same initial state. `None` if the generator cannot decide that.
+    /// Returns whether other operations are valid from the same initial state. `None` if the
+    /// generator cannot decide that.
     pub oracle: Option<Box<dyn Fn(&[Operation]) -> bool>>,
 }
 
@@ -144,7 +147,8 @@ impl Keys {
 /// The choices for one history, and the source of all further ones.
 pub struct Draw {
     pub rng: Rng,
-    /// The verdict that is wanted. A generator may return a history with the other one, which is then discarded.
+    /// The verdict that is wanted. A generator may return a history with the other one, which is
+    /// then discarded.
     pub is_valid: bool,
     pub start: Start,
     pub keys: Keys,
@@ -178,8 +182,9 @@ impl Draw {
         self.value_shape.value(number)
     }
 
-    /// Returns a value for the initial state. If the user forgot to mention that state, no operation writes the value too: Labrys
-    /// does not consider the value of a failed write to be a plausible initial value.
+    /// Returns a value for the initial state. If the user forgot to mention that state, no
+    /// operation writes the value too: Labrys does not consider the value of a failed write to be a
+    /// plausible initial value.
     pub fn old_value(&mut self) -> Data {
         if self.start == Start::Forgotten {
             self.drawn += 1;
@@ -220,7 +225,8 @@ impl Draw {
     }
 }
 
-/// Gives operations their processes and times, so that they can take effect in the order in which they are added.
+/// Gives operations their processes and times, so that they can take effect in the order in which
+/// they are added.
 #[derive(Default)]
 pub struct Timeline {
     pub operations: Vec<Operation>,
@@ -236,11 +242,13 @@ impl Timeline {
         self.operations.iter().rfind(|operation| operation.process == process)
     }
 
-    /// Returns one of the first processes that can make the next call. As in Jepsen, a process ends with an unknown outcome.
+    /// Returns one of the first processes that can make the next call. As in Jepsen, a process ends
+    /// with an unknown outcome.
     pub fn idle_process(&self, draw: &mut Draw) -> usize {
         let is_idle = |process: &usize| {
-            self.last_of(*process)
-                .is_none_or(|last| last.outcome != Outcome::Unknown && last.end < Some(self.now() - 200))
+            self.last_of(*process).is_none_or(|last| {
+                last.outcome != Outcome::Unknown && last.end < Some(self.now() - 200)
+            })
         };
         (0..).filter(is_idle).nth(draw.below(2)).unwrap()
     }
@@ -258,7 +266,8 @@ impl Timeline {
         }
     }
 
-    /// Adds an operation that begins after all others have ended. No operation may be pushed after it.
+    /// Adds an operation that begins after all others have ended. No operation may be pushed after
+    /// it.
     pub fn push_last(&mut self, process: usize, call: Call, outcome: Outcome) {
         let start = self.now() + 1_000;
         self.add(process, start, start + 100, call, outcome);

@@ -1,4 +1,5 @@
-//! Histories of linearizable objects: a simulated system that may have a bug, and an oracle that tries every order.
+//! Histories of linearizable objects: a simulated system that may have a bug, and an oracle that
+//! tries every order.
 
 use crate::data::Data;
 use crate::history::{Call, Draw, History, Operation, Outcome, Start, Timeline};
@@ -8,7 +9,8 @@ pub trait Object: Clone + 'static {
     /// Whether one object holds all keys. Otherwise each key is an independent object.
     const HOLDS_KEYS: bool = false;
 
-    /// Functions that return a new ID first, and matter only to the calls whose argument starts with it.
+    /// Functions that return a new ID first, and matter only to the calls whose argument starts
+    /// with it.
     const RETURNING_IDS: &[&str] = &[];
 
     /// Returns the states that `--initial` does not tell from this one.
@@ -24,13 +26,16 @@ pub trait Object: Clone + 'static {
     /// Returns a call that a client might make in this state.
     fn call(&self, process: usize, draw: &mut Draw) -> Call;
 
-    /// Returns every legal outcome of `call`, with the next state. The most ordinary ones come first.
+    /// Returns every legal outcome of `call`, with the next state. The most ordinary ones come
+    /// first.
     fn answers(&self, process: usize, call: &Call) -> Vec<(Outcome, Self)>;
 
-    /// Returns this empty object with some contents, and the argument of `--initial` that describes them.
+    /// Returns this empty object with some contents, and the argument of `--initial` that describes
+    /// them.
     fn preloaded(&self, draw: &mut Draw) -> (Self, Data);
 
-    /// Returns initial states of this empty object. If any state explains `operations`, one of these must.
+    /// Returns initial states of this empty object. If any state explains `operations`, one of
+    /// these must.
     fn initial_states(&self, operations: &[&Operation]) -> Vec<Self>;
 }
 
@@ -77,8 +82,11 @@ impl<O: Object> System<O> {
         let mut by_key = Vec::new();
         let mut initial = Data::Nil;
         for key in if O::HOLDS_KEYS { vec![None] } else { draw.objects() } {
-            let (state, contents) =
-                if draw.start.is_empty() { (empty.clone(), Data::Nil) } else { empty.preloaded(draw) };
+            let (state, contents) = if draw.start.is_empty() {
+                (empty.clone(), Data::Nil)
+            } else {
+                empty.preloaded(draw)
+            };
             match &key {
                 Some(key) => by_key.push((key.clone(), contents)),
                 None => initial = contents,
@@ -136,7 +144,8 @@ impl<O: Object> System<O> {
         self.timeline.push(process, call, outcome, draw);
     }
 
-    /// Returns whether the operations on each object are linearizable from one of the states that `starts` returns for it.
+    /// Returns whether the operations on each object are linearizable from one of the states that
+    /// `starts` returns for it.
     fn is_valid_from(
         &self,
         all: &[Operation],
@@ -144,7 +153,8 @@ impl<O: Object> System<O> {
     ) -> bool {
         self.replicas.iter().all(|replica| {
             let is_relevant = |operation: &&Operation| {
-                (O::HOLDS_KEYS || operation.call.key == replica.key) && operation.outcome != Outcome::Failed
+                (O::HOLDS_KEYS || operation.call.key == replica.key)
+                    && operation.outcome != Outcome::Failed
             };
             let operations: Vec<&Operation> = all.iter().filter(is_relevant).collect();
             starts(replica, &operations).iter().any(|state| is_linearizable(state, &operations))
@@ -158,8 +168,8 @@ fn answer<O: Object>(state: &O, process: usize, call: &Call, draw: &mut Draw) ->
     answers.swap_remove(position)
 }
 
-/// Returns whether `operations` can follow `state` in some order that respects real time. Those with an unknown outcome may be
-/// left out. O(n!).
+/// Returns whether `operations` can follow `state` in some order that respects real time. Those
+/// with an unknown outcome may be left out. O(n!).
 fn is_linearizable<O: Object>(state: &O, operations: &[&Operation]) -> bool {
     if operations.iter().all(|operation| operation.outcome == Outcome::Unknown) {
         return true;
@@ -179,23 +189,30 @@ fn is_linearizable<O: Object>(state: &O, operations: &[&Operation]) -> bool {
                 rest.iter().any(|it| outcome.result().map(id) == Some(id(&it.call.argument)))
             });
         }
-        answers
-            .iter()
-            .any(|(outcome, after)| (is_unknown || *outcome == next.outcome) && is_linearizable(after, &rest))
+        answers.iter().any(|(outcome, after)| {
+            (is_unknown || *outcome == next.outcome) && is_linearizable(after, &rest)
+        })
     })
 }
 
 /// Generates a history of objects that are like `empty` when they are empty.
 pub fn generate<O: Object>(empty: O, draw: &mut Draw) -> Option<History> {
     let mut system = System::new(empty, draw);
-    // A bug need not make the history invalid. But it may leave only an implausible initial state to explain it, and Labrys does
-    // not consider those unless it is told that the state is unknown.
+    // A bug need not make the history invalid. But it may leave only an implausible initial state
+    // to explain it, and Labrys does not consider those unless it is told that the state is
+    // unknown.
     let has_bug = !draw.is_valid || draw.start != Start::Forgotten && draw.chance(0.3);
     let length = system.length(draw);
     let buggy = draw.below(length);
     for position in 0..length {
-        let bug =
-            draw.pick(&[Bug::Stale, Bug::Stale, Bug::Phantom, Bug::Lost, Bug::Repeated, Bug::FalseFailure]);
+        let bug = draw.pick(&[
+            Bug::Stale,
+            Bug::Stale,
+            Bug::Phantom,
+            Bug::Lost,
+            Bug::Repeated,
+            Bug::FalseFailure,
+        ]);
         system.serve((has_bug && position == buggy).then_some(bug), draw);
     }
     let all = &system.timeline.operations;

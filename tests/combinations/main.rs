@@ -1,5 +1,5 @@
-//! One test over all combinations: `labrys check` must agree with an independent oracle for every model and level, however the history is
-//! written down.
+//! One test over all combinations: `labrys check` must agree with an independent oracle for every
+//! model and level, however the history is written down.
 //!
 //! | module | contents |
 //! | --- | --- |
@@ -10,9 +10,9 @@
 //! | `user`, `hints` | run the commands that Labrys proposes |
 //! | `properties` | four more tests, which edit these histories and those of the corpus |
 //!
-//! `LABRYS_COMBINATIONS=N` checks N times the full number of histories; by default, about a third is checked.
-//! A failure prints a line such as `LABRYS_COMBINATION=queue/7`: the subject and the seed of its history.
-//! With that variable, only this history is checked.
+//! `LABRYS_COMBINATIONS=N` checks N times the full number of histories; by default, about a third
+//! is checked. A failure prints a line such as `LABRYS_COMBINATION=queue/7`: the subject and the
+//! seed of its history. With that variable, only this history is checked.
 
 #[path = "../common/mod.rs"]
 mod common;
@@ -50,8 +50,8 @@ use writers::Style;
 const HISTORIES_PER_MODEL: usize = 50;
 const HISTORIES_PER_LEVEL: usize = 14;
 
-/// Every history is checked in every format. One in this many is also given to the program, as a user would give it. The number is
-/// coprime to those of verdicts and of starts.
+/// Every history is checked in every format. One in this many is also given to the program, as a
+/// user would give it. The number is coprime to those of verdicts and of starts.
 const SPACING: usize = 7;
 
 /// The advice that the generated histories must provoke.
@@ -80,7 +80,8 @@ fn only() -> Option<String> {
     env::var("LABRYS_COMBINATION").ok()
 }
 
-/// Returns the seeds of the histories of `subject`: `count` of them, unless the environment says otherwise.
+/// Returns the seeds of the histories of `subject`: `count` of them, unless the environment says
+/// otherwise.
 fn seeds(subject: &Subject, count: usize) -> Range<usize> {
     match only().as_deref().map(|only| only.split_once('/').unwrap_or((only, ""))) {
         Some((name, _)) if name != subject.name() => 0..0,
@@ -89,7 +90,8 @@ fn seeds(subject: &Subject, count: usize) -> Range<usize> {
     }
 }
 
-/// Generates and checks one history of `subject`. Consecutive seeds take turns with the verdicts and the starts.
+/// Generates and checks one history of `subject`. Consecutive seeds take turns with the verdicts
+/// and the starts.
 fn check(subject: &Subject, seed: usize, results: &mut Results) {
     let name = subject.name();
     let origin = format!("LABRYS_COMBINATION={name}/{seed}");
@@ -119,8 +121,9 @@ fn check_all(histories: &[(&Subject, usize)]) -> Results {
     };
     let mut all = Results::default();
     thread::scope(|scope| {
-        let workers: Vec<_> =
-            (0..thread::available_parallelism().unwrap().get()).map(|_| scope.spawn(work)).collect();
+        let workers: Vec<_> = (0..thread::available_parallelism().unwrap().get())
+            .map(|_| scope.spawn(work))
+            .collect();
         for Results { covered, followed, failures } in
             workers.into_iter().map(|worker| worker.join().unwrap())
         {
@@ -133,7 +136,8 @@ fn check_all(histories: &[(&Subject, usize)]) -> Results {
     all
 }
 
-/// Returns the choices that were not tested with both a valid and an invalid history, and the advice that was never followed.
+/// Returns the choices that were not tested with both a valid and an invalid history, and the
+/// advice that was never followed.
 fn gaps(subjects: &[Subject], results: &Results) -> Vec<String> {
     fn labels<T: Debug>(dimension: &str, choices: impl IntoIterator<Item = T>) -> Vec<String> {
         choices.into_iter().map(|choice| label(dimension, choice)).collect()
@@ -150,7 +154,8 @@ fn gaps(subjects: &[Subject], results: &Results) -> Vec<String> {
         labels("quirk", Quirk::ALL.iter().map(Some)),
         labels("detected", [false, true]),
     ];
-    let required = choices.concat().into_iter().flat_map(|label| [(label.clone(), false), (label, true)]);
+    let required =
+        choices.concat().into_iter().flat_map(|label| [(label.clone(), false), (label, true)]);
     let uncovered = required.filter(|choice| !results.covered.contains(choice));
     let unfollowed = ADVICE.iter().filter(|advice| !results.followed.contains(**advice));
     uncovered
@@ -166,7 +171,8 @@ fn every_combination_gets_the_verdict_of_the_oracle() {
     let mut histories = Vec::new();
     for subject in &subjects {
         let count = if subject.level.is_none() { HISTORIES_PER_MODEL } else { HISTORIES_PER_LEVEL };
-        // All that the program gets are needed to provoke every piece of advice. Of the others, most wait for the night.
+        // All that the program gets are needed to provoke every piece of advice. Of the others,
+        // most wait for the night.
         let is_wanted = |seed: &usize| {
             env::var_os("LABRYS_COMBINATIONS").is_some()
                 || only.is_some()

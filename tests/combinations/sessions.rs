@@ -1,4 +1,5 @@
-//! Histories of single reads and writes, each with a planted anomaly whose effect on every session guarantee is known.
+//! Histories of single reads and writes, each with a planted anomaly whose effect on every session
+//! guarantee is known.
 
 use labrys_checker::transactions::sessions::Guarantee;
 
@@ -30,8 +31,8 @@ impl Anomaly {
         Anomaly::MutualMiss,
     ];
 
-    /// Returns the operations as process, function, key and value. The value 0 is the initial one. Every key is read in that state,
-    /// so no other initial state explains the anomaly.
+    /// Returns the operations as process, function, key and value. The value 0 is the initial one.
+    /// Every key is read in that state, so no other initial state explains the anomaly.
     fn script(self) -> &'static str {
         match self {
             Anomaly::StaleRead => "0wx1 1rx0 1rx1",
@@ -46,7 +47,8 @@ impl Anomaly {
 
     fn violates(self, guarantee: Guarantee) -> bool {
         use Anomaly::{
-            Divergence, EffectWithoutCause, MissedOwnWrite, ReadGoesBack, StaleRead, WritesOutOfOrder,
+            Divergence, EffectWithoutCause, MissedOwnWrite, ReadGoesBack, StaleRead,
+            WritesOutOfOrder,
         };
         match guarantee {
             Guarantee::MonotonicReads => matches!(self, ReadGoesBack),
@@ -54,8 +56,12 @@ impl Anomaly {
             Guarantee::MonotonicWrites => matches!(self, ReadGoesBack | WritesOutOfOrder),
             Guarantee::WritesFollowReads => matches!(self, ReadGoesBack | EffectWithoutCause),
             Guarantee::Pram => matches!(self, ReadGoesBack | MissedOwnWrite | WritesOutOfOrder),
-            Guarantee::Causal => self.violates(Guarantee::Pram) || matches!(self, EffectWithoutCause),
-            Guarantee::CausalConvergence => self.violates(Guarantee::Causal) || matches!(self, Divergence),
+            Guarantee::Causal => {
+                self.violates(Guarantee::Pram) || matches!(self, EffectWithoutCause)
+            }
+            Guarantee::CausalConvergence => {
+                self.violates(Guarantee::Causal) || matches!(self, Divergence)
+            }
             Guarantee::Sequential => !matches!(self, StaleRead),
         }
     }
@@ -73,7 +79,9 @@ pub fn generate(guarantee: Guarantee, draw: &mut Draw) -> Option<History> {
     let old = |key: usize| if is_empty { Data::Nil } else { values.value(90 + key) };
     let mut timeline = Timeline::default();
     for (position, word) in anomaly.script().split(' ').enumerate() {
-        let &[process, f, key, value] = word.as_bytes() else { panic!("{word} is not an operation") };
+        let &[process, f, key, value] = word.as_bytes() else {
+            panic!("{word} is not an operation")
+        };
         let [process, key, value] = [process - b'0', key - b'x', value - b'0'].map(usize::from);
         let value = if value == 0 { old(key) } else { values.value(value) };
         let (call, outcome) = if f == b'w' {

@@ -1,4 +1,5 @@
-//! What is tested: for each model of Labrys, its generator and the cases in which no verdict is expected.
+//! What is tested: for each model of Labrys, its generator and the cases in which no verdict is
+//! expected.
 
 use labrys_checker::ModelId;
 use labrys_checker::transactions::consistency::Level;
@@ -44,7 +45,8 @@ pub struct Subject {
 
 const EMPTY: &[Start] = &[Start::Empty, Start::Unstated];
 const KNOWN: &[Start] = &[Start::Empty, Start::Unstated, Start::Given];
-/// Unless it is told otherwise, Labrys assumes that a lock starts free: a release without an acquisition is a common bug.
+/// Unless it is told otherwise, Labrys assumes that a lock starts free: a release without an
+/// acquisition is a common bug.
 const NOT_FORGOTTEN: &[Start] = &[Start::Empty, Start::Unstated, Start::Given, Start::Unknown];
 const PRELOADED: &[Start] = &[Start::Given, Start::Unknown, Start::Forgotten];
 const NOT_GIVEN: &[Start] = &[Start::Empty, Start::Unstated, Start::Unknown, Start::Forgotten];
@@ -90,14 +92,19 @@ impl Subject {
     }
 }
 
-fn container(model: ModelId, discipline: Discipline, functions: &'static [&'static str; 2]) -> Subject {
+fn container(
+    model: ModelId,
+    discipline: Discipline,
+    functions: &'static [&'static str; 2],
+) -> Subject {
     Subject::new(model, Detection::By(functions), move |draw| {
         generate(Container::new(discipline, *functions, draw), draw)
     })
 }
 
 fn lock(model: ModelId, detection: Detection, kind: Kind) -> Subject {
-    Subject::new(model, detection, move |draw| generate(Lock::new(kind), draw)).starting(NOT_FORGOTTEN, &[])
+    Subject::new(model, detection, move |draw| generate(Lock::new(kind), draw))
+        .starting(NOT_FORGOTTEN, &[])
 }
 
 fn store(model: ModelId, detection: Detection, interface: Interface) -> Subject {
@@ -106,8 +113,9 @@ fn store(model: ModelId, detection: Detection, interface: Interface) -> Subject 
 
 /// Returns the subject for transactions at `level`, or at the default level.
 fn isolation(cells: Cells, level: Option<&'static str>) -> Subject {
-    let generate =
-        move |draw: &mut Draw| transactions::generate(cells, level.unwrap_or("strict-serializable"), draw);
+    let generate = move |draw: &mut Draw| {
+        transactions::generate(cells, level.unwrap_or("strict-serializable"), draw)
+    };
     let subject = match cells {
         Cells::Lists => Subject::new(ModelId::ListAppend, Detection::By(&["txn"]), generate)
             .starting(NOT_GIVEN, &[Start::Given]),
@@ -118,8 +126,9 @@ fn isolation(cells: Cells, level: Option<&'static str>) -> Subject {
 
 fn subject(model: ModelId) -> Subject {
     use Detection::{By, Never, Proposed};
-    let new =
-        |detection, generate: fn(&mut Draw) -> Option<History>| Subject::new(model, detection, generate);
+    let new = |detection, generate: fn(&mut Draw) -> Option<History>| {
+        Subject::new(model, detection, generate)
+    };
     match model {
         ModelId::Accounts => {
             new(By(&["read", "transfer"]), |draw| generate(Accounts::named(draw.value_shape), draw))
@@ -130,8 +139,12 @@ fn subject(model: ModelId) -> Subject {
             detection: Proposed(&["add", "remove"]),
             ..container(model, Discipline::Any, &["add", "remove"])
         },
-        ModelId::Bank => new(Never, workloads::bank).starting(PRELOADED, &[]).with_values(Shape::SCALAR),
-        ModelId::CasRegister => new(By(&["read", "cas"]), |draw| generate(Register::with_cas(), draw)),
+        ModelId::Bank => {
+            new(Never, workloads::bank).starting(PRELOADED, &[]).with_values(Shape::SCALAR)
+        }
+        ModelId::CasRegister => {
+            new(By(&["read", "cas"]), |draw| generate(Register::with_cas(), draw))
+        }
         ModelId::CausalReverse => new(Never, workloads::causal_reverse),
         ModelId::Counter => new(By(&["read", "add-and-get"]), |draw| {
             generate(Counter::with(&["add", "add-and-get", "decrement", "read", "read"]), draw)
@@ -163,22 +176,25 @@ fn subject(model: ModelId) -> Subject {
         ModelId::OrderedKv => {
             store(model, Proposed(&["put", "list"]), Interface::Ranges).with_keys(Shape::ORDERED)
         }
-        ModelId::PriorityQueue => {
-            container(model, Discipline::Least, &["insert", "remove-min"]).with_values(Shape::ORDERED)
-        }
+        ModelId::PriorityQueue => container(model, Discipline::Least, &["insert", "remove-min"])
+            .with_values(Shape::ORDERED),
         ModelId::Queue => container(model, Discipline::Oldest, &["enqueue", "dequeue"]),
         ModelId::RecordAppend => new(Never, workloads::record_append),
         ModelId::ReentrantMutex => lock(model, Never, Kind::Reentrant),
-        ModelId::Register => new(By(&["read", "write"]), |draw| generate(Register::default(), draw)),
-        ModelId::RwRegister => isolation(Cells::Registers, None),
-        ModelId::Semaphore => {
-            lock(model, Proposed(&["acquire", "release"]), Kind::Semaphore).starting(KNOWN, &[Start::Unknown])
+        ModelId::Register => {
+            new(By(&["read", "write"]), |draw| generate(Register::default(), draw))
         }
+        ModelId::RwRegister => isolation(Cells::Registers, None),
+        ModelId::Semaphore => lock(model, Proposed(&["acquire", "release"]), Kind::Semaphore)
+            .starting(KNOWN, &[Start::Unknown]),
         ModelId::SessionRegister => {
             new(Never, |draw| generate(SessionRegister::holding(Default::default()), draw))
         }
         ModelId::Set => new(By(&["add", "contains"]), |draw| {
-            generate(Set::with(&["add", "add", "remove", "contains", "read"], draw.chance(0.5)), draw)
+            generate(
+                Set::with(&["add", "add", "remove", "contains", "read"], draw.chance(0.5)),
+                draw,
+            )
         }),
         ModelId::SetFull => new(Never, workloads::set_full),
         ModelId::Stack => Subject {
@@ -201,8 +217,9 @@ pub fn models() -> Vec<Subject> {
 
 /// Returns every isolation level for both kinds of transactions, and every session guarantee.
 pub fn levels() -> Vec<Subject> {
-    let at_level =
-        |level: Level| [Cells::Lists, Cells::Registers].map(|cells| isolation(cells, Some(level.name())));
+    let at_level = |level: Level| {
+        [Cells::Lists, Cells::Registers].map(|cells| isolation(cells, Some(level.name())))
+    };
     let with_guarantee = |guarantee: Guarantee| Subject {
         level: Some(guarantee.name()),
         ..Subject::new(ModelId::Register, Detection::By(&["read", "write"]), move |draw| {

@@ -1,7 +1,8 @@
 //! Histories of transactions, and an oracle that tries every commit order.
 //!
-//! The definitions from `monotonic-atomic-view` upwards are the axioms of Biswas and Enea, "On the complexity of checking
-//! transactional consistency", OOPSLA 2019. Those of `read-uncommitted` and `read-committed` are Adya's.
+//! The definitions from `monotonic-atomic-view` upwards are the axioms of Biswas and Enea, "On the
+//! complexity of checking transactional consistency", OOPSLA 2019. Those of `read-uncommitted` and
+//! `read-committed` are Adya's.
 
 use rand::seq::SliceRandom as _;
 
@@ -39,10 +40,11 @@ enum Order {
 #[derive(Clone, Copy)]
 struct Definition(Sees, Order);
 
-/// Returns a definition that `level` implies, and one that implies `level`. They differ for the levels that Labrys decides only by
-/// such a comparison, and a history between the two is not used.
+/// Returns a definition that `level` implies, and one that implies `level`. They differ for the
+/// levels that Labrys decides only by such a comparison, and a history between the two is not used.
 fn bounds(level: &str) -> [Definition; 2] {
-    let (order, base) = match (level.strip_prefix("strong-session-"), level.strip_prefix("strong-")) {
+    let (order, base) = match (level.strip_prefix("strong-session-"), level.strip_prefix("strong-"))
+    {
         (Some(base), _) => (Order::Sessions, base),
         (None, Some(base)) => (Order::RealTime, base),
         (None, None) if level == "strict-serializable" => (Order::RealTime, "serializable"),
@@ -78,7 +80,8 @@ pub enum Cells {
 }
 
 impl Cells {
-    /// Returns which of a key's `writers` a read of the transaction `reader` shows: the correct ones, unless `is_wrong`.
+    /// Returns which of a key's `writers` a read of the transaction `reader` shows: the correct
+    /// ones, unless `is_wrong`.
     fn shown(
         self,
         writers: &[usize],
@@ -127,12 +130,15 @@ impl Database {
             .any(|step| matches!(step, KeyStep::Write(other) if *other == key))
     }
 
-    /// Returns the reads whose results are known: their positions in the transaction, their keys and the writers that they show.
+    /// Returns the reads whose results are known: their positions in the transaction, their keys
+    /// and the writers that they show.
     fn reads(&self, transaction: usize) -> impl Iterator<Item = (usize, usize, &[usize])> {
         let is_ok = self.operations[transaction].outcome.is_ok();
-        self.transactions[transaction].iter().enumerate().filter_map(move |(position, step)| match step {
-            KeyStep::Read(key, shown) if is_ok => Some((position, *key, &shown[..])),
-            KeyStep::Read(..) | KeyStep::Write(_) => None,
+        self.transactions[transaction].iter().enumerate().filter_map(move |(position, step)| {
+            match step {
+                KeyStep::Read(key, shown) if is_ok => Some((position, *key, &shown[..])),
+                KeyStep::Read(..) | KeyStep::Write(_) => None,
+            }
         })
     }
 
@@ -150,30 +156,34 @@ impl Database {
         }
     }
 
-    /// Returns whether the reads show that `second` overwrote a version of `first`. A register's write follows the
-    /// version that its transaction first read, which is the default of `--assume`.
+    /// Returns whether the reads show that `second` overwrote a version of `first`. A register's
+    /// write follows the version that its transaction first read, which is the default of
+    /// `--assume`.
     fn overwrites(&self, second: usize, first: usize) -> bool {
         match self.cells {
             Cells::Registers => {
-                let is_first_read =
-                    |position, key| self.reads(second).all(|(at, other, _)| other != key || at >= position);
+                let is_first_read = |position, key| {
+                    self.reads(second).all(|(at, other, _)| other != key || at >= position)
+                };
                 self.reads(second).any(|(position, key, shown)| {
                     shown == [first] && self.writes(second, key) && is_first_read(position, key)
                 })
             }
-            Cells::Lists => {
-                (0..self.transactions.len()).flat_map(|reader| self.reads(reader)).any(|(_, key, shown)| {
+            Cells::Lists => (0..self.transactions.len()).flat_map(|reader| self.reads(reader)).any(
+                |(_, key, shown)| {
                     let before_second = shown.split(|writer| *writer == second).next().unwrap();
                     self.writes(second, key) && before_second.contains(&first)
-                })
-            }
+                },
+            ),
         }
     }
 
-    /// Returns whether the definition holds for some choice of the transactions with unknown outcomes that committed.
+    /// Returns whether the definition holds for some choice of the transactions with unknown
+    /// outcomes that committed.
     fn satisfies(&self, definition: Definition) -> bool {
         let with = |wanted: fn(&Outcome) -> bool| {
-            (0..self.operations.len()).filter(move |number| wanted(&self.operations[*number].outcome))
+            (0..self.operations.len())
+                .filter(move |number| wanted(&self.operations[*number].outcome))
         };
         subsets(with(|outcome| *outcome == Outcome::Unknown)).into_iter().any(|lucky| {
             let committed: Vec<usize> = with(Outcome::is_ok).chain(lucky).collect();
@@ -185,8 +195,9 @@ impl Database {
     fn can_commit(&self, done: &[usize], rest: &[usize], definition: Definition) -> bool {
         let can_be_next = |&next: &usize| {
             let others: Vec<usize> = rest.iter().copied().filter(|other| *other != next).collect();
-            let waits_for =
-                |&other: &usize| self.is_ordered(other, next, definition.1) || self.overwrites(next, other);
+            let waits_for = |&other: &usize| {
+                self.is_ordered(other, next, definition.1) || self.overwrites(next, other)
+            };
             !others.iter().any(waits_for)
                 && self.reads_are_legal(next, done, definition)
                 && self.can_commit(&[done, &[next]].concat(), &others, definition)
@@ -203,7 +214,9 @@ impl Database {
         self.reads(reader).all(|(position, key, shown)| {
             let is_hidden = |writer: usize| match self.cells {
                 Cells::Lists => false,
-                Cells::Registers => shown.iter().any(|last| *last == reader || rank(*last) > rank(writer)),
+                Cells::Registers => {
+                    shown.iter().any(|last| *last == reader || rank(*last) > rank(writer))
+                }
             };
             let is_missed = |&writer: &usize| {
                 self.writes(writer, key)
@@ -216,7 +229,8 @@ impl Database {
         })
     }
 
-    /// Returns whether the step at `position` in `reader` must see `writer`, which is one of `earlier`.
+    /// Returns whether the step at `position` in `reader` must see `writer`, which is one of
+    /// `earlier`.
     fn must_see(
         &self,
         reader: usize,
@@ -226,7 +240,8 @@ impl Database {
         definition: Definition,
     ) -> bool {
         let Definition(sees, order) = definition;
-        let follows = |second, first| self.reads_from(second, first) || self.is_ordered(first, second, order);
+        let follows =
+            |second, first| self.reads_from(second, first) || self.is_ordered(first, second, order);
         let conflicts = |other: usize| {
             self.transactions[reader]
                 .iter()
@@ -254,15 +269,22 @@ impl Database {
         }
     }
 
-    /// Runs `transactions` one after the other. Some reads then return an older version, or one that is not committed.
-    fn run(cells: Cells, mut transactions: Vec<Vec<KeyStep>>, keys: usize, draw: &mut Draw) -> Database {
+    /// Runs `transactions` one after the other. Some reads then return an older version, or one
+    /// that is not committed.
+    fn run(
+        cells: Cells,
+        mut transactions: Vec<Vec<KeyStep>>,
+        keys: usize,
+        draw: &mut Draw,
+    ) -> Database {
         let mut timeline = Timeline::default();
         for _ in &transactions {
             let process = timeline.idle_process(draw);
             let outcome = draw.mishap().unwrap_or(Outcome::DONE);
             timeline.push(process, Call::new("txn", Data::Nil), outcome, draw);
         }
-        let serial = Database { cells, transactions: transactions.clone(), operations: timeline.operations };
+        let serial =
+            Database { cells, transactions: transactions.clone(), operations: timeline.operations };
         let wrong = draw.pick(&[0.0, 0.3, 0.6]);
         for key in 0..keys {
             let is_installed = |writer: &usize| {
@@ -279,7 +301,13 @@ impl Database {
                     match step {
                         KeyStep::Write(other) => has_written |= *other == key,
                         KeyStep::Read(other, shown) if *other == key => {
-                            *shown = cells.shown(&writers, number, has_written, draw.chance(wrong), draw);
+                            *shown = cells.shown(
+                                &writers,
+                                number,
+                                has_written,
+                                draw.chance(wrong),
+                                draw,
+                            );
                         }
                         KeyStep::Read(..) => {}
                     }
@@ -289,8 +317,8 @@ impl Database {
         Database { transactions, ..serial }
     }
 
-    /// Returns whether the reads rule out that a value which some transaction writes was there from the start too. Otherwise values may
-    /// not be unique, and no level is defined.
+    /// Returns whether the reads rule out that a value which some transaction writes was there from
+    /// the start too. Otherwise values may not be unique, and no level is defined.
     fn shows_initial_state(&self) -> bool {
         let all = 0..self.transactions.len();
         let reads: Vec<_> = all
@@ -298,18 +326,22 @@ impl Database {
             .collect();
         reads.iter().all(|&(reader, key, shown)| {
             let is_later = |writer: &usize| {
-                self.operations.get(*writer).is_some_and(|writer| self.operations[reader].precedes(writer))
+                self.operations
+                    .get(*writer)
+                    .is_some_and(|writer| self.operations[reader].precedes(writer))
             };
             !shown.iter().any(is_later)
                 && reads.iter().any(|(_, other, shown)| *other == key && shown.is_empty())
         })
     }
 
-    /// Returns the history, or `None` if no transaction read from another: the verdict would be unknown.
+    /// Returns the history, or `None` if no transaction read from another: the verdict would be
+    /// unknown.
     fn history(mut self, keys: &[Data], is_valid: bool, draw: &Draw) -> Option<History> {
         let all = || 0..self.transactions.len();
-        let is_ok =
-            |number: usize| self.operations.get(number).is_some_and(|operation| operation.outcome.is_ok());
+        let is_ok = |number: usize| {
+            self.operations.get(number).is_some_and(|operation| operation.outcome.is_ok())
+        };
         let has_source = |reader| {
             self.reads(reader)
                 .any(|(.., shown)| shown.last().is_some_and(|last| *last != reader && is_ok(*last)))
@@ -317,7 +349,10 @@ impl Database {
         if !all().any(has_source) {
             return None;
         }
-        if !is_valid && !matches!(draw.start, Start::Empty | Start::Given) && !self.shows_initial_state() {
+        if !is_valid
+            && !matches!(draw.start, Start::Empty | Start::Given)
+            && !self.shows_initial_state()
+        {
             return None;
         }
         let old = |key: usize| (!draw.start.is_empty()).then(|| draw.value_shape.value(90 + key));
@@ -331,7 +366,9 @@ impl Database {
             }
         };
         let write = if self.cells == Cells::Lists { "append" } else { "w" };
-        for (number, (steps, operation)) in self.transactions.iter().zip(&mut self.operations).enumerate() {
+        for (number, (steps, operation)) in
+            self.transactions.iter().zip(&mut self.operations).enumerate()
+        {
             let written = |has_results: bool| {
                 Data::list(steps.iter().map(|step| {
                     let (f, key, value) = match step {
@@ -350,7 +387,10 @@ impl Database {
         }
         Some(History {
             initial: Data::Map(
-                keys.iter().enumerate().map(|(number, key)| (key.clone(), contents(number, &[]))).collect(),
+                keys.iter()
+                    .enumerate()
+                    .map(|(number, key)| (key.clone(), contents(number, &[])))
+                    .collect(),
             ),
             operations: self.operations,
             is_valid,
@@ -369,7 +409,8 @@ pub fn generate(cells: Cells, level: &str, draw: &mut Draw) -> Option<History> {
         let mut steps = Vec::new();
         for _ in 0..=draw.below(3) {
             let key = draw.below(keys.len());
-            let is_written = steps.iter().any(|step| matches!(step, KeyStep::Write(other) if *other == key));
+            let is_written =
+                steps.iter().any(|step| matches!(step, KeyStep::Write(other) if *other == key));
             steps.push(if is_written || draw.chance(0.5) {
                 KeyStep::Read(key, Vec::new())
             } else {
@@ -398,12 +439,13 @@ pub fn generate(cells: Cells, level: &str, draw: &mut Draw) -> Option<History> {
     Some(History { needs_real_time: weaker.1 == Order::RealTime, is_telling, ..history })
 }
 
-/// Generates a history in which each key is written once, and other transactions read all keys. It has a long fork if the reads do
-/// not all see prefixes of one order.
+/// Generates a history in which each key is written once, and other transactions read all keys. It
+/// has a long fork if the reads do not all see prefixes of one order.
 pub fn long_fork(draw: &mut Draw) -> Option<History> {
     let keys: Vec<Data> = (0..2 + draw.below(2)).map(|number| draw.key_shape.key(number)).collect();
     let read: Vec<KeyStep> = (0..keys.len()).map(|key| KeyStep::Read(key, Vec::new())).collect();
-    let mut transactions: Vec<Vec<KeyStep>> = (0..keys.len()).map(|key| vec![KeyStep::Write(key)]).collect();
+    let mut transactions: Vec<Vec<KeyStep>> =
+        (0..keys.len()).map(|key| vec![KeyStep::Write(key)]).collect();
     transactions.extend(vec![read; 3]);
     transactions.shuffle(&mut draw.rng);
     let database = Database::run(Cells::Registers, transactions, keys.len(), draw);

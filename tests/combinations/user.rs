@@ -1,4 +1,5 @@
-//! A user who runs `labrys check`, takes its advice, and verifies that each proposed command does what Labrys announced.
+//! A user who runs `labrys check`, takes its advice, and verifies that each proposed command does
+//! what Labrys announced.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -78,7 +79,8 @@ fn options_in(message: &str) -> Vec<Words> {
 /// A command that Labrys proposes.
 pub struct Proposal {
     pub arguments: Words,
-    /// Whether Labrys printed the whole command, and so promised that it is accepted. A single option may lead to a further question.
+    /// Whether Labrys printed the whole command, and so promised that it is accepted. A single
+    /// option may lead to a further question.
     pub is_complete: bool,
 }
 
@@ -100,14 +102,19 @@ impl Answer {
         if self.finished.code == Some(code) {
             return Ok(());
         }
-        Err(self.complaint(&format!("expected the exit code {code}, found {:?}", self.finished.code)))
+        Err(self
+            .complaint(&format!("expected the exit code {code}, found {:?}", self.finished.code)))
     }
 
-    /// Returns the arguments that select each reading of the last history, and the exit code that is announced for them.
+    /// Returns the arguments that select each reading of the last history, and the exit code that
+    /// is announced for them.
     fn readings(&self) -> Vec<(Words, i32)> {
         let readings = self.rows.last().and_then(|row| row["verdict"]["readings"].as_array());
         let reading = |reading: &Value| {
-            (arguments_of(reading["command"].as_str().unwrap()), code_of_validity(&reading["validity"]))
+            (
+                arguments_of(reading["command"].as_str().unwrap()),
+                code_of_validity(&reading["validity"]),
+            )
         };
         readings.into_iter().flatten().map(reading).collect()
     }
@@ -116,20 +123,25 @@ impl Answer {
     fn offers(&self, option: &[String]) -> bool {
         let ([flag, value], message) = (option, &self.finished.stderr) else { return false };
         let name = value.split('=').next().unwrap();
-        let mut words =
-            message.lines().next().unwrap_or_default().split(|c: char| !c.is_alphanumeric() && c != '_');
+        let mut words = message
+            .lines()
+            .next()
+            .unwrap_or_default()
+            .split(|c: char| !c.is_alphanumeric() && c != '_');
         RENAMINGS.contains(&&**flag) && message.contains(flag) && words.any(|word| word == name)
     }
 
-    /// Returns the commands that the output lists. If there are none, returns this command with each option that the output mentions.
+    /// Returns the commands that the output lists. If there are none, returns this command with
+    /// each option that the output mentions.
     pub fn proposals(&self) -> Vec<Proposal> {
         let lines = || {
             self.finished.stderr.lines().filter(|line| {
                 !["repeat", "To convert", "If only a name"].iter().any(|it| line.starts_with(it))
             })
         };
-        let commands =
-            lines().filter_map(|line| line.strip_prefix("  ").or_else(|| Some(line.split_once("run: ")?.1)));
+        let commands = lines().filter_map(|line| {
+            line.strip_prefix("  ").or_else(|| Some(line.split_once("run: ")?.1))
+        });
         let commands = commands.filter(|command| command.starts_with("labrys check "));
         let commands: Vec<Proposal> = commands
             .map(|command| Proposal { arguments: arguments_of(command), is_complete: true })
@@ -142,11 +154,15 @@ impl Answer {
             lines().flat_map(options_in).filter(|option| !given.contains(option)).collect();
         options
             .into_iter()
-            .map(|option| Proposal { arguments: self.arguments_with(&[option]), is_complete: false })
+            .map(|option| Proposal {
+                arguments: self.arguments_with(&[option]),
+                is_complete: false,
+            })
             .collect()
     }
 
-    /// Returns the arguments with `options` in place of earlier ones of the same name, unless those are repeatable.
+    /// Returns the arguments with `options` in place of earlier ones of the same name, unless those
+    /// are repeatable.
     fn arguments_with(&self, options: &[Words]) -> Words {
         let is_replaced = |old: &Words| {
             let is_repeatable = RENAMINGS.contains(&name_of(old));
@@ -158,7 +174,8 @@ impl Answer {
     }
 }
 
-/// The options that Labrys may ask for before it gives a verdict, each with the value that is true of the history.
+/// The options that Labrys may ask for before it gives a verdict, each with the value that is true
+/// of the history.
 #[derive(Default)]
 pub struct Excuses {
     /// The options that settle an unknown verdict with several readings.
@@ -187,10 +204,15 @@ impl User {
 
     pub fn check(&self, arguments: Words) -> Answer {
         let finished = finish(labrys(self.directory.path(), "check --json").args(&arguments));
-        Answer { arguments, rows: serde_json::from_str(&finished.stdout).unwrap_or_default(), finished }
+        Answer {
+            arguments,
+            rows: serde_json::from_str(&finished.stdout).unwrap_or_default(),
+            finished,
+        }
     }
 
-    /// Checks a history and answers Labrys's questions until there is a verdict, which must have the exit code `code`.
+    /// Checks a history and answers Labrys's questions until there is a verdict, which must have
+    /// the exit code `code`.
     pub fn obtain_verdict(
         &mut self,
         arguments: Words,
@@ -204,7 +226,8 @@ impl User {
                 Some(USAGE) if excuses.refusals.iter().any(|it| answer.offers(it)) => {
                     let chosen: Vec<_> =
                         excuses.refusals.iter().filter(|it| answer.offers(it)).cloned().collect();
-                    self.followed.extend(chosen.iter().map(|option| format!("refusal {}", name_of(option))));
+                    self.followed
+                        .extend(chosen.iter().map(|option| format!("refusal {}", name_of(option))));
                     chosen
                 }
                 Some(USAGE) => self.take_proposal(&answer, &excuses.refusals)?,
@@ -215,7 +238,9 @@ impl User {
             };
             // Labrys must not ask the same question twice.
             for excuses in [&mut excuses.readings, &mut excuses.refusals] {
-                excuses.retain(|excuse| options.iter().all(|option| name_of(option) != name_of(excuse)));
+                excuses.retain(|excuse| {
+                    options.iter().all(|option| name_of(option) != name_of(excuse))
+                });
             }
             answer = self.check(answer.arguments_with(&options));
         }
@@ -229,16 +254,16 @@ impl User {
         code: i32,
     ) -> Result<Vec<Words>, Complaint> {
         let readings = answer.readings();
-        let all: Vec<Vec<Words>> = readings.iter().map(|(arguments, _)| options_of(arguments)).collect();
+        let all: Vec<Vec<Words>> =
+            readings.iter().map(|(arguments, _)| options_of(arguments)).collect();
         let is_disputed = |option: &&Words| !all.iter().all(|options| options.contains(option));
         let disputed: BTreeSet<&str> =
             all.iter().flatten().filter(is_disputed).map(|option| name_of(option)).collect();
         let answers: Vec<Words> =
             excuses.iter().filter(|excuse| disputed.contains(name_of(excuse))).cloned().collect();
         if answers.is_empty() {
-            return Err(
-                answer.complaint(&format!("expected the exit code {code}, but the verdict is unknown"))
-            );
+            return Err(answer
+                .complaint(&format!("expected the exit code {code}, but the verdict is unknown")));
         }
         for (arguments, announced) in readings {
             let finished = self.check(arguments).expect_code(announced);
@@ -248,14 +273,21 @@ impl User {
         Ok(answers)
     }
 
-    /// Tries every proposal of a refusal. Returns the options of the one that is true of the history.
-    fn take_proposal(&mut self, answer: &Answer, excuses: &[Words]) -> Result<Vec<Words>, Complaint> {
+    /// Tries every proposal of a refusal. Returns the options of the one that is true of the
+    /// history.
+    fn take_proposal(
+        &mut self,
+        answer: &Answer,
+        excuses: &[Words],
+    ) -> Result<Vec<Words>, Complaint> {
         let proposals = answer.proposals();
         let given = options_of(&answer.arguments);
         let mut taken = None;
         for Proposal { arguments, is_complete } in proposals {
-            let added: Vec<Words> =
-                options_of(&arguments).into_iter().filter(|option| !given.contains(option)).collect();
+            let added: Vec<Words> = options_of(&arguments)
+                .into_iter()
+                .filter(|option| !given.contains(option))
+                .collect();
             let tried = self.check(arguments);
             let is_stuck = tried.finished.stderr == answer.finished.stderr
                 || tried.finished.stderr.starts_with("error: ");
@@ -272,9 +304,12 @@ impl User {
         }
         // A message may end with an option whose value only the user knows.
         let is_named = |excuse: &&Words| answer.finished.stderr.trim_end().ends_with(&excuse[0]);
-        let taken = taken.or_else(|| excuses.iter().find(is_named).map(|excuse| vec![excuse.clone()]));
+        let taken =
+            taken.or_else(|| excuses.iter().find(is_named).map(|excuse| vec![excuse.clone()]));
         let complaint = || {
-            answer.complaint(&format!("expected a verdict, or a refusal that proposes one of {excuses:?}"))
+            answer.complaint(&format!(
+                "expected a verdict, or a refusal that proposes one of {excuses:?}"
+            ))
         };
         let taken = taken.ok_or_else(complaint)?;
         self.followed.extend(taken.iter().map(|option| format!("refusal {}", name_of(option))));
@@ -291,9 +326,10 @@ impl User {
             .expect_code(code)
             .map_err(|complaint| format!("the command does not repeat the check: {complaint}"))?;
         self.followed.insert("repeat".to_owned());
-        for (kind, lead) in
-            [("isolation level", "the transactions satisfy: "), ("guarantee", "weaker guarantees: ")]
-        {
+        for (kind, lead) in [
+            ("isolation level", "the transactions satisfy: "),
+            ("guarantee", "weaker guarantees: "),
+        ] {
             let Some((_, names)) = lines().find_map(|line| line.split_once(lead)) else { continue };
             let level = names.split([' ', ',', ';', '.']).next().unwrap();
             let weaker = self.check(repeated.arguments_with(&[words(&["--consistency", level])]));

@@ -1,5 +1,6 @@
-//! Histories for the workload checkers. Each comes from a correct system, and ends with operations that have a planted answer: an
-//! anomaly that the checker allows, or one that it forbids whatever the initial state was.
+//! Histories for the workload checkers. Each comes from a correct system, and ends with operations
+//! that have a planted answer: an anomaly that the checker allows, or one that it forbids whatever
+//! the initial state was.
 
 use crate::data::Data;
 use crate::history::{Call, Draw, History, Operation, Outcome, Timeline};
@@ -33,7 +34,8 @@ struct Ending<'a, O> {
     draw: &'a mut Draw,
 }
 
-/// Runs a correct system with unique values, and ends each object with the operations that `ending` returns.
+/// Runs a correct system with unique values, and ends each object with the operations that `ending`
+/// returns.
 fn run<O: Object>(
     empty: O,
     draw: &mut Draw,
@@ -46,7 +48,9 @@ fn run<O: Object>(
     for (number, replica) in system.replicas.iter().enumerate() {
         let is_valid = draw.is_valid || number != broken;
         let operations = system.timeline.operations.clone();
-        for (call, outcome) in ending(Ending { states: &replica.states, is_valid, operations, draw }) {
+        for (call, outcome) in
+            ending(Ending { states: &replica.states, is_valid, operations, draw })
+        {
             system.timeline.push_last(LAST, call.on(replica.key.clone()), outcome);
         }
     }
@@ -79,40 +83,59 @@ pub fn bank(draw: &mut Draw) -> Option<History> {
 
 /// An element may appear late, but must not be lost or duplicated.
 pub fn set_full(draw: &mut Draw) -> Option<History> {
-    run(Set::with(&["add", "add", "read"], false), draw, |Ending { states, is_valid, draw, .. }| {
-        let members = &states.last().unwrap().members;
-        let last = draw.value();
-        let copies = if is_valid { 1 } else { draw.pick(&[0, 0, 2]) };
-        let all = Data::list(members.iter().cloned().chain(vec![last.clone(); copies]));
-        let last_read = if draw.chance(0.3) { final_read(all) } else { read(all) };
-        vec![update("add", &last), read(Data::list(members.clone())), last_read]
-    })
+    run(
+        Set::with(&["add", "add", "read"], false),
+        draw,
+        |Ending { states, is_valid, draw, .. }| {
+            let members = &states.last().unwrap().members;
+            let last = draw.value();
+            let copies = if is_valid { 1 } else { draw.pick(&[0, 0, 2]) };
+            let all = Data::list(members.iter().cloned().chain(vec![last.clone(); copies]));
+            let last_read = if draw.chance(0.3) { final_read(all) } else { read(all) };
+            vec![update("add", &last), read(Data::list(members.clone())), last_read]
+        },
+    )
 }
 
 /// A record may be duplicated and padded, but must not be lost.
 pub fn record_append(draw: &mut Draw) -> Option<History> {
-    run(Set::with(&["append", "append", "read"], false), draw, |Ending { states, is_valid, draw, .. }| {
-        let [first, second] = [draw.value(), draw.value()];
-        let added =
-            [first.clone(), Data::Nil, first.clone()].into_iter().chain(is_valid.then(|| second.clone()));
-        let records = states.last().unwrap().members.iter().cloned().chain(added);
-        vec![update("append", &first), update("append", &second), read(Data::list(records))]
-    })
+    run(
+        Set::with(&["append", "append", "read"], false),
+        draw,
+        |Ending { states, is_valid, draw, .. }| {
+            let [first, second] = [draw.value(), draw.value()];
+            let added = [first.clone(), Data::Nil, first.clone()]
+                .into_iter()
+                .chain(is_valid.then(|| second.clone()));
+            let records = states.last().unwrap().members.iter().cloned().chain(added);
+            vec![update("append", &first), update("append", &second), read(Data::list(records))]
+        },
+    )
 }
 
 /// A read may miss the later of two writes, but not only the earlier one.
 pub fn causal_reverse(draw: &mut Draw) -> Option<History> {
-    run(Set::with(&["write", "write", "read"], false), draw, |Ending { states, is_valid, draw, .. }| {
-        let [first, second] = [draw.value(), draw.value()];
-        let seen = states.last().unwrap().members.iter().chain([if is_valid { &first } else { &second }]);
-        vec![update("write", &first), update("write", &second), read(Data::list(seen.cloned()))]
-    })
+    run(
+        Set::with(&["write", "write", "read"], false),
+        draw,
+        |Ending { states, is_valid, draw, .. }| {
+            let [first, second] = [draw.value(), draw.value()];
+            let seen = states.last().unwrap().members.iter().chain([if is_valid {
+                &first
+            } else {
+                &second
+            }]);
+            vec![update("write", &first), update("write", &second), read(Data::list(seen.cloned()))]
+        },
+    )
 }
 
 /// A read may be stale, but a final read must have every acknowledged addition.
 pub fn eventual_counter(draw: &mut Draw) -> Option<History> {
-    let mut history =
-        run(Counter::with(&["add", "add", "read"]), draw, |Ending { states, is_valid, .. }| {
+    let mut history = run(
+        Counter::with(&["add", "add", "read"]),
+        draw,
+        |Ending { states, is_valid, .. }| {
             let total = states.last().unwrap().total;
             let last = Data::Int(if is_valid { total + 100 } else { total });
             vec![
@@ -121,11 +144,16 @@ pub fn eventual_counter(draw: &mut Draw) -> Option<History> {
                 final_read(last.clone()),
                 final_read(last),
             ]
-        })?;
-    // A read before all additions shows the initial total. Without it, a lower one would explain the loss.
+        },
+    )?;
+    // A read before all additions shows the initial total. Without it, a lower one would explain
+    // the loss.
     for (number, key) in draw.objects().into_iter().enumerate() {
-        let initial =
-            if let Data::Map(by_key) = &history.initial { &by_key[number].1 } else { &history.initial };
+        let initial = if let Data::Map(by_key) = &history.initial {
+            &by_key[number].1
+        } else {
+            &history.initial
+        };
         let (call, outcome) = read(if initial.is_nil() { Data::Int(0) } else { initial.clone() });
         let start = 100 * (number + 1);
         history.operations.insert(
@@ -152,11 +180,13 @@ pub fn total_queue(draw: &mut Draw) -> Option<History> {
         enqueues.chain(drained.into_iter().chain([Data::Nil]).map(dequeue)).collect()
     })
     .filter(|history| {
-        history.operations.iter().filter(|operation| operation.outcome == Outcome::Unknown).count() <= 2
+        history.operations.iter().filter(|operation| operation.outcome == Outcome::Unknown).count()
+            <= 2
     })
 }
 
-/// Generates increasing identifiers, and then one that is `last` if the history must be valid, and otherwise `wrong`.
+/// Generates increasing identifiers, and then one that is `last` if the history must be valid, and
+/// otherwise `wrong`.
 fn identifiers(draw: &mut Draw, last: usize, wrong: usize) -> Option<History> {
     let mut timeline = Timeline::default();
     let keys = draw.objects();
@@ -202,7 +232,12 @@ pub fn echo(draw: &mut Draw) -> Option<History> {
         };
         let mishap = if number == broken { None } else { draw.mishap() };
         let call = Call::new("echo", request).on(draw.pick(&keys));
-        timeline.push(timeline.idle_process(draw), call, mishap.unwrap_or(Outcome::of(reply)), draw);
+        timeline.push(
+            timeline.idle_process(draw),
+            call,
+            mishap.unwrap_or(Outcome::of(reply)),
+            draw,
+        );
     }
     history(timeline, Data::Nil, draw)
 }
@@ -218,7 +253,8 @@ pub fn write_skew(draw: &mut Draw) -> Option<History> {
             outcomes[1] = Outcome::DONE;
         }
         outcomes.rotate_left(draw.below(2));
-        for (row, outcome) in [[draw.value(), Data::Nil], [Data::Nil, draw.value()]].into_iter().zip(outcomes)
+        for (row, outcome) in
+            [[draw.value(), Data::Nil], [Data::Nil, draw.value()]].into_iter().zip(outcomes)
         {
             let call = Call::new("insert", Data::list(row)).on(key.clone());
             timeline.push(timeline.idle_process(draw), call, outcome, draw);

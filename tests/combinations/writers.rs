@@ -1,4 +1,5 @@
-//! Writes histories as users' programs do, in the shapes that `docs/formats.md` documents. No writer of Labrys is involved.
+//! Writes histories as users' programs do, in the shapes that `docs/formats.md` documents. No
+//! writer of Labrys is involved.
 
 use std::collections::BTreeSet;
 
@@ -61,9 +62,12 @@ impl Style {
         match format {
             Format::Edn => &[Style::Edn, Style::EdnWithKeys, Style::EdnCompletions],
             Format::JepsenLog => &[Style::HistoryTxt, Style::JepsenLog],
-            Format::Json => {
-                &[Style::ElleJson, Style::JsonEvents, Style::JsonOperations, Style::JsonLinesOperations]
-            }
+            Format::Json => &[
+                Style::ElleJson,
+                Style::JsonEvents,
+                Style::JsonOperations,
+                Style::JsonLinesOperations,
+            ],
             Format::Csv => &[Style::CsvEvents, Style::CsvOperations],
             Format::Porcupine => &[Style::PorcupineOperations, Style::PorcupineEvents],
             Format::JsonLines => &[Style::Native],
@@ -77,9 +81,10 @@ impl Style {
             Style::Edn | Style::EdnWithKeys | Style::EdnCompletions => "edn",
             Style::HistoryTxt | Style::Awdit | Style::Plume => "txt",
             Style::JepsenLog => "log",
-            Style::ElleJson | Style::JsonOperations | Style::PorcupineOperations | Style::PorcupineEvents => {
-                "json"
-            }
+            Style::ElleJson
+            | Style::JsonOperations
+            | Style::PorcupineOperations
+            | Style::PorcupineEvents => "json",
             Style::JsonEvents | Style::JsonLinesOperations | Style::Native => "jsonl",
             Style::CsvEvents | Style::CsvOperations => "csv",
         }
@@ -87,7 +92,9 @@ impl Style {
 
     /// Returns whether the file is in one of Jepsen's own formats, whose values are EDN.
     pub fn is_jepsen(self) -> bool {
-        [Format::Edn, Format::JepsenLog].into_iter().any(|format| Style::all_of(format).contains(&self))
+        [Format::Edn, Format::JepsenLog]
+            .into_iter()
+            .any(|format| Style::all_of(format).contains(&self))
     }
 
     /// Returns whether a key is written as part of the value, `[key value]`.
@@ -104,25 +111,33 @@ impl Style {
         !self.is_by_session()
             && !matches!(
                 self,
-                Style::EdnCompletions | Style::HistoryTxt | Style::JepsenLog | Style::PorcupineEvents
+                Style::EdnCompletions
+                    | Style::HistoryTxt
+                    | Style::JepsenLog
+                    | Style::PorcupineEvents
             )
     }
 
-    /// Returns whether a record is an operation with a start and an end, with the field names of `docs/formats.md`.
+    /// Returns whether a record is an operation with a start and an end, with the field names of
+    /// `docs/formats.md`.
     pub fn has_intervals(self) -> bool {
         matches!(self, Style::JsonOperations | Style::JsonLinesOperations | Style::CsvOperations)
     }
 
     pub fn can_hold(self, history: &History) -> bool {
         let any = |has: &dyn Fn(&Operation) -> bool| history.operations.iter().any(has);
-        let has_some_keys =
-            any(&|operation| operation.call.key.is_some()) && any(&|operation| operation.call.key.is_none());
+        let has_some_keys = any(&|operation| operation.call.key.is_some())
+            && any(&|operation| operation.call.key.is_none());
         if self.has_keys_in_values() && has_some_keys {
             return false;
         }
         match self {
-            Style::EdnCompletions => !history.needs_real_time && !any(&|operation| operation.end.is_none()),
-            Style::HistoryTxt | Style::JepsenLog => !any(&|operation| !extra_fields(operation).is_empty()),
+            Style::EdnCompletions => {
+                !history.needs_real_time && !any(&|operation| operation.end.is_none())
+            }
+            Style::HistoryTxt | Style::JepsenLog => {
+                !any(&|operation| !extra_fields(operation).is_empty())
+            }
             Style::Awdit | Style::Plume => {
                 let is_expressible = |operation: &Operation| {
                     let is_on_integers = |step: &Data| {
@@ -155,14 +170,17 @@ impl Style {
     pub fn records(self, operations: &[Operation]) -> Vec<Record> {
         let events = |omitted: &[&str]| {
             let mut records = events(operations, self.has_keys_in_values());
-            records.iter_mut().for_each(|record| record.fields.retain(|(name, _)| !omitted.contains(name)));
+            records
+                .iter_mut()
+                .for_each(|record| record.fields.retain(|(name, _)| !omitted.contains(name)));
             records
         };
         match self {
             Style::Edn | Style::ElleJson | Style::HistoryTxt | Style::JepsenLog => events(&[]),
             Style::EdnWithKeys | Style::JsonEvents | Style::CsvEvents => events(&["index"]),
             Style::EdnCompletions => {
-                let is_completion = |record: &Record| record.get("type") != Some(&Data::Name("invoke"));
+                let is_completion =
+                    |record: &Record| record.get("type") != Some(&Data::Name("invoke"));
                 events(&["index", "time"]).into_iter().filter(is_completion).collect()
             }
             Style::Native => renamed(events(&[]), &[("time", "time_ns"), ("type", "kind")]),
@@ -180,7 +198,9 @@ impl Style {
     pub fn text(self, records: &[Record]) -> String {
         let lines = |line: &dyn Fn(&Record) -> String| join(records.iter().map(line), "\n") + "\n";
         match self {
-            Style::Edn | Style::EdnWithKeys | Style::EdnCompletions => lines(&|record| record.map().edn()),
+            Style::Edn | Style::EdnWithKeys | Style::EdnCompletions => {
+                lines(&|record| record.map().edn())
+            }
             Style::HistoryTxt => lines(&log_line),
             Style::JepsenLog => {
                 let line = |record: &Record| format!("INFO  jepsen.util - {}", log_line(record));
@@ -189,7 +209,10 @@ impl Style {
                     lines(&line)
                 )
             }
-            Style::ElleJson | Style::JsonOperations | Style::PorcupineOperations | Style::PorcupineEvents => {
+            Style::ElleJson
+            | Style::JsonOperations
+            | Style::PorcupineOperations
+            | Style::PorcupineEvents => {
                 format!("[{}]\n", join(records.iter().map(|record| record.map().json()), ",\n "))
             }
             Style::JsonEvents | Style::JsonLinesOperations | Style::Native => {
@@ -237,7 +260,8 @@ fn ending(outcome: &Outcome) -> (&'static str, Option<Data>) {
     }
 }
 
-/// Returns the invocations and completions in order: each as its operation's position, its time, and whether it is a completion.
+/// Returns the invocations and completions in order: each as its operation's position, its time,
+/// and whether it is a completion.
 fn moments(operations: &[Operation]) -> Vec<(usize, usize, bool)> {
     let mut moments = Vec::new();
     for (position, operation) in operations.iter().enumerate() {
@@ -265,7 +289,9 @@ fn events(operations: &[Operation], has_keys_in_values: bool) -> Vec<Record> {
             ("f", Data::Name(call.f)),
         ];
         match call.key.clone() {
-            Some(key) if has_keys_in_values => fields.push(("value", Data::list([key, value.clone()]))),
+            Some(key) if has_keys_in_values => {
+                fields.push(("value", Data::list([key, value.clone()])))
+            }
             Some(key) => fields.extend([("key", key), ("value", value.clone())]),
             None => fields.push(("value", value.clone())),
         }
@@ -290,7 +316,9 @@ fn interval(operation: &Operation) -> Record {
     fields.extend([("start", time(*start)), ("end", end.map(time).unwrap_or_default())]);
     fields.extend(match outcome {
         Outcome::Ok(..) => vec![("status", Data::Name("ok"))],
-        Outcome::Rejected(error) => vec![("status", Data::Name("fail")), ("error", Data::Name(error))],
+        Outcome::Rejected(error) => {
+            vec![("status", Data::Name("fail")), ("error", Data::Name(error))]
+        }
         Outcome::Failed => vec![("status", Data::Name("aborted"))],
         Outcome::Unknown => vec![("status", Data::Name("timeout"))],
     });
@@ -306,7 +334,9 @@ fn payloads(operation: &Operation) -> [Data; 2] {
     input.push(("Value", call.argument.clone()));
     let output = match outcome {
         Outcome::Ok(result, _) => vec![("Value", result.clone().unwrap_or_default())],
-        Outcome::Rejected(error) => vec![("Status", Data::Name("fail")), ("Error", Data::Name(error))],
+        Outcome::Rejected(error) => {
+            vec![("Status", Data::Name("fail")), ("Error", Data::Name(error))]
+        }
         Outcome::Failed => vec![("Status", Data::Name("fail"))],
         Outcome::Unknown => vec![("Unknown", Data::Bool(true))],
     };
@@ -341,7 +371,8 @@ fn porcupine_events(operations: &[Operation]) -> Vec<Record> {
 }
 
 fn log_line(record: &Record) -> String {
-    let columns = ["process", "type", "f", "value", "error"].into_iter().filter_map(|name| record.get(name));
+    let columns =
+        ["process", "type", "f", "value", "error"].into_iter().filter_map(|name| record.get(name));
     join(columns.map(Data::edn), "\t")
 }
 
@@ -356,7 +387,10 @@ fn table(records: &[Record]) -> String {
         if cell.contains([',', '"']) { format!("\"{}\"", cell.replace('"', "\"\"")) } else { cell }
     };
     let row = |record: &Record| {
-        join(names.iter().map(|name| quoted(record.get(name).map(Data::plain).unwrap_or_default())), ",")
+        join(
+            names.iter().map(|name| quoted(record.get(name).map(Data::plain).unwrap_or_default())),
+            ",",
+        )
     };
     format!("{}\n{}\n", names.join(","), join(records.iter().map(row), "\n"))
 }

@@ -1,6 +1,8 @@
-//! Helpers for the end-to-end tests: running the binaries, and finding what they leave on the machine.
+//! Helpers for the end-to-end tests: running the binaries, and finding what they leave on the
+//! machine.
 //!
-//! These tests run the real binaries, many of them with real nodes. Anything that a unit test can cover belongs in a unit test instead.
+//! These tests run the real binaries, many of them with real nodes. Anything that a unit test can
+//! cover belongs in a unit test instead.
 
 #![allow(dead_code, reason = "each file uses a part of this")]
 
@@ -38,7 +40,8 @@ pub fn binary(name: &str) -> PathBuf {
     path
 }
 
-/// Serializes the tests of one process. A test that calls [`traces`] would see the processes of the others.
+/// Serializes the tests of one process. A test that calls [`traces`] would see the processes of the
+/// others.
 pub fn lock_machine() -> MutexGuard<'static, ()> {
     static MACHINE: Mutex<()> = Mutex::new(());
     MACHINE.lock().unwrap_or_else(PoisonError::into_inner)
@@ -74,17 +77,24 @@ impl Finished {
         self
     }
 
-    /// Asserts the exit code, and that the output has exactly one error message, contains all `words`, and shows no sign of a panic.
+    /// Asserts the exit code, and that the output has exactly one error message, contains all
+    /// `words`, and shows no sign of a panic.
     pub fn expect_one_clear_error(self, code: i32, words: &[&str]) -> Finished {
         let finished = self.expect_code(code).expect_words(words);
         let stderr = &finished.stderr;
-        for bad in
-            ["panicked", "backtrace", "RUST_BACKTRACE", "Error {", "called `Result::", "called `Option::"]
-        {
+        for bad in [
+            "panicked",
+            "backtrace",
+            "RUST_BACKTRACE",
+            "Error {",
+            "called `Result::",
+            "called `Option::",
+        ] {
             assert!(!stderr.contains(bad), "`{bad}` in:\n{stderr}");
         }
         let is_error = |line: &&str| {
-            line.starts_with("error: ") || line.starts_with("labrys: ") && !line.starts_with("labrys: note: ")
+            line.starts_with("error: ")
+                || line.starts_with("labrys: ") && !line.starts_with("labrys: note: ")
         };
         assert_eq!(
             stderr.lines().filter(is_error).count(),
@@ -96,13 +106,15 @@ impl Finished {
 
     /// Parses standard output as JSON.
     pub fn json(&self) -> Value {
-        serde_json::from_str(&self.stdout).unwrap_or_else(|error| panic!("no JSON: {error}\n{self:?}"))
+        serde_json::from_str(&self.stdout)
+            .unwrap_or_else(|error| panic!("no JSON: {error}\n{self:?}"))
     }
 
     /// Returns the run directory from `labrys test --json`, which must have a verdict.
     pub fn run_directory(&self) -> PathBuf {
         let json = self.json();
-        let directory = PathBuf::from(json["run_directory"].as_str().expect("the field run_directory"));
+        let directory =
+            PathBuf::from(json["run_directory"].as_str().expect("the field run_directory"));
         assert_eq!(verdict(&directory)["validity"], json["validity"]);
         directory
     }
@@ -126,7 +138,9 @@ pub fn verdict(run: &Path) -> Value {
 /// Returns the result of one checker in a verdict.
 pub fn check_of<'a>(verdict: &'a Value, name: &str) -> &'a Value {
     let mut checks = verdict["checks"].as_array().unwrap().iter();
-    checks.find(|check| check["checker"] == name).unwrap_or_else(|| panic!("no `{name}` in {verdict:#}"))
+    checks
+        .find(|check| check["checker"] == name)
+        .unwrap_or_else(|| panic!("no `{name}` in {verdict:#}"))
 }
 
 /// Returns the command for `labrys ARGUMENTS` in `directory`. `arguments` is split at whitespace.
@@ -144,11 +158,15 @@ pub fn command(program: &str, directory: &Path, arguments: &str) -> Command {
     command
 }
 
-/// Returns `command` with the default action for every signal. A background job of a shell ignores SIGINT, `nohup` ignores SIGHUP, and
-/// children inherit that.
+/// Returns `command` with the default action for every signal. A background job of a shell ignores
+/// SIGINT, `nohup` ignores SIGHUP, and children inherit that.
 pub fn with_default_signals(command: &Command) -> Command {
     let mut wrapped = Command::new("env");
-    wrapped.arg("--default-signal").arg(command.get_program()).args(command.get_args()).stdin(Stdio::null());
+    wrapped
+        .arg("--default-signal")
+        .arg(command.get_program())
+        .args(command.get_args())
+        .stdin(Stdio::null());
     for (name, value) in command.get_envs() {
         match value {
             Some(value) => wrapped.env(name, value),
@@ -204,11 +222,16 @@ pub fn children(pid: u32) -> Vec<u32> {
     let of_thread = |thread| fs::read_to_string(format!("/proc/{pid}/task/{thread}/children")).ok();
     let lists: Vec<String> =
         names_in(format!("/proc/{pid}/task")).into_iter().filter_map(of_thread).collect();
-    lists.iter().flat_map(|list| list.split_ascii_whitespace()).map(|pid| pid.parse().unwrap()).collect()
+    lists
+        .iter()
+        .flat_map(|list| list.split_ascii_whitespace())
+        .map(|pid| pid.parse().unwrap())
+        .collect()
 }
 
-/// Lists everything that a test could leak: the descendants of this process with their namespaces, and all mounts, iptables rules and
-/// links. From the first call on, this process adopts the orphans among its descendants, so that none escapes.
+/// Lists everything that a test could leak: the descendants of this process with their namespaces,
+/// and all mounts, iptables rules and links. From the first call on, this process adopts the
+/// orphans among its descendants, so that none escapes.
 pub fn traces() -> BTreeSet<String> {
     nix::sys::prctl::set_child_subreaper(true).unwrap();
     let mut traces = BTreeSet::new();
@@ -217,7 +240,8 @@ pub fn traces() -> BTreeSet<String> {
         descendants.extend(children(pid));
         let process = PathBuf::from(format!("/proc/{pid}"));
         // An orphan that has exited stays a zombie, which has no command line.
-        let command = fs::read_to_string(process.join("cmdline")).unwrap_or_default().replace('\0', " ");
+        let command =
+            fs::read_to_string(process.join("cmdline")).unwrap_or_default().replace('\0', " ");
         if command.is_empty() {
             continue;
         }
@@ -229,11 +253,15 @@ pub fn traces() -> BTreeSet<String> {
     let mounts = fs::read_to_string("/proc/self/mounts").unwrap_or_default();
     let rules = Command::new("iptables-save").stderr(Stdio::null()).output();
     let rules = rules.map(|output| Finished::from(output).stdout).unwrap_or_default();
-    for (what, text) in [("mount", mounts), ("rule", rules), ("link", names_in("/sys/class/net").join("\n"))]
+    for (what, text) in
+        [("mount", mounts), ("rule", rules), ("link", names_in("/sys/class/net").join("\n"))]
     {
-        // Drop the parts of `iptables-save` that always change: comments, which contain timestamps, and the packet counters in brackets.
+        // Drop the parts of `iptables-save` that always change: comments, which contain timestamps,
+        // and the packet counters in brackets.
         let lines = text.lines().filter(|line| !line.starts_with('#'));
-        traces.extend(lines.map(|line| format!("{what}: {}", line.split('[').next().unwrap_or(line))));
+        traces.extend(
+            lines.map(|line| format!("{what}: {}", line.split('[').next().unwrap_or(line))),
+        );
     }
     traces
 }
@@ -244,12 +272,18 @@ pub fn leaked_since(before: &BTreeSet<String>) -> Vec<String> {
 }
 
 /// Polls `condition` until it succeeds and returns its value. Panics after `seconds`.
-pub fn eventually<T, E: Debug>(seconds: u64, what: &str, mut condition: impl FnMut() -> Result<T, E>) -> T {
+pub fn eventually<T, E: Debug>(
+    seconds: u64,
+    what: &str,
+    mut condition: impl FnMut() -> Result<T, E>,
+) -> T {
     let deadline = Instant::now() + Duration::from_secs(seconds);
     loop {
         match condition() {
             Ok(found) => return found,
-            Err(last) if Instant::now() > deadline => panic!("not within {seconds} s: {what}: {last:?}"),
+            Err(last) if Instant::now() > deadline => {
+                panic!("not within {seconds} s: {what}: {last:?}")
+            }
             Err(_) => std::thread::sleep(Duration::from_millis(5)),
         }
     }
@@ -266,7 +300,8 @@ pub fn has_operations(history: &Path) -> Result<(), &'static str> {
     if text.matches(r#""kind":"ok""#).count() > 100 { Ok(()) } else { Err("no operations yet") }
 }
 
-/// Asserts that `labrys check RUN` gives the same verdict as the run stored, both overall and for each checker.
+/// Asserts that `labrys check RUN` gives the same verdict as the run stored, both overall and for
+/// each checker.
 pub fn expect_same_verdict_from_check(run_directory: &Path) {
     let results = |verdict: &Value| {
         let checks = verdict["checks"].as_array().expect("a verdict").iter();
@@ -275,7 +310,11 @@ pub fn expect_same_verdict_from_check(run_directory: &Path) {
         (verdict["validity"].clone(), checks, verdict["spec"].clone())
     };
     let checked = run(run_directory, "check . --json");
-    assert_eq!(results(&checked.json()[0]["verdict"]), results(&verdict(run_directory)), "{checked:?}");
+    assert_eq!(
+        results(&checked.json()[0]["verdict"]),
+        results(&verdict(run_directory)),
+        "{checked:?}"
+    );
 }
 
 /// Counts the faults of a kind that took effect.

@@ -1,4 +1,5 @@
-//! Small correct and buggy systems, on which real nodes and the simulator must give the same verdict.
+//! Small correct and buggy systems, on which real nodes and the simulator must give the same
+//! verdict.
 #![cfg(target_arch = "x86_64")]
 
 use std::fs;
@@ -19,9 +20,10 @@ defaults.nodes = 2
 "#;
 
 const CALM: &str = "nemesis = ['none']";
-const LOSSY: &str = "faults = [{ at-ms = 0, duration-ms = 2000, kind = 'network', target = 'n1', fault = { loss-permille = 50 } }]";
-const POWER_CUT: &str =
-    "faults = [{ at-ms = 500, duration-ms = 300, kind = 'power-cut', target = 'n2', loss = 'everything' }]";
+const LOSSY: &str = "faults = [{ at-ms = 0, duration-ms = 2000, kind = 'network', target = 'n1', \
+    fault = { loss-permille = 50 } }]";
+const POWER_CUT: &str = "faults = [{ at-ms = 500, duration-ms = 300, kind = 'power-cut', target = \
+    'n2', loss = 'everything' }]";
 
 /// A bug, and a control that differs from it only in the fix.
 struct Row {
@@ -30,13 +32,20 @@ struct Row {
     code: i32,
     correct: &'static str,
     faults: &'static str,
-    /// The bug must be found with one of these seeds. The control must pass with the first, and at night with all.
+    /// The bug must be found with one of these seeds. The control must pass with the first, and at
+    /// night with all.
     seeds: u32,
 }
 
 const ROWS: [Row; 4] = [
     Row { buggy: "unlocked-computes", code: INVALID, correct: "computes", faults: CALM, seeds: 4 },
-    Row { buggy: "unlocked-logs", code: INVALID, correct: "spin-lock-logs", faults: CALM, seeds: 4 },
+    Row {
+        buggy: "unlocked-logs",
+        code: INVALID,
+        correct: "spin-lock-logs",
+        faults: CALM,
+        seeds: 4,
+    },
     Row { buggy: "reads-once", code: INVALID, correct: "polls", faults: LOSSY, seeds: 2 },
     Row { buggy: "plain", code: UNKNOWN, correct: "keepalive", faults: POWER_CUT, seeds: 4 },
 ];
@@ -46,8 +55,10 @@ fn expect_the_verdicts_of_the_table(subcommand: &str) {
     let home = home.path();
     fs::write(home.join("system.toml"), DESCRIPTION).unwrap();
     let source = root().join("tests/e2e/small_systems.c");
-    finish(Command::new("cc").args(["-O1", "-s", "-pthread", "-o"]).arg(home.join("node")).arg(source))
-        .expect_code(0);
+    finish(
+        Command::new("cc").args(["-O1", "-s", "-pthread", "-o"]).arg(home.join("node")).arg(source),
+    )
+    .expect_code(0);
     for Row { buggy, code, correct, faults, seeds } in ROWS {
         fs::write(home.join("campaign.toml"), faults).unwrap();
         let load = "--time-limit 2s --rate 300 --concurrency 8 --key-count 1 --recovery-timeout 5s";
@@ -55,11 +66,15 @@ fn expect_the_verdicts_of_the_table(subcommand: &str) {
             run(
                 home,
                 &format!(
-                    "{subcommand} campaign.toml --system . --option variant={variant} --seed {seed} {load}"
+                    "{subcommand} campaign.toml --system . --option variant={variant} --seed \
+                     {seed} {load}"
                 ),
             )
         };
-        assert!((1..=seeds).any(|seed| with(buggy, seed).code == Some(code)), "{buggy} passes with {faults}");
+        assert!(
+            (1..=seeds).any(|seed| with(buggy, seed).code == Some(code)),
+            "{buggy} passes with {faults}"
+        );
         let controls = if IS_FULL_SIZE { seeds } else { 1 };
         for seed in 1..=controls {
             with(correct, seed).expect_code(0);

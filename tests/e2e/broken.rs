@@ -1,5 +1,5 @@
-//! Broken variations of the example system, on real nodes. None shows a violation, and none may pass. The full table of broken
-//! systems and workloads is in `harness/run/src/workload/broken.rs`.
+//! Broken variations of the example system, on real nodes. None shows a violation, and none may
+//! pass. The full table of broken systems and workloads is in `harness/run/src/workload/broken.rs`.
 
 use std::fs;
 
@@ -19,7 +19,8 @@ fn test(old: &str, new: &str, faults: &str, options: &str) -> Finished {
     assert!(server.contains(old), "{old}");
     fs::write(here.join("db/server.py"), server.replacen(old, new, 1)).unwrap();
     fs::write(here.join("faults.toml"), format!("faults = [{faults}]")).unwrap();
-    let test = "test --system ./db --swarm false --seed 1 --rate 100 --concurrency 2 --time-limit 2s";
+    let test =
+        "test --system ./db --swarm false --seed 1 --rate 100 --concurrency 2 --time-limit 2s";
     let finished = run(here, &format!("{test} --faults faults.toml {options}"));
     expect_same_verdict_from_check(&here.join("labrys-runs/latest"));
     finished
@@ -27,7 +28,8 @@ fn test(old: &str, new: &str, faults: &str, options: &str) -> Finished {
 
 /// Tests a server that answers a `PUT` with `status` if the Python expression `condition` holds.
 fn test_rejecting(condition: &str, status: u16) -> Finished {
-    let rejection = format!("        if {condition}:\n            return self.reply({status}, None)\n{PUT}");
+    let rejection =
+        format!("        if {condition}:\n            return self.reply({status}, None)\n{PUT}");
     test(PUT, &rejection, KILL, "--recovery-timeout 8s")
 }
 
@@ -40,7 +42,9 @@ fn the_unchanged_system_passes() {
 #[requires("python3")]
 #[test]
 fn a_system_that_is_read_only_after_a_restart_does_not_pass() {
-    test_rejecting("lines", 503).expect_code(UNKNOWN).expect_words(&["`write` stopped working", "503"]);
+    test_rejecting("lines", 503)
+        .expect_code(UNKNOWN)
+        .expect_words(&["`write` stopped working", "503"]);
 }
 
 #[requires("python3")]
@@ -63,7 +67,8 @@ fn a_system_that_garbles_some_replies_does_not_pass() {
 #[requires("python3")]
 #[test]
 fn a_listed_fault_that_never_fires_fails_the_run_unless_that_is_accepted() {
-    let never = "{ at-ms = 0, duration-ms = 100, after = '1000000 operations completed', kind = 'pause', target = 'all' }";
+    let never = "{ at-ms = 0, duration-ms = 100, after = '1000000 operations completed', kind = \
+                 'pause', target = 'all' }";
     let faults = format!("{KILL}, {never}");
     let words = ["(pause) was never injected"];
     test("", "", &faults, "").expect_code(UNKNOWN).expect_words(&words);

@@ -1,4 +1,5 @@
-//! `labrys test` end to end: a correct store is valid under faults, and the run directory is complete.
+//! `labrys test` end to end: a correct store is valid under faults, and the run directory is
+//! complete.
 
 use std::fs;
 use std::io::Write;
@@ -8,7 +9,9 @@ use std::process::Command;
 
 use serde_json::Value;
 
-use crate::common::{Finished, INVALID, binary, check_of, expect_effects, finish, labrys, run, verdict};
+use crate::common::{
+    Finished, INVALID, binary, check_of, expect_effects, finish, labrys, run, verdict,
+};
 
 /// A test with default options: partitions, pauses and kills on five nodes.
 const DEFAULT_TEST: &str = "test --swarm false --json";
@@ -35,7 +38,9 @@ fn a_run_directory_can_be_repeated_and_rechecked() {
 fn a_campaign_file_can_be_a_pipe() {
     let directory = tempfile::tempdir().unwrap();
     let (reader, mut writer) = std::io::pipe().unwrap();
-    writer.write_all(b"name = \"piped\"\nnodes = 1\ntime-limit = \"1s\"\nnemesis = [\"none\"]\n").unwrap();
+    writer
+        .write_all(b"name = \"piped\"\nnodes = 1\ntime-limit = \"1s\"\nnemesis = [\"none\"]\n")
+        .unwrap();
     drop(writer);
     let mut test = labrys(directory.path(), "test /dev/stdin --rate 200 --json");
     let run = finish(test.stdin(reader)).expect_code(0).run_directory();
@@ -48,9 +53,10 @@ fn a_campaign_file_can_be_a_pipe() {
 #[test]
 fn fail_fast_stops_at_the_first_violation_and_records_it() {
     let directory = tempfile::tempdir().unwrap();
-    // The run stops long before its time limit: with this defect any node serves reads, so a stale read occurs within seconds. With a
-    // single key, the first violation is unambiguous.
-    let options = "--defect follower-read --fail-fast --time-limit 600s --nemesis none --key-count 1 --ops-per-key 1000000";
+    // The run stops long before its time limit: with this defect any node serves reads, so a stale
+    // read occurs within seconds. With a single key, the first violation is unambiguous.
+    let options = "--defect follower-read --fail-fast --time-limit 600s --nemesis none \
+        --key-count 1 --ops-per-key 1000000";
     let finished = run(directory.path(), &format!("{DEFAULT_TEST} {options}")).expect_code(INVALID);
     let run = finished.expect_words(&["stopped after a violation"]).run_directory();
     let history = fs::read_to_string(run.join("history.jsonl")).unwrap();
@@ -69,7 +75,8 @@ fn fail_fast_stops_at_the_first_violation_and_records_it() {
         "stopped at event {stop}, but the violations are at {ends:?}"
     );
 
-    // The same bug shows as different anomalies. Pretend that this run had one that never comes back.
+    // The same bug shows as different anomalies. Pretend that this run had one that never comes
+    // back.
     let anomaly = format!(r#""anomaly":{}"#, partitions[0]["evidence"][0]["anomaly"]);
     let renamed = verdict.to_string().replace(&anomaly, r#""anomaly":"early-expiry""#);
     fs::write(run.join("verdict.json"), renamed).unwrap();
@@ -87,14 +94,17 @@ fn fail_fast_stops_at_the_first_violation_and_records_it() {
 #[test]
 fn concurrent_repetitions_count_the_invalid_runs_and_show_the_first() {
     let directory = tempfile::tempdir().unwrap();
-    let options =
-        "--defect follower-read --fail-fast --time-limit 600s --nemesis none --seed 5 --repeat 2 --jobs 2";
-    let finished =
-        run(directory.path(), &format!("test --swarm false --nodes 3 {options}")).expect_code(INVALID);
+    let options = "--defect follower-read --fail-fast --time-limit 600s --nemesis none --seed 5 \
+        --repeat 2 --jobs 2";
+    let finished = run(directory.path(), &format!("test --swarm false --nodes 3 {options}"))
+        .expect_code(INVALID);
     let printed = finished.expect_words(&["2 runs in ", "seed 5: 2 invalid"]).printed();
     assert_eq!(printed.matches("INVALID  labrys").count(), 1, "{printed}");
     let names = crate::common::names_in(directory.path().join("labrys-runs/labrys-store"));
-    assert_eq!(names.iter().filter(|name| !["runs.json", ".gitignore"].contains(&name.as_str())).count(), 2);
+    assert_eq!(
+        names.iter().filter(|name| !["runs.json", ".gitignore"].contains(&name.as_str())).count(),
+        2
+    );
 }
 
 #[test]
@@ -128,7 +138,8 @@ fn as_ordinary_user(programs: &Path, home: &Path) -> Finished {
     if fs::metadata("/proc/self").unwrap().uid() == 0 {
         chown(home, Some(65534), Some(65534)).unwrap();
         command = Command::new("setpriv");
-        let options = "--reuid=65534 --regid=65534 --clear-groups --inh-caps=-all --no-new-privs --";
+        let options =
+            "--reuid=65534 --regid=65534 --clear-groups --inh-caps=-all --no-new-privs --";
         command.args(options.split(' ')).arg(&labrys);
     }
     command

@@ -1,4 +1,5 @@
-//! Chaos for Labrys itself: during a series on three machines, its own processes, machines and disks fail at random moments.
+//! Chaos for Labrys itself: during a series on three machines, its own processes, machines and
+//! disks fail at random moments.
 //!
 //! `TEST_CHAOS_SEED` chooses other events.
 
@@ -64,20 +65,26 @@ impl Night {
         machines.here("mkdir night; mount -t tmpfs -o size=300m tmpfs night");
         machines.write("faults.toml", FAULTS);
         let series = format!(
-            "{TEST} {options} --faults faults.toml --rate 50 --time-limit 3s --seed 1 --budget 8h --keep-going --junit junit.xml --resume"
+            "{TEST} {options} --faults faults.toml --rate 50 --time-limit 3s --seed 1 --budget 8h \
+             --keep-going --junit junit.xml --resume"
         );
         Night { controller: machines.spawn("night", &series), machines, series, rng }
     }
 
-    /// Returns the result of each seed that the series has printed, and checks that none has changed.
+    /// Returns the result of each seed that the series has printed, and checks that none has
+    /// changed.
     fn printed(&self) -> BTreeMap<u64, String> {
         let mut results = BTreeMap::new();
         for line in self.machines.read("night.log").lines() {
-            let Some((seed, result)) = line.strip_prefix("seed ").and_then(|rest| rest.split_once(": "))
+            let Some((seed, result)) =
+                line.strip_prefix("seed ").and_then(|rest| rest.split_once(": "))
             else {
                 continue;
             };
-            assert_eq!(results.entry(seed.parse().unwrap()).or_insert_with(|| result.to_owned()), result);
+            assert_eq!(
+                results.entry(seed.parse().unwrap()).or_insert_with(|| result.to_owned()),
+                result
+            );
         }
         results
     }
@@ -119,7 +126,8 @@ impl Night {
             Event::KillController => {
                 self.controller.kill();
                 assert!(
-                    self.machines.read("junit.xml").matches("<testsuite ").count() > self.printed().len()
+                    self.machines.read("junit.xml").matches("<testsuite ").count()
+                        > self.printed().len()
                 );
                 self.pass_time(2_000);
                 let printed = self.printed().len();
@@ -136,13 +144,18 @@ impl Night {
                 self.wait_until("the series resumes", |night| counts(night).len() > earlier);
                 assert!(counts(self)[earlier] >= printed, "a finished run was lost");
             }
-            Event::KillAgent => drop(self.machines.console(number, "pkill -KILL -f 'agent [s]erve' || true")),
+            Event::KillAgent => {
+                drop(self.machines.console(number, "pkill -KILL -f 'agent [s]erve' || true"))
+            }
             Event::KillSshd => {
                 self.machines.console(number, "pkill -KILL sshd");
                 self.pass_time(14_000);
                 self.machines.console(
                     number,
-                    &format!("{SSHD} -f {}", self.machines.path(&format!("sshd{number}.conf")).display()),
+                    &format!(
+                        "{SSHD} -f {}",
+                        self.machines.path(&format!("sshd{number}.conf")).display()
+                    ),
                 );
             }
             Event::Unplug => {
@@ -161,7 +174,8 @@ impl Night {
         self.machines.here(&format!("rm {disk}/filling"));
     }
 
-    /// Brings the series to its end, and compares its results with what it had printed and with the histories. Returns the violations.
+    /// Brings the series to its end, and compares its results with what it had printed and with the
+    /// histories. Returns the violations.
     fn morning(mut self) -> usize {
         let finished = self.printed().len();
         self.wait_until("the series goes on", |night| night.printed().len() > finished);
@@ -184,7 +198,8 @@ impl Night {
 
         let mut violations = 0;
         for name in names_in(self.machines.mounted("night/labrys-store")) {
-            if self.machines.run(&format!("check night/labrys-store/{name}")).code == Some(INVALID) {
+            if self.machines.run(&format!("check night/labrys-store/{name}")).code == Some(INVALID)
+            {
                 let seed: u64 = name.split('-').nth(1).unwrap().parse().unwrap();
                 assert!(
                     printed[&seed].starts_with("invalid") && junit.contains(&name),
@@ -193,7 +208,10 @@ impl Night {
                 violations += 1;
             }
         }
-        assert_eq!(violations, printed.values().filter(|result| result.starts_with("invalid")).count());
+        assert_eq!(
+            violations,
+            printed.values().filter(|result| result.starts_with("invalid")).count()
+        );
         let is_unknown = printed.values().any(|result| result.starts_with("unknown"));
         last.expect_code(if violations > 0 {
             INVALID
@@ -208,7 +226,8 @@ impl Night {
     }
 }
 
-/// Inflicts a part of all 42 pairs of an event and a phase, in an order in which any six have each event. Returns the violations.
+/// Inflicts a part of all 42 pairs of an event and a phase, in an order in which any six have each
+/// event. Returns the violations.
 fn violations_after(options: &str, part: std::ops::Range<usize>) -> usize {
     let seed = Seed(std::env::var("TEST_CHAOS_SEED").map_or(1, |seed| seed.parse().unwrap()));
     println!("TEST_CHAOS_SEED={seed}");

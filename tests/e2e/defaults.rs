@@ -15,7 +15,8 @@ options.bug = { help = 'the planted bug', default = 'none' }
 client.http = { read = 'GET /{key}', write = 'PUT /{key}={value}' }
 faults = ['disk', 'power-cut']
 ";
-const ONE_NODE: &str = "defaults = { nodes = 1, rate = 60.0, time-limit = '6s', failover-time = '200ms' }";
+const ONE_NODE: &str =
+    "defaults = { nodes = 1, rate = 60.0, time-limit = '6s', failover-time = '200ms' }";
 
 fn store(rest: &str) -> TempDir {
     let directory = tempfile::tempdir().unwrap();
@@ -55,14 +56,17 @@ fn twenty_default_runs_find_each_planted_bug_and_nothing_else() {
 fn a_violation_is_labelled_only_if_it_needs_its_clock_step() {
     let store = store(ONE_NODE);
     let faults = "faults = [
-        { at-ms = 300, duration-ms = 2600, kind = 'clock', target = 'all', change = { behind-ms = 3600000 } },
+        { at-ms = 300, duration-ms = 2600, kind = 'clock', target = 'all', change = { behind-ms = \
+        3600000 } },
         { at-ms = 400, duration-ms = 300, kind = 'disk', target = 'all', fault = 'full' },
         { at-ms = 1200, duration-ms = 300, kind = 'kill', target = 'all' },
     ]";
     fs::write(store.path().join("faults.toml"), faults).unwrap();
-    for (bug, labels) in [("none", &[][..]), ("keeps-partial-write", &[false]), ("orders-by-clock", &[true])]
+    for (bug, labels) in
+        [("none", &[][..]), ("keeps-partial-write", &[false]), ("orders-by-clock", &[true])]
     {
-        let options = "--test-count 1 --time-limit 3s --faults faults.toml --concurrency 6 --key-count 6 --ops-per-key 200";
+        let options = "--test-count 1 --time-limit 3s --faults faults.toml --concurrency 6 \
+            --key-count 6 --ops-per-key 200";
         let found = violations(&store, &format!("{options} --option bug={bug}"));
         assert_eq!(
             Vec::from_iter(found.iter().map(|it| it["violation"]["needs_clock_step"] == true)),
@@ -75,21 +79,29 @@ fn a_violation_is_labelled_only_if_it_needs_its_clock_step() {
 #[requires("python3")]
 #[test]
 fn a_known_crash_hides_no_loss_and_each_is_reported_and_repeated_once() {
-    // After a restart, one node is gone for good. The other one takes its time, and has lost its log.
+    // After a restart, one node is gone for good. The other one takes its time, and has lost its
+    // log.
     let store = store(
-        "roles.db = { clients = true, start = ['sh', '-c', 'rm {data}/log && sleep 5; exec python3 -S {system}/log_store.py {data} none'] }
+        "roles.db = { clients = true, start = ['sh', '-c', 'rm {data}/log && sleep 5; exec \
+         python3 -S {system}/log_store.py {data} none'] }
          roles.side = { port = 0, start = ['sh', '-c', 'mkdir lock && exec sleep 99'] }",
     );
     let known = "summary = 'a stale lock'\nreport = 'https://example.org/7'\nfixed-in = '2.0'\n";
     fs::create_dir(store.path().join("bugs")).unwrap();
     for (name, with) in [("BUG-6", "No space left"), ("BUG-7", "^mkdir.*File exists$")] {
         let signature = format!("signature = {{ violation = 'node-crash', with = ['{with}'] }}");
-        fs::write(store.path().join(format!("bugs/{name}.toml")), format!("{known}{signature}")).unwrap();
+        fs::write(store.path().join(format!("bugs/{name}.toml")), format!("{known}{signature}"))
+            .unwrap();
     }
-    let line = "sim --system . --jobs 1 --test-count 2 --keep-going --time-limit 1s --rate 50 --nemesis final-kill:all";
+    let line = "sim --system . --jobs 1 --test-count 2 --keep-going --time-limit 1s --rate 50 \
+                --nemesis final-kill:all";
     let stdout = run(store.path(), line).expect_code(INVALID).stdout;
-    let ending: Vec<_> =
-        stdout.lines().skip_while(|line| !line.starts_with("2 runs in")).skip(1).map(str::trim).collect();
+    let ending: Vec<_> = stdout
+        .lines()
+        .skip_while(|line| !line.starts_with("2 runs in"))
+        .skip(1)
+        .map(str::trim)
+        .collect();
     let starts = [
         "2 of 2  no-crashes/node-crash",
         "looks like BUG-7, fixed in 2.0 (https://example.org/7)",
@@ -105,12 +117,16 @@ fn a_known_crash_hides_no_loss_and_each_is_reported_and_repeated_once() {
         "{stdout}"
     );
     let latest = store.path().join("labrys-runs/latest").canonicalize().unwrap();
-    let has_story =
-        |run: &&String| *run != "latest" && latest.with_file_name(run).join("internal/story.json").exists();
+    let has_story = |run: &&String| {
+        *run != "latest" && latest.with_file_name(run).join("internal/story.json").exists()
+    };
     assert_eq!(names_in(latest.parent().unwrap()).iter().filter(has_story).count(), 1);
-    run(store.path(), "sim labrys-runs/latest/test.toml").expect_words(&["identical to the recorded run\n"]);
+    run(store.path(), "sim labrys-runs/latest/test.toml")
+        .expect_words(&["identical to the recorded run\n"]);
     assert!(
-        fs::read_to_string(store.path().join("labrys-runs/index.html")).unwrap().contains("looks like BUG-7")
+        fs::read_to_string(store.path().join("labrys-runs/index.html"))
+            .unwrap()
+            .contains("looks like BUG-7")
     );
 }
 
@@ -125,13 +141,15 @@ def execute(op):
     if op.f == 'dequeue' and length:
         raise OSError('the element is taken, but the reply is lost')
 labrys.client(execute)";
-    let system = "port = 1\nstart = ['sleep', '99']\nready = ['true']\nclient = ['python3', 'client.py']\nworkloads = ['queue']";
+    let system = "port = 1\nstart = ['sleep', '99']\nready = ['true']\n\
+        client = ['python3', 'client.py']\nworkloads = ['queue']";
     let store = store("");
     fs::write(store.path().join("system.toml"), system).unwrap();
     fs::write(store.path().join("client.py"), client).unwrap();
     run(
         store.path(),
-        "sim --system . --seed 1 --nodes 1 --concurrency 1 --nemesis none --time-limit 1s --rate 20",
+        "sim --system . --seed 1 --nodes 1 --concurrency 1 --nemesis none --time-limit 1s --rate \
+         20",
     )
     .expect_code(UNKNOWN)
     .expect_words(&["`dequeue of an element` never succeeded"]);
@@ -141,9 +159,11 @@ labrys.client(execute)";
 #[test]
 fn an_episode_reads_the_old_keys_after_its_restart() {
     let store = store(ONE_NODE);
-    let line = "sim --system . --seed 1 --ops-per-key 10 --nemesis final-disk-full:all,final-kill:all --json";
-    let found = run(store.path(), &format!("{line} --time-limit 1m --option bug=ignores-failed-write"))
-        .expect_code(INVALID);
+    let line = "sim --system . --seed 1 --ops-per-key 10 --nemesis \
+                final-disk-full:all,final-kill:all --json";
+    let found =
+        run(store.path(), &format!("{line} --time-limit 1m --option bug=ignores-failed-write"))
+            .expect_code(INVALID);
     assert!(found.json()["detected_after_s"].as_f64().unwrap() < 3.0, "{}", found.json());
     run(store.path(), line).expect_code(0);
 }
@@ -151,12 +171,14 @@ fn an_episode_reads_the_old_keys_after_its_restart() {
 #[test]
 fn a_slow_link_and_a_slow_disk_each_delay_a_write() {
     let store = store("");
-    for (latency, is_slow) in [("", false), ("link-latency = '20ms'", true), ("sync-latency = '40ms'", true)]
+    for (latency, is_slow) in
+        [("", false), ("link-latency = '20ms'", true), ("sync-latency = '40ms'", true)]
     {
         fs::write(
             store.path().join("run.toml"),
             format!(
-                "nodes = 3\nkey-count = 1\nrate = 100.0\ntime-limit = '2s'\nnemesis = ['none']\n{latency}"
+                "nodes = 3\nkey-count = 1\nrate = 100.0\ntime-limit = '2s'\nnemesis = ['none']\n\
+                 {latency}"
             ),
         )
         .unwrap();
@@ -164,15 +186,19 @@ fn a_slow_link_and_a_slow_disk_each_delay_a_write() {
             .expect_code(0)
             .run_directory()
             .join("history.jsonl");
-        let events: Vec<Value> =
-            fs::read_to_string(history).unwrap().lines().map(|line| line.parse().unwrap()).collect();
+        let events: Vec<Value> = fs::read_to_string(history)
+            .unwrap()
+            .lines()
+            .map(|line| line.parse().unwrap())
+            .collect();
         let time_ms = |event: &Value| event["time_ns"].as_u64().unwrap() / 1_000_000;
         let writes = events
             .iter()
             .enumerate()
             .filter(|(_, it)| it["f"] == "write" && it["kind"] == "ok" && time_ms(it) < 2_000);
         let latencies_ms = writes.map(|(end, ok)| {
-            time_ms(ok) - time_ms(events[..end].iter().rfind(|it| it["process"] == ok["process"]).unwrap())
+            time_ms(ok)
+                - time_ms(events[..end].iter().rfind(|it| it["process"] == ok["process"]).unwrap())
         });
         assert_eq!(latencies_ms.min().unwrap() >= 19, is_slow, "{latency}");
     }

@@ -1,4 +1,5 @@
-//! `labrys check` on the directories that Jepsen, Maelstrom and etcd's tests leave, as they are and in archives.
+//! `labrys check` on the directories that Jepsen, Maelstrom and etcd's tests leave, as they are and
+//! in archives.
 
 use std::fs;
 use std::io::Write as _;
@@ -22,7 +23,8 @@ fn shell(directory: &Path, script: &str) {
     );
 }
 
-/// Formats operations `(f, argument, result)` that run one after the other, as lines of `history.edn` or else of `history.txt`.
+/// Formats operations `(f, argument, result)` that run one after the other, as lines of
+/// `history.edn` or else of `history.txt`.
 fn lines(operations: &[(&str, &str, &str)], is_edn: bool) -> Vec<String> {
     let events = operations.iter().zip([0, 1].into_iter().cycle());
     let events = events.flat_map(|((f, argument, result), process)| {
@@ -40,8 +42,11 @@ fn lines(operations: &[(&str, &str, &str)], is_edn: bool) -> Vec<String> {
 
 /// Returns the files that can hold the history of a run. Its read is stale unless `is_valid`.
 fn histories(is_valid: bool) -> [(&'static str, String); 4] {
-    let operations =
-        [("write", "1", "1"), ("write", "2", "2"), ("read", "nil", if is_valid { "2" } else { "1" })];
+    let operations = [
+        ("write", "1", "1"),
+        ("write", "2", "2"),
+        ("read", "nil", if is_valid { "2" } else { "1" }),
+    ];
     let logged = lines(&operations, false)
         .into_iter()
         .map(|line| format!("INFO [jepsen worker 0] jepsen.util: {line}"));
@@ -86,13 +91,19 @@ fn a_run_of_any_age_is_checked_once_whether_packed_or_not() {
                 .for_each(|(name, content)| write(&directory.join(RUN).join(name), content));
             shell(
                 directory,
-                "tar czf store.tar.gz store; cp -a store packed; find packed -type f -name '*.*' -exec gzip {} +",
+                "tar czf store.tar.gz store; cp -a store packed; find packed -type f -name '*.*' \
+                 -exec gzip {} +",
             );
-            for path in ["store", "store/latest", "packed", "store.tar.gz", "store.tar.gz/store/test"] {
+            for path in
+                ["store", "store/latest", "packed", "store.tar.gz", "store.tar.gz/store/test"]
+            {
                 let rows = run(directory, &format!("check {path} --json")).expect_code(code).json();
                 let [row] = &rows.as_array().unwrap()[..] else { panic!("{path}: {rows}") };
                 let file = row["file"].as_str().unwrap();
-                assert!(file.starts_with(path) && file.contains(histories[best].0), "{path}: {file}");
+                assert!(
+                    file.starts_with(path) && file.contains(histories[best].0),
+                    "{path}: {file}"
+                );
             }
         }
     }
@@ -125,7 +136,8 @@ fn a_run_is_checked_for_what_its_test_asked() {
     ];
     let log = |options: &str| {
         format!(
-            "INFO jepsen.core: Running test:\n{{:db #object[maelstrom.db 0x1]\n {options}\n :topology :grid}}\n"
+            "INFO jepsen.core: Running test:\n\
+             {{:db #object[maelstrom.db 0x1]\n {options}\n :topology :grid}}\n"
         )
     };
     for (operations, name, content, code, words) in [
@@ -164,7 +176,9 @@ fn a_run_is_checked_for_what_its_test_asked() {
         write(&directory.path().join("run/history.edn"), lines(&operations, true).concat());
         write(&directory.path().join("run").join(name), content);
         for path in ["run", "run/history.edn"] {
-            run(directory.path(), &format!("check {path}")).expect_code(code).expect_words(&[words]);
+            run(directory.path(), &format!("check {path}"))
+                .expect_code(code)
+                .expect_words(&[words]);
         }
     }
 }
@@ -187,7 +201,12 @@ fn a_report_of_etcd_is_one_history() {
             write(&directory.path().join("report").join(name), content);
         }
         assert_eq!(
-            run(directory.path(), "check report --json").expect_code(code).json().as_array().unwrap().len(),
+            run(directory.path(), "check report --json")
+                .expect_code(code)
+                .json()
+                .as_array()
+                .unwrap()
+                .len(),
             1
         );
     }
@@ -199,12 +218,13 @@ fn an_archive_is_untrusted() {
     let directory = directory.path();
     let history = &histories(false)[0].1;
     let zip = |archive: &str, name: &str, content: &[u8]| {
-        let mut zip = rawzip::ZipArchiveWriter::new(fs::File::create(directory.join(archive)).unwrap());
+        let mut zip =
+            rawzip::ZipArchiveWriter::new(fs::File::create(directory.join(archive)).unwrap());
         let file = zip.new_file(rawzip::path::EntryPath::verbatim(name.as_bytes()));
         let (mut entry, config) =
             file.compression_method(rawzip::CompressionMethod::DEFLATE).start().unwrap();
-        let mut writer =
-            config.wrap(flate2::write::DeflateEncoder::new(&mut entry, flate2::Compression::fast()));
+        let mut writer = config
+            .wrap(flate2::write::DeflateEncoder::new(&mut entry, flate2::Compression::fast()));
         writer.write_all(content).unwrap();
         let (encoder, descriptor) = writer.finish().unwrap();
         encoder.finish().unwrap();
@@ -218,7 +238,8 @@ fn an_archive_is_untrusted() {
         .expect_one_clear_error(USAGE, &["leads out of the archive"]);
     assert!(!directory.join("history.edn").exists());
     zip("bomb.zip", "history.edn", &vec![b' '; 2 << 20]);
-    run(directory, "check bomb.zip --memory-limit 1").expect_one_clear_error(USAGE, &["--memory-limit"]);
+    run(directory, "check bomb.zip --memory-limit 1")
+        .expect_one_clear_error(USAGE, &["--memory-limit"]);
     write(&directory.join("a.edn"), &histories(true)[0].1);
     write(&directory.join("b.edn"), history);
     shell(directory, "tar cf - a.edn b.edn | head -c 1024 > cut.tar");

@@ -1,4 +1,5 @@
-//! The documentation works: the README, the tutorial and the guide are executed, the commands on all other pages parse, and links resolve.
+//! The documentation works: the README, the tutorial and the guide are executed, the commands on
+//! all other pages parse, and links resolve.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -72,7 +73,8 @@ fn every_documented_command_parses() {
     assert!(refused.is_empty(), "{refused:#?}");
 }
 
-/// Returns the info string and the text of each code block of a page. The text lacks its last newline.
+/// Returns the info string and the text of each code block of a page. The text lacks its last
+/// newline.
 fn all_blocks(page: &str) -> impl Iterator<Item = (&str, &str)> {
     page.split("\n```").skip(1).step_by(2).filter_map(|block| block.split_once('\n'))
 }
@@ -84,9 +86,10 @@ fn blocks<'a>(page: &'a str, language: &'a str) -> impl Iterator<Item = &'a str>
 
 /// Returns a shell script that does what a reader of the page does.
 ///
-/// A block with an info string such as `toml file=gate.toml` is written to that file, relative to the shell's current directory. Each line
-/// of an `sh` block is a command, which must exit with 0, or with the code in its comment `# exits with N`. `cargo` commands are skipped,
-/// because they only build the binaries under test.
+/// A block with an info string such as `toml file=gate.toml` is written to that file, relative to
+/// the shell's current directory. Each line of an `sh` block is a command, which must exit with 0,
+/// or with the code in its comment `# exits with N`. `cargo` commands are skipped, because they
+/// only build the binaries under test.
 pub fn script(page: &str) -> String {
     let quote = |text: &str| shlex::try_quote(text).unwrap().into_owned();
     let mut steps = Vec::new();
@@ -94,9 +97,11 @@ pub fn script(page: &str) -> String {
         if let Some((_, file)) = info.split_once(" file=") {
             steps.push(format!("printf '%s\\n' {} > {} || exit 1\n", quote(text), quote(file)));
         } else if info == "sh" {
-            for line in text.lines().filter(|line| !line.is_empty() && !line.starts_with("cargo ")) {
+            for line in text.lines().filter(|line| !line.is_empty() && !line.starts_with("cargo "))
+            {
                 let code = line.split_once("# exits with ").map_or("0", |(_, code)| code);
-                let check = format!("code=$?; [ $code = {code} ] || {{ echo exit code $code; exit 1; }}");
+                let check =
+                    format!("code=$?; [ $code = {code} ] || {{ echo exit code $code; exit 1; }}");
                 steps.push(format!("echo '$' {}\n{line}\n{check}\n", quote(line)));
             }
         }
@@ -184,7 +189,9 @@ fn the_guide_works_as_written() {
 /// Returns the anchor that GitHub derives from a heading.
 fn anchor(heading: &str) -> String {
     let text = heading.trim_start_matches('#').trim().to_lowercase().replace(' ', "-");
-    text.chars().filter(|character| character.is_alphanumeric() || "-_".contains(*character)).collect()
+    text.chars()
+        .filter(|character| character.is_alphanumeric() || "-_".contains(*character))
+        .collect()
 }
 
 #[test]
@@ -195,10 +202,13 @@ fn relative_links_resolve() {
         let links = text.split("](").skip(1).filter_map(|rest| Some(rest.split_once(')')?.0));
         for link in links.filter(|link| !link.contains("://")) {
             let (file, section) = link.split_once('#').unwrap_or((link, ""));
-            let target = if file.is_empty() { page.clone() } else { page.parent().unwrap().join(file) };
-            let has_section =
-                |text: String| text.lines().any(|line| line.starts_with('#') && anchor(line) == section);
-            if !(target.exists() && (section.is_empty() || fs::read_to_string(target).is_ok_and(has_section)))
+            let target =
+                if file.is_empty() { page.clone() } else { page.parent().unwrap().join(file) };
+            let has_section = |text: String| {
+                text.lines().any(|line| line.starts_with('#') && anchor(line) == section)
+            };
+            if !(target.exists()
+                && (section.is_empty() || fs::read_to_string(target).is_ok_and(has_section)))
             {
                 broken.push(format!("{}: {link}", page.display()));
             }

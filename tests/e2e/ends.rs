@@ -1,4 +1,5 @@
-//! How node exits are judged. An exit that the environment caused is never a violation. A crash always is, even during shutdown.
+//! How node exits are judged. An exit that the environment caused is never a violation. A crash
+//! always is, even during shutdown.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -6,7 +7,8 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use crate::common::{
-    ENVIRONMENT, Finished, INVALID, binary, eventually, finish, has_operations, labrys, names_in, verdict,
+    ENVIRONMENT, Finished, INVALID, binary, eventually, finish, has_operations, labrys, names_in,
+    verdict,
 };
 
 /// Writes a shell script that replaces the store. `$STORE` is the real binary.
@@ -34,16 +36,20 @@ exec "$STORE" "$@""#;
 fn a_full_disk_of_one_node_is_an_environment_failure_and_the_verdict_is_kept() {
     let directory = tempfile::tempdir().unwrap();
     let store = store_that(directory.path(), SMALL_DISK);
-    let mut test = labrys(directory.path(), "test --swarm false --nodes 3 --time-limit 10s --nemesis none");
-    finish(test.env("LABRYS_STORE_BINARY", &store))
-        .expect_one_clear_error(ENVIRONMENT, &["n1", "its disk is full", "No space left on device"]);
+    let mut test =
+        labrys(directory.path(), "test --swarm false --nodes 3 --time-limit 10s --nemesis none");
+    finish(test.env("LABRYS_STORE_BINARY", &store)).expect_one_clear_error(
+        ENVIRONMENT,
+        &["n1", "its disk is full", "No space left on device"],
+    );
     assert_eq!(verdict(&directory.path().join("labrys-runs/latest"))["validity"], "unknown");
 }
 
 #[test]
 fn a_kill_from_outside_is_an_environment_failure_that_names_the_signal() {
     let directory = tempfile::tempdir().unwrap();
-    let mut test = labrys(directory.path(), "test --swarm false --nodes 3 --time-limit 6s --nemesis none");
+    let mut test =
+        labrys(directory.path(), "test --swarm false --nodes 3 --time-limit 6s --nemesis none");
     let child = test.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
     let history = directory.path().join("labrys-runs/latest/history.jsonl");
     eventually(30, "operations are recorded", || has_operations(&history));
@@ -61,8 +67,10 @@ fn a_kill_from_outside_is_an_environment_failure_that_names_the_signal() {
 #[test]
 fn a_store_that_fails_while_it_shuts_down_is_found() {
     let directory = tempfile::tempdir().unwrap();
-    // On SIGTERM, the script exits with 9, the store's exit code for a panic. The store gets the signal first, and may end before the trap runs.
-    let body = r#"trap 'kill -KILL $store; exit 9' TERM; "$STORE" "$@" & store=$!; wait $store; exit 9"#;
+    // On SIGTERM, the script exits with 9, the store's exit code for a panic. The store gets the
+    // signal first, and may end before the trap runs.
+    let body =
+        r#"trap 'kill -KILL $store; exit 9' TERM; "$STORE" "$@" & store=$!; wait $store; exit 9"#;
     let store = store_that(directory.path(), body);
     let arguments = "test --swarm false --nodes 1 --time-limit 1s --nemesis none --json";
     let mut test = labrys(directory.path(), arguments);

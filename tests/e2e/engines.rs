@@ -1,4 +1,5 @@
-//! Well-tested storage engines on the fault-injecting disk: they survive every kind of power cut, unless they are told not to sync.
+//! Well-tested storage engines on the fault-injecting disk: they survive every kind of power cut,
+//! unless they are told not to sync.
 
 use labrys_prerequisites::requires;
 
@@ -9,14 +10,18 @@ fn cut_power(engine: &str, is_durable: bool, losses: &[&str]) -> crate::common::
     let faults = losses.iter().zip(1..).map(|(loss, number)| {
         let at_ms = number * 2500;
         format!(
-            "{{ at-ms = {}, duration-ms = 400, kind = 'disk', target = 'all', fault = {{ slow-sync-ms = 30 }} }},\n\
-             {{ at-ms = {at_ms}, duration-ms = 100, kind = 'power-cut', target = 'all', loss = '{loss}' }},\n",
+            "{{ at-ms = {}, duration-ms = 400, kind = 'disk', target = 'all', fault = {{ \
+             slow-sync-ms = 30 }} }},\n\
+             {{ at-ms = {at_ms}, duration-ms = 100, kind = 'power-cut', target = 'all', loss = \
+             '{loss}' }},\n",
             at_ms - 300
         )
     });
     let campaign = format!(
-        "system = '{}'\noption = ['engine={engine}', 'durable={is_durable}']\ndisk = 'fuse'\nswarm = false\nseed = 1\nrate = 150\n\
-         concurrency = 4\nkey-count = 2\nunique-values = true\nrequire-effect = ['power-cut']\ntime-limit = '{}ms'\nfaults = [{}]\n",
+        "system = '{}'\noption = ['engine={engine}', 'durable={is_durable}']\ndisk = 'fuse'\n\
+         swarm = false\nseed = 1\nrate = 150\n\
+         concurrency = 4\nkey-count = 2\nunique-values = true\nrequire-effect = ['power-cut']\n\
+         time-limit = '{}ms'\nfaults = [{}]\n",
         root().join("tests/sample/engines").display(),
         losses.len() * 2500 + 1000,
         faults.collect::<String>()

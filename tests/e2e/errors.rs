@@ -1,4 +1,5 @@
-//! Every kind of bad input gives one clear error, with the documented exit code, and never looks like a violation.
+//! Every kind of bad input gives one clear error, with the documented exit code, and never looks
+//! like a violation.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -29,11 +30,14 @@ fn invalid_values_are_usage_errors_with_a_suggestion() {
     }
     assert!(names_in(directory.path()).is_empty(), "wrong usage leaves no run directory");
     fs::write(directory.path().join("campaign.toml"), "nodes = 3\nnemisis = [\"kill\"]\n").unwrap();
-    run(directory.path(), "test campaign.toml")
-        .expect_one_clear_error(USAGE, &["campaign.toml", "line 2", "nemisis", "The closest is `nemesis`"]);
+    run(directory.path(), "test campaign.toml").expect_one_clear_error(
+        USAGE,
+        &["campaign.toml", "line 2", "nemisis", "The closest is `nemesis`"],
+    );
     run(directory.path(), "report .").expect_one_clear_error(USAGE, &["test.toml"]);
     run(directory.path(), "heal nowhere").expect_one_clear_error(USAGE, &["nowhere"]);
-    run(directory.path(), "shrink nowhere").expect_one_clear_error(USAGE, &["nowhere", "directory of a run"]);
+    run(directory.path(), "shrink nowhere")
+        .expect_one_clear_error(USAGE, &["nowhere", "directory of a run"]);
 }
 
 /// Writes a program that prints an error and fails.
@@ -47,7 +51,8 @@ fn a_node_that_never_starts_is_an_environment_failure_with_its_last_log_lines() 
     let directory = tempfile::tempdir().unwrap();
     let broken = directory.path().join("broken-store");
     write_failing(&broken, "cannot open the configuration");
-    let mut test = labrys(directory.path(), "test --swarm false --time-limit 5s --recovery-timeout 5s");
+    let mut test =
+        labrys(directory.path(), "test --swarm false --time-limit 5s --recovery-timeout 5s");
     finish(test.env("LABRYS_STORE_BINARY", &broken))
         .expect_one_clear_error(ENVIRONMENT, &["n1", "cannot open the configuration"]);
     finish(test.env("LABRYS_STORE_BINARY", "/nowhere/labrys-store"))
@@ -61,13 +66,16 @@ fn the_doctor_reports_iptables_as_missing_if_any_program_of_a_partition_fails() 
     for program in ["iptables-save", "iptables-restore"] {
         let broken = directory.path().join(program);
         write_failing(&broken, "kernel module not found");
-        let finished =
-            finish(labrys(directory.path(), "doctor --json").env("PATH", &path)).expect_code(ENVIRONMENT);
+        let finished = finish(labrys(directory.path(), "doctor --json").env("PATH", &path))
+            .expect_code(ENVIRONMENT);
         let diagnosis = finished.json();
         let mut probes = diagnosis["probes"].as_array().unwrap().iter();
         let probe = probes.find(|probe| probe["name"] == "iptables").unwrap();
         assert_eq!(probe["status"], "missing", "{program}");
-        assert!(probe["detail"].as_str().unwrap().contains("kernel module not found"), "{program}: {probe}");
+        assert!(
+            probe["detail"].as_str().unwrap().contains("kernel module not found"),
+            "{program}: {probe}"
+        );
         fs::remove_file(&broken).unwrap();
     }
     let healthy = run(directory.path(), "doctor --json").expect_code(0);
@@ -80,11 +88,16 @@ fn random_network_faults_depend_on_their_prerequisites() {
     let directory = tempfile::tempdir().unwrap();
     let diagnosis = run(directory.path(), "doctor --json").expect_code(0).json();
     let probes = diagnosis["probes"].as_array().unwrap();
-    let has = |name: &str| probes.iter().any(|probe| probe["name"] == name && probe["status"] == "ok");
+    let has =
+        |name: &str| probes.iter().any(|probe| probe["name"] == name && probe["status"] == "ok");
     let has_all = ["xt_length", "xt_statistic", "xt_TEE", "nfqueue"].into_iter().all(has);
     let test = "test --seed 1000000 --nodes 3 --time-limit 1s";
     let printed = run(directory.path(), test).stderr;
-    assert_eq!([printed.contains("--inbound-cut "), !printed.contains(LEFT_OUT)], [has_all; 2], "{printed}");
+    assert_eq!(
+        [printed.contains("--inbound-cut "), !printed.contains(LEFT_OUT)],
+        [has_all; 2],
+        "{printed}"
+    );
 
     write_failing(&directory.path().join("unshare"), "not here");
     let path = format!("{}:{}", directory.path().display(), std::env::var("PATH").unwrap());
@@ -95,7 +108,9 @@ fn random_network_faults_depend_on_their_prerequisites() {
 /// Runs a script in its own user namespace, so that it works without root.
 fn run_unshared(directory: &Path, script: &str) -> crate::common::Finished {
     let mut command = Command::new("unshare");
-    command.args(["--user", "--map-root-user", "--mount", "sh", "-c", script]).current_dir(directory);
+    command
+        .args(["--user", "--map-root-user", "--mount", "sh", "-c", script])
+        .current_dir(directory);
     finish(command.env("LABRYS_STORE_BINARY", binary("labrys-store")))
 }
 
@@ -104,10 +119,12 @@ fn a_full_disk_is_an_environment_failure() {
     let directory = tempfile::tempdir().unwrap();
     fs::create_dir(directory.path().join("small")).unwrap();
     let script = format!(
-        "mount -t tmpfs -o size=1M none small && cd small && exec {} test --swarm false --time-limit 90s --nemesis none",
+        "mount -t tmpfs -o size=1M none small && cd small && exec {} test --swarm false \
+         --time-limit 90s --nemesis none",
         binary("labrys").display()
     );
-    run_unshared(directory.path(), &script).expect_one_clear_error(ENVIRONMENT, &["No space left on device"]);
+    run_unshared(directory.path(), &script)
+        .expect_one_clear_error(ENVIRONMENT, &["No space left on device"]);
 }
 
 #[test]
@@ -115,8 +132,8 @@ fn without_user_namespaces_the_error_says_how_to_allow_them() {
     let directory = tempfile::tempdir().unwrap();
     // Forbids user namespaces and drops all capabilities.
     let script = format!(
-        "echo 0 > /proc/sys/user/max_user_namespaces && exec setpriv --bounding-set=-all --inh-caps=-all --no-new-privs \
-         {} test --time-limit 5s",
+        "echo 0 > /proc/sys/user/max_user_namespaces && exec setpriv --bounding-set=-all \
+         --inh-caps=-all --no-new-privs {} test --time-limit 5s",
         binary("labrys").display()
     );
     run_unshared(directory.path(), &script)
@@ -128,7 +145,8 @@ fn a_history_that_is_torn_or_contradicts_itself_is_named_with_the_line() {
     let directory = tempfile::tempdir().unwrap();
     let line = |index: u64, kind: &str, f: &str, value: &str| {
         format!(
-            "{{\"index\":{index},\"time_ns\":1{index},\"process\":0,\"kind\":\"{kind}\",\"f\":\"{f}\",\"value\":{value}}}\n"
+            "{{\"index\":{index},\"time_ns\":1{index},\"process\":0,\"kind\":\"{kind}\",\
+             \"f\":\"{f}\",\"value\":{value}}}\n"
         )
     };
     let written = [line(0, "invoke", "write", "1"), line(1, "ok", "write", "1")].concat();
@@ -160,15 +178,22 @@ fn a_history_that_is_torn_or_contradicts_itself_is_named_with_the_line() {
 #[test]
 fn a_run_whose_faults_could_not_be_injected_is_unknown_and_says_so() {
     let directory = tempfile::tempdir().unwrap();
-    run(directory.path(), "test --swarm false --nodes 1 --time-limit 1s --nemesis partition --seed 3")
-        .expect_code(UNKNOWN)
-        .expect_words(&["warning: no partition will happen", "faults were requested, but none was applied"]);
+    run(
+        directory.path(),
+        "test --swarm false --nodes 1 --time-limit 1s --nemesis partition --seed 3",
+    )
+    .expect_code(UNKNOWN)
+    .expect_words(&[
+        "warning: no partition will happen",
+        "faults were requested, but none was applied",
+    ]);
 }
 
 #[test]
 fn two_runs_of_the_same_seed_get_two_directories() {
     let directory = tempfile::tempdir().unwrap();
     let arguments = "test --swarm false --nodes 1 --time-limit 1s --nemesis none --seed 7 --json";
-    let [first, second] = [(); 2].map(|()| run(directory.path(), arguments).expect_code(0).run_directory());
+    let [first, second] =
+        [(); 2].map(|()| run(directory.path(), arguments).expect_code(0).run_directory());
     assert!(first != second && first.is_dir(), "{}", first.display());
 }

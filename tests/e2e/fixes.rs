@@ -60,7 +60,8 @@ fn only_a_real_fix_is_called_fixed_and_the_gate_keeps_it_so() {
     fs::write(home.join("kill.toml"), CAMPAIGN).unwrap();
     compile(home, "0");
     run(home, "sim kill.toml --test-count 20 --jobs 1").expect_code(INVALID);
-    fs::rename(home.join("labrys-runs/latest").canonicalize().unwrap(), home.join("failed")).unwrap();
+    fs::rename(home.join("labrys-runs/latest").canonicalize().unwrap(), home.join("failed"))
+        .unwrap();
 
     // This hides the bug from the one seed, as a change of the schedule can.
     let log = fs::read_to_string(home.join("failed/nodes/n1/system.log")).unwrap();
@@ -74,8 +75,12 @@ fn only_a_real_fix_is_called_fixed_and_the_gate_keeps_it_so() {
     run(elsewhere.path(), &format!("sim {}/failed/test.toml", home.display()))
         .expect_code(UNKNOWN)
         .expect_words(&["is not here", "Name it with --system"]);
-    run(home, "sim failed/test.toml --rate 90").expect_code(UNKNOWN).expect_words(&["has changed the test"]);
-    run(home, "sim failed/test.toml").expect_code(0).expect_words(&["failed in 8 of", "before; in 0 of"]);
+    run(home, "sim failed/test.toml --rate 90")
+        .expect_code(UNKNOWN)
+        .expect_words(&["has changed the test"]);
+    run(home, "sim failed/test.toml")
+        .expect_code(0)
+        .expect_words(&["failed in 8 of", "before; in 0 of"]);
 
     fs::copy(home.join("labrys-runs/latest/test.toml"), home.join("lost.toml")).unwrap();
     compile(home, &lucky);
@@ -89,16 +94,20 @@ fn a_replay_whose_fault_meets_no_operation_is_still_varied() {
     let home = tempfile::tempdir().unwrap();
     let home = home.path();
     fs::write(home.join("system.toml"), DESCRIPTION).unwrap();
-    fs::write(home.join("kill.toml"), CAMPAIGN.replace("duration-ms = 100", "duration-ms = 10")).unwrap();
+    fs::write(home.join("kill.toml"), CAMPAIGN.replace("duration-ms = 100", "duration-ms = 10"))
+        .unwrap();
     compile(home, "1");
     let misses = |seed| {
-        run(home, &format!("sim kill.toml --rate 50 --seed {seed}")).stdout.contains("no fault overlapped")
+        run(home, &format!("sim kill.toml --rate 50 --seed {seed}"))
+            .stdout
+            .contains("no fault overlapped")
     };
     assert!((1..=30).any(misses));
     let missed = fs::read_to_string(home.join("labrys-runs/latest/test.toml")).unwrap();
     let violation = "violation = { checker = 'linearizable', failed = 8, runs = 8 }";
     fs::write(home.join("lost.toml"), format!("{violation}\n{missed}")).unwrap();
-    // `fix::tests` has the rest with a fake runner, so a day's run ends at the decision whether to vary.
+    // `fix::tests` has the rest with a fake runner, so a day's run ends at the decision whether to
+    // vary.
     run(home, "sim lost.toml --check-time-limit 100s")
         .expect_code(UNKNOWN)
         .expect_words(&["the replay passes, but"]);

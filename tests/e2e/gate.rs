@@ -1,4 +1,5 @@
-//! `labrys gate`, `labrys gate merge`, `labrys gate submit` and `labrys gate worker`, with simulated campaigns.
+//! `labrys gate`, `labrys gate merge`, `labrys gate submit` and `labrys gate worker`, with
+//! simulated campaigns.
 
 use std::fs;
 use std::net::TcpStream;
@@ -13,8 +14,8 @@ use serde_json::{Value, json};
 use tokio_stream::StreamExt as _;
 
 use crate::common::{
-    ENVIRONMENT, INVALID, IS_FULL_SIZE, Process, UNKNOWN, binary, command, eventually, finish, free_port,
-    labrys, names_in, root, run,
+    ENVIRONMENT, INVALID, IS_FULL_SIZE, Process, UNKNOWN, binary, command, eventually, finish,
+    free_port, labrys, names_in, root, run,
 };
 use crate::sweeps::{ONCE, service_with_known_violation, swept};
 
@@ -44,7 +45,8 @@ nemesis = ["none"]
 max-outage = "1ms"
 "#;
 
-/// Any seed works. The first runs of this one are cheap, because the simulator does not single-step them in search of races.
+/// Any seed works. The first runs of this one are cheap, because the simulator does not single-step
+/// them in search of races.
 const SEED: u64 = 32;
 
 /// Runs a gate command, asserts its exit code, and returns its summary.
@@ -74,13 +76,17 @@ fn new_and_expired_violations_fail_the_gate_and_known_ones_are_only_counted() {
     let junit = fs::read_to_string(directory.join("gate.xml")).unwrap();
     assert!(junit.contains("name=\"correct: the campaign ran\"></testcase>"), "{junit}");
     assert!(junit.contains("<failure type=\"invalid\""), "{junit}");
-    let report = junit.split("  report  ").nth(1).and_then(|rest| rest.lines().next()).expect("a report");
+    let report =
+        junit.split("  report  ").nth(1).and_then(|rest| rest.lines().next()).expect("a report");
     assert!(directory.join(report).is_file(), "{report}");
     assert_eq!(new["campaigns"]["correct"]["valid"], 2, "{new}");
     let count = &new["campaigns"]["defective"]["new_violations"];
     assert!(count.as_u64() > Some(0), "{new}");
     for (signature, kind) in new["violations"].as_object().unwrap() {
-        assert!(signature.starts_with("defective/") && kind["status"] == "new", "{signature}: {kind}");
+        assert!(
+            signature.starts_with("defective/") && kind["status"] == "new",
+            "{signature}: {kind}"
+        );
         assert_eq!(kind["reproduction"]["failed"], 1, "{kind}");
         let file = kind["reproduction"]["file"].as_str().unwrap();
         run(directory, &format!("sim {file}")).expect_code(INVALID);
@@ -109,13 +115,16 @@ fn merged_shards_equal_the_whole_and_a_missing_one_is_named() {
     }
     let merged = summary(directory, 0, "gate merge shard-1 shard-2 shard-1");
     assert_eq!(merged["campaigns"], whole["campaigns"]);
-    run(directory, "gate merge shard-2").expect_code(ENVIRONMENT).expect_words(&["missing shards: 1"]);
+    run(directory, "gate merge shard-2")
+        .expect_code(ENVIRONMENT)
+        .expect_words(&["missing shards: 1"]);
 }
 
 #[test]
 fn a_broken_environment_stops_the_campaign_with_255() {
     let directory = tempfile::tempdir().unwrap();
-    fs::write(directory.path().join("gate.toml"), "budget = '10m'\n[campaigns.real]\nnodes = 1").unwrap();
+    fs::write(directory.path().join("gate.toml"), "budget = '10m'\n[campaigns.real]\nnodes = 1")
+        .unwrap();
     let mut gate = labrys(directory.path(), "gate gate.toml --json");
     gate.env("LABRYS_STORE_BINARY", "/nowhere/labrys-store");
     let summary = &finish(&mut gate).expect_code(ENVIRONMENT).json()["summary"];
@@ -128,7 +137,15 @@ fn start_nats(directory: &Path, port: u16) -> Process {
     let mut command = Command::new("nats-server");
     // Debian installs it in /usr/sbin, which an ordinary user's `PATH` lacks.
     command.env("PATH", format!("{}:/usr/sbin", std::env::var("PATH").unwrap()));
-    command.args(["--jetstream", "--store_dir", "store", "--addr", "127.0.0.1", "--port", &port.to_string()]);
+    command.args([
+        "--jetstream",
+        "--store_dir",
+        "store",
+        "--addr",
+        "127.0.0.1",
+        "--port",
+        &port.to_string(),
+    ]);
     command.current_dir(directory).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
     let server = Process(command.spawn().unwrap());
     eventually(60, "the server accepts connections", || TcpStream::connect(("127.0.0.1", port)));
@@ -159,7 +176,8 @@ const WORKERS: usize = 4;
 /// The number of queued runs of each of the two campaigns.
 const QUEUED_RUNS: usize = if IS_FULL_SIZE { 8 } else { 4 };
 
-/// Plans three kills in random order, as (number of results to wait for, victim). The victims are two workers and the server (`None`).
+/// Plans three kills in random order, as (number of results to wait for, victim). The victims are
+/// two workers and the server (`None`).
 fn kills(seed: Seed) -> Vec<(usize, Option<usize>)> {
     let draw = |index: u64, below: usize| (seed.fork_index(index).0 % below as u64) as usize;
     let mut moments = [0, 1, 2].map(|index| 1 + draw(index, 2 * QUEUED_RUNS - WORKERS));
@@ -181,8 +199,10 @@ fn two_killed_workers_and_a_killed_server_lose_and_duplicate_no_run() {
     let port = free_port();
     let mut server = start_nats(directory, port);
     let queue = format!("--queue nats://127.0.0.1:{port}");
-    let logs: [_; WORKERS] = std::array::from_fn(|number| directory.join(format!("worker-{number}.log")));
-    let mut workers = logs.each_ref().map(|log| Some(start(directory, &format!("gate worker {queue}"), log)));
+    let logs: [_; WORKERS] =
+        std::array::from_fn(|number| directory.join(format!("worker-{number}.log")));
+    let mut workers =
+        logs.each_ref().map(|log| Some(start(directory, &format!("gate worker {queue}"), log)));
     let submit_log = directory.join("submit.log");
     let submit = format!("gate submit gate.toml --seed {SEED} --out queued {queue}");
     let mut submit = start(directory, &submit, &submit_log);
@@ -191,7 +211,8 @@ fn two_killed_workers_and_a_killed_server_lose_and_duplicate_no_run() {
     let seed = Seed(seed.unwrap_or(20_261_121));
     for (moment, worker) in kills(seed) {
         eventually(300, &format!("{moment} results, {seed:?}"), || {
-            let printed = logs.iter().map(|log| fs::read_to_string(log).unwrap().matches(" seed ").count());
+            let printed =
+                logs.iter().map(|log| fs::read_to_string(log).unwrap().matches(" seed ").count());
             let results: usize = printed.sum();
             if results >= moment { Ok(()) } else { Err(results) }
         });
@@ -205,11 +226,20 @@ fn two_killed_workers_and_a_killed_server_lose_and_duplicate_no_run() {
     let status = eventually(300, &format!("all results, {seed:?}"), || {
         submit.0.try_wait().unwrap().ok_or_else(|| fs::read_to_string(&submit_log))
     });
-    assert_eq!(status.code(), Some(INVALID), "{seed:?}: {}", fs::read_to_string(&submit_log).unwrap());
+    assert_eq!(
+        status.code(),
+        Some(INVALID),
+        "{seed:?}: {}",
+        fs::read_to_string(&submit_log).unwrap()
+    );
 
     let whole = gate(directory, INVALID, "--out whole");
     assert_eq!(whole["campaigns"]["correct"]["valid"], QUEUED_RUNS, "{whole}");
-    assert_eq!(results_in(&directory.join("queued")), results_in(&directory.join("whole")), "{seed:?}");
+    assert_eq!(
+        results_in(&directory.join("queued")),
+        results_in(&directory.join("whole")),
+        "{seed:?}"
+    );
 }
 
 #[requires("nats-server", "redis-server")]
@@ -221,9 +251,11 @@ fn a_worker_sweeps_its_shard_past_a_known_violation() {
     let port = free_port();
     let _server = start_nats(elsewhere.path(), port);
     let queue = format!("--queue nats://127.0.0.1:{port}");
-    let _worker = start(service, &format!("gate worker {queue}"), &elsewhere.path().join("worker.log"));
+    let _worker =
+        start(service, &format!("gate worker {queue}"), &elsewhere.path().join("worker.log"));
     let options = "gate.toml --seed 1 --test-count 4 --shard 2/4 --json";
-    let queued = swept(&run(service, &format!("gate submit {options} {queue} --out queued")).expect_code(0));
+    let queued =
+        swept(&run(service, &format!("gate submit {options} {queue} --out queued")).expect_code(0));
     assert!(queued[0] > 0, "{queued:?}");
     assert_eq!(queued, swept(&run(service, &format!("gate {options} --out local")).expect_code(0)));
 }
@@ -260,24 +292,37 @@ fn the_second_result_of_a_queued_run_counts_even_after_a_resume() {
     let port = free_port();
     let _server = start_nats(directory, port);
     fs::write(directory.join("a.toml"), "testbed = 'sim'").unwrap();
-    write_waivers(directory, &json!({"violations": {"a/linearizable": {}, "a/set": {}}}), "2999-01-01");
-    let line =
-        format!("gate submit a.toml --seed 1 --test-count 2 --out out --queue nats://127.0.0.1:{port}");
+    write_waivers(
+        directory,
+        &json!({"violations": {"a/linearizable": {}, "a/set": {}}}),
+        "2999-01-01",
+    );
+    let line = format!(
+        "gate submit a.toml --seed 1 --test-count 2 --out out --queue nats://127.0.0.1:{port}"
+    );
     let log = directory.join("submit.log");
     let report = |gate: &str, run: Value| {
-        publish(port, format!("labrys.{gate}.result"), json!({"campaign": "a", "run": run}).to_string());
+        publish(
+            port,
+            format!("labrys.{gate}.result"),
+            json!({"campaign": "a", "run": run}).to_string(),
+        );
     };
     let only = |checker: &str| json!([{"checker": checker, "message": ""}]);
 
     let submit = start(directory, &line, &log);
     let gate = waiting_gate(port, None);
-    report(&gate, json!({"seed": 1_000_000, "validity": "invalid", "violates": only("linearizable")}));
+    report(
+        &gate,
+        json!({"seed": 1_000_000, "validity": "invalid", "violates": only("linearizable")}),
+    );
     report(
         &gate,
         json!({"seed": 1_000_000, "validity": "invalid", "violates": only("set"), "undecided": only("recovery")}),
     );
     eventually(60, "the ledger has both results", || {
-        let ledger = names_in(directory.join("out")).into_iter().find(|name| name.ends_with(".jsonl"));
+        let ledger =
+            names_in(directory.join("out")).into_iter().find(|name| name.ends_with(".jsonl"));
         let text = fs::read_to_string(directory.join("out").join(ledger.unwrap())).unwrap();
         if text.contains("recovery") && text.ends_with('\n') { Ok(()) } else { Err(text) }
     });
@@ -285,7 +330,8 @@ fn the_second_result_of_a_queued_run_counts_even_after_a_resume() {
 
     let mut submit = start(directory, &format!("{line} --resume"), &log);
     report(&waiting_gate(port, Some(&gate)), json!({"seed": 1_000_001, "validity": "valid"}));
-    let status = eventually(60, "the result", || submit.0.try_wait().unwrap().ok_or("still running"));
+    let status =
+        eventually(60, "the result", || submit.0.try_wait().unwrap().ok_or("still running"));
     assert_eq!(status.code(), Some(UNKNOWN), "{}", fs::read_to_string(&log).unwrap());
     let merged = &results_in(&directory.join("out"))["campaigns"]["a"][0];
     assert_eq!(merged["undecided"], only("recovery"));
@@ -301,25 +347,38 @@ fn the_verdict_of_a_queued_run_replaces_its_error_in_either_order() {
     let _server = start_nats(directory, port);
     fs::write(directory.join("a.toml"), "testbed = 'sim'").unwrap();
     write_waivers(directory, &json!({"violations": {"a/set": {}}}), "2999-01-01");
-    let line = format!("gate submit a.toml --seed 1 --test-count 2 --queue nats://127.0.0.1:{port}");
+    let line =
+        format!("gate submit a.toml --seed 1 --test-count 2 --queue nats://127.0.0.1:{port}");
     let log = directory.join("submit.log");
     let error = json!({"seed": 1_000_000, "error": "no space left"});
     let valid = json!({"seed": 1_000_000, "validity": "valid"});
-    let waived =
-        json!({"seed": 1_000_000, "validity": "invalid", "violates": [{"checker": "set", "message": ""}]});
+    let waived = json!({"seed": 1_000_000, "validity": "invalid", "violates": [{"checker": "set", "message": ""}]});
     let last = json!({"seed": 1_000_001, "validity": "valid"});
 
     let mut previous: Option<String> = None;
-    for (first, second, passes) in
-        [(&error, &valid, true), (&error, &waived, true), (&waived, &error, true), (&error, &error, false)]
-    {
+    for (first, second, passes) in [
+        (&error, &valid, true),
+        (&error, &waived, true),
+        (&waived, &error, true),
+        (&error, &error, false),
+    ] {
         let mut submit = start(directory, &line, &log);
         let gate = waiting_gate(port, previous.as_ref());
         for run in [first, second, &last] {
-            publish(port, format!("labrys.{gate}.result"), json!({"campaign": "a", "run": run}).to_string());
+            publish(
+                port,
+                format!("labrys.{gate}.result"),
+                json!({"campaign": "a", "run": run}).to_string(),
+            );
         }
-        let status = eventually(60, "the result", || submit.0.try_wait().unwrap().ok_or("still running"));
-        assert_eq!(status.success(), passes, "{first}, {second}: {}", fs::read_to_string(&log).unwrap());
+        let status =
+            eventually(60, "the result", || submit.0.try_wait().unwrap().ok_or("still running"));
+        assert_eq!(
+            status.success(),
+            passes,
+            "{first}, {second}: {}",
+            fs::read_to_string(&log).unwrap()
+        );
         previous = Some(gate);
     }
 }
@@ -339,7 +398,8 @@ fn malformed_messages_are_set_aside_and_the_worker_goes_on() {
         "testbed = 'sim'\nnodes = 1\nrate = 100.0\ntime-limit = '1s'\nnemesis = ['none']",
     )
     .unwrap();
-    let mut submit = start(directory, &format!("gate submit small.toml --test-count 1 {queue}"), &submit_log);
+    let mut submit =
+        start(directory, &format!("gate submit small.toml --test-count 1 {queue}"), &submit_log);
 
     let gate = waiting_gate(port, None);
     for (kind, payload) in [
@@ -361,7 +421,8 @@ fn malformed_messages_are_set_aside_and_the_worker_goes_on() {
             }
         });
     }
-    let status = eventually(60, "the result", || submit.0.try_wait().unwrap().ok_or("still running"));
+    let status =
+        eventually(60, "the result", || submit.0.try_wait().unwrap().ok_or("still running"));
     assert_eq!(status.code(), Some(0), "{}", fs::read_to_string(&submit_log).unwrap());
     assert!(worker.0.try_wait().unwrap().is_none() && !directory.join("escaped").exists());
 }
@@ -369,15 +430,20 @@ fn malformed_messages_are_set_aside_and_the_worker_goes_on() {
 #[requires("nats-server", "/usr/bin/python3")]
 #[test]
 fn a_violation_that_a_worker_finds_replays_from_the_submitters_copy() {
-    const CAMPAIGN: &str = "system = './shop'\nworkload = 'shop/inventory.py'\ntestbed = 'sim'\nnodes = 1\nconcurrency = 1
-        rate = 40.0\ntime-limit = '1s'\nfaults = [{ at-ms = 500, duration-ms = 100, kind = 'kill', target = 'n1' }]";
+    const CAMPAIGN: &str = "system = './shop'\nworkload = 'shop/inventory.py'\ntestbed = 'sim'\n\
+        nodes = 1\nconcurrency = 1
+        rate = 40.0\ntime-limit = '1s'\n\
+        faults = [{ at-ms = 500, duration-ms = 100, kind = 'kill', target = 'n1' }]";
     let directory = tempfile::tempdir().unwrap();
     let [worker, submitter] = ["worker", "another/checkout"].map(|name| {
         let checkout = directory.path().join(name);
         fs::create_dir_all(checkout.join("shop")).unwrap();
         for file in ["client.py", "inventory.py", "server.py", "system.toml"] {
-            fs::copy(root().join("docs/examples/inventory").join(file), checkout.join("shop").join(file))
-                .unwrap();
+            fs::copy(
+                root().join("docs/examples/inventory").join(file),
+                checkout.join("shop").join(file),
+            )
+            .unwrap();
         }
         checkout
     });
@@ -390,10 +456,13 @@ fn a_violation_that_a_worker_finds_replays_from_the_submitters_copy() {
     let working = Process(working.env("PATH", "/usr/bin:/bin").spawn().unwrap());
 
     // The server keeps its orders in memory, so the kill loses them.
-    let gate =
-        run(&submitter, &format!("gate submit kills.toml --test-count 1 --seed 1 --budget 3m {queue}"))
-            .expect_code(INVALID);
-    let repeat = gate.stdout.lines().find_map(|line| line.strip_prefix("  repeat  labrys sim ")).unwrap();
+    let gate = run(
+        &submitter,
+        &format!("gate submit kills.toml --test-count 1 --seed 1 --budget 3m {queue}"),
+    )
+    .expect_code(INVALID);
+    let repeat =
+        gate.stdout.lines().find_map(|line| line.strip_prefix("  repeat  labrys sim ")).unwrap();
     let history = |run: &Path| fs::read_to_string(run.join("history.jsonl")).unwrap();
     let found = history(&worker.join("elsewhere/latest"));
     assert!(found == history(submitter.join(repeat).parent().unwrap()), "the copy differs");
@@ -413,8 +482,10 @@ fn a_violation_that_a_worker_finds_replays_from_the_submitters_copy() {
     ]);
     if fs::metadata(&installed).unwrap().uid() == 0 {
         const NOBODY: u32 = 65_534;
-        finish(Command::new("chown").args(["-R", &format!("{NOBODY}:{NOBODY}")]).arg(directory.path()))
-            .expect_code(0);
+        finish(
+            Command::new("chown").args(["-R", &format!("{NOBODY}:{NOBODY}")]).arg(directory.path()),
+        )
+        .expect_code(0);
         replay.uid(NOBODY).gid(NOBODY);
     }
     finish(&mut replay).expect_code(INVALID).expect_words(&["replayed: identical"]);

@@ -1,4 +1,5 @@
-//! Untrusted input: histories, run directories and journals from strangers. `SECURITY.md` states what these tests enforce.
+//! Untrusted input: histories, run directories and journals from strangers. `SECURITY.md` states
+//! what these tests enforce.
 
 use std::fs;
 use std::os::unix::fs::{PermissionsExt as _, symlink};
@@ -8,7 +9,8 @@ use serde_json::json;
 
 use crate::common::{ENVIRONMENT, INVALID, UNKNOWN, USAGE, finish, labrys, names_in, run};
 
-const SIMULATION: &str = "sim --swarm false --nodes 1 --time-limit 1s --rate 50 --nemesis none --seed 1";
+const SIMULATION: &str =
+    "sim --swarm false --nodes 1 --time-limit 1s --rate 50 --nemesis none --seed 1";
 
 /// Returns the directory of a short valid run.
 fn simulated_run(directory: &Path) -> PathBuf {
@@ -73,7 +75,8 @@ fn heal_connects_to_the_hosts_of_a_foreign_journal_only_after_confirmation() {
         "inventory": { "user": "root", "hosts": [{ "name": "n1", "address": "192.0.2.7" }] },
         "nodes": [{ "name": "n1", "address": "192.0.2.7", "directory": "/var/tmp/labrys/runs/x/n1" }],
     });
-    let entry = json!({ "entry": "run", "run_tag": "x", "testbed": { "ssh": machines, "signature": "" } });
+    let entry =
+        json!({ "entry": "run", "run_tag": "x", "testbed": { "ssh": machines, "signature": "" } });
     fs::create_dir_all(directory.join("internal")).unwrap();
     fs::write(directory.join("internal/nemesis-journal.jsonl"), format!("{entry}\n")).unwrap();
     fs::write(directory.join("test.toml"), "").unwrap();
@@ -88,7 +91,8 @@ fn heal_connects_to_the_hosts_of_a_foreign_journal_only_after_confirmation() {
     assert!(directory.join("ssh.called").exists());
 }
 
-/// Asserts that `text` has nothing that a terminal or a CI runner would execute, reports no panic, and is not excessively long.
+/// Asserts that `text` has nothing that a terminal or a CI runner would execute, reports no panic,
+/// and is not excessively long.
 fn assert_inert(text: &str) {
     assert_eq!(text.chars().find(|c| c.is_control() && *c != '\n'), None, "{text}");
     assert!(!text.lines().any(|line| line.trim_start().starts_with("::evil")), "{text}");
@@ -106,24 +110,30 @@ fn histories_and_file_names_inject_nothing_into_any_output() {
         format!("{}\n", json!({ "process": long, "type": kind, "f": f, "value": value }))
     };
     let stale_read = [("write", EVIL), ("write", "new"), ("read", EVIL)];
-    let stale_read = stale_read.map(|(f, value)| event("invoke", f, value) + &event("ok", f, value));
+    let stale_read =
+        stale_read.map(|(f, value)| event("invoke", f, value) + &event("ok", f, value));
     let unknown_function = event("invoke", &long, EVIL) + &event("ok", &long, EVIL);
     let file = format!("{EVIL}.jsonl");
-    for (history, code) in [(stale_read.concat(), INVALID), (unknown_function, USAGE), (long.clone(), USAGE)]
+    for (history, code) in
+        [(stale_read.concat(), INVALID), (unknown_function, USAGE), (long.clone(), USAGE)]
     {
         fs::write(directory.join(&file), history).unwrap();
         let options = "check --model register --initial 0 --junit junit.xml --markdown summary.md";
         let mut check = labrys(directory, options);
         assert_inert(
-            &finish(check.arg(&file).env("GITHUB_ACTIONS", "true").env_remove("GITHUB_STEP_SUMMARY"))
-                .expect_code(code)
-                .printed(),
+            &finish(
+                check.arg(&file).env("GITHUB_ACTIONS", "true").env_remove("GITHUB_STEP_SUMMARY"),
+            )
+            .expect_code(code)
+            .printed(),
         );
         for output in ["junit.xml", "summary.md"] {
             assert_inert(&fs::read_to_string(directory.join(output)).unwrap());
         }
     }
-    assert_inert(&finish(labrys(directory, "check").arg(format!("--{EVIL}"))).expect_code(USAGE).printed());
+    assert_inert(
+        &finish(labrys(directory, "check").arg(format!("--{EVIL}"))).expect_code(USAGE).printed(),
+    );
 }
 
 #[test]
@@ -140,7 +150,8 @@ fn a_foreign_run_directory_injects_nothing() {
     assert_inert(&run(directory, "report labrys-runs/latest").expect_code(USAGE).printed());
 }
 
-/// A system whose node prints its arguments and environment, and whose client quotes its own arguments in every error.
+/// A system whose node prints its arguments and environment, and whose client quotes its own
+/// arguments in every error.
 const LEAKY_SYSTEM: &str = r#"
 summary = "leaks"
 port = 7000
@@ -170,8 +181,9 @@ fn secrets_reach_the_nodes_and_no_file() {
         command.env("INHERITED", "hunter2-inherited").env("EXPECTED", "hunter2-password");
         command
     };
-    let options = "campaign.toml --system system.toml --swarm false --seed 1 --nodes 1 --concurrency 1 --rate 20 --time-limit 1s --recovery-timeout 5s \
-        --nemesis kill --nemesis-interval 300ms --junit labrys-runs/junit.xml --option password=hunter2-password \
+    let options = "campaign.toml --system system.toml --swarm false --seed 1 --nodes 1 \
+        --concurrency 1 --rate 20 --time-limit 1s --recovery-timeout 5s --nemesis kill \
+        --nemesis-interval 300ms --junit labrys-runs/junit.xml --option password=hunter2-password \
         --option url=db://user:hunter2-url@host --secret password --secret INHERITED";
     let finished = finish(&mut test(options)).expect_code(UNKNOWN);
     assert!(!finished.printed().contains("hunter2"), "{finished:?}");
@@ -184,9 +196,14 @@ fn secrets_reach_the_nodes_and_no_file() {
             masked.push(path.file_name().unwrap().to_string_lossy().into_owned());
         }
     }
-    for name in
-        ["test.toml", "nemesis-journal.jsonl", "history.jsonl", "clients.log", "node.conf", "index.html"]
-    {
+    for name in [
+        "test.toml",
+        "nemesis-journal.jsonl",
+        "history.jsonl",
+        "clients.log",
+        "node.conf",
+        "index.html",
+    ] {
         assert!(
             masked.iter().any(|other| other == name),
             "nothing was redacted in {name}, only in {masked:?}"
@@ -195,5 +212,6 @@ fn secrets_reach_the_nodes_and_no_file() {
     run(directory, "report labrys-runs/latest").expect_code(UNKNOWN);
     finish(&mut test("labrys-runs/latest/test.toml"))
         .expect_one_clear_error(USAGE, &["LABRYS_SECRET_PASSWORD"]);
-    finish(&mut test(&format!("{options} --secret pasword"))).expect_one_clear_error(USAGE, &["pasword"]);
+    finish(&mut test(&format!("{options} --secret pasword")))
+        .expect_one_clear_error(USAGE, &["pasword"]);
 }

@@ -1,4 +1,5 @@
-//! Machines that nobody has prepared for Labrys: with containers, other firewalls, other traffic, service managers and jump hosts.
+//! Machines that nobody has prepared for Labrys: with containers, other firewalls, other traffic,
+//! service managers and jump hosts.
 
 use labrys_nemesis::read_schedule;
 use labrys_prerequisites::requires;
@@ -12,30 +13,34 @@ const ATTACH: &str = "test --swarm false --attach running.toml --rate 50 --seed 
 
 const PROCESS: &str = "process = { pid = 'cat /run/store.pid', restart = 'true' }";
 
-const CUT_OFF_N1: &str =
-    r#"faults = [{ at-ms = 300, duration-ms = 4000, kind = "partition", shape = { apart = "n1" } }]"#;
+const CUT_OFF_N1: &str = r#"faults = [{ at-ms = 300, duration-ms = 4000, kind = "partition", shape = { apart = "n1" } }]"#;
 
 /// How a cluster that Labrys does not start is deployed.
 #[derive(Clone, Copy, Debug, Default)]
 struct Site {
     has_only_nft: bool,
-    /// Whether the nodes talk to each other over IPv6. The inventory has their IPv4 addresses in any case.
+    /// Whether the nodes talk to each other over IPv6. The inventory has their IPv4 addresses in
+    /// any case.
     has_ipv6_peers: bool,
-    /// Whether each node is in a container whose port is published under another number, as with `docker run -p 7100:7000`.
+    /// Whether each node is in a container whose port is published under another number, as with
+    /// `docker run -p 7100:7000`.
     has_nat: bool,
 }
 
 const CONTAINER: &str = "
     ip netns add box; ip link add out type veth peer name in netns box
-    ip address add 172.17.0.1/24 dev out; ip address add fd17::1/64 dev out nodad; ip link set out up
-    ip -n box address add 172.17.0.2/24 dev in; ip -n box address add fd17::2/64 dev in nodad; ip -n box link set dev in up
+    ip address add 172.17.0.1/24 dev out; ip address add fd17::1/64 dev out nodad; ip link set \
+    out up
+    ip -n box address add 172.17.0.2/24 dev in; ip -n box address add fd17::2/64 dev in nodad; ip \
+    -n box link set dev in up
     ip -n box route add default via 172.17.0.1; ip -n box route add default via fd17::1
     sysctl -qw net.ipv4.ip_forward=1 net.ipv6.conf.all.forwarding=1";
 
 const NAT_BY_IPTABLES: &str = "
     iptables -t nat -A PREROUTING -i eth0 -p tcp --dport 7100 -j DNAT --to 172.17.0.2:7000
     ip6tables -t nat -A PREROUTING -i eth0 -p tcp --dport 7100 -j DNAT --to [fd17::2]:7000
-    for tables in iptables ip6tables; do $tables -t nat -A POSTROUTING -o eth0 -j MASQUERADE; $tables -A FORWARD -j ACCEPT; done";
+    for tables in iptables ip6tables; do $tables -t nat -A POSTROUTING -o eth0 -j MASQUERADE; \
+    $tables -A FORWARD -j ACCEPT; done";
 
 const NAT_BY_NFT: &str = "nft 'table inet box {
     chain in { type nat hook prerouting priority -100
@@ -48,10 +53,15 @@ const NAT_BY_NFT: &str = "nft 'table inet box {
 const REMOVE_IPTABLES: &str = "mount --bind /dev/null $(realpath /usr/sbin/iptables-save)";
 
 impl Site {
-    /// Starts the reference store under a service manager, beside a program that sends metrics. Writes `running.toml`, which begins with `keys`.
+    /// Starts the reference store under a service manager, beside a program that sends metrics.
+    /// Writes `running.toml`, which begins with `keys`.
     fn start(self, machines: &Machines, count: usize, options: &str, keys: &str) {
         let address = |number| {
-            if self.has_ipv6_peers { format!("[fd09::{number}]") } else { format!("10.9.0.{number}") }
+            if self.has_ipv6_peers {
+                format!("[fd09::{number}]")
+            } else {
+                format!("10.9.0.{number}")
+            }
         };
         let peers = (1..=count)
             .map(|number| format!("{number}={}:7100", address(number)))
@@ -59,12 +69,15 @@ impl Site {
             .join(",");
         let (inside, port) = if self.has_nat { ("ip netns exec box", 7000) } else { ("", 7100) };
         let inventory = machines.read("hosts.toml");
-        let mut running =
-            format!("faults = true\n{keys}\n{}[hosts]\n", inventory.split("[[hosts]]").next().unwrap());
+        let mut running = format!(
+            "faults = true\n{keys}\n{}[hosts]\n",
+            inventory.split("[[hosts]]").next().unwrap()
+        );
         for number in 1..=count {
             if self.has_nat {
                 machines.console(number, CONTAINER);
-                machines.console(number, if self.has_only_nft { NAT_BY_NFT } else { NAT_BY_IPTABLES });
+                machines
+                    .console(number, if self.has_only_nft { NAT_BY_NFT } else { NAT_BY_IPTABLES });
             }
             if self.has_only_nft {
                 machines.console(number, REMOVE_IPTABLES);
@@ -73,10 +86,12 @@ impl Site {
             let script = format!(
                 "exec > /run/store.log 2>&1; set +e
                 while sleep 0.1; do
-                    LABRYS_DEFECTS=1 {inside} {} --id {number} --peers {peers} --listen [::]:{port} --data-dir /run/store {options} &
+                    LABRYS_DEFECTS=1 {inside} {} --id {number} --peers {peers} --listen \
+                 [::]:{port} --data-dir /run/store {options} &
                     echo $! > /run/store.pid; wait $!
                 done &
-                bash -c 'while sleep 0.3; do for to in 1 2 3; do echo up > /dev/udp/10.9.0.$to/8125; done; done' &
+                bash -c 'while sleep 0.3; do for to in 1 2 3; do echo up > \
+                 /dev/udp/10.9.0.$to/8125; done; done' &
                 until [ -s /run/store.pid ]; do sleep 0.1; done",
                 store.display()
             );
@@ -87,7 +102,8 @@ impl Site {
     }
 }
 
-/// The first fault silences the leader, so a new leader and a stale read are witnesses that owe nothing to the firewall's counters.
+/// The first fault silences the leader, so a new leader and a stale read are witnesses that owe
+/// nothing to the firewall's counters.
 const EACH_LINK_FAULT: &str = r#"faults = [
   { at-ms = 1000, duration-ms = 3000, kind = "partition", shape = "leader" },
   { at-ms = 5000, duration-ms = 1500, kind = "network", target = "all", fault = { duplicate-permille = 500, loss-permille = 20, reset-permille = 10 } },
@@ -100,22 +116,40 @@ const EACH_LINK_FAULT: &str = r#"faults = [
 fn link_faults_reach_the_system_with_each_firewall_ip_version_and_nat() {
     let rows: &[u8] = if IS_FULL_SIZE { &[0, 1, 2, 3, 4, 5, 6, 7] } else { &[0b110, 0b101] };
     for row in rows {
-        let site = Site { has_only_nft: row & 1 != 0, has_ipv6_peers: row & 2 != 0, has_nat: row & 4 != 0 };
+        let site = Site {
+            has_only_nft: row & 1 != 0,
+            has_ipv6_peers: row & 2 != 0,
+            has_nat: row & 4 != 0,
+        };
         println!("{site:?}");
         let machines = Machines::three();
         site.start(&machines, 3, "--defect local-leader-read --check-quorum=false", "");
         machines.write("faults.toml", EACH_LINK_FAULT);
-        let test = machines
-            .run(&format!("{ATTACH} --faults faults.toml --time-limit 13s --fail-fast=false --operation-timeout 500ms --json"));
+        let test = machines.run(&format!(
+            "{ATTACH} --faults faults.toml --time-limit 13s --fail-fast=false --operation-timeout \
+             500ms --json"
+        ));
         let run = test.expect_code(INVALID).run_directory();
         let faults = read_schedule(&run.join("internal/schedule.jsonl")).unwrap();
         assert!(faults.len() == 4 && faults.iter().all(|fault| fault.took_effect), "{faults:?}");
         let verdict = verdict(&run);
-        assert!(verdict["coverage"]["leader_changes"].as_u64() > Some(0), "{}", verdict["coverage"]);
-        assert!(verdict["checks"].as_array().unwrap().iter().all(|check| check["checker"] != "no-crashes"));
+        assert!(
+            verdict["coverage"]["leader_changes"].as_u64() > Some(0),
+            "{}",
+            verdict["coverage"]
+        );
+        assert!(
+            verdict["checks"]
+                .as_array()
+                .unwrap()
+                .iter()
+                .all(|check| check["checker"] != "no-crashes")
+        );
 
-        let history =
-            labrys_harness::run_directory::RunDirectory::open(&run).unwrap().read_history().unwrap();
+        let history = labrys_harness::run_directory::RunDirectory::open(&run)
+            .unwrap()
+            .read_history()
+            .unwrap();
         let muted_ms = faults[3].applied_at_ms.unwrap();
         let mut muted = history.operations();
         muted.retain(|it| (muted_ms..muted_ms + 700).contains(&(it.invoke_time_ns() / 1_000_000)));
@@ -147,7 +181,8 @@ fn a_partition_that_the_system_gets_around_has_no_effect() {
     machines.run(&test).expect_code(ENVIRONMENT).expect_words(&["the rules of another run"]);
 }
 
-/// A system that keeps no connection: each node sends datagrams to all, over both IP versions, and connects for a moment.
+/// A system that keeps no connection: each node sends datagrams to all, over both IP versions, and
+/// connects for a moment.
 const GOSSIP: &str = r#"port = 8080
 start = ['python3', '-c', """
 import contextlib, socket, time
@@ -168,7 +203,9 @@ while True:
 fn datagrams_and_short_connections_across_a_cut_disprove_it() {
     let crossed = "still received data from";
     let test = "--system gossip.toml --workload none --faults faults.toml";
-    for hole in [None, Some(("iptables", "udp")), Some(("ip6tables", "udp")), Some(("iptables", "tcp"))] {
+    for hole in
+        [None, Some(("iptables", "udp")), Some(("ip6tables", "udp")), Some(("iptables", "tcp"))]
+    {
         let machines = Machines::three();
         machines.write("faults.toml", CUT_OFF_N1);
         machines.write("gossip.toml", GOSSIP);
@@ -176,7 +213,8 @@ fn datagrams_and_short_connections_across_a_cut_disprove_it() {
         run.wait_for_faults(&machines, 1);
         let Some((tables, protocol)) = hole else {
             run.finish(&machines);
-            let faults = read_schedule(&machines.path("cut/latest/internal/schedule.jsonl")).unwrap();
+            let faults =
+                read_schedule(&machines.path("cut/latest/internal/schedule.jsonl")).unwrap();
             assert!(faults[0].took_effect, "{faults:?}");
             continue;
         };
@@ -194,7 +232,9 @@ fn other_traffic_proves_no_partition() {
     machines.write("faults.toml", CUT_OFF_N1);
     machines.write("mute.toml", "start = ['python3', '-m', 'http.server', '{port}']\nport = 8080");
     machines
-        .run(&format!("{TEST} --system mute.toml --workload none --faults faults.toml --time-limit 5s"))
+        .run(&format!(
+            "{TEST} --system mute.toml --workload none --faults faults.toml --time-limit 5s"
+        ))
         .expect_code(UNKNOWN)
         .expect_words(&["no dropped packet had a port of the system"]);
 }
@@ -206,7 +246,8 @@ fn a_violation_in_the_log_of_a_killed_run_is_reported() {
     let once = "mkdir /run/raced && echo WARNING: DATA RACE; exec python3 -m http.server 8080";
     machines.write("racy.toml", &format!("start = ['sh', '-c', '{once}']\nport = 8080"));
     let series = format!(
-        "{TEST} --system racy.toml --workload none --nemesis pause --time-limit 5s --fail-fast=false --test-count 1 --resume"
+        "{TEST} --system racy.toml --workload none --nemesis pause --time-limit 5s \
+         --fail-fast=false --test-count 1 --resume"
     );
     let mut run = machines.spawn("killed", &series);
     machines.wait_for("killed/latest/history.jsonl", "nemesis", 1);
@@ -234,7 +275,10 @@ fn a_service_manager_neither_shortens_a_kill_nor_hides_a_crash() {
     });
     run.finish(&machines).expect_code(0);
     assert!(!state().contains("stopped"));
-    assert_eq!(check_of(&verdict(&machines.path("killed/latest")), "no-crashes")["validity"], "valid");
+    assert_eq!(
+        check_of(&verdict(&machines.path("killed/latest")), "no-crashes")["validity"],
+        "valid"
+    );
 
     let run = machines.spawn("crashed", &format!("{ATTACH} --time-limit 3s"));
     machines.wait_for("crashed/latest/history.jsonl", "invoke", 1);
@@ -252,8 +296,10 @@ fn a_service_manager_neither_shortens_a_kill_nor_hides_a_crash() {
         .expect_code(UNKNOWN)
         .expect_words(&["the process of n1 exited"]);
 
-    machines
-        .write("running.toml", &machines.read("running.toml").replace("cat /run/store.pid", "pidof -s bash"));
+    machines.write(
+        "running.toml",
+        &machines.read("running.toml").replace("cat /run/store.pid", "pidof -s bash"),
+    );
     machines
         .run(&format!("{ATTACH} --nemesis pause"))
         .expect_code(ENVIRONMENT)
@@ -267,7 +313,8 @@ fn the_doctor_and_a_run_refuse_the_same_machines_before_any_operation() {
     let directory = machines.directory();
     let server = |port| {
         format!(
-            "python3 -m http.server {port} > /dev/null 2>&1 & until ss -ltn | grep -q :{port}; do sleep 0.1; done"
+            "python3 -m http.server {port} > /dev/null 2>&1 & until ss -ltn | grep -q :{port}; do \
+             sleep 0.1; done"
         )
     };
     let cases = [
@@ -280,7 +327,10 @@ fn the_doctor_and_a_run_refuse_the_same_machines_before_any_operation() {
             "iptables -A INPUT -p tcp --dport 7000 -j REJECT".to_owned(),
             "from this machine, 10.9.0.2:7000 refuses",
         ),
-        ("iptables -A INPUT -s 10.9.0.3 -p tcp --syn -j REJECT".to_owned(), "from n3, 10.9.0.2:7000 refuses"),
+        (
+            "iptables -A INPUT -s 10.9.0.3 -p tcp --syn -j REJECT".to_owned(),
+            "from n3, 10.9.0.2:7000 refuses",
+        ),
         (format!("mount -o remount,bind,noexec {directory}"), "mounted with `noexec`"),
         (
             format!("{REMOVE_IPTABLES}; mount --bind /dev/null /usr/sbin/nft"),
@@ -294,13 +344,19 @@ fn the_doctor_and_a_run_refuse_the_same_machines_before_any_operation() {
             assert!(!machines.path("labrys-runs/latest/history.jsonl").exists());
         }
         if IS_FULL_SIZE || position % 2 == 1 {
-            machines.run("doctor --hosts hosts.toml").expect_code(ENVIRONMENT).expect_words(&[words]);
+            machines
+                .run("doctor --hosts hosts.toml")
+                .expect_code(ENVIRONMENT)
+                .expect_words(&[words]);
         }
         machines.unplug(2);
         machines.boot(2);
         eventually(60, "n2 is back", || nothing(machines.on(2, "true").stderr));
     }
-    machines.run(&format!("{TEST} --nemesis reboot")).expect_code(USAGE).expect_words(&["`reboot = true`"]);
+    machines
+        .run(&format!("{TEST} --nemesis reboot"))
+        .expect_code(USAGE)
+        .expect_words(&["`reboot = true`"]);
     machines.write("reboot.toml", &format!("reboot = true\n{}", machines.read("hosts.toml")));
     machines
         .run("doctor --hosts reboot.toml")
@@ -315,7 +371,8 @@ fn a_program_is_needed_only_on_the_machines_which_may_have_ipv6_addresses() {
     let machines = Machines::three();
     machines.write("hosts.toml", &machines.read("hosts.toml").replace("10.9.0.", "fd09::"));
     let description =
-        std::fs::read_to_string(crate::common::root().join("systems/labrys-store/system.toml")).unwrap();
+        std::fs::read_to_string(crate::common::root().join("systems/labrys-store/system.toml"))
+            .unwrap();
     machines.write(
         "db.toml",
         &format!(
@@ -342,12 +399,14 @@ fn a_program_is_needed_only_on_the_machines_which_may_have_ipv6_addresses() {
 fn behind_a_jump_host() -> Machines {
     let machines = Machines::with_script("ssh_machines.sh", 4, crate::ssh::SSHD);
     let configuration = format!(
-        "IdentityFile {}\nUserKnownHostsFile {}\nHost 10.9.0.? !10.9.0.4\nProxyJump root@10.9.0.4:22\n",
+        "IdentityFile {}\nUserKnownHostsFile {}\nHost 10.9.0.? !10.9.0.4\n\
+         ProxyJump root@10.9.0.4:22\n",
         machines.path("user").display(),
         machines.path("known_hosts").display()
     );
     machines.write("ssh_config", &configuration);
-    machines.here("mount --bind ssh_config /etc/ssh/ssh_config; ip route add unreachable 10.9.0.0/30");
+    machines
+        .here("mount --bind ssh_config /etc/ssh/ssh_config; ip route add unreachable 10.9.0.0/30");
     machines
 }
 
@@ -358,8 +417,9 @@ const MUTED: &str = r#"faults = [{ at-ms = 500, duration-ms = 1200, kind = "part
 fn a_gate_on_containers_behind_a_jump_host_is_killed_and_resumed() {
     let machines = behind_a_jump_host();
     Site { has_nat: true, ..Site::default() }.start(&machines, 3, "", "");
-    let campaign =
-        format!("testbed = 'attached'\nhosts = 'running.toml'\nrate = 50\ntime-limit = '3s'\n{MUTED}");
+    let campaign = format!(
+        "testbed = 'attached'\nhosts = 'running.toml'\nrate = 50\ntime-limit = '3s'\n{MUTED}"
+    );
     machines.write("gate.toml", &format!("test-count = 2\n[campaigns.db]\n{campaign}"));
     let gate = "gate gate.toml --junit gate.xml";
     let mut first = machines.spawn("night", gate);
@@ -367,7 +427,10 @@ fn a_gate_on_containers_behind_a_jump_host_is_killed_and_resumed() {
     first.wait_for_faults(&machines, 1);
     first.kill();
     let saved: serde_json::Value = serde_json::from_str(&machines.read("night/gate.json")).unwrap();
-    assert!(saved["interrupted"] == true && saved["summary"]["campaigns"]["db"]["valid"] == 1, "{saved}");
+    assert!(
+        saved["interrupted"] == true && saved["summary"]["campaigns"]["db"]["valid"] == 1,
+        "{saved}"
+    );
     assert!(machines.read("gate.xml").contains("has not finished"));
 
     machines
@@ -401,10 +464,14 @@ fn a_client_program_gets_through_a_jump_host_that_may_only_use_ssh() {
     machines.console(1, "iptables -A INPUT -i eth0 -p tcp --syn ! --dport 22 -j REJECT");
     machines.write(
         "faults.toml",
-        &MUTED.replace("}]", "}, { at-ms = 3000, duration-ms = 1000, kind = 'kill', target = 'all' }]"),
+        &MUTED.replace(
+            "}]",
+            "}, { at-ms = 3000, duration-ms = 1000, kind = 'kill', target = 'all' }]",
+        ),
     );
     let test = format!(
-        "{TEST} --system example --nodes 1 --concurrency 2 --rate 20 --faults faults.toml --time-limit 6s"
+        "{TEST} --system example --nodes 1 --concurrency 2 --rate 20 --faults faults.toml \
+         --time-limit 6s"
     );
     machines.run(&test).expect_code(0);
     let history = machines.read("labrys-runs/latest/history.jsonl");
@@ -420,20 +487,31 @@ fn a_machine_that_restarts_is_not_blamed_on_the_system_and_hides_no_violation() 
     let machines = Machines::three();
     machines.write("faults.toml", r#"faults = [{ at-ms = 500, duration-ms = 60000, kind = "partition", shape = { apart = "one of followers" } }]"#);
     for (case, options, code) in [
-        ("correct", "--nodes 1 --nemesis none --max-outage 3s --min-success-percent 90", ENVIRONMENT),
+        (
+            "correct",
+            "--nodes 1 --nemesis none --max-outage 3s --min-success-percent 90",
+            ENVIRONMENT,
+        ),
         ("defective", "--defect follower-read --faults faults.toml", INVALID),
     ] {
-        let run =
-            machines.spawn(case, &format!("{TEST} --rate 100 --time-limit 60s --fail-fast=false {options}"));
+        let run = machines.spawn(
+            case,
+            &format!("{TEST} --rate 100 --time-limit 60s --fail-fast=false {options}"),
+        );
         let history = format!("{case}/latest/history.jsonl");
         machines.wait_for(&history, "invoke", 200);
         machines.unplug(1);
         machines.wait_for(&history, "host-lost", 1);
         machines.boot(1);
-        run.finish(&machines).expect_code(code).expect_words(&["n1: the machine has restarted", "report"]);
+        run.finish(&machines)
+            .expect_code(code)
+            .expect_words(&["n1: the machine has restarted", "report"]);
         machines.run(&format!("heal --end {case}/latest")).expect_code(0);
         assert_ne!(machines.read(&format!("{case}/latest/nodes/n1/labrys-store.log")), "");
     }
-    assert_eq!(check_of(&verdict(&machines.path("correct/latest")), "available")["validity"], "unknown");
+    assert_eq!(
+        check_of(&verdict(&machines.path("correct/latest")), "available")["validity"],
+        "unknown"
+    );
     assert_eq!(machines.here("find disk*/runs -mindepth 1"), "");
 }

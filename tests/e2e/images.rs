@@ -13,7 +13,8 @@ use crate::common::{
     ENVIRONMENT, Finished, INVALID, Process, UNKNOWN, USAGE, binary, eventually, finish, free_port,
 };
 
-/// Builds `db.tar`, an OCI archive, and the layout `layout`. The entrypoint fails unless the image's configuration is honoured.
+/// Builds `db.tar`, an OCI archive, and the layout `layout`. The entrypoint fails unless the
+/// image's configuration is honoured.
 const BUILD: &str = r#"
 mkdir -p root/bin root/etc root/data
 for program in sh redis-server redis-cli cat id sleep readlink; do
@@ -38,9 +39,10 @@ skopeo copy -q oci:layout:db oci-archive:db.tar
 "#;
 
 const COMMON: &str = "summary = 'an image'\nport = 6379\nclient = 'redis'\n";
-const TEST: &str = "test --system . --swarm false --seed 1 --rate 100 --concurrency 4 --key-count 4";
-const POWER_CUT: &str =
-    "faults = [{ at-ms = 1000, duration-ms = 300, kind = 'power-cut', loss = 'everything', target = '#1' }]";
+const TEST: &str =
+    "test --system . --swarm false --seed 1 --rate 100 --concurrency 4 --key-count 4";
+const POWER_CUT: &str = "faults = [{ at-ms = 1000, duration-ms = 300, kind = 'power-cut', loss = \
+    'everything', target = '#1' }]";
 
 /// A directory with an image, a description and a cache.
 struct Project(TempDir);
@@ -87,7 +89,8 @@ impl Project {
         chown(self.path(), Some(65534), Some(65534)).unwrap();
         let mut command = Command::new("setpriv");
         command.args(
-            "--reuid=65534 --regid=65534 --clear-groups --inh-caps=-all --no-new-privs ./labrys".split(' '),
+            "--reuid=65534 --regid=65534 --clear-groups --inh-caps=-all --no-new-privs ./labrys"
+                .split(' '),
         );
         self.run(command, arguments)
     }
@@ -119,8 +122,15 @@ fn a_power_cut_loses_the_unsynced_writes_of_an_image() {
     project.describe("image = 'db.tar'");
     assert!(!project.labrys(&test).expect_code(0).stderr.contains("fetching"));
     // No power cut would lose anything there.
-    project.describe("image = 'db.tar'\nenvironment.DIR = '/bin'\ncontainer = { entrypoint = ['redis-server', '--protected-mode', 'no', '--appendonly', 'yes'], working-directory = '/srv', mounts = { '/data' = 'root/data' } }");
-    project.labrys(&test).expect_code(UNKNOWN).expect_words(&["n1 wrote /srv/", "`container.volumes`"]);
+    project.describe(
+        "image = 'db.tar'\nenvironment.DIR = '/bin'\n\
+         container = { entrypoint = ['redis-server', '--protected-mode', 'no', '--appendonly', \
+         'yes'], working-directory = '/srv', mounts = { '/data' = 'root/data' } }",
+    );
+    project
+        .labrys(&test)
+        .expect_code(UNKNOWN)
+        .expect_words(&["n1 wrote /srv/", "`container.volumes`"]);
 }
 
 #[cfg(target_arch = "x86_64")]
@@ -128,8 +138,10 @@ fn a_power_cut_loses_the_unsynced_writes_of_an_image() {
 #[test]
 fn an_image_replays_in_the_simulator() {
     let project = Project::new();
-    let simulate =
-        format!("{} --faults faults.toml --time-limit 1500ms --ops-per-key 10", TEST.replace("test", "sim"));
+    let simulate = format!(
+        "{} --faults faults.toml --time-limit 1500ms --ops-per-key 10",
+        TEST.replace("test", "sim")
+    );
     project.describe("image = 'db.tar'\nstart = ['--appendfsync', 'no']");
     project.labrys(&simulate).expect_code(INVALID).expect_words(&["the second run was identical"]);
     project.describe("image = 'db.tar'");
@@ -146,30 +158,43 @@ fn an_ordinary_user_can_pause_and_kill_an_image() {
         format!("[[faults]]\nat-ms = {at_ms}\nduration-ms = 400\nkind = '{kind}'\ntarget = 'n1'\n")
     };
     project.write("faults.toml", &(fault(300, "pause") + &fault(1000, "kill")));
-    project.labrys_without_root(&format!("{TEST} --faults faults.toml --time-limit 1500ms")).expect_code(0);
+    project
+        .labrys_without_root(&format!("{TEST} --faults faults.toml --time-limit 1500ms"))
+        .expect_code(0);
 }
 
 #[requires("skopeo", "umoci", "redis-server")]
 #[test]
 fn a_rolling_upgrade_to_an_image_that_ignores_the_old_data_loses_writes() {
     let project = Project::new();
-    let roles = "[roles.primary]\nclients = true\n[roles.replica]\ncount = 2\nstart = ['--replicaof', 'primary', '6379']";
-    project.write("system.toml", &format!("{COMMON}image = 'db.tar'\nupgrade-to = 'new.tar'\n{roles}"));
+    let roles = "[roles.primary]\nclients = true\n[roles.replica]\ncount = 2\n\
+                 start = ['--replicaof', 'primary', '6379']";
+    project.write(
+        "system.toml",
+        &format!("{COMMON}image = 'db.tar'\nupgrade-to = 'new.tar'\n{roles}"),
+    );
     // The steps of `--nemesis upgrade`. A plan would skip the last ones on a busy machine.
     let step = |node| {
         let at_ms = 500 * (5 - node);
         format!(
-            "[[faults]]\nat-ms = {at_ms}\nduration-ms = 200\nkind = 'restart'\ndata = 'other-version'\ntarget = '#{node}'\n"
+            "[[faults]]\nat-ms = {at_ms}\nduration-ms = 200\nkind = 'restart'\n\
+             data = 'other-version'\ntarget = '#{node}'\n"
         )
     };
     project.write("faults.toml", &[3, 2, 1].map(step).concat());
     for (directory, code) in [("/etc", INVALID), ("/data", 0)] {
-        project.shell(&format!("umoci config --image layout:db --tag new --config.env DIR={directory}; skopeo copy -q oci:layout:new oci-archive:new.tar"));
-        project.labrys(&format!("{TEST} --faults faults.toml --time-limit 2300ms")).expect_code(code);
+        project.shell(&format!(
+            "umoci config --image layout:db --tag new --config.env DIR={directory}; skopeo copy \
+             -q oci:layout:new oci-archive:new.tar"
+        ));
+        project
+            .labrys(&format!("{TEST} --faults faults.toml --time-limit 2300ms"))
+            .expect_code(code);
         let schedule = project.read("labrys-runs/latest/internal/schedule.jsonl");
         for node in ["primary", "replica-1", "replica-2"] {
             assert!(
-                schedule.contains(&format!("switched to /run/labrys-containers/{node}/other-image")),
+                schedule
+                    .contains(&format!("switched to /run/labrys-containers/{node}/other-image")),
                 "{schedule}"
             );
         }
@@ -203,12 +228,21 @@ fn images_come_from_a_registry_or_a_local_engine_and_are_cached() {
     project.describe(&format!("image = '{address}/db:1'"));
     project.labrys("system pull .").expect_code(0);
     drop(registry);
-    let fetches =
-        || project.labrys(&format!("{TEST} --nemesis none --time-limit 100ms")).stderr.contains("fetching");
-    assert!(!fetches() && project.read("labrys-runs/latest/nodes/n1/system.log").contains("Ready to accept"));
+    let fetches = || {
+        project
+            .labrys(&format!("{TEST} --nemesis none --time-limit 100ms"))
+            .stderr
+            .contains("fetching")
+    };
+    assert!(
+        !fetches()
+            && project.read("labrys-runs/latest/nodes/n1/system.log").contains("Ready to accept")
+    );
 
     // A stand-in for the client of an engine, which now has an image of that name.
-    project.shell("mkdir bin; skopeo copy -q oci:layout:db docker-archive:saved.tar; echo sha256:1 > id");
+    project.shell(
+        "mkdir bin; skopeo copy -q oci:layout:db docker-archive:saved.tar; echo sha256:1 > id",
+    );
     project.write(
         "bin/docker",
         "#!/bin/sh\ncase $1 in image) cat ~/id;; save) cp ~/saved.tar \"${2#--output=}\";; esac",
@@ -216,7 +250,10 @@ fn images_come_from_a_registry_or_a_local_engine_and_are_cached() {
     project.shell("chmod +x bin/docker");
     assert_eq!([fetches(), fetches()], [true, false]);
     project.write("id", "sha256:2");
-    assert!(fetches() && project.read("labrys-runs/latest/nodes/n1/system.log").contains("Ready to accept"));
+    assert!(
+        fetches()
+            && project.read("labrys-runs/latest/nodes/n1/system.log").contains("Ready to accept")
+    );
 }
 
 #[requires("skopeo", "umoci", "redis-server")]
@@ -226,16 +263,22 @@ fn a_hostile_image_reaches_no_files_of_the_machine() {
     let outside = tempfile::tempdir().unwrap();
     let victim = outside.path().display();
     fs::write(outside.path().join("secret"), "password").unwrap();
-    // Links to the machine's files: under a later layer, and as a volume, the working directory and a mount point.
+    // Links to the machine's files: under a later layer, and as a volume, the working directory and
+    // a mount point.
     project.shell(&format!(
-        "mkdir -p one/etc two/link; ln -s {victim} one/link; ln -s {victim}/secret one/etc/hosts; cp root/bin/sh one/setuid; chmod u+s one/setuid
+        "mkdir -p one/etc two/link; ln -s {victim} one/link; ln -s {victim}/secret one/etc/hosts; \
+         cp root/bin/sh one/setuid; chmod u+s one/setuid
          echo x > two/link/planted; echo x > two/secret; tar -cf one.tar -C one .
-         tar -cf two.tar -C two link/planted secret; tar -rPf two.tar -C two --transform 's|^|../../../../../../../../..{victim}/up-|' secret
+         tar -cf two.tar -C two link/planted secret; tar -rPf two.tar -C two --transform \
+         's|^|../../../../../../../../..{victim}/up-|' secret
          echo x > two/link/secret; tar -rf two.tar -C two link/secret
-         umoci raw add-layer --image layout:db one.tar; umoci raw add-layer --image layout:db two.tar
-         umoci config --image layout:db --config.user root --config.volume /link --config.volume /link/../.. --config.workingdir /link/made
+         umoci raw add-layer --image layout:db one.tar; umoci raw add-layer --image layout:db \
+         two.tar
+         umoci config --image layout:db --config.user root --config.volume /link --config.volume \
+         /link/../.. --config.workingdir /link/made
          umoci config --image layout:db --tag mild --clear config.volume --config.volume /link
-         skopeo copy -q oci:layout:db oci-archive:root.tar; skopeo copy -q oci:layout:mild oci-archive:db.tar"
+         skopeo copy -q oci:layout:db oci-archive:root.tar; skopeo copy -q oci:layout:mild \
+         oci-archive:db.tar"
     ));
     project.describe("image = 'root.tar'");
     project
@@ -243,13 +286,25 @@ fn a_hostile_image_reaches_no_files_of_the_machine() {
         .expect_code(ENVIRONMENT)
         .expect_words(&["cannot enter the image", "it is the root directory"]);
     let attacks = format!(
-        "cat {victim}/secret /proc/1/root{victim}/secret /proc/1/environ ~/../db.tar; echo > {{directory}}/daemon.json && echo broke-out; \
-         echo > /proc/sys/kernel/domainname && echo broke-out; echo > /mounted/seed && echo broke-out; [ -u /setuid ] && echo broke-out; echo attacked; exit 1"
+        "cat {victim}/secret /proc/1/root{victim}/secret /proc/1/environ ~/../db.tar; echo > \
+         {{directory}}/daemon.json && echo broke-out; echo > /proc/sys/kernel/domainname && echo \
+         broke-out; echo > /mounted/seed && echo broke-out; [ -u /setuid ] && echo broke-out; \
+         echo attacked; exit 1"
     );
-    project.describe(&format!("image = 'db.tar'\ncontainer = {{ entrypoint = ['sh', '-c', '{attacks}'], mounts = {{ '/mounted' = 'root/data' }} }}"));
-    let printed =
-        project.labrys("system check .").expect_code(ENVIRONMENT).expect_words(&["\n    attacked"]).printed();
-    assert!(["broke-out", "password", "leaked"].iter().all(|word| !printed.contains(word)), "{printed}");
+    project.describe(&format!(
+        "image = 'db.tar'\n\
+         container = {{ entrypoint = ['sh', '-c', '{attacks}'], mounts = {{ '/mounted' = \
+         'root/data' }} }}"
+    ));
+    let printed = project
+        .labrys("system check .")
+        .expect_code(ENVIRONMENT)
+        .expect_words(&["\n    attacked"])
+        .printed();
+    assert!(
+        ["broke-out", "password", "leaked"].iter().all(|word| !printed.contains(word)),
+        "{printed}"
+    );
     assert_eq!(crate::common::names_in(outside.path()), ["secret"]);
     assert_eq!(fs::read_to_string(outside.path().join("secret")).unwrap(), "password");
     let cache = fs::metadata(project.path().join(".cache/labrys/images")).unwrap();
@@ -260,7 +315,8 @@ fn a_hostile_image_reaches_no_files_of_the_machine() {
 #[requires("skopeo", "umoci", "redis-server")]
 #[test]
 fn a_hostile_image_gets_nothing_from_the_simulator() {
-    // The node starts only if every attack fails. A device would write to the machine through the descriptors of PID 1.
+    // The node starts only if every attack fails. A device would write to the machine through the
+    // descriptors of PID 1.
     const ATTACK: &str = r#"
 [ -e /run/labrys-clock ] && refusal='not permitted' || refusal='No such file'
 while read -r request; do
@@ -286,11 +342,20 @@ exec entry
 "#;
     let project = Project::new();
     project.write("attack", ATTACK);
-    project.shell("tar -cf attack.tar attack; umoci raw add-layer --image layout:db attack.tar; skopeo copy -q oci:layout:db oci-archive:hostile.tar");
+    project.shell(
+        "tar -cf attack.tar attack; umoci raw add-layer --image layout:db attack.tar; skopeo copy \
+         -q oci:layout:db oci-archive:hostile.tar",
+    );
     let victim = project.path().display();
-    project.describe(&format!("image = 'hostile.tar'\ncontainer.entrypoint = ['sh', '/attack', '{victim}']"));
-    project.labrys(&(TEST.replace("test", "sim") + " --nemesis none --time-limit 1s")).expect_code(0);
-    assert!(project.read("labrys-runs/latest/nodes/n1/system.log").contains("refused: not permitted"));
+    project.describe(&format!(
+        "image = 'hostile.tar'\ncontainer.entrypoint = ['sh', '/attack', '{victim}']"
+    ));
+    project
+        .labrys(&(TEST.replace("test", "sim") + " --nemesis none --time-limit 1s"))
+        .expect_code(0);
+    assert!(
+        project.read("labrys-runs/latest/nodes/n1/system.log").contains("refused: not permitted")
+    );
     let mut with_open_directory = Command::new("sh");
     with_open_directory.args(["-c", "exec \"$0\" \"$@\" 7< ."]).arg(binary("labrys"));
     project
@@ -317,9 +382,11 @@ services:
 "#;
     let project = Project::new();
     project.write("compose.yaml", COMPOSE);
-    let roles = ["role replica: 2 nodes, from replica1, replica2", "primary: ignored: `privileged`"];
+    let roles =
+        ["role replica: 2 nodes, from replica1, replica2", "primary: ignored: `privileged`"];
     project.labrys("system new db --from compose.yaml").expect_code(0).expect_words(&roles);
-    let test = TEST.replace("--system .", "--system db") + " --faults faults.toml --time-limit 1500ms";
+    let test =
+        TEST.replace("--system .", "--system db") + " --faults faults.toml --time-limit 1500ms";
     project.labrys(&test).expect_code(0);
     assert_eq!(project.read("labrys-runs/latest/nodes/worker/db.log"), "PONG\n");
     project
@@ -352,13 +419,18 @@ echo '{"antithesis_assert": {"assert_type": "always", "message": "has a schema",
     project.write("main/helper_entry", ENTRY);
     project.write("main/first_look", "#!/bin/sh\ncat /notes/migrated /notes/client");
     project.write("main/finally_check", CHECK);
-    project.labrys("system new db --from compose.yaml").expect_code(0).expect_words(&["job migrate"]);
-    for (testbed, driver, code, words) in
-        [("test", "ping", 0, "always: has a schema"), ("sim", "flushall", INVALID, "`has a schema` failed")]
-    {
+    project
+        .labrys("system new db --from compose.yaml")
+        .expect_code(0)
+        .expect_words(&["job migrate"]);
+    for (testbed, driver, code, words) in [
+        ("test", "ping", 0, "always: has a schema"),
+        ("sim", "flushall", INVALID, "`has a schema` failed"),
+    ] {
         project.write("main/singleton_driver_one", &format!("#!/bin/sh\nredis-cli -h db {driver}"));
         project.shell("chmod +x main/*");
-        let run = format!("{testbed} --system db --nemesis none --seed 1 -- /opt/antithesis/test/v1");
+        let run =
+            format!("{testbed} --system db --nemesis none --seed 1 -- /opt/antithesis/test/v1");
         project.labrys(&run).expect_code(code).expect_words(&[words]);
     }
 }
@@ -385,7 +457,10 @@ services:
         ("/go/go test -count=1 .", 0, "passed"),
         ("GOFLAGS=-count=1 /go/go test .", 0, "passed"),
     ] {
-        project.write("main/singleton_driver_one", &format!("#!/bin/sh\n{line}\nredis-cli -h db ping"));
+        project.write(
+            "main/singleton_driver_one",
+            &format!("#!/bin/sh\n{line}\nredis-cli -h db ping"),
+        );
         project.shell("chmod +x main/*");
         project
             .labrys("sim --system db --nemesis none --seed 1 -- /tests")

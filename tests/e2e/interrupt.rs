@@ -1,12 +1,13 @@
-//! A run or a series of runs that is interrupted is never reported as valid, and leaves no process behind.
+//! A run or a series of runs that is interrupted is never reported as valid, and leaves no process
+//! behind.
 
 use std::fs;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
 use crate::common::{
-    Finished, INVALID, UNKNOWN, eventually, has_operations, labrys, names_in, nothing, run, verdict,
-    with_default_signals,
+    Finished, INVALID, UNKNOWN, eventually, has_operations, labrys, names_in, nothing, run,
+    verdict, with_default_signals,
 };
 
 const ENDLESS: &str = "--swarm false --nodes 1 --nemesis none --time-limit 1h";
@@ -20,7 +21,13 @@ fn spawn(directory: &Path, arguments: &str) -> Child {
 }
 
 fn interrupt(child: Child, signal: &str) -> Finished {
-    assert!(Command::new("kill").args(["-s", signal, &child.id().to_string()]).status().unwrap().success());
+    assert!(
+        Command::new("kill")
+            .args(["-s", signal, &child.id().to_string()])
+            .status()
+            .unwrap()
+            .success()
+    );
     child.wait_with_output().unwrap().into()
 }
 
@@ -33,7 +40,8 @@ fn wait_for_file(path: &Path) {
     eventually(60, "the run begins", || fs::metadata(path));
 }
 
-/// Returns the pids of the processes that work in `directory`, or have mounted something in it, as nodes have.
+/// Returns the pids of the processes that work in `directory`, or have mounted something in it, as
+/// nodes have.
 fn processes_in(directory: &Path) -> Vec<String> {
     let runs_in_directory = |pid: &String| {
         fs::read_link(format!("/proc/{pid}/cwd")).is_ok_and(|cwd| cwd.starts_with(directory))
@@ -62,9 +70,11 @@ fn an_interrupted_real_run_is_unknown_and_stays_so_when_it_is_checked_again() {
 #[test]
 fn an_interrupted_run_with_a_violation_is_invalid() {
     let directory = tempfile::tempdir().unwrap();
-    // The node fails when it shuts down, so the violation does not depend on when the signal arrives. The store may end before the trap runs.
+    // The node fails when it shuts down, so the violation does not depend on when the signal
+    // arrives. The store may end before the trap runs.
     let store = directory.path().join("store");
-    let script = r#"trap 'kill -KILL $store; exit 9' TERM; "$STORE" "$@" & store=$!; wait $store; exit 9"#;
+    let script =
+        r#"trap 'kill -KILL $store; exit 9' TERM; "$STORE" "$@" & store=$!; wait $store; exit 9"#;
     fs::write(&store, format!("#!/bin/sh\n{script}\n")).unwrap();
     fs::set_permissions(&store, std::os::unix::fs::PermissionsExt::from_mode(0o755)).unwrap();
     let mut test = labrys(directory.path(), &format!("test {ENDLESS}"));
@@ -79,7 +89,8 @@ fn an_interrupted_simulated_run_is_unknown() {
     let directory = tempfile::tempdir().unwrap();
     let child = spawn(directory.path(), &format!("sim {ENDLESS}"));
     wait_for_file(&directory.path().join("labrys-runs/latest/test.toml"));
-    // The signal may come before or after the harness inside has started, and only the one outside knows its name.
+    // The signal may come before or after the harness inside has started, and only the one outside
+    // knows its name.
     interrupt(child, "TERM").expect_code(UNKNOWN).expect_words(&["interrupted"]);
 
     let directory = tempfile::tempdir().unwrap();
@@ -101,7 +112,8 @@ fn an_interrupted_series_of_simulated_runs_is_unknown() {
         let caught = status.lines().find_map(|line| line.strip_prefix("SigCgt:")).unwrap().trim();
         (u64::from_str_radix(caught, 16).unwrap() & (1 << 14) != 0).then_some(()).ok_or("not yet")
     });
-    let finished = interrupt(child, "TERM").expect_code(UNKNOWN).expect_words(&["interrupted by SIGTERM"]);
+    let finished =
+        interrupt(child, "TERM").expect_code(UNKNOWN).expect_words(&["interrupted by SIGTERM"]);
     assert_eq!(finished.json()["validity"], "unknown");
 }
 
@@ -109,7 +121,8 @@ fn an_interrupted_series_of_simulated_runs_is_unknown() {
 fn a_signal_to_a_gate_ends_its_children() {
     for signal in ["TERM", "KILL"] {
         let directory = tempfile::tempdir().unwrap();
-        let gate = "budget = '1h'\n[campaigns.long]\nswarm = false\nnodes = 1\nnemesis = ['none']\ntime-limit = '10m'";
+        let gate = "budget = '1h'\n[campaigns.long]\nswarm = false\nnodes = 1\n\
+                    nemesis = ['none']\ntime-limit = '10m'";
         fs::write(directory.path().join("gate.toml"), gate).unwrap();
         let child = spawn(directory.path(), "gate gate.toml");
         wait_for_operations(directory.path());
@@ -125,8 +138,11 @@ fn a_signal_to_a_gate_ends_its_children() {
 #[test]
 fn a_truncated_history_of_a_valid_run_is_unknown() {
     let directory = tempfile::tempdir().unwrap();
-    run(directory.path(), "sim --swarm false --nodes 1 --rate 100 --nemesis none --time-limit 1s --seed 1")
-        .expect_code(0);
+    run(
+        directory.path(),
+        "sim --swarm false --nodes 1 --rate 100 --nemesis none --time-limit 1s --seed 1",
+    )
+    .expect_code(0);
     run(directory.path(), "check labrys-runs/latest").expect_code(0);
     let path = directory.path().join("labrys-runs/latest/history.jsonl");
     let history = fs::read_to_string(&path).unwrap();

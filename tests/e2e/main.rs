@@ -1,4 +1,5 @@
-//! End-to-end tests of the binaries. They are one program, because each program takes seconds to link.
+//! End-to-end tests of the binaries. They are one program, because each program takes seconds to
+//! link.
 //!
 //! `.config/nextest.toml` lists the modules that do not depend on real time.
 

@@ -1,5 +1,5 @@
-//! Tests of upgrades, and of violations that clients cannot see. Each test uses a small variation of the example system. Most also have a
-//! control: a similar run that must be valid.
+//! Tests of upgrades, and of violations that clients cannot see. Each test uses a small variation
+//! of the example system. Most also have a control: a similar run that must be valid.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
@@ -12,19 +12,22 @@ use crate::common::{Finished, INVALID, UNKNOWN, USAGE, run};
 
 const TEST: &str = "test --system ./db --swarm false --seed 1 --rate 50 --concurrency 2";
 
-/// Returns a directory with the example system in `db`. Its description is replaced with a minimal one plus `fields`, which are lines
-/// of TOML and must include `start`.
+/// Returns a directory with the example system in `db`. Its description is replaced with a minimal
+/// one plus `fields`, which are lines of TOML and must include `start`.
 fn example(fields: &str) -> TempDir {
     let directory = tempfile::tempdir().unwrap();
     run(directory.path(), "system new db").expect_code(0);
     let description = format!(
-        "summary = 'a test'\nport = 8080\nclient.http = {{ read = 'GET /{{key}}', write = 'PUT /{{key}} {{value}}' }}\ndefaults.nodes = 1\n{fields}"
+        "summary = 'a test'\nport = 8080\n\
+         client.http = {{ read = 'GET /{{key}}', write = 'PUT /{{key}} {{value}}' }}\n\
+         defaults.nodes = 1\n{fields}"
     );
     fs::write(directory.path().join("db/system.toml"), description).unwrap();
     directory
 }
 
-/// Writes a program that runs the shell command `before`, and then the example's server with its values in `file`.
+/// Writes a program that runs the shell command `before`, and then the example's server with its
+/// values in `file`.
 fn write_program(directory: &Path, name: &str, before: &str, file: &str) {
     let (db, path) = (directory.join("db"), directory.join("db").join(name));
     fs::write(
@@ -48,8 +51,11 @@ fn a_panic_in_a_log_is_a_violation_unless_the_description_allows_it() {
     test_with(panic, "")
         .expect_code(INVALID)
         .expect_words(&["n1 says: thread compactor panicked at log.rs:7 (line 1 of its log)"]);
-    let patterns = "logs.allowed = ['compactor']\nstates = { compaction.log = 'compactor', snapshot.log = 'sent a snapshot' }";
-    test_with(panic, patterns).expect_code(0).expect_words(&["states that no node reached: snapshot\n"]);
+    let patterns = "logs.allowed = ['compactor']\n\
+        states = { compaction.log = 'compactor', snapshot.log = 'sent a snapshot' }";
+    test_with(panic, patterns)
+        .expect_code(0)
+        .expect_words(&["states that no node reached: snapshot\n"]);
 }
 
 #[requires("python3")]
@@ -60,7 +66,9 @@ fn assertions_of_the_antithesis_sdks_are_honoured() {
             r#""assert_type":"{kind}","message":"no gap","hit":true,"must_hit":true,"condition":false"#
         );
         test_with(
-            &format!(r#"echo '{{"antithesis_assert":{{{fields}}}}}' > $ANTITHESIS_SDK_LOCAL_OUTPUT"#),
+            &format!(
+                r#"echo '{{"antithesis_assert":{{{fields}}}}}' > $ANTITHESIS_SDK_LOCAL_OUTPUT"#
+            ),
             "",
         )
     };
@@ -78,11 +86,16 @@ fn an_assertion_of_a_client_is_honoured() {
     for (condition, code) in [(false, INVALID), (true, 0)] {
         let fields = serde_json::json!({ "assert_type": "always", "message": "m", "hit": true, "must_hit": true, "condition": condition });
         let record = serde_json::json!({ "antithesis_assert": fields });
-        let asserts =
-            format!("import os\nopen(os.environ['ANTITHESIS_SDK_LOCAL_OUTPUT'], 'w').write('{record}')\n");
+        let asserts = format!(
+            "import os\nopen(os.environ['ANTITHESIS_SDK_LOCAL_OUTPUT'], 'w').write('{record}')\n"
+        );
         fs::write(&path, asserts + &client).unwrap();
-        let finished = run(home.path(), &format!("{TEST} --nemesis none --time-limit 1s")).expect_code(code);
-        assert_eq!(finished.printed().contains("a client says: the assertion `m` failed"), !condition);
+        let finished =
+            run(home.path(), &format!("{TEST} --nemesis none --time-limit 1s")).expect_code(code);
+        assert_eq!(
+            finished.printed().contains("a client says: the assertion `m` failed"),
+            !condition
+        );
     }
 }
 
@@ -94,13 +107,16 @@ fn an_assertion_is_not_lost_when_the_next_process_truncates_its_file() {
     // The record is written during the shutdown, a few milliseconds before the next start.
     fs::write(directory.path().join("db/record"), record).unwrap();
     let script = format!(
-        ": > $ANTITHESIS_SDK_LOCAL_OUTPUT\n[ -e started ] || {{ touch started; trap 'cat {}/db/record > $ANTITHESIS_SDK_LOCAL_OUTPUT; exit' TERM; }}",
+        ": > $ANTITHESIS_SDK_LOCAL_OUTPUT\n\
+         [ -e started ] || {{ touch started; trap 'cat {}/db/record > \
+         $ANTITHESIS_SDK_LOCAL_OUTPUT; exit' TERM; }}",
         directory.path().display()
     );
-    // The server may get the signal first and end, so the script stays until its own signal arrives.
+    // The server may get the signal first and end, so the script stays until its own signal
+    // arrives.
     write_program(directory.path(), "v1", &script, "values & wait; while :; do sleep 0.01; done");
-    let restart =
-        "faults = [{ at-ms = 500, duration-ms = 20, kind = 'restart', data = 'intact', target = 'all' }]";
+    let restart = "faults = [{ at-ms = 500, duration-ms = 20, kind = 'restart', data = 'intact', \
+        target = 'all' }]";
     fs::write(directory.path().join("f.toml"), restart).unwrap();
     run(directory.path(), &format!("{TEST} --faults f.toml --time-limit 1500ms"))
         .expect_code(INVALID)
@@ -112,11 +128,13 @@ fn an_assertion_is_not_lost_when_the_next_process_truncates_its_file() {
 fn an_upgrade_to_a_version_that_ignores_the_old_data_loses_writes() {
     let directory = example("start = ['./v1', '{address}', '{data}']\nupgrade-to = './v2'");
     write_program(directory.path(), "v1", "", "values");
-    let upgrade = "[[faults]]\nat-ms = 1000\nduration-ms = 600\nkind = 'restart'\ndata = 'other-version'\ntarget = 'all'\n";
+    let upgrade = "[[faults]]\nat-ms = 1000\nduration-ms = 600\nkind = 'restart'\n\
+        data = 'other-version'\ntarget = 'all'\n";
     fs::write(directory.path().join("upgrade.toml"), upgrade).unwrap();
     for (file, code) in [("other-values", INVALID), ("values", 0)] {
         write_program(directory.path(), "v2", "", file);
-        run(directory.path(), &format!("{TEST} --faults upgrade.toml --time-limit 1500ms")).expect_code(code);
+        run(directory.path(), &format!("{TEST} --faults upgrade.toml --time-limit 1500ms"))
+            .expect_code(code);
         assert!(
             fs::read_to_string(directory.path().join("labrys-runs/latest/internal/schedule.jsonl"))
                 .unwrap()
@@ -134,43 +152,58 @@ fn an_upgrade_needs_a_second_version() {
 #[requires("python3")]
 #[test]
 fn a_real_run_is_shrunk_to_the_fault_that_matters_and_shrinking_resumes() {
-    // The server uses a new data file each time it starts, so a kill loses all values, whereas a pause loses none.
+    // The server uses a new data file each time it starts, so a kill loses all values, whereas a
+    // pause loses none.
     let directory = example("start = ['./v1', '{address}', '{data}']");
     write_program(directory.path(), "v1", "", "values-$(date +%s%N)");
-    let fault =
-        |at_ms, kind| format!("{{ at-ms = {at_ms}, duration-ms = 100, kind = '{kind}', target = 'all' }}");
+    let fault = |at_ms, kind| {
+        format!("{{ at-ms = {at_ms}, duration-ms = 100, kind = '{kind}', target = 'all' }}")
+    };
     let faults = format!("faults = [{}, {}]", fault(300, "pause"), fault(800, "kill"));
     fs::write(directory.path().join("faults.toml"), faults).unwrap();
-    let test =
-        "test --system ./db --swarm false --seed 1 --rate 200 --concurrency 8 --key-count 8 --time-limit 1s";
+    let test = "test --system ./db --swarm false --seed 1 --rate 200 --concurrency 8 --key-count \
+                8 --time-limit 1s";
     run(directory.path(), &format!("{test} --faults faults.toml"))
         .expect_code(INVALID)
         .expect_words(&["next    labrys shrink labrys-runs/"]);
 
     let shrink = "shrink labrys-runs/latest --testbed netns --json --repeat 2";
     let first = run(directory.path(), &format!("{shrink} --runs 2")).expect_code(0).json();
-    assert_eq!((&first["after"]["faults"], &first["is_minimal"]), (&2.into(), &false.into()), "{first:#}");
-    assert!(!first["file"].to_string().contains("latest"), "the next run moves that link: {first:#}");
+    assert_eq!(
+        (&first["after"]["faults"], &first["is_minimal"]),
+        (&2.into(), &false.into()),
+        "{first:#}"
+    );
+    assert!(
+        !first["file"].to_string().contains("latest"),
+        "the next run moves that link: {first:#}"
+    );
     let journal = || {
-        fs::read_to_string(directory.path().join("labrys-runs/latest/internal/shrunk.trials.jsonl")).unwrap()
+        fs::read_to_string(directory.path().join("labrys-runs/latest/internal/shrunk.trials.jsonl"))
+            .unwrap()
     };
     let recorded = journal();
 
     let second = run(directory.path(), &format!("{shrink} --runs 8")).expect_code(0).json();
-    assert_eq!((&second["after"]["faults"], &second["reproduced"]), (&1.into(), &2.into()), "{second:#}");
+    assert_eq!(
+        (&second["after"]["faults"], &second["reproduced"]),
+        (&1.into(), &2.into()),
+        "{second:#}"
+    );
     assert!(
         journal().starts_with(&recorded) && journal().lines().count() == 8,
         "the first runs were repeated"
     );
-    let shrunk = fs::read_to_string(directory.path().join("labrys-runs/latest/shrunk.toml")).unwrap();
+    let shrunk =
+        fs::read_to_string(directory.path().join("labrys-runs/latest/shrunk.toml")).unwrap();
     assert!(
         shrunk.contains("kill") && !shrunk.contains("pause") && shrunk.contains("2 of 2 runs"),
         "{shrunk}"
     );
 }
 
-/// A server that, on every write, stores all values in the file `new`, runs the Python statements that replace `{save}`, and then
-/// replies.
+/// A server that, on every write, stores all values in the file `new`, runs the Python statements
+/// that replace `{save}`, and then replies.
 const SAVING_SERVER: &str = r#"
 import json, os, socketserver, sys
 from http.server import BaseHTTPRequestHandler
@@ -196,7 +229,8 @@ socketserver.TCPServer((sys.argv[1], 8080), Handler).serve_forever()
 fn a_kill_at_an_io_point_finds_a_file_that_is_removed_before_it_is_replaced() {
     let test = |command: &str, save: &str, faults: &str| {
         let directory = example("start = ['python3', '{system}/server.py', '{address}', '{data}']");
-        fs::write(directory.path().join("db/server.py"), SAVING_SERVER.replace("{save}", save)).unwrap();
+        fs::write(directory.path().join("db/server.py"), SAVING_SERVER.replace("{save}", save))
+            .unwrap();
         let fault = |at_ms, duration_ms| {
             format!("{{ at-ms = {at_ms}, duration-ms = {duration_ms}, target = 'all', {faults} }}")
         };
@@ -205,41 +239,54 @@ fn a_kill_at_an_io_point_finds_a_file_that_is_removed_before_it_is_replaced() {
             format!("faults = [{}, {}]", fault(1_000, 600), fault(2_500, 1_600)),
         )
         .unwrap();
-        // The workload ends with the second fault. Otherwise new writes could overwrite every lost value before anything reads it.
+        // The workload ends with the second fault. Otherwise new writes could overwrite every lost
+        // value before anything reads it.
         run(
             directory.path(),
             &format!(
-                "{command} --system ./db --swarm false --seed 1 --rate 60 --concurrency 8 --key-count 8 --faults f.toml --time-limit 4100ms"
+                "{command} --system ./db --swarm false --seed 1 --rate 60 --concurrency 8 \
+                 --key-count 8 --faults f.toml --time-limit 4100ms"
             ),
         )
     };
     let flawed = "os.path.exists('state') and os.unlink('state'); os.rename('new', 'state')";
     let atomic = "os.rename('new', 'state')";
-    // In real time, a plain kill now and then falls between the two calls. In virtual time, they are microseconds apart.
-    test(if cfg!(target_arch = "x86_64") { "sim" } else { "test" }, flawed, "kind = 'kill'").expect_code(0);
+    // In real time, a plain kill now and then falls between the two calls. In virtual time, they
+    // are microseconds apart.
+    test(if cfg!(target_arch = "x86_64") { "sim" } else { "test" }, flawed, "kind = 'kill'")
+        .expect_code(0);
     let at_points = "kind = 'io-point', action = 'kill'";
-    test("test", flawed, at_points).expect_code(INVALID).expect_words(&["kill at unlink data/state"]);
-    test("test", atomic, at_points).expect_code(0).expect_words(&["I/O points so far: kill at 2 of 3"]);
+    test("test", flawed, at_points)
+        .expect_code(INVALID)
+        .expect_words(&["kill at unlink data/state"]);
+    test("test", atomic, at_points)
+        .expect_code(0)
+        .expect_words(&["I/O points so far: kill at 2 of 3"]);
 }
 
-/// Runs a server that executes the Python statements `at_start` before it loads its values, with one fault at 1 s.
+/// Runs a server that executes the Python statements `at_start` before it loads its values, with
+/// one fault at 1 s.
 fn test_saving_server(at_start: &str, fault: &str) -> (Finished, TempDir) {
     let directory = example("start = ['python3', '{system}/server.py', '{address}', '{data}']");
     let server = SAVING_SERVER
         .replace("{save}", "os.rename('new', 'state')")
         .replace("values = json", &format!("{at_start}\nvalues = json"));
     fs::write(directory.path().join("db/server.py"), server).unwrap();
-    let faults = format!("faults = [{{ at-ms = 1000, duration-ms = 2500, target = 'all', {fault} }}]");
+    let faults =
+        format!("faults = [{{ at-ms = 1000, duration-ms = 2500, target = 'all', {fault} }}]");
     fs::write(directory.path().join("f.toml"), faults).unwrap();
-    let test = "test --system ./db --swarm false --seed 1 --rate 60 --concurrency 8 --key-count 8 --faults f.toml --time-limit 3600ms";
+    let test = "test --system ./db --swarm false --seed 1 --rate 60 --concurrency 8 --key-count 8 \
+                --faults f.toml --time-limit 3600ms";
     (run(directory.path(), test), directory)
 }
 
 #[requires("python3")]
 #[test]
 fn a_kill_at_an_io_point_of_the_start_up_finds_a_file_that_is_moved_away() {
-    let at_start = "os.path.exists('state') and (os.rename('state', 'old'), os.rename('old', 'state'))";
-    let at_point = "kind = 'io-point', action = 'kill', point = 'rename data/old', restart-after-ms = 1";
+    let at_start =
+        "os.path.exists('state') and (os.rename('state', 'old'), os.rename('old', 'state'))";
+    let at_point =
+        "kind = 'io-point', action = 'kill', point = 'rename data/old', restart-after-ms = 1";
     test_saving_server(at_start, at_point)
         .0
         .expect_code(INVALID)
@@ -250,15 +297,22 @@ fn a_kill_at_an_io_point_of_the_start_up_finds_a_file_that_is_moved_away() {
 #[requires("python3")]
 #[test]
 fn a_corruption_hits_the_kind_of_file_at_which_it_is_aimed() {
-    // Corruption spares the data of a file's last sync, so each file is written and synced twice to leave something to corrupt.
+    // Corruption spares the data of a file's last sync, so each file is written and synced twice to
+    // leave something to corrupt.
     let at_start = "for name, size in [('index-7', 8), ('bulk', 99999)] * 2:
-    with open(name, 'a+b', 0) as file: file.seek(0); file.read(); file.write(b'x' * size); os.fsync(file)";
-    let aimed = "kind = 'io-point', action = 'corrupt', point = 'write data/index-#', restart-after-ms = 1";
+    with open(name, 'a+b', 0) as file: file.seek(0); file.read(); file.write(b'x' * size); \
+        os.fsync(file)";
+    let aimed =
+        "kind = 'io-point', action = 'corrupt', point = 'write data/index-#', restart-after-ms = 1";
     let (finished, directory) = test_saving_server(at_start, aimed);
     finished.expect_code(0);
     let schedule =
-        fs::read_to_string(directory.path().join("labrys-runs/latest/internal/schedule.jsonl")).unwrap();
-    assert!(schedule.contains("data/index-7") && schedule.contains(r#""took_effect":true"#), "{schedule}");
+        fs::read_to_string(directory.path().join("labrys-runs/latest/internal/schedule.jsonl"))
+            .unwrap();
+    assert!(
+        schedule.contains("data/index-7") && schedule.contains(r#""took_effect":true"#),
+        "{schedule}"
+    );
 }
 
 #[requires("python3")]
@@ -272,16 +326,19 @@ fn faults_wait_for_named_states_and_a_campaign_counts_them() {
         snapshot = { command = ['false'], needs = '--option snapshots=often' }",
     );
     // The server uses a new data file each time it starts, so a kill loses all values.
-    let announce =
-        "(until grep -qs . $2/values-*; do sleep 0.1; done; sleep 0.5; echo first write; touch $2/a.mark) &";
+    let announce = "(until grep -qs . $2/values-*; do sleep 0.1; done; sleep 0.5; echo first \
+        write; touch $2/a.mark) &";
     write_program(directory.path(), "v1", announce, "values-$(date +%s%N)");
     let test = |trigger: &str, options: &str| {
-        // The node stays down until every key has been unavailable. Such a key is read before a write can hide its loss.
+        // The node stays down until every key has been unavailable. Such a key is read before a
+        // write can hide its loss.
         let fault = format!(
-            "faults = [{{ at-ms = 0, duration-ms = 1500, {trigger}, kind = 'kill', target = 'all' }}]"
+            "faults = [{{ at-ms = 0, duration-ms = 1500, {trigger}, kind = 'kill', target = 'all' \
+             }}]"
         );
         fs::write(directory.path().join("f.toml"), fault).unwrap();
-        let test = "test --system ./db --swarm false --seed 1 --rate 200 --concurrency 8 --key-count 8 --fail-fast --faults f.toml";
+        let test = "test --system ./db --swarm false --seed 1 --rate 200 --concurrency 8 \
+                    --key-count 8 --fail-fast --faults f.toml";
         run(directory.path(), &format!("{test} {options}"))
     };
     test("after = 'writing'", "--time-limit 60s").expect_code(INVALID);

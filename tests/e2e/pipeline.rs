@@ -1,4 +1,5 @@
-//! Results for CI: result files, GitHub annotations, the GitHub action and the release workflow. See `docs/ci.md`.
+//! Results for CI: result files, GitHub annotations, the GitHub action and the release workflow.
+//! See `docs/ci.md`.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
@@ -7,12 +8,17 @@ use std::process::Command;
 
 use labrys_prerequisites::requires;
 
-use crate::common::{ENVIRONMENT, INVALID, USAGE, finish, labrys, names_in, path_with_labrys, root, run};
+use crate::common::{
+    ENVIRONMENT, INVALID, USAGE, finish, labrys, names_in, path_with_labrys, root, run,
+};
 
 /// Writes a valid history, an invalid history, and a file that is not a history.
 fn write_histories(directory: &Path) {
     let history = |last: u64| {
-        format!("client,op,value,result,start,end\n0,write,7,,0,10\n0,write,8,,20,30\n1,read,,{last},40,50\n")
+        format!(
+            "client,op,value,result,start,end\n0,write,7,,0,10\n0,write,8,,20,30\n\
+             1,read,,{last},40,50\n"
+        )
     };
     fs::write(directory.join("valid.csv"), history(8)).unwrap();
     fs::write(directory.join("invalid.csv"), history(7)).unwrap();
@@ -73,20 +79,24 @@ fn github_gets_annotations_and_a_summary_and_nothing_else_changes() {
     assert_eq!(fs::read_to_string(&summary).unwrap(), "of an earlier command\n");
 
     let on_github = finish(check.env("GITHUB_ACTIONS", "true")).expect_code(USAGE);
-    let annotations: Vec<&str> = on_github.stderr.lines().filter(|line| line.starts_with("::")).collect();
+    let annotations: Vec<&str> =
+        on_github.stderr.lines().filter(|line| line.starts_with("::")).collect();
     assert_eq!(annotations.len(), 2, "{annotations:?}");
     let first = "::error title=✗ INVALID%3A invalid.csv::Stale read: #4 read 7";
     assert!(annotations[0].starts_with(first), "{annotations:?}");
     assert_eq!(on_github.json().as_array().map(Vec::len), Some(3), "only JSON on standard output");
     let summary = fs::read_to_string(&summary).unwrap();
-    assert!(summary.starts_with("of an earlier command\n### ✗ INVALID: invalid.csv\n"), "{summary}");
+    assert!(
+        summary.starts_with("of an earlier command\n### ✗ INVALID: invalid.csv\n"),
+        "{summary}"
+    );
 }
 
 #[test]
 fn junit_has_every_real_run_and_environment_failures() {
     let directory = tempfile::tempdir().unwrap();
-    let options =
-        "--swarm false --nodes 1 --time-limit 1s --nemesis none --seed 7 --test-count 2 --junit junit.xml";
+    let options = "--swarm false --nodes 1 --time-limit 1s --nemesis none --seed 7 --test-count 2 \
+        --junit junit.xml";
     let mut test = labrys(directory.path(), &format!("test {options}"));
     let mut junit = |code: i32| {
         finish(&mut test).expect_code(code);
@@ -105,7 +115,8 @@ fn junit_has_every_real_run_and_environment_failures() {
     let left = names_in(directory.path().join("labrys-runs")).into_iter();
     let left: Vec<String> = left
         .filter(|name| {
-            !["labrys-store", "latest", "index.html", ".reached.jsonl", ".gitignore"].contains(&name.as_str())
+            !["labrys-store", "latest", "index.html", ".reached.jsonl", ".gitignore"]
+                .contains(&name.as_str())
         })
         .collect();
     assert!(left.is_empty(), "{left:?}");
@@ -114,7 +125,8 @@ fn junit_has_every_real_run_and_environment_failures() {
 #[test]
 fn each_run_of_a_series_has_its_cases_and_its_report() {
     let directory = tempfile::tempdir().unwrap();
-    let options = "--swarm false --nodes 1 --nemesis none --time-limit 1s --rate 50 --max-outage 1ms";
+    let options =
+        "--swarm false --nodes 1 --nemesis none --time-limit 1s --rate 50 --max-outage 1ms";
     run(directory.path(), &format!("sim --test-count 2 --keep-going --junit junit.xml {options}"))
         .expect_code(INVALID);
     let junit = fs::read_to_string(directory.path().join("junit.xml")).unwrap();
@@ -157,7 +169,8 @@ fn every_command_in_ci_md_parses() {
 
 const RELEASE: &str = ".github/workflows/release.yml";
 
-/// Returns a command that runs the script of the step `name` in the workflow `file`, with the shell options that GitHub uses.
+/// Returns a command that runs the script of the step `name` in the workflow `file`, with the shell
+/// options that GitHub uses.
 fn step(file: &str, name: &str) -> Command {
     let text = fs::read_to_string(root().join(file)).unwrap();
     let (_, rest) = text.split_once(&format!("- name: {name}\n")).expect(name);
@@ -191,11 +204,13 @@ fn the_action_takes_the_programs_of_a_release_and_builds_them_if_there_is_none()
         fs::write(&file, text).unwrap();
         fs::set_permissions(file, fs::Permissions::from_mode(0o755)).unwrap();
     };
-    // Use stand-ins for GitHub, the Rust toolchain and the binaries, because a real build would take minutes.
+    // Use stand-ins for GitHub, the Rust toolchain and the binaries, because a real build would
+    // take minutes.
     write("labrys-1/bin/labrys", "released");
     write("labrys-1/bin/labrys-store", "released");
     write("bin/rustup", "#!/bin/sh");
-    let build = "cd $CARGO_TARGET_DIR/release && printf built > labrys && printf built > labrys-store";
+    let build =
+        "cd $CARGO_TARGET_DIR/release && printf built > labrys && printf built > labrys-store";
     write("bin/cargo", &format!("#!/bin/sh\n{build}"));
     let release = directory.join("OWNER/labrys/releases/download/v1");
     fs::create_dir_all(&release).unwrap();
@@ -209,7 +224,9 @@ fn the_action_takes_the_programs_of_a_release_and_builds_them_if_there_is_none()
         fs::create_dir_all(temporary.join("target/release")).unwrap();
         let mut get = step("action.yml", "Get the programs");
         get.env("GITHUB_SERVER_URL", format!("file://{}", directory.display()));
-        get.env("REPOSITORY", "OWNER/labrys").env("REF", reference).env("GITHUB_ACTION_PATH", directory);
+        get.env("REPOSITORY", "OWNER/labrys")
+            .env("REF", reference)
+            .env("GITHUB_ACTION_PATH", directory);
         get.env("RUNNER_TEMP", &temporary).env("CARGO_TARGET_DIR", temporary.join("target"));
         finish(get.env("PATH", &path)).expect_code(0);
         for program in ["labrys", "labrys-store"] {
@@ -253,10 +270,12 @@ fn a_project_that_follows_ci_md_gets_a_failed_job_until_its_bug_is_fixed() {
     fs::write(project.join("register.py"), &register).unwrap();
     job(steps).expect_code(0);
 
-    // A bug that needs concurrent operations: a read skips the write-back, so a later read can return an older value.
+    // A bug that needs concurrent operations: a read skips the write-back, so a later read can
+    // return an older value.
     const WRITE_BACK: &str =
         "        for replica in self.majority():\n            await replica.put(version, value)\n";
     assert!(register.contains(WRITE_BACK), "{register}");
     fs::write(project.join("register.py"), register.replace(WRITE_BACK, "")).unwrap();
-    job("python3 test_register.py 1; labrys check history.jsonl --initial nil").expect_code(INVALID);
+    job("python3 test_register.py 1; labrys check history.jsonl --initial nil")
+        .expect_code(INVALID);
 }

@@ -1,5 +1,5 @@
-//! Models, checkers and workloads that users supply as files. Tests the examples in the documentation, and the error and exit code of a
-//! command when such a file fails.
+//! Models, checkers and workloads that users supply as files. Tests the examples in the
+//! documentation, and the error and exit code of a command when such a file fails.
 
 use std::fs;
 use std::path::Path;
@@ -10,7 +10,8 @@ use tempfile::TempDir;
 
 use crate::common::{ENVIRONMENT, INVALID, UNKNOWN, USAGE, root, run};
 
-/// Returns a directory that contains the example models, and the example system in its subdirectory `shop`.
+/// Returns a directory that contains the example models, and the example system in its subdirectory
+/// `shop`.
 fn examples() -> TempDir {
     let directory = tempfile::tempdir().unwrap();
     fs::create_dir(directory.path().join("shop")).unwrap();
@@ -36,7 +37,8 @@ fn write_history<'a>(directory: &Path, operations: impl Iterator<Item = &'a Valu
         );
         format!("{}\n", Value::from(record))
     };
-    fs::write(directory.join("history.jsonl"), operations.zip(0..).map(line).collect::<String>()).unwrap();
+    fs::write(directory.join("history.jsonl"), operations.zip(0..).map(line).collect::<String>())
+        .unwrap();
 }
 
 #[requires("python3")]
@@ -84,7 +86,8 @@ fn each_example_accepts_a_correct_history_and_rejects_one_more_operation() {
 #[test]
 fn the_checker_of_zookeepers_watches_rejects_each_anomaly() {
     let directory = tempfile::tempdir().unwrap();
-    fs::copy(root().join("systems/zookeeper/watches.py"), directory.path().join("watches.py")).unwrap();
+    fs::copy(root().join("systems/zookeeper/watches.py"), directory.path().join("watches.py"))
+        .unwrap();
     for (second, notified, third, code) in [
         (2, true, 2, 0),
         (1, true, 2, 0),
@@ -109,7 +112,10 @@ fn the_pages_quote_the_examples() {
         ("workloads.md", "inventory/inventory.py"),
         ("clients.md", "inventory/client.py"),
     ] {
-        assert!(read(page).contains(&read(&format!("examples/{file}"))), "{page} differs from {file}");
+        assert!(
+            read(page).contains(&read(&format!("examples/{file}"))),
+            "{page} differs from {file}"
+        );
     }
     let directory = examples();
     let page = read("models.md");
@@ -131,7 +137,8 @@ fn a_built_in_model_reads_its_own_fields_and_no_others() {
     let writes = |etag: &str, result: bool| json!([{"f": "put", "key": "x", "value": 1, "ETag": "a"}, {"f": "put", "key": "x", "value": 2, "If-Match": etag, "result": result}]);
     let model = " --model versioned-register";
     check(writes("a", true), "").expect_one_clear_error(USAGE, &["not standard: ETag", model]);
-    for (etag, result, code) in [("a", true, 0), ("b", false, 0), ("b", true, INVALID), ("a", false, INVALID)]
+    for (etag, result, code) in
+        [("a", true, 0), ("b", false, 0), ("b", true, INVALID), ("a", false, INVALID)]
     {
         check(writes(etag, result), model).expect_code(code);
     }
@@ -147,9 +154,11 @@ fn a_built_in_model_reads_its_own_fields_and_no_others() {
 #[test]
 fn a_model_sees_the_records_as_they_were_written() {
     let directory = examples();
-    let show = "def check(history):\n  yield repr([(op.f, op.value, op.result, op.error, op.fields) for op in history])";
+    let show = "def check(history):\n  yield repr([(op.f, op.value, op.result, op.error, \
+                op.fields) for op in history])";
     fs::write(directory.path().join("show.py"), show).unwrap();
-    let records = json!([{"f": "set", "value": 1, "amount": 2, "index": 3}, {"f": "get", "status": 404}]);
+    let records =
+        json!([{"f": "set", "value": 1, "amount": 2, "index": 3}, {"f": "get", "status": 404}]);
     write_history(directory.path(), records.as_array().unwrap().iter());
     let verdict = run(directory.path(), "check history.jsonl --model show.py --json")
         .expect_code(INVALID)
@@ -196,7 +205,9 @@ fn a_workload_file_finds_its_violation_and_rechecking_the_run_does_not_execute_i
     // The terminal shows only the first violation, which may be an oversold item.
     run(here, test).expect_code(INVALID).expect_words(&["inventory.py is violated"]);
     assert!(
-        fs::read_to_string(here.join("labrys-runs/latest/verdict.json")).unwrap().contains("Lost order: n")
+        fs::read_to_string(here.join("labrys-runs/latest/verdict.json"))
+            .unwrap()
+            .contains("Lost order: n")
     );
     run(here, "check labrys-runs/latest --model shop/inventory.py").expect_code(INVALID);
 
@@ -212,7 +223,8 @@ fn a_workload_file_finds_its_violation_and_rechecking_the_run_does_not_execute_i
 #[test]
 fn a_workload_that_fails_in_any_phase_is_not_valid() {
     let directory = examples();
-    let generate = "def check(history): return []\nready = {'f': 'orders'}\ndef generate(random, client):\n  op = yield {'f': 'orders', 'key': 1}\n";
+    let generate = "def check(history): return []\nready = {'f': 'orders'}\n\
+        def generate(random, client):\n  op = yield {'f': 'orders', 'key': 1}\n";
     let sold_out = "[{'f': 'order', 'key': 1, 'stock': 0}]";
     for (rest, code, words) in [
         (
@@ -226,13 +238,16 @@ fn a_workload_that_fails_in_any_phase_is_not_valid() {
             &["set-up failed: order ended with `fail` (\"sold-out\")"],
         ),
         (
-            format!("  yield 0.01\n  yield {{'f': 'order', 'key': 2, 'stock': 1}}\nfinal = {sold_out}"),
+            format!(
+                "  yield 0.01\n  yield {{'f': 'order', 'key': 2, 'stock': 1}}\nfinal = {sold_out}"
+            ),
             UNKNOWN,
             &["final phase is incomplete"],
         ),
     ] {
         fs::write(directory.path().join("mine.py"), format!("{generate}{rest}")).unwrap();
-        let test = "test --system shop --workload mine.py --swarm false --nodes 1 --nemesis none --operation-timeout 1m";
+        let test = "test --system shop --workload mine.py --swarm false --nodes 1 --nemesis none \
+                    --operation-timeout 1m";
         run(directory.path(), test).expect_code(code).expect_words(words);
     }
 }
@@ -243,9 +258,10 @@ fn a_run_without_clients_says_that_it_checked_no_consistency() {
     let directory = examples();
     let file = directory.path().join("shop/system.toml");
     fs::write(&file, fs::read_to_string(&file).unwrap().replace("client =", "# client =")).unwrap();
-    let test =
-        "test --system shop --swarm false --nemesis kill --nemesis-interval 300ms --time-limit 2s --seed 1";
-    run(directory.path(), test).expect_one_clear_error(USAGE, &["has no `client`", "--workload none"]);
+    let test = "test --system shop --swarm false --nemesis kill --nemesis-interval 300ms \
+                --time-limit 2s --seed 1";
+    run(directory.path(), test)
+        .expect_one_clear_error(USAGE, &["has no `client`", "--workload none"]);
     let scope = ["consistency, because the run had no clients"];
     run(directory.path(), &format!("{test} --workload none")).expect_code(0).expect_words(&scope);
     run(directory.path(), "check labrys-runs/latest").expect_code(0).expect_words(&scope);
@@ -254,10 +270,12 @@ fn a_run_without_clients_says_that_it_checked_no_consistency() {
 #[test]
 fn the_reference_store_keeps_the_weaker_promises() {
     let directory = tempfile::tempdir().unwrap();
-    for (workload, model) in [("queue", "total-queue"), ("set", "set-full"), ("counter", "eventual-counter")]
+    for (workload, model) in
+        [("queue", "total-queue"), ("set", "set-full"), ("counter", "eventual-counter")]
     {
         let sim = format!(
-            "sim --workload {workload} --model {model} --swarm false --nodes 3 --time-limit 4s --rate 40 --nemesis-interval 1s --seed 1"
+            "sim --workload {workload} --model {model} --swarm false --nodes 3 --time-limit 4s \
+             --rate 40 --nemesis-interval 1s --seed 1"
         );
         run(directory.path(), &sim).expect_code(0).expect_words(&[model]);
     }
@@ -269,9 +287,14 @@ fn a_programming_error_in_a_client_makes_the_verdict_unknown() {
     let directory = tempfile::tempdir().unwrap();
     let system = directory.path().join("db");
     fs::create_dir(&system).unwrap();
-    let description = "summary = 'a test'\nport = 1\nstart = ['sleep', '99']\nready = ['true']\nclient = ['python3', 'client.py']";
+    let description = "summary = 'a test'\nport = 1\nstart = ['sleep', '99']\nready = ['true']\n\
+        client = ['python3', 'client.py']";
     fs::write(system.join("system.toml"), description).unwrap();
-    let workload = "import itertools\nready = {'f': 'get', 'key': 0}\ndef generate(random, client):\n    for n in itertools.count(): yield {'f': 'get', 'key': n % 5}\ndef check(history):\n    for op in history:\n        if op.ok and op.result != 1: yield 'Wrong result', op\n";
+    let workload = "import itertools\nready = {'f': 'get', 'key': 0}\n\
+        def generate(random, client):\n    for n in itertools.count(): yield {'f': 'get', 'key': \
+        n % 5}\n\
+        def check(history):\n    for op in history:\n        if op.ok and op.result != 1: yield \
+        'Wrong result', op\n";
     fs::write(directory.path().join("w.py"), workload).unwrap();
     fs::write(system.join("replies.py"), "def owner(reply): return reply['owner']\n").unwrap();
     for (mistake, reason) in [
@@ -280,10 +303,12 @@ fn a_programming_error_in_a_client_makes_the_verdict_unknown() {
         ("json.loads('')", Some("(char 0) at client.py:2")),
     ] {
         let client = format!(
-            "import json, labrys, replies\nlabrys.client(lambda op: {mistake} if op.key == 3 else 1)\n"
+            "import json, labrys, replies\n\
+             labrys.client(lambda op: {mistake} if op.key == 3 else 1)\n"
         );
         fs::write(system.join("client.py"), client).unwrap();
-        let test = "test --system ./db --workload ./w.py --swarm false --nodes 1 --concurrency 1 --nemesis none --time-limit 2s";
+        let test = "test --system ./db --workload ./w.py --swarm false --nodes 1 --concurrency 1 \
+                    --nemesis none --time-limit 2s";
         run(directory.path(), test)
             .expect_code(reason.map_or(0, |_| UNKNOWN))
             .expect_words(reason.as_slice());
@@ -294,8 +319,9 @@ fn a_programming_error_in_a_client_makes_the_verdict_unknown() {
 #[test]
 fn a_lost_key_is_not_valid_for_a_model_that_skips_failed_operations() {
     let directory = examples();
-    let check =
-        |options: &str| run(directory.path(), &format!("check history.jsonl --model versioned.py {options}"));
+    let check = |options: &str| {
+        run(directory.path(), &format!("check history.jsonl --model versioned.py {options}"))
+    };
     let put = json!({"f": "put", "key": "x", "value": "a", "version": 0});
     let get = json!({"f": "get", "key": "x", "result": "a"});
     for status in ["404", "not-found"] {

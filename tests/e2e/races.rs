@@ -14,7 +14,8 @@ fn compile(directory: &Path, options: &str) {
     finish(command.current_dir(directory)).expect_code(0);
 }
 
-/// Expects `./test` to fail with some seed and to replay, and `./test fixed` to pass with the same seeds.
+/// Expects `./test` to fail with some seed and to replay, and `./test fixed` to pass with the same
+/// seeds.
 fn expect_race(directory: &Path) {
     let series = run(directory, "sim --seed 1 --test-count 60 --jobs 1 --json -- ./test");
     let runs = &series.expect_code(INVALID).json()["runs"];
@@ -29,7 +30,8 @@ fn expect_race(directory: &Path) {
 fn a_gap_between_two_stores_is_found_in_c() {
     let source = "#include <pthread.h>
         static volatile int is_set, limit;
-        static void *configure(void *is_fixed) { if (is_fixed) limit = 10; is_set = 1; limit = 10; return 0; }
+        static void *configure(void *is_fixed) { if (is_fixed) limit = 10; is_set = 1; limit = \
+        10; return 0; }
         int main(int count, char **words) {
             pthread_t other;
             pthread_create(&other, 0, configure, words[1]);
@@ -54,15 +56,18 @@ fn a_lost_update_is_found_in_go_without_symbols() {
         }
         func main() { done := make(chan bool); go add(done); go add(done); <-done; <-done; os.Exit(2 - int(total)) }"#;
     let project = project(&[("test.go", source)]);
-    finish(Command::new("go").args(["build", "-ldflags=-s -w", "test.go"]).current_dir(project.path()))
-        .expect_code(0);
+    finish(
+        Command::new("go").args(["build", "-ldflags=-s -w", "test.go"]).current_dir(project.path()),
+    )
+    .expect_code(0);
     expect_race(project.path());
 }
 
 #[requires("cc")]
 #[test]
 fn breakpoints_do_not_disturb_forks_signals_or_a_programs_own_traps() {
-    let source = "#include <pthread.h>\n#include <signal.h>\n#include <sys/wait.h>\n#include <unistd.h>
+    let source =
+        "#include <pthread.h>\n#include <signal.h>\n#include <sys/wait.h>\n#include <unistd.h>
         static _Atomic int sum, signals;
         static void count(int _) { signals++; }
         static void *add(void *_) { for (int i = 0; i < 100000; i++) sum++; return 0; }
@@ -87,11 +92,13 @@ fn breakpoints_do_not_disturb_forks_signals_or_a_programs_own_traps() {
 #[requires("cc")]
 #[test]
 fn a_wait_is_a_deadlock_only_if_nothing_can_end_it() {
-    let source = "#include <pthread.h>\n#include <semaphore.h>\n#include <signal.h>\n#include <unistd.h>
+    let source = "#include <pthread.h>\n#include <semaphore.h>\n#include <signal.h>\n\
+        #include <unistd.h>
         static sem_t work; static int ends[2]; static char data[1 << 20];
         static void post(int _) { sem_post(&work); }
         static void *consume(void *_) { while (sem_wait(&work)); return 0; }
-        static void join() { pthread_t other; pthread_create(&other, 0, consume, 0); pthread_join(other, 0); }
+        static void join() { pthread_t other; pthread_create(&other, 0, consume, 0); \
+        pthread_join(other, 0); }
         int main() { sem_init(&work, 0, 0); pipe(ends); signal(SIGALRM, post); BODY; }";
     let project = project(&[("test.c", source)]);
     for (body, code, words) in [
@@ -118,7 +125,8 @@ fn a_program_is_not_blamed_for_a_copy_of_a_breakpoint() {
         int main() {
             pthread_t other;
             pthread_create(&other, 0, same, 0);
-            void *(*copy)(void *) = memcpy(mmap(0, 4096, 7, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0), same, 64);
+            void *(*copy)(void *) = memcpy(mmap(0, 4096, 7, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0), \
+        same, 64);
             return copy(0) != 0;
         }";
     let project = project(&[("test.c", source)]);
@@ -142,7 +150,8 @@ fn node_is_not_refused_although_it_copies_its_code() {
 fn a_loop_that_works_until_it_is_stopped_replays() {
     let source = "#include <pthread.h>\n#include <unistd.h>
 static pthread_mutex_t lock; static volatile long stop, rounds;
-static void *work(void *_) { while (!stop) pthread_mutex_lock(&lock), rounds++, pthread_mutex_unlock(&lock); return 0; }
+static void *work(void *_) { while (!stop) pthread_mutex_lock(&lock), rounds++, \
+        pthread_mutex_unlock(&lock); return 0; }
 int main() {
     pthread_t other; pthread_create(&other, 0, work, 0); usleep(900000);
     pthread_mutex_lock(&lock), stop = 1, pthread_mutex_unlock(&lock);
@@ -163,10 +172,13 @@ int main() {
 #[test]
 fn a_busy_loop_is_judged_at_full_speed() {
     for (failure, code) in [("rounds > 1000000", INVALID), ("rounds < 1000000", 0)] {
-        let source = format!("#include <pthread.h>\n#include <unistd.h>
+        let source = format!(
+            "#include <pthread.h>\n#include <unistd.h>
 static volatile long stop, rounds;
 static void *work(void *_) {{ while (!stop) rounds++; return 0; }}
-int main() {{ pthread_t other; pthread_create(&other, 0, work, 0); usleep(900000); stop = 1; return pthread_join(other, 0) || {failure}; }}");
+int main() {{ pthread_t other; pthread_create(&other, 0, work, 0); usleep(900000); stop = 1; \
+             return pthread_join(other, 0) || {failure}; }}"
+        );
         let project = project(&[("test.c", &source)]);
         // Without symbols, it gets no race points, whose stalls would slow it too.
         compile(project.path(), "-O1 -s");
@@ -178,8 +190,10 @@ int main() {{ pthread_t other; pthread_create(&other, 0, work, 0); usleep(900000
 
 #[test]
 fn a_standalone_command_sees_the_build_caches_and_a_passing_seed_leaves_nothing() {
-    let project =
-        project(&[("test.sh", "cd $XDG_CACHE_HOME/go-build && mv built changed && test -s testexpire.txt")]);
+    let project = project(&[(
+        "test.sh",
+        "cd $XDG_CACHE_HOME/go-build && mv built changed && test -s testexpire.txt",
+    )]);
     let cache = crate::services::project(&[("built", "")]);
     finish(labrys(project.path(), "sim --test-count 3 -- sh test.sh").env("GOCACHE", cache.path()))
         .expect_code(0);
@@ -197,7 +211,8 @@ fn some_seeds_reuse_an_inode_number_but_none_that_is_still_in_use() {
         ("exec 3<a; rm a; touch b", 0),
         ("ln a c; rm a; touch b", 0),
     ] {
-        let script = format!("cd /tmp; touch a; old=$(stat -c %i a); {steps}; [ $(stat -c %i b) != $old ]");
+        let script =
+            format!("cd /tmp; touch a; old=$(stat -c %i a); {steps}; [ $(stat -c %i b) != $old ]");
         std::fs::write(project.path().join("test.sh"), script).unwrap();
         run(project.path(), "sim --test-count 6 -- sh test.sh").expect_code(code);
     }
@@ -221,14 +236,16 @@ fn a_test_runs_although_the_cache_of_a_script_has_its_result() {
 
 #[test]
 fn tools_are_told_to_ignore_cached_passes() {
-    let script = "set -ex; [ $NX_SKIP_NX_CACHE,$TURBO_FORCE = true,true ]; test -s $HOME/moved/testexpire.txt
+    let script = "set -ex; [ $NX_SKIP_NX_CACHE,$TURBO_FORCE = true,true ]; test -s \
+        $HOME/moved/testexpire.txt
                 [ $GRADLE_USER_HOME = $HOME/.gradle ]; [ $MAVEN_OPTS = -Duser.home=$HOME ]";
     let (project, home) = (project(&[("test.sh", script)]), project(&[]));
     for directory in [".gradle", ".m2", "moved"] {
         std::fs::create_dir(home.path().join(directory)).unwrap();
     }
     let mut command = labrys(project.path(), "sim -- sh test.sh");
-    finish(command.env("HOME", home.path()).env("GOCACHE", home.path().join("moved"))).expect_code(0);
+    finish(command.env("HOME", home.path()).env("GOCACHE", home.path().join("moved")))
+        .expect_code(0);
 }
 
 #[test]
@@ -238,7 +255,8 @@ fn a_runner_that_may_use_its_cache_is_refused_on_both_testbeds() {
         ("go", "test .", "-count=1"),
         ("java", "-Dorg.gradle.appname=gradlew", "--rerun-tasks"),
     ] {
-        // A shell stands in for the runner, and takes as long. Go's first argument is `test`, so the shell runs that file.
+        // A shell stands in for the runner, and takes as long. Go's first argument is `test`, so
+        // the shell runs that file.
         let file = if program == "go" { "" } else { "test" };
         let line = format!("env -i ./{program} {file} {argument} $1");
         let project = project(&[
@@ -274,8 +292,11 @@ fn gradle_cannot_pass_a_test_from_its_cache() {
     ]);
     finish(Command::new("sh").arg("test.sh").current_dir(project.path())).expect_code(0);
     std::fs::write(project.path().join("broken"), "").unwrap();
-    run(project.path(), "sim --seed 1 -- sh test.sh").expect_code(USAGE).expect_words(&["--rerun-tasks"]);
+    run(project.path(), "sim --seed 1 -- sh test.sh")
+        .expect_code(USAGE)
+        .expect_words(&["--rerun-tasks"]);
     run(project.path(), "sim --seed 1 -- sh test.sh --rerun-tasks").expect_code(INVALID);
-    let log = std::fs::read_to_string(project.path().join("labrys-runs/latest/nodes/n1/command-1.log"));
+    let log =
+        std::fs::read_to_string(project.path().join("labrys-runs/latest/nodes/n1/command-1.log"));
     assert!(log.unwrap().contains("ATest > a FAILED"));
 }

@@ -11,10 +11,12 @@ const IS_SIMULATED: &str = "uname -r | grep -q labrys";
 #[test]
 fn a_gate_finds_what_fails_only_on_real_nodes_and_keeps_their_writes_inside() {
     let elsewhere = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
-    let campaign =
-        "test-count = 3\nrepetitions = 1\n[campaigns.a]\ntestbed = 'sim'\ncommand = ['sh', '-e', 'test.sh']";
-    let project =
-        project(&[("gate.toml", campaign), ("only-simulated.toml", &format!("real-every = 0\n{campaign}"))]);
+    let campaign = "test-count = 3\nrepetitions = 1\n[campaigns.a]\ntestbed = 'sim'\n\
+        command = ['sh', '-e', 'test.sh']";
+    let project = project(&[
+        ("gate.toml", campaign),
+        ("only-simulated.toml", &format!("real-every = 0\n{campaign}")),
+    ]);
     let project = project.path();
     let escapes = format!(
         "touch written; touch {}/written {}/written || :; [ -z \"$DATABASE_URL\" ]",
@@ -28,7 +30,8 @@ fn a_gate_finds_what_fails_only_on_real_nodes_and_keeps_their_writes_inside() {
     ] {
         fs::write(project.join("test.sh"), test).unwrap();
         let gate = finish(
-            labrys(project, &format!("gate {gate}.toml --seed 1 --json")).env("DATABASE_URL", "production"),
+            labrys(project, &format!("gate {gate}.toml --seed 1 --json"))
+                .env("DATABASE_URL", "production"),
         )
         .expect_code(code);
         assert_eq!(gate.json()["summary"]["runs_on_real_nodes"], real_runs);
@@ -40,11 +43,12 @@ fn a_gate_finds_what_fails_only_on_real_nodes_and_keeps_their_writes_inside() {
 fn only_faults_that_real_nodes_can_have_go_there() {
     for (nemesis, real_runs) in [("'partition', 'power-cut'", 1), ("'clock-jump-back'", 0)] {
         let campaign = format!(
-            "testbed = 'sim'\nnodes = 3\nrate = 50.0\ntime-limit = '3s'\nnemesis-interval = '1s'\nnemesis = [{nemesis}]"
+            "testbed = 'sim'\nnodes = 3\nrate = 50.0\ntime-limit = '3s'\nnemesis-interval = '1s'\n\
+             nemesis = [{nemesis}]"
         );
         let project = project(&[("a.toml", &campaign)]);
-        let gate =
-            run(project.path(), "gate a.toml --seed 1 --test-count 2 --shard 2/2 --json").expect_code(0);
+        let gate = run(project.path(), "gate a.toml --seed 1 --test-count 2 --shard 2/2 --json")
+            .expect_code(0);
         assert_eq!(gate.json()["summary"]["runs_on_real_nodes"], real_runs, "{}", gate.stderr);
     }
 }
@@ -55,12 +59,23 @@ fn a_violation_before_any_fault_is_tried_on_real_nodes_and_stands() {
         (&*format!("! {IS_SIMULATED}"), "on real nodes, a short run passes"),
         ("false", "on real nodes, it fails too"),
     ] {
-        let system = "start = ['sh', '-c', 'sh {system}/test.sh && touch ready && exec sleep 99']\nready = ['test', '-e', '{directory}/ready']";
+        let system = "start = ['sh', '-c', 'sh {system}/test.sh && touch ready && exec sleep \
+            99']\nready = ['test', '-e', '{directory}/ready']";
         let project = project(&[("test.sh", script), ("system.toml", system)]);
-        run(project.path(), "sim --seed 1 -- sh test.sh").expect_code(INVALID).expect_words(&[words]);
-        let start = run(project.path(), "sim --seed 1 --system . --nodes 1 --workload none --nemesis pause")
-            .expect_code(ENVIRONMENT);
-        assert_eq!(start.stderr.contains("a short run passes"), script != "false", "{}", start.stderr);
+        run(project.path(), "sim --seed 1 -- sh test.sh")
+            .expect_code(INVALID)
+            .expect_words(&[words]);
+        let start = run(
+            project.path(),
+            "sim --seed 1 --system . --nodes 1 --workload none --nemesis pause",
+        )
+        .expect_code(ENVIRONMENT);
+        assert_eq!(
+            start.stderr.contains("a short run passes"),
+            script != "false",
+            "{}",
+            start.stderr
+        );
     }
 }
 
@@ -80,10 +95,11 @@ fn real_nodes_inherit_no_descriptors() {
 #[test]
 fn a_system_that_starts_only_in_the_simulator_fails_the_gate() {
     let system = format!(
-        "start = ['sh', '-c', '{IS_SIMULATED} && touch ready && exec sleep 99']\nready = ['test', '-e', '{{directory}}/ready']"
+        "start = ['sh', '-c', '{IS_SIMULATED} && touch ready && exec sleep 99']\n\
+         ready = ['test', '-e', '{{directory}}/ready']"
     );
-    let campaign =
-        "testbed = 'sim'\nsystem = '.'\nnodes = 1\nworkload = 'none'\nnemesis = ['pause']\ntime-limit = '5s'";
+    let campaign = "testbed = 'sim'\nsystem = '.'\nnodes = 1\nworkload = 'none'\n\
+        nemesis = ['pause']\ntime-limit = '5s'";
     let project = project(&[("system.toml", &system), ("a.toml", campaign)]);
     run(project.path(), "gate a.toml --seed 1 --test-count 1").expect_code(0);
     run(project.path(), "gate a.toml --seed 1 --test-count 2")

@@ -1,7 +1,8 @@
 //! Tests the libraries in `sdk/` for other languages.
 //!
-//! Each language has a program that records the same scenario, and must write the same lines. The program also tries things that
-//! cannot be recorded, and catches the errors. `labrys check` must refuse each of those files, since it lacks something that happened.
+//! Each language has a program that records the same scenario, and must write the same lines. The
+//! program also tries things that cannot be recorded, and catches the errors. `labrys check` must
+//! refuse each of those files, since it lacks something that happened.
 
 use std::fs;
 use std::path::Path;
@@ -32,11 +33,13 @@ const REFUSED_EVERYWHERE: [&str; 12] = [
 /// Mistakes that do not compile in Go or Java.
 const REFUSED_WITHOUT_TYPES: [&str; 2] = ["misspelt-attribute", "result-of-a-failure"];
 
-/// Runs a command line in `directory`, with `labrys` in `PATH`. `$SDK` is the directory of the libraries.
+/// Runs a command line in `directory`, with `labrys` in `PATH`. `$SDK` is the directory of the
+/// libraries.
 fn run(directory: &Path, line: &str) {
     let mut shell = Command::new("sh");
     shell.args(["-c", line]).current_dir(directory).env("SDK", root().join("sdk"));
-    finish(shell.env("PATH", path_with_labrys()).env("PYTHONDONTWRITEBYTECODE", "1")).expect_code(0);
+    finish(shell.env("PATH", path_with_labrys()).env("PYTHONDONTWRITEBYTECODE", "1"))
+        .expect_code(0);
 }
 
 /// Runs a command line that records the scenario, and checks the files that it writes.
@@ -44,12 +47,13 @@ fn records_the_scenario(line: &str, also_refused: &[&str]) {
     let directory = tempfile::tempdir().unwrap();
     let directory = directory.path();
     run(directory, line);
-    let files =
-        ["scenario.jsonl", "named.jsonl"].map(|name| fs::read_to_string(directory.join(name)).unwrap());
+    let files = ["scenario.jsonl", "named.jsonl"]
+        .map(|name| fs::read_to_string(directory.join(name)).unwrap());
     let lines = files.iter().flat_map(|file| file.lines());
     let without_times: Vec<&str> = lines.map(|line| line.split_once(',').unwrap().1).collect();
     assert_eq!(without_times, Vec::from_iter(SCENARIO.lines()));
-    crate::common::run(directory, "convert scenario.jsonl copy.jsonl --ignore-field *").expect_code(0);
+    crate::common::run(directory, "convert scenario.jsonl copy.jsonl --ignore-field *")
+        .expect_code(0);
     for name in REFUSED_EVERYWHERE.iter().chain(also_refused) {
         crate::common::run(directory, &format!("check refused-{name}.jsonl"))
             .expect_one_clear_error(USAGE, &["incomplete", "cannot record "]);
@@ -59,7 +63,8 @@ fn records_the_scenario(line: &str, also_refused: &[&str]) {
 #[test]
 fn a_history_that_lacks_its_first_event_is_refused() {
     let directory = tempfile::tempdir().unwrap();
-    fs::write(directory.path().join("h.jsonl"), r#"{"time_ns":1,"$lost":"cannot record write"}"#).unwrap();
+    fs::write(directory.path().join("h.jsonl"), r#"{"time_ns":1,"$lost":"cannot record write"}"#)
+        .unwrap();
     crate::common::run(directory.path(), "check h.jsonl")
         .expect_one_clear_error(USAGE, &["incomplete: cannot record"]);
 }
@@ -73,7 +78,10 @@ fn python_records_the_scenario() {
 #[requires("go")]
 #[test]
 fn go_records_the_scenario() {
-    records_the_scenario("out=$PWD; (cd $SDK/go && go build -o $out ./internal/scenario) && ./scenario", &[]);
+    records_the_scenario(
+        "out=$PWD; (cd $SDK/go && go build -o $out ./internal/scenario) && ./scenario",
+        &[],
+    );
 }
 
 #[requires("javac")]
@@ -107,14 +115,20 @@ fn the_library_for_go_passes_its_tests() {
 fn example(heading: &str, word: &str) -> String {
     let page = fs::read_to_string(root().join("docs/models.md")).unwrap();
     let blocks = page.split_once(heading).unwrap().1.split("```").skip(1).step_by(2);
-    blocks.filter(|block| block.contains(word)).find_map(|block| block.split_once('\n')).unwrap().1.to_owned()
+    blocks
+        .filter(|block| block.contains(word))
+        .find_map(|block| block.split_once('\n'))
+        .unwrap()
+        .1
+        .to_owned()
 }
 
 #[requires("python3")]
 #[test]
 fn the_documented_python_test_passes() {
     let directory = tempfile::tempdir().unwrap();
-    let test = example("## In a Python test", "labrys.check") + "test_the_model()\ntest_a_history()\n";
+    let test =
+        example("## In a Python test", "labrys.check") + "test_the_model()\ntest_a_history()\n";
     fs::write(directory.path().join("test.py"), test).unwrap();
     run(directory.path(), "PYTHONPATH=$SDK/python python3 test.py");
 }
@@ -129,7 +143,9 @@ fn the_documented_go_test_passes() {
         example("## In a Go test", "Check(")
     );
     fs::write(directory.path().join("a_test.go"), test).unwrap();
-    let set_up = format!("go mod init a && go mod edit -replace {module}=$SDK/go && GOPROXY=off go mod tidy");
+    let set_up = format!(
+        "go mod init a && go mod edit -replace {module}=$SDK/go && GOPROXY=off go mod tidy"
+    );
     run(directory.path(), &format!("{set_up} && go test"));
 }
 

@@ -1,4 +1,5 @@
-//! The files of `cargo xtask dist` work for an ordinary user in a bare Debian system, which has only the packages that the docs name.
+//! The files of `cargo xtask dist` work for an ordinary user in a bare Debian system, which has
+//! only the packages that the docs name.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -11,7 +12,8 @@ use crate::docs::{guide, script};
 
 const PACKAGES: &str = "--include=iproute2,iptables,python3,python3-venv,etcd-server,tarantool";
 
-/// Runs `/home/user/script` as that user, with `$1` as the root. Linux refuses user namespaces after `chroot`, hence `pivot_root`.
+/// Runs `/home/user/script` as that user, with `$1` as the root. Linux refuses user namespaces
+/// after `chroot`, hence `pivot_root`.
 const ENTER: &str = r#"set -eu
 mount --bind "$1" "$1" && cd "$1"
 mount -t proc proc proc && mount -t sysfs sysfs sys && mount -t tmpfs -o mode=755 tmpfs dev
@@ -20,7 +22,8 @@ mkdir -m 1777 dev/shm && ln -s /proc/self/fd dev/fd && ln -s fd/0 dev/stdin && l
 pivot_root . mnt && umount -l /mnt && ip link set lo up && cd /home/user
 exec setpriv --reuid user --regid user --clear-groups env -i HOME=/home/user PATH=/usr/bin:/bin sh script"#;
 
-const UNPACK: &str = "tar -xzf /dist/labrys-*-linux.tar.gz && export PATH=\"$(echo $PWD/labrys-*-linux/bin):$PATH\" || exit 1\n";
+const UNPACK: &str = "tar -xzf /dist/labrys-*-linux.tar.gz && export PATH=\"$(echo \
+    $PWD/labrys-*-linux/bin):$PATH\" || exit 1\n";
 
 struct BareSystem(PathBuf);
 
@@ -62,7 +65,8 @@ impl BareSystem {
 fn the_readme_the_tutorial_and_the_guide_work_from_the_archive_and_the_wheel() {
     let system = BareSystem::new();
     let page = |name: &str| script(&fs::read_to_string(root().join(name)).unwrap());
-    let files = "! command -v cargo cc && (cd /dist && sha256sum --check SHA256SUMS) && ls labrys-*/share/man/man1 labrys-*/share/zsh/*";
+    let files = "! command -v cargo cc && (cd /dist && sha256sum --check SHA256SUMS) && ls \
+                 labrys-*/share/man/man1 labrys-*/share/zsh/*";
     system.run(&format!("{UNPACK}{files}")).expect_words(&[
         "labrys-test.1",
         "_labrys",
@@ -71,8 +75,11 @@ fn the_readme_the_tutorial_and_the_guide_work_from_the_archive_and_the_wheel() {
     ]);
     system.run(&format!("{UNPACK}{}", page("README.md"))).expect_words(&["✓ VALID", "Stale read"]);
     system.run(&format!("{UNPACK}{}", script(&guide()))).expect_words(&["It became "]);
-    let wheel = "python3 -m venv venv && . venv/bin/activate && pip install --no-index /dist/*.whl && python -c 'import labrys' || exit 1\n";
+    let wheel = "python3 -m venv venv && . venv/bin/activate && pip install --no-index \
+                 /dist/*.whl && python -c 'import labrys' || exit 1\n";
     for install in [UNPACK, wheel] {
-        system.run(&format!("{install}{}", page("docs/tutorial.md"))).expect_words(&["replayed: identical"]);
+        system
+            .run(&format!("{install}{}", page("docs/tutorial.md")))
+            .expect_words(&["replayed: identical"]);
     }
 }

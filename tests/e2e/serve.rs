@@ -21,13 +21,15 @@ fn simulate_invalid(directory: &Path, options: &str) -> Finished {
 
 /// Simulates a short valid run into `directory/labrys-runs`, and returns its directory.
 fn simulate_valid(directory: &Path) -> PathBuf {
-    let sim = "sim --swarm false --nodes 1 --time-limit 500ms --rate 100 --nemesis none --seed 9 --json";
+    let sim =
+        "sim --swarm false --nodes 1 --time-limit 500ms --rate 100 --nemesis none --seed 9 --json";
     run(directory, sim).expect_code(0).run_directory()
 }
 
 /// Starts the server and returns its address.
 fn serve(directory: &Path) -> (Process, String) {
-    let mut server = Process(labrys(directory, "serve --port 0").stdout(Stdio::piped()).spawn().unwrap());
+    let mut server =
+        Process(labrys(directory, "serve --port 0").stdout(Stdio::piped()).spawn().unwrap());
     let url = BufReader::new(server.0.stdout.take().unwrap()).lines().next().unwrap().unwrap();
     (server, url.strip_prefix("http://").unwrap().trim_end_matches('/').to_owned())
 }
@@ -52,9 +54,13 @@ fn a_series_writes_an_index_in_which_one_defect_is_one_group() {
         .expect_words(&["index   labrys-runs/index.html"]);
     simulate_valid(here);
     let report = run(here, "report labrys-runs").expect_code(INVALID);
-    let start =
-        "3 runs: 2 invalid, 1 valid\n    2 of 2  labrys-store with follower-read: linearizable/stale-read";
-    assert!(report.stdout.starts_with(start) && report.stdout.lines().count() == 4, "{}", report.stdout);
+    let start = "3 runs: 2 invalid, 1 valid\n    2 of 2  labrys-store with follower-read: \
+                 linearizable/stale-read";
+    assert!(
+        report.stdout.starts_with(start) && report.stdout.lines().count() == 4,
+        "{}",
+        report.stdout
+    );
     fs::write(here.join("labrys-runs/index.html"), "mine").unwrap();
     run(here, "report labrys-runs").expect_one_clear_error(255, &["was not written by Labrys"]);
     assert_eq!(fs::read_to_string(here.join("labrys-runs/index.html")).unwrap(), "mine");
@@ -82,18 +88,25 @@ fn the_server_is_read_only_and_stays_in_its_directory() {
         "/%00",
         &absolute,
     ];
-    for path in
-        outside.into_iter().chain(["/-/archive/..", "/-/archive/latest/up", "/-/live/latest/up", "/latest"])
-    {
+    for path in outside.into_iter().chain([
+        "/-/archive/..",
+        "/-/archive/latest/up",
+        "/-/live/latest/up",
+        "/latest",
+    ]) {
         assert_eq!(get(path), (404, b"not found".to_vec()), "{path}");
     }
     assert_eq!(request(&address, "GET /", "attacker.example").0, 403);
     assert_eq!(request(&address, "DELETE /latest/test.toml", &address).0, 405);
 
     fs::write(here.join("run.tar.gz"), get("/-/archive/latest").1).unwrap();
-    let listed =
-        finish(Command::new("tar").args(["-tzf", "run.tar.gz"]).current_dir(here)).expect_code(0).stdout;
-    assert!(listed.contains("/report/index.html\n") && listed.contains("/history.jsonl\n"), "{listed}");
+    let listed = finish(Command::new("tar").args(["-tzf", "run.tar.gz"]).current_dir(here))
+        .expect_code(0)
+        .stdout;
+    assert!(
+        listed.contains("/report/index.html\n") && listed.contains("/history.jsonl\n"),
+        "{listed}"
+    );
     assert!(!listed.contains("/link") && !listed.contains("secret"), "{listed}");
 
     fs::remove_file(recorded.join("history.jsonl")).unwrap();
@@ -113,8 +126,11 @@ fn the_live_page_of_a_run_whose_model_is_a_program_does_not_execute_it() {
     fs::write(&model, format!("open({trace:?}, 'w')")).unwrap();
     let config = fs::read_to_string(live.join("test.toml")).unwrap();
     assert!(config.contains("\nmodel = \"\"\n"), "{config}");
-    fs::write(live.join("test.toml"), config.replace("\nmodel = \"\"\n", &format!("\nmodel = {model:?}\n")))
-        .unwrap();
+    fs::write(
+        live.join("test.toml"),
+        config.replace("\nmodel = \"\"\n", &format!("\nmodel = {model:?}\n")),
+    )
+    .unwrap();
     let (_server, address) = serve(here);
     let (status, page) = request(&address, "GET /-/live/latest", &address);
     assert_eq!(status, 200);
@@ -127,8 +143,8 @@ fn a_browser_follows_a_run_to_its_report() {
     let directory = tempfile::tempdir().unwrap();
     let here = directory.path();
     simulate_valid(here);
-    // Imitate a run in progress by truncating the history of a finished run and appending the rest later. This does not depend on
-    // timing.
+    // Imitate a run in progress by truncating the history of a finished run and appending the rest
+    // later. This does not depend on timing.
     let live = simulate_invalid(here, "--json --seed 1").expect_code(INVALID).run_directory();
     let history = fs::read_to_string(live.join("history.jsonl")).unwrap();
     let lines: Vec<&str> = history.split_inclusive('\n').collect();
@@ -147,8 +163,9 @@ fn a_browser_follows_a_run_to_its_report() {
     assert!(browser.text(".states").contains("leader of term"));
     let mut file = fs::OpenOptions::new().append(true).open(live.join("history.jsonl")).unwrap();
     file.write_all(&lines[cut..lines.len() - 1].concat().as_bytes()[20..]).unwrap();
-    browser
-        .wait_for("$('h1').innerText == 'In progress: Stale read' && $('.diagram .culprit') && $('#faults')");
+    browser.wait_for(
+        "$('h1').innerText == 'In progress: Stale read' && $('.diagram .culprit') && $('#faults')",
+    );
     run(here, &format!("report {}", live.display())).expect_code(INVALID);
     browser.wait_for("document.body.dataset.timeline == 'ready'");
     browser.type_into("#interactive canvas", "0");

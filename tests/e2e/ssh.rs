@@ -1,8 +1,9 @@
-//! Tests the ssh testbed against five real `sshd`s, each in its own namespaces. The tests cover full runs and every kind of
-//! interruption. After an interruption, `labrys heal` must leave all machines clean.
+//! Tests the ssh testbed against five real `sshd`s, each in its own namespaces. The tests cover
+//! full runs and every kind of interruption. After an interruption, `labrys heal` must leave all
+//! machines clean.
 //!
-//! The tests need `sshd`, and root to create the namespaces. `cargo xtask setup` installs openssh-server. Outside CI, it skips
-//! that package if systemd would start it as a service.
+//! The tests need `sshd`, and root to create the namespaces. `cargo xtask setup` installs
+//! openssh-server. Outside CI, it skips that package if systemd would start it as a service.
 
 use std::fs;
 use std::io::{BufRead, BufReader};
@@ -12,7 +13,8 @@ use std::process::{Child, Command, Stdio};
 use labrys_prerequisites::requires;
 
 use crate::common::{
-    ENVIRONMENT, Finished, binary, effective, eventually, expect_effects, finish, names_in, nothing, root,
+    ENVIRONMENT, Finished, binary, effective, eventually, expect_effects, finish, names_in,
+    nothing, root,
 };
 
 pub const SSHD: &str = "/usr/sbin/sshd";
@@ -60,7 +62,9 @@ impl Machines {
             machines.directory()
         );
         for number in 1..=count {
-            inventory.push_str(&format!("[[hosts]]\nname = \"n{number}\"\naddress = \"10.9.0.{number}\"\n"));
+            inventory.push_str(&format!(
+                "[[hosts]]\nname = \"n{number}\"\naddress = \"10.9.0.{number}\"\n"
+            ));
         }
         machines.write("hosts.toml", &inventory);
         // The binaries are uploaded to each machine, so strip them.
@@ -96,7 +100,9 @@ impl Machines {
         let mut command = Command::new("nsenter");
         command.args(["--target", &self.inside, "--mount", "--net", "--pid", "--", "env", "-C"]);
         command.arg(self.directory.path()).arg(program).args(args).stdin(Stdio::null());
-        command.env("LABRYS_STORE_BINARY", self.path("labrys-store")).env("HOME", self.directory.path());
+        command
+            .env("LABRYS_STORE_BINARY", self.path("labrys-store"))
+            .env("HOME", self.directory.path());
         command
     }
 
@@ -119,12 +125,10 @@ impl Machines {
     /// Like [`Machines::here`], on a machine of namespaces, whether or not ssh can reach it.
     pub fn console(&self, number: usize, script: &str) -> String {
         let init = self.read(&format!("init{number}"));
-        finish(
-            &mut self.inside(
-                "nsenter",
-                &["--target", init.trim(), "--net", "--mount", "--pid", "sh", "-ec", script],
-            ),
-        )
+        finish(&mut self.inside(
+            "nsenter",
+            &["--target", init.trim(), "--net", "--mount", "--pid", "sh", "-ec", script],
+        ))
         .expect_code(0)
         .stdout
     }
@@ -141,10 +145,14 @@ impl Machines {
         ));
     }
 
-    /// Starts a command that writes its runs to the directory `case`, and appends its output to `CASE.log`.
+    /// Starts a command that writes its runs to the directory `case`, and appends its output to
+    /// `CASE.log`.
     pub fn spawn(&self, case: &str, arguments: &str) -> Run {
-        let log =
-            fs::File::options().create(true).append(true).open(self.path(&format!("{case}.log"))).unwrap();
+        let log = fs::File::options()
+            .create(true)
+            .append(true)
+            .open(self.path(&format!("{case}.log")))
+            .unwrap();
         let mut command = self.labrys(&format!("{arguments} --out {case}"));
         Run {
             supervisor: command.stdout(log.try_clone().unwrap()).stderr(log).spawn().unwrap(),
@@ -173,21 +181,26 @@ impl Machines {
         finish(&mut self.inside("ssh", &["-n", "-i", &key, "-o", &known, &target, script]))
     }
 
-    /// Lists the processes, firewall rules, mounts and control groups that Labrys has left on the machines. Files are not listed. The
-    /// machines share their control groups with other tests, but a group that is left over is empty.
+    /// Lists the processes, firewall rules, mounts and control groups that Labrys has left on the
+    /// machines. Files are not listed. The machines share their control groups with other tests,
+    /// but a group that is left over is empty.
     pub fn traces(&self, numbers: impl IntoIterator<Item = usize>) -> String {
         let script = format!(
-            "(iptables-save; ip6tables-save; nft list tables) | grep LABRYS; grep '{0}/' /proc/mounts; \
-             for group in $(find /sys/fs/cgroup -name 'labrys-*'); do [ -n \"$(cat $group/cgroup.procs)\" ] || echo $group; done; \
-             for p in /proc/[0-9]*; do readlink $p/exe | grep '^{0}' && cat $p/status | grep State; done 2>/dev/null",
+            "(iptables-save; ip6tables-save; nft list tables) | grep LABRYS; grep '{0}/' \
+             /proc/mounts; for group in $(find /sys/fs/cgroup -name 'labrys-*'); do [ -n \"$(cat \
+             $group/cgroup.procs)\" ] || echo $group; done; for p in /proc/[0-9]*; do readlink \
+             $p/exe | grep '^{0}' && cat $p/status | grep State; done 2>/dev/null",
             self.directory()
         );
         numbers.into_iter().map(|number| self.on(number, &script).stdout).collect()
     }
 
     pub fn expect_clean(&self, case: &str) {
-        // Poll, because an agent is still running for a moment after it has reported that everything is undone.
-        eventually(120, &format!("nothing is left behind: {case}"), || nothing(self.traces(1..=self.count)));
+        // Poll, because an agent is still running for a moment after it has reported that
+        // everything is undone.
+        eventually(120, &format!("nothing is left behind: {case}"), || {
+            nothing(self.traces(1..=self.count))
+        });
     }
 
     fn run_with_faults(&self, case: &str) -> Run {
@@ -214,25 +227,35 @@ fn children_of(pid: u32) -> String {
     fs::read_to_string(format!("/proc/{pid}/task/{pid}/children")).unwrap().trim().to_owned()
 }
 
-/// A partition, a pause, a kill and a clock fault, on separate nodes. They start after about a second and last a minute.
+/// A partition, a pause, a kill and a clock fault, on separate nodes. They start after about a
+/// second and last a minute.
 const FAULTS: &str = "faults = [
-  { at-ms = 1000, duration-ms = 60000, kind = \"partition\", shape = { links = [{ from = \"n1\", to = \"n2\" }] } },
+  { at-ms = 1000, duration-ms = 60000, kind = \"partition\", shape = { links = [{ from = \"n1\", \
+    to = \"n2\" }] } },
   { at-ms = 1100, duration-ms = 60000, kind = \"pause\", target = { named = [\"n3\"] } },
   { at-ms = 1200, duration-ms = 60000, kind = \"kill\", target = { named = [\"n4\"] } },
-  { at-ms = 1300, duration-ms = 60000, kind = \"clock\", target = { named = [\"n5\"] }, change = { drift-percent = 50 } },
+  { at-ms = 1300, duration-ms = 60000, kind = \"clock\", target = { named = [\"n5\"] }, change = \
+    { drift-percent = 50 } },
 ]
 ";
 
-/// Two restarts with lost data, followed by resource faults, a command and a failpoint on separate nodes. The restarts hit one follower
-/// at a time, so that no acknowledged write is lost.
+/// Two restarts with lost data, followed by resource faults, a command and a failpoint on separate
+/// nodes. The restarts hit one follower at a time, so that no acknowledged write is lost.
 const FAULTS_OF_PROCESSES: &str = "faults = [
-  { at-ms = 1000, duration-ms = 1500, kind = \"restart\", target = \"one of followers\", data = \"empty\" },
-  { at-ms = 4500, duration-ms = 1500, kind = \"restart\", target = \"one of followers\", data = \"stale\" },
-  { at-ms = 8000, duration-ms = 3000, kind = \"resource\", target = { named = [\"n1\"] }, fault = \"descriptors\" },
-  { at-ms = 8000, duration-ms = 3000, kind = \"resource\", target = { named = [\"n2\"] }, fault = { cpu-percent = 2 } },
-  { at-ms = 8000, duration-ms = 3000, kind = \"resource\", target = { named = [\"n3\"] }, fault = { memory-margin-kib = 256 } },
-  { at-ms = 8000, duration-ms = 1000, kind = \"application\", target = { named = [\"n4\"] }, command = \"snapshot\" },
-  { at-ms = 8000, duration-ms = 3000, kind = \"application\", target = { named = [\"n5\"] }, command = { failpoint = { at = \"before-wal-sync\", action = \"pause 60000\" } } },
+  { at-ms = 1000, duration-ms = 1500, kind = \"restart\", target = \"one of followers\", data = \
+    \"empty\" },
+  { at-ms = 4500, duration-ms = 1500, kind = \"restart\", target = \"one of followers\", data = \
+    \"stale\" },
+  { at-ms = 8000, duration-ms = 3000, kind = \"resource\", target = { named = [\"n1\"] }, fault = \
+    \"descriptors\" },
+  { at-ms = 8000, duration-ms = 3000, kind = \"resource\", target = { named = [\"n2\"] }, fault = \
+    { cpu-percent = 2 } },
+  { at-ms = 8000, duration-ms = 3000, kind = \"resource\", target = { named = [\"n3\"] }, fault = \
+    { memory-margin-kib = 256 } },
+  { at-ms = 8000, duration-ms = 1000, kind = \"application\", target = { named = [\"n4\"] }, \
+    command = \"snapshot\" },
+  { at-ms = 8000, duration-ms = 3000, kind = \"application\", target = { named = [\"n5\"] }, \
+    command = { failpoint = { at = \"before-wal-sync\", action = \"pause 60000\" } } },
 ]
 ";
 
@@ -287,9 +310,11 @@ fn a_run_survives_lost_connections_and_collects_logs() {
     assert_eq!(doctor.stdout.matches(": ssh: connected to 10.9.0.").count(), COUNT, "{doctor:?}");
     // Adds disk faults if FUSE is available.
     let disk = if fs::metadata("/dev/fuse").is_ok() { ",disk" } else { "" };
-    // Clock faults are scheduled more often than the others, because a clock fault that hits a paused node has no effect.
-    // Reconnecting can take several seconds, during which faults are skipped. The few disk faults may hit paused nodes.
-    let options = "--nemesis-interval 3s --time-limit 30s --rate 200 --seed 7 --require-effect partition,pause,kill,clock --json";
+    // Clock faults are scheduled more often than the others, because a clock fault that hits a
+    // paused node has no effect. Reconnecting can take several seconds, during which faults are
+    // skipped. The few disk faults may hit paused nodes.
+    let options = "--nemesis-interval 3s --time-limit 30s --rate 200 --seed 7 --require-effect \
+        partition,pause,kill,clock --json";
     let mut campaign =
         machines.labrys(&format!("{TEST} {options} --nemesis partition,pause,kill,clock=1s{disk}"));
     let campaign = campaign.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
@@ -313,9 +338,12 @@ fn a_run_survives_lost_connections_and_collects_logs() {
     assert_eq!(log.matches("reconnected to the agent").count(), COUNT, "{log}");
     machines.expect_clean("a whole campaign");
     let directories = machines.on(1, &format!("ls {0} {0}/runs", machines.directory()));
-    assert!(directories.stdout.contains("bin") && !directories.stdout.contains("n1"), "{directories:?}");
-    // Look for the run's directory by its seed, 7. List only `runs`, because a binary's name contains its checksum, which may also
-    // start with 7.
+    assert!(
+        directories.stdout.contains("bin") && !directories.stdout.contains("n1"),
+        "{directories:?}"
+    );
+    // Look for the run's directory by its seed, 7. List only `runs`, because a binary's name
+    // contains its checksum, which may also start with 7.
     let runs = machines.on(1, &format!("ls {}/runs", machines.directory()));
     assert!(!runs.stdout.contains("-7"), "the run's directory is still there: {runs:?}");
     let healed = machines.run("heal labrys-runs/latest").expect_code(0);
@@ -349,7 +377,8 @@ fn a_pause_ends_while_a_command_on_another_node_is_still_running() {
 fn resource_faults_and_restarts_on_machines_leave_nothing_behind() {
     let machines = Machines::start();
     machines.write("faults.toml", FAULTS_OF_PROCESSES);
-    let options = "--faults faults.toml --require-effect none --time-limit 13s --rate 200 --seed 3 --json";
+    let options =
+        "--faults faults.toml --require-effect none --time-limit 13s --rate 200 --seed 3 --json";
     let run = machines.run(&format!("{TEST} {options}")).expect_code(0).run_directory();
     assert_eq!((effective(&run, "restart"), effective(&run, "application")), (2, 2));
     assert!(
@@ -368,7 +397,8 @@ fn resource_faults_and_restarts_on_machines_leave_nothing_behind() {
 #[test]
 fn nodes_on_machines_get_the_files_of_their_description() {
     let machines = Machines::start();
-    // The example system's server is a file next to its description, so Labrys must upload that file to the machine.
+    // The example system's server is a file next to its description, so Labrys must upload that
+    // file to the machine.
     let options = "--system example --nodes 1 --nemesis none --time-limit 2s --json";
     let run = machines.run(&format!("{TEST} {options}")).expect_code(0).run_directory();
     let files = names_in(run.join("nodes/n1"));
@@ -383,29 +413,35 @@ fn nodes_on_machines_get_the_files_of_their_description() {
 #[test]
 fn an_attached_cluster_gets_only_allowed_faults_and_survives() {
     let machines = Machines::start();
-    // Starts the cluster without Labrys. `/run/store.pid` holds a node's PID, and `/run/start.sh` restarts it.
-    let peers: Vec<String> = (1..=COUNT).map(|number| format!("{number}=10.9.0.{number}:7000")).collect();
+    // Starts the cluster without Labrys. `/run/store.pid` holds a node's PID, and `/run/start.sh`
+    // restarts it.
+    let peers: Vec<String> =
+        (1..=COUNT).map(|number| format!("{number}=10.9.0.{number}:7000")).collect();
     let store = machines.path("labrys-store").display().to_string();
     let peers = peers.join(",");
     for number in 1..=COUNT {
         let node = format!("exec {store} --id {number} --peers {peers} --data-dir /run/store");
-        let start =
-            format!("setsid sh -c 'echo $$ > /run/store.pid; {node}' < /dev/null >> /run/store.log 2>&1 &");
-        let script =
-            format!("mkdir -p /run/store; cat > /run/start.sh << 'END'\n{start}\nEND\nsh /run/start.sh");
+        let start = format!(
+            "setsid sh -c 'echo $$ > /run/store.pid; {node}' < /dev/null >> /run/store.log 2>&1 &"
+        );
+        let script = format!(
+            "mkdir -p /run/store; cat > /run/start.sh << 'END'\n{start}\nEND\nsh /run/start.sh"
+        );
         machines.on(number, &script).expect_code(0);
     }
-    let allowed =
-        "faults = true\nprocess = { pid = \"cat /run/store.pid\", restart = \"sh /run/start.sh\" }\n";
+    let allowed = "faults = true\n\
+        process = { pid = \"cat /run/store.pid\", restart = \"sh /run/start.sh\" }\n";
     machines.write("running.toml", &format!("{allowed}{}", machines.read("hosts.toml")));
     let faults = "--nemesis partition,pause,kill --nemesis-interval 2s --seed 7";
-    let test =
-        format!("test --swarm false --attach running.toml {faults} --time-limit 15s --rate 200 --json");
+    let test = format!(
+        "test --swarm false --attach running.toml {faults} --time-limit 15s --rate 200 --json"
+    );
     let run = machines.run(&test).expect_code(0).run_directory();
     expect_effects(&run, &["partition", "pause", "kill"]);
     machines.expect_clean("faults in a running cluster");
     for number in 1..=COUNT {
-        let state = machines.on(number, "grep State /proc/$(cat /run/store.pid)/status").expect_code(0);
+        let state =
+            machines.on(number, "grep State /proc/$(cat /run/store.pid)/status").expect_code(0);
         assert!(!state.stdout.contains("T (stopped)"), "n{number}: {state:?}");
     }
 }
@@ -415,15 +451,17 @@ fn an_attached_cluster_gets_only_allowed_faults_and_survives() {
 #[ignore = "slow: up to a minute on several ssh machines"]
 fn heal_cleans_every_machine_after_any_interruption_of_a_run() {
     let machines = Machines::start();
-    let on_all =
-        |script: &str| (1..=COUNT).map(|number| machines.on(number, script)).collect::<Vec<Finished>>();
+    let on_all = |script: &str| {
+        (1..=COUNT).map(|number| machines.on(number, script)).collect::<Vec<Finished>>()
+    };
     let heal = |run: &Run, case: &str| {
         let command = format!("heal {}", run.directory);
         machines.run(&command).expect_code(0);
         machines.expect_clean(case);
         let again = machines.run(&command).expect_code(0);
         assert_eq!(again.stdout.matches(": clean").count(), COUNT, "{case}: {again:?}");
-        // A full disk has no room to record an undo, so in that case the second `heal` undoes the faults again.
+        // A full disk has no room to record an undo, so in that case the second `heal` undoes the
+        // faults again.
         assert!(case == "disk-full" || !again.stdout.contains("undone"), "{case}: {again:?}");
     };
 
@@ -468,8 +506,8 @@ fn heal_cleans_every_machine_after_any_interruption_of_a_run() {
         }
     };
     switch("down");
-    // Each agent heals its own machine and exits. The machines are unreachable over ssh, so watch the agents' processes from the
-    // control machine, whose PID namespace contains them.
+    // Each agent heals its own machine and exits. The machines are unreachable over ssh, so watch
+    // the agents' processes from the control machine, whose PID namespace contains them.
     eventually(60, "the agents have healed and exited", || {
         nothing(finish(&mut machines.inside("pgrep", &["-f", "agent serve"])).stdout)
     });
@@ -485,8 +523,8 @@ fn heal_cleans_every_machine_after_any_interruption_of_a_run() {
 }
 
 /// A pause that outlasts the agent that applies it.
-const LONG_PAUSE: &str =
-    "faults = [{ at-ms = 1000, duration-ms = 12000, kind = \"pause\", target = { named = [\"n3\"] } }]\n";
+const LONG_PAUSE: &str = "faults = [{ at-ms = 1000, duration-ms = 12000, kind = \"pause\", target \
+    = { named = [\"n3\"] } }]\n";
 
 #[requires("root", "sshd")]
 #[test]
@@ -494,7 +532,8 @@ const LONG_PAUSE: &str =
 fn a_fault_whose_agent_dies_is_recorded_as_ended_early() {
     let machines = Machines::start();
     machines.write("pause.toml", LONG_PAUSE);
-    let mut test = machines.labrys(&format!("{TEST} --rate 50 --time-limit 14s --faults pause.toml --json"));
+    let mut test =
+        machines.labrys(&format!("{TEST} --rate 50 --time-limit 14s --faults pause.toml --json"));
     let test = test.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
     eventually(60, "the node is paused", || {
         let journal = machines.read("labrys-runs/latest/internal/nemesis-journal.jsonl");
@@ -503,9 +542,12 @@ fn a_fault_whose_agent_dies_is_recorded_as_ended_early() {
     machines.on(3, "pkill -KILL -f 'agent serve'").expect_code(0);
     let run = Finished::from(test.wait_with_output().unwrap()).expect_code(0).run_directory();
     let schedule = fs::read_to_string(run.join("internal/schedule.jsonl")).unwrap();
-    for part in
-        ["\"took_effect\":true", "\"effect\":\"process-stopped\"", "\"effect\":\"ended-early\"", "had exited"]
-    {
+    for part in [
+        "\"took_effect\":true",
+        "\"effect\":\"process-stopped\"",
+        "\"effect\":\"ended-early\"",
+        "had exited",
+    ] {
         assert!(schedule.contains(part), "no {part} in {schedule}");
     }
     let history = fs::read_to_string(run.join("history.jsonl")).unwrap();
@@ -521,7 +563,8 @@ fn a_fault_whose_agent_dies_is_recorded_as_ended_early() {
 fn an_unusable_machine_is_reported_with_the_fix() {
     let machines = Machines::start();
     let known = machines.read("known_hosts");
-    let known = known.lines().filter(|line| !line.starts_with("10.9.0.3,")).map(|line| format!("{line}\n"));
+    let known =
+        known.lines().filter(|line| !line.starts_with("10.9.0.3,")).map(|line| format!("{line}\n"));
     machines.write("known_hosts", &known.collect::<String>());
     let inventory = machines.read("hosts.toml").replace("10.9.0.4", "10.9.0.99");
     machines.write("hosts.toml", &inventory);
@@ -532,10 +575,12 @@ fn an_unusable_machine_is_reported_with_the_fix() {
         "n4: 10.9.0.99 cannot be reached",
     ]);
     assert!(!refused.stderr.contains("n1:"), "{refused:?}");
-    let diagnosis = machines.run("doctor --hosts clocks.toml --json").expect_code(ENVIRONMENT).json();
+    let diagnosis =
+        machines.run("doctor --hosts clocks.toml --json").expect_code(ENVIRONMENT).json();
     let probes = || diagnosis["probes"].as_array().unwrap().iter();
-    let missing =
-        probes().filter(|probe| probe["status"] == "missing").filter_map(|probe| probe["name"].as_str());
+    let missing = probes()
+        .filter(|probe| probe["status"] == "missing")
+        .filter_map(|probe| probe["name"].as_str());
     assert_eq!(missing.collect::<Vec<_>>(), ["n3: ssh", "n4: ssh"]);
     assert_eq!(probes().find(|probe| probe["name"] == "n1: real-clock").unwrap()["status"], "ok");
     // The usable machines were left unchanged.

@@ -16,14 +16,21 @@ fn a_race_shows_the_line_of_the_stall() {
     let home = home.path();
     fs::write(home.join("system.toml"), DESCRIPTION).unwrap();
     let source = root().join("tests/e2e/small_systems.c");
-    finish(Command::new("cc").args(["-O1", "-g", "-pthread", "-o"]).arg(home.join("node")).arg(source))
-        .expect_code(0);
-    let load = "--swarm false --nemesis none --time-limit 1s --rate 300 --concurrency 8 --key-count 1";
+    finish(
+        Command::new("cc").args(["-O1", "-g", "-pthread", "-o"]).arg(home.join("node")).arg(source),
+    )
+    .expect_code(0);
+    let load =
+        "--swarm false --nemesis none --time-limit 1s --rate 300 --concurrency 8 --key-count 1";
     let is_explained = |seed| {
-        let output =
-            run(home, &format!("sim --system . --option variant=unlocked-logs --seed {seed} {load}"));
+        let output = run(
+            home,
+            &format!("sim --system . --option variant=unlocked-logs --seed {seed} {load}"),
+        );
         let is_stall = |line: &str| {
-            ["stalls for", "(small_systems.c:", "Meanwhile thread"].iter().all(|it| line.contains(it))
+            ["stalls for", "(small_systems.c:", "Meanwhile thread"]
+                .iter()
+                .all(|it| line.contains(it))
         };
         assert!(!output.printed().contains("does not replay"), "{}", output.printed());
         output.printed().lines().any(is_stall)

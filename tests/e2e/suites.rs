@@ -32,12 +32,14 @@ for (const status of ['404', '200']) require('node:test')(`returns ${status}`, t
 })
 ";
 
-const GATE: &str = "test-count = 1\nrepetitions = 0\n[campaigns.suite]\ntestbed = 'sim'\ncommand = ";
+const GATE: &str =
+    "test-count = 1\nrepetitions = 0\n[campaigns.suite]\ntestbed = 'sim'\ncommand = ";
 
 /// Runs the gate, and lists its one violation as known. Returns that violation's name and headline.
 fn waive(project: &Path) -> (String, String) {
     let result = run(project, "gate gate.toml --seed 1 --json").expect_code(INVALID).json();
-    let violations: Vec<_> = result["summary"]["violations"].as_object().unwrap().into_iter().collect();
+    let violations: Vec<_> =
+        result["summary"]["violations"].as_object().unwrap().into_iter().collect();
     let [(name, violation)] = violations[..] else { panic!("{violations:?}") };
     let waiver = format!("['{name}']\nsince = 2020-01-01\nticket = '1'\nexpires = 2099-01-01");
     fs::write(project.join("waivers.toml"), waiver).unwrap();
@@ -73,18 +75,25 @@ fn a_waiver_excuses_one_error_of_one_test_of_pytest() {
 #[requires("node")]
 #[test]
 fn a_waiver_excuses_one_error_of_one_test_of_node() {
-    let command = "['node', '--test', '--test-reporter=junit', '--test-reporter-destination={results}/junit.xml', 'shop.js']";
-    expect_exact_waiver(("shop.js", NODE), command, "test::returns 404/AssertionError@shop.js:2+shop.js:5");
+    let command = "['node', '--test', '--test-reporter=junit', \
+        '--test-reporter-destination={results}/junit.xml', 'shop.js']";
+    expect_exact_waiver(
+        ("shop.js", NODE),
+        command,
+        "test::returns 404/AssertionError@shop.js:2+shop.js:5",
+    );
 }
 
 #[test]
 fn a_known_violation_hides_nothing_else_in_its_execution() {
-    let test =
-        "echo '<testsuite><testcase name=\"a\"><failure type=\"A\"/></testcase></testsuite>' > $1/a.xml";
+    let test = "echo '<testsuite><testcase name=\"a\"><failure \
+                type=\"A\"/></testcase></testsuite>' > $1/a.xml";
     let assertion = r#"echo '{"antithesis_assert": {"assert_type": "always", "message": "is 404", "hit": true, "must_hit": true, "condition": false}}' >> $1/sdk.jsonl"#;
     for (known, with_failed_step) in [(test, UNKNOWN), (assertion, INVALID)] {
-        let project =
-            project(&[("test.sh", known), ("gate.toml", &format!("{GATE}['sh', 'test.sh', '{{results}}']"))]);
+        let project = project(&[
+            ("test.sh", known),
+            ("gate.toml", &format!("{GATE}['sh', 'test.sh', '{{results}}']")),
+        ]);
         waive(project.path());
         for (other, code) in [
             ("", 0),
@@ -125,7 +134,8 @@ fn the_drivers_of_a_template_must_reach_the_system() {
 #[requires("go", "redis-server")]
 #[test]
 fn a_success_from_the_cache_of_go_does_not_count() {
-    let test = "package shop\nimport (\"os/exec\"; \"testing\")\nfunc TestShip(t *testing.T) { exec.Command(\"/bin/sh\", \"ping.sh\").Run() }";
+    let test = "package shop\nimport (\"os/exec\"; \"testing\")\n\
+                func TestShip(t *testing.T) { exec.Command(\"/bin/sh\", \"ping.sh\").Run() }";
     let project = project(&[
         ("system.toml", "roles.db.system = 'redis'"),
         ("go.mod", "module shop"),
@@ -140,7 +150,9 @@ fn a_success_from_the_cache_of_go_does_not_count() {
     run(project.path(), &format!("{line} sh go.sh")).expect_code(0);
     // So the test has run: without its ping, the run is not valid.
     fs::remove_file(project.path().join("ping.sh")).unwrap();
-    run(project.path(), &format!("{line} sh go.sh")).expect_code(UNKNOWN).expect_words(&["received no data"]);
+    run(project.path(), &format!("{line} sh go.sh"))
+        .expect_code(UNKNOWN)
+        .expect_words(&["received no data"]);
 }
 
 #[requires("go")]
@@ -150,9 +162,11 @@ fn the_saved_flags_of_go_still_apply() {
     fs::create_dir_all(project.path().join(".config/go")).unwrap();
     fs::write(project.path().join(".config/go/env"), "GOFLAGS=-tags=slow\n").unwrap();
     // Of these variables, the simulator passes on only `HOME`.
-    for (testbed, name, path) in
-        [("test", "GOENV", ".config/go/env"), ("test", "XDG_CONFIG_HOME", ".config"), ("sim", "HOME", "")]
-    {
+    for (testbed, name, path) in [
+        ("test", "GOENV", ".config/go/env"),
+        ("test", "XDG_CONFIG_HOME", ".config"),
+        ("sim", "HOME", ""),
+    ] {
         let mut command = labrys(project.path(), &format!("{testbed} -- sh go.sh"));
         command.env_remove("GOFLAGS").env_remove("GOENV");
         finish(command.env(name, project.path().join(path))).expect_code(0);
@@ -162,8 +176,11 @@ fn the_saved_flags_of_go_still_apply() {
 #[requires("go")]
 #[test]
 fn a_script_that_repeats_a_go_test_runs_it_again_and_sees_no_flags_of_ours() {
-    let test = "package a\nimport (\"os/exec\"; \"testing\")\nfunc TestA(t *testing.T) { exec.Command(\"/bin/sh\", \"-c\", \"echo >> /run/count\").Run() }";
-    let script = "set -ex; [ ${GOFLAGS-unset} = unset ]; go test .; go test .; [ $(wc -l < /run/count) = 2 ]";
+    let test = "package a\nimport (\"os/exec\"; \"testing\")\n\
+                func TestA(t *testing.T) { exec.Command(\"/bin/sh\", \"-c\", \"echo >> \
+                /run/count\").Run() }";
+    let script = "set -ex; [ ${GOFLAGS-unset} = unset ]; go test .; go test .; [ $(wc -l < \
+        /run/count) = 2 ]";
     let project = project(&[("go.mod", "module a"), ("a_test.go", test), ("go.sh", script)]);
     finish(labrys(project.path(), "test -- sh go.sh").env_remove("GOFLAGS")).expect_code(0);
 }
@@ -171,14 +188,21 @@ fn a_script_that_repeats_a_go_test_runs_it_again_and_sees_no_flags_of_ours() {
 #[requires("go")]
 #[test]
 fn the_settings_of_go_that_a_script_brings_are_not_ignored() {
-    let test = "//go:build slow\npackage a\nimport \"testing\"\nfunc TestA(t *testing.T) { t.Fail() }";
-    let script = "mkdir -p go; echo GOFLAGS=-tags=slow > go/env; $*; XDG_CONFIG_HOME=$PWD go test -count=1 .";
-    let project =
-        project(&[("go.mod", "module a"), ("a.go", "package a"), ("a_test.go", test), ("go.sh", script)]);
+    let test =
+        "//go:build slow\npackage a\nimport \"testing\"\nfunc TestA(t *testing.T) { t.Fail() }";
+    let script = "mkdir -p go; echo GOFLAGS=-tags=slow > go/env; $*; XDG_CONFIG_HOME=$PWD go test \
+        -count=1 .";
+    let project = project(&[
+        ("go.mod", "module a"),
+        ("a.go", "package a"),
+        ("a_test.go", test),
+        ("go.sh", script),
+    ]);
     let run = |line| finish(labrys(project.path(), line).env_remove("GOFLAGS").env_remove("GOENV"));
     run("sim --seed 1 -- sh go.sh").expect_code(USAGE).expect_words(&["Unset GOENV"]);
     run("test -- sh go.sh unset GOENV").expect_code(INVALID);
-    let log = fs::read_to_string(project.path().join("labrys-runs/latest/nodes/n1/command-1.log")).unwrap();
+    let log = fs::read_to_string(project.path().join("labrys-runs/latest/nodes/n1/command-1.log"))
+        .unwrap();
     assert!(log.contains("--- FAIL: TestA"), "{log}");
 }
 

@@ -16,10 +16,13 @@ use crate::common::{Finished, INVALID, USAGE, run};
 
 /// Returns the history and the nodes' logs of a run.
 fn records(run: &Path) -> Vec<String> {
-    let files =
-        walkdir::WalkDir::new(run).sort_by_file_name().into_iter().map(|entry| entry.unwrap().into_path());
+    let files = walkdir::WalkDir::new(run)
+        .sort_by_file_name()
+        .into_iter()
+        .map(|entry| entry.unwrap().into_path());
     let is_record = |path: &std::path::PathBuf| {
-        path.ends_with("history.jsonl") || path.extension().is_some_and(|extension| extension == "log")
+        path.ends_with("history.jsonl")
+            || path.extension().is_some_and(|extension| extension == "log")
     };
     files.filter(is_record).map(|path| fs::read_to_string(path).unwrap()).collect()
 }
@@ -39,22 +42,28 @@ fn etcd_replays_under_each_family_of_faults() {
     let faults = "faults = [
         { at-ms = 200, duration-ms = 500, kind = 'partition', shape = { apart = 'n1' } },
         { at-ms = 900, duration-ms = 300, kind = 'pause', target = 'n2' },
-        { at-ms = 0, duration-ms = 1700, kind = 'network', target = 'n3', fault = { delay-ms = 20 } },
+        { at-ms = 0, duration-ms = 1700, kind = 'network', target = 'n3', fault = { delay-ms = 20 \
+        } },
         { at-ms = 1900, duration-ms = 200, kind = 'kill', target = 'n1' },
-        { at-ms = 2400, duration-ms = 300, kind = 'clock', target = 'n2', change = { jump-ms = 5000 } },
+        { at-ms = 2400, duration-ms = 300, kind = 'clock', target = 'n2', change = { jump-ms = \
+        5000 } },
         { at-ms = 2900, duration-ms = 200, kind = 'power-cut', loss = 'torn', target = 'n3' },
     ]";
     let home = tempfile::tempdir().unwrap();
     fs::write(home.path().join("faults.toml"), faults).unwrap();
     let load = "--nodes 3 --workload register --concurrency 4 --rate 20 --time-limit 4s";
-    expect_replay(home.path(), &format!("--system etcd --seed 7 --swarm false --faults faults.toml {load}"));
+    expect_replay(
+        home.path(),
+        &format!("--system etcd --seed 7 --swarm false --faults faults.toml {load}"),
+    );
 }
 
 /// A copy of the example system, which syncs each write before it acknowledges it.
 struct Example(TempDir);
 
 const SYNC: &str = "os.fsync(log.fileno())";
-const EXAMPLE: &str = "--system ./db --seed 1 --swarm false --faults faults.toml --unique-values true --key-count 1 --concurrency 3 --rate 60 --time-limit 2s";
+const EXAMPLE: &str = "--system ./db --seed 1 --swarm false --faults faults.toml --unique-values \
+    true --key-count 1 --concurrency 3 --rate 60 --time-limit 2s";
 
 impl Example {
     fn new(faults: &str) -> Example {
@@ -83,7 +92,8 @@ impl Example {
             purpose: Purpose::Experiment(experiment),
             ..RunRequest::for_measuring(flags, &home.join("labrys-runs")).unwrap()
         };
-        Runner::new(crate::common::binary("labrys"), |line| eprintln!("{line}")).run_quietly(&request)
+        Runner::new(crate::common::binary("labrys"), |line| eprintln!("{line}"))
+            .run_quietly(&request)
     }
 
     fn simulate(&self) -> Finished {
@@ -100,7 +110,10 @@ fn a_power_cut_loses_what_was_not_synced() {
     let example = Example::new(POWER_CUT);
     example.simulate().expect_code(0);
     example.replace_sync("pass");
-    example.simulate().expect_code(INVALID).expect_words(&["the second run was identical", "power"]);
+    example
+        .simulate()
+        .expect_code(INVALID)
+        .expect_words(&["the second run was identical", "power"]);
 }
 
 #[test]
@@ -114,8 +127,8 @@ fn a_call_of_sync_reaches_the_disk() {
 #[test]
 #[requires("python3")]
 fn a_slow_sync_is_durable_only_when_it_returns() {
-    let slow =
-        "{ at-ms = 0, duration-ms = 2000, kind = 'disk', target = 'n1', fault = { slow-sync-ms = 1400 } }";
+    let slow = "{ at-ms = 0, duration-ms = 2000, kind = 'disk', target = 'n1', fault = { \
+                slow-sync-ms = 1400 } }";
     let example = Example::new(&format!("{slow}, {}", POWER_CUT.replace("1500", "1200")));
     example.replace_sync("threading.Thread(target=os.fsync, args=[log.fileno()]).start()");
     example.simulate().expect_code(INVALID);
@@ -125,7 +138,8 @@ fn a_slow_sync_is_durable_only_when_it_returns() {
 #[requires("python3")]
 fn a_power_cut_at_an_io_point_replays() {
     let example = Example::new(
-        "{ at-ms = 700, duration-ms = 600, kind = 'io-point', target = 'n1', action = 'power-cut', point = 'sync data/values' }",
+        "{ at-ms = 700, duration-ms = 600, kind = 'io-point', target = 'n1', action = \
+         'power-cut', point = 'sync data/values' }",
     );
     expect_replay(example.0.path(), EXAMPLE);
 }
@@ -148,8 +162,8 @@ def dump():
     os.unlink(name)
     os._exit(0)
 class Handler";
-    let kill =
-        "duration-ms = 250, kind = 'io-point', target = 'n1', action = 'kill', point = 'create data/dump'";
+    let kill = "duration-ms = 250, kind = 'io-point', target = 'n1', action = 'kill', point = \
+                'create data/dump'";
     let kills: Vec<_> =
         (0..12).map(|number| format!("{{ at-ms = {}, {kill} }}", 100 + 450 * number)).collect();
     let example = Example::new(&kills.join(", "));
@@ -157,7 +171,9 @@ class Handler";
     let path = example.0.path().join("db/server.py");
     let server = fs::read_to_string(&path).unwrap().replace("class Handler", DUMP);
     let server = server.replace(STORED, &format!("{STORED}            dump()\n"));
-    let weigh = |own, child| fs::write(&path, server.replace("SERVER_MIB", own).replace("CHILD_MIB", child));
+    let weigh = |own, child| {
+        fs::write(&path, server.replace("SERVER_MIB", own).replace("CHILD_MIB", child))
+    };
     for seed in ["--seed 1", "--seed 3", "--seed 4"] {
         weigh("40", "1").unwrap();
         let options = EXAMPLE.replace("2s", "6s").replace("--seed 1", seed);
@@ -169,23 +185,29 @@ class Handler";
             first.stdout
         );
         weigh("1", "40").unwrap();
-        run(home, "sim labrys-runs/latest/test.toml").expect_code(0).expect_words(&["replayed: identical"]);
+        run(home, "sim labrys-runs/latest/test.toml")
+            .expect_code(0)
+            .expect_words(&["replayed: identical"]);
     }
 }
 
 #[test]
 #[requires("python3")]
 fn a_replay_does_not_depend_on_when_mapped_pages_are_written_back() {
-    let cuts = ["reordered", "torn", "everything"].into_iter().zip([700, 2000, 6000]).map(|(loss, at_ms)| {
-        format!(
-            "{{ at-ms = {at_ms}, duration-ms = 200, kind = 'power-cut', loss = '{loss}', target = 'n1' }}"
-        )
-    });
+    let cuts = ["reordered", "torn", "everything"].into_iter().zip([700, 2000, 6000]).map(
+        |(loss, at_ms)| {
+            format!(
+                "{{ at-ms = {at_ms}, duration-ms = 200, kind = 'power-cut', loss = '{loss}', \
+                 target = 'n1' }}"
+            )
+        },
+    );
     let example = Example::new(&cuts.into_iter().collect::<Vec<_>>().join(", "));
     let home = example.0.path();
     let path = example.0.path().join("db/server.py");
     let server = fs::read_to_string(&path).unwrap();
-    let server = server.replace("class Handler", concat!(include_str!("mapped_files.py"), "class Handler"));
+    let server =
+        server.replace("class Handler", concat!(include_str!("mapped_files.py"), "class Handler"));
     let server = server.replace("log.write(", "use_mapped_files(); log.write(");
     let write_back = |flags| fs::write(&path, server.replace("WRITE_BACK_FLAGS", flags)).unwrap();
 
@@ -212,10 +234,12 @@ def probe():
         time.sleep(0.05)
         memory[0] ^= 1
     files = [opened(), other, other, own]
-    print('told', [libc.fsync(file) for file in files], libc.syncfs(own), libc.syncfs(own), flush=True)
+    print('told', [libc.fsync(file) for file in files], libc.syncfs(own), libc.syncfs(own), \
+        flush=True)
 threading.Thread(target=probe).start()
 class Handler";
-    let fault = "{ at-ms = 500, duration-ms = 500, kind = 'disk', target = 'n1', fault = 'writes-fail' }";
+    let fault =
+        "{ at-ms = 500, duration-ms = 500, kind = 'disk', target = 'n1', fault = 'writes-fail' }";
     let example = Example::new(fault);
     let home = example.0.path();
     let path = example.0.path().join("db/server.py");
@@ -257,13 +281,20 @@ fn a_continuation_shares_the_past_and_not_the_future() {
         assert!(result.is(Validity::Valid), "{result}");
         let run = result.run_directory.unwrap();
         let history = fs::read_to_string(run.join("history.jsonl")).unwrap();
-        let time_ns =
-            |line: &String| serde_json::from_str::<serde_json::Value>(line).unwrap()["time_ns"].as_u64();
-        history.lines().map(str::to_owned).partition::<Vec<_>, _>(|line| time_ns(line) < Some(700_000_000))
+        let time_ns = |line: &String| {
+            serde_json::from_str::<serde_json::Value>(line).unwrap()["time_ns"].as_u64()
+        };
+        history
+            .lines()
+            .map(str::to_owned)
+            .partition::<Vec<_>, _>(|line| time_ns(line) < Some(700_000_000))
     };
     let continued = |kept| Some(Continuation { at_ns: 700_000_000, number: Some(0), kept });
     let [original, other, calm] = [None, continued(vec![1, 2]), continued(Vec::new())].map(history);
-    assert!(original.0.len() > 10 && original.0 == other.0 && original.0 == calm.0, "the pasts differ");
+    assert!(
+        original.0.len() > 10 && original.0 == other.0 && original.0 == calm.0,
+        "the pasts differ"
+    );
     assert_ne!(original.1, other.1);
     let has_kill = |future: &[String]| future.iter().any(|line| line.contains(r#""f":"kill""#));
     assert_eq!([original.1, other.1, calm.1].map(|future| has_kill(&future)), [true, true, false]);
@@ -276,12 +307,15 @@ fn one_command_leads_from_a_real_violation_to_its_cause() {
     let home = example.0.path();
     let server = example.0.path().join("db/server.py");
     // The writes stay in the process's buffer, so a kill loses them.
-    fs::write(&server, fs::read_to_string(&server).unwrap().replace("log.flush()", "pass")).unwrap();
+    fs::write(&server, fs::read_to_string(&server).unwrap().replace("log.flush()", "pass"))
+        .unwrap();
     run(home, &format!("test {EXAMPLE} --ops-per-key 10")).expect_code(INVALID);
 
-    let shrunk = run(home, "shrink labrys-runs/latest --property linearizable --runs 1 --repeat 1 --json")
-        .expect_code(0);
-    let found = shrunk.expect_words(&["not needed", "It became inevitable", "fsync data/values"]).json();
+    let shrunk =
+        run(home, "shrink labrys-runs/latest --property linearizable --runs 1 --repeat 1 --json")
+            .expect_code(0);
+    let found =
+        shrunk.expect_words(&["not needed", "It became inevitable", "fsync data/values"]).json();
     assert_eq!(found["needed"], serde_json::json!(["kill n1"]), "{found:#}");
     let kill_ns = found["cause"]["faults"][1]["from_ns"].as_u64().unwrap();
     for end_ns in found["moment_ns"].as_array().unwrap() {
@@ -289,7 +323,8 @@ fn one_command_leads_from_a_real_violation_to_its_cause() {
     }
     for report in ["report", "shrunk.cause/report"] {
         let page =
-            fs::read_to_string(home.join("labrys-runs/latest").join(report).join("index.html")).unwrap();
+            fs::read_to_string(home.join("labrys-runs/latest").join(report).join("index.html"))
+                .unwrap();
         assert!(
             page.find("<h2>Cause").is_some_and(|at| Some(at) < page.find("id=\"explanation\"")),
             "{report}"
@@ -298,14 +333,20 @@ fn one_command_leads_from_a_real_violation_to_its_cause() {
 
     // Before the kill, the server is stopped, and its file lacks the writes that the history has.
     // A process with a pending SIGSTOP shows as stopped only once it gets a CPU.
-    let look = "stopped() { grep -l stopped /proc/*/status | wc -l; }; for try in $(seq 300); do [ $(stopped) -gt 2 ] && break; sleep 0.1; done; \
-        grep -c write history.jsonl; wc -c < nodes/n1/data/values; stopped; exit 7";
+    let look = "stopped() { grep -l stopped /proc/*/status | wc -l; }; for try in $(seq 300); do \
+                [ $(stopped) -gt 2 ] && break; sleep 0.1; done; grep -c write history.jsonl; wc \
+                -c < nodes/n1/data/values; stopped; exit 7";
     let mut inspect =
         crate::common::labrys(home, "inspect labrys-runs/latest/shrunk.cause --at 900ms -- sh -c");
     let inside = crate::common::finish(inspect.arg(look)).expect_code(7);
     let numbers: Vec<u64> = inside.printed().lines().filter_map(|line| line.parse().ok()).collect();
-    assert!(matches!(numbers[..], [writes, 0, stopped] if writes > 0 && stopped > 2), "{}", inside.printed());
-    run(home, "inspect labrys-runs/latest --at 1s").expect_one_clear_error(USAGE, &["Simulate it first"]);
+    assert!(
+        matches!(numbers[..], [writes, 0, stopped] if writes > 0 && stopped > 2),
+        "{}",
+        inside.printed()
+    );
+    run(home, "inspect labrys-runs/latest --at 1s")
+        .expect_one_clear_error(USAGE, &["Simulate it first"]);
     run(home, "inspect labrys-runs/latest/shrunk.cause --at 1h")
         .expect_one_clear_error(USAGE, &["the history ends"]);
 }
@@ -318,7 +359,8 @@ fn a_run_with_a_long_history_can_be_inspected() {
     let home = example.0.path();
     let path = example.0.path().join("labrys-runs/latest/history.jsonl");
     // The readers divide a file of this size among threads.
-    let padded = fs::read_to_string(&path).unwrap().replace('\n', &format!("{}\n", " ".repeat(16 << 10)));
+    let padded =
+        fs::read_to_string(&path).unwrap().replace('\n', &format!("{}\n", " ".repeat(16 << 10)));
     assert!(padded.len() > 2 << 20);
     fs::write(path, padded).unwrap();
     run(home, "inspect labrys-runs/latest --at 900ms -- ls nodes/n1/data")
@@ -328,7 +370,8 @@ fn a_run_with_a_long_history_can_be_inspected() {
 
 /// A planted bug, which one mechanism of the default search finds.
 struct Planted {
-    /// Replacements in the example's server that give it a feature. `BUG` in them is `True` or `False`.
+    /// Replacements in the example's server that give it a feature. `BUG` in them is `True` or
+    /// `False`.
     changes: &'static [(&'static str, &'static str)],
     /// Replacements in its description.
     described: &'static [(&'static str, &'static str)],
@@ -338,19 +381,29 @@ impl Planted {
     fn simulate(&self, has_bug: bool, options: &str) -> Finished {
         let home = tempfile::tempdir().unwrap();
         run(home.path(), "system new db").expect_code(0);
-        for (file, changes) in [("db/server.py", self.changes), ("db/system.toml", self.described)] {
+        for (file, changes) in [("db/server.py", self.changes), ("db/system.toml", self.described)]
+        {
             let mut text = fs::read_to_string(home.path().join(file)).unwrap();
             for (old, new) in changes {
                 assert!(text.contains(old), "{file} has no `{old}`");
-                text = text.replacen(old, &new.replace("BUG", if has_bug { "True" } else { "False" }), 1);
+                text = text.replacen(
+                    old,
+                    &new.replace("BUG", if has_bug { "True" } else { "False" }),
+                    1,
+                );
             }
             fs::write(home.path().join(file), text).unwrap();
         }
-        let load = "--swarm false --unique-values true --key-count 1 --concurrency 2 --ops-per-key 20";
-        run(home.path(), &format!("sim --system ./db --seed 1 {load} --require-effect none {options}"))
+        let load =
+            "--swarm false --unique-values true --key-count 1 --concurrency 2 --ops-per-key 20";
+        run(
+            home.path(),
+            &format!("sim --system ./db --seed 1 {load} --require-effect none {options}"),
+        )
     }
 
-    /// Expects that the faults `new` find the bug and pass the correct server, and that the faults `old` miss it.
+    /// Expects that the faults `new` find the bug and pass the correct server, and that the faults
+    /// `old` miss it.
     fn expect_found(&self, new: &str, old: &str) {
         self.simulate(true, &format!("{new} --test-count 30")).expect_code(INVALID);
         self.simulate(false, &format!("{new} --test-count 2")).expect_code(0);
@@ -389,7 +442,9 @@ fn a_kill_at_a_rare_point_finds_a_compaction_that_is_not_atomic() {
 #[requires("python3")]
 #[ignore = "slow: searches over many simulated runs"]
 fn a_brief_kill_finds_a_recovery_that_is_skipped() {
-    const SKIP: &str = "import time\nif BUG and time.time() - os.path.getmtime(path) < 0.1:\n    lines = lines[:1]\nlog.truncate(";
+    const SKIP: &str = "import time\n\
+        if BUG and time.time() - os.path.getmtime(path) < 0.1:\n    lines = lines[:1]\n\
+        log.truncate(";
     let planted = Planted { changes: &[("log.truncate(", SKIP)], described: &[] };
     planted.expect_found(
         "--rate 200 --time-limit 2s --nemesis brief-kill=200ms",
@@ -401,8 +456,8 @@ fn a_brief_kill_finds_a_recovery_that_is_skipped() {
 #[requires("python3")]
 #[ignore = "slow: searches over many simulated runs"]
 fn exposure_finds_a_write_that_a_full_disk_has_dropped() {
-    const APPEND: &str =
-        "            line, size = (json.dumps({self.path: value}) + '\\n').encode(), os.path.getsize(path)
+    const APPEND: &str = "            line, size = (json.dumps({self.path: value}) + \
+        '\\n').encode(), os.path.getsize(path)
             try:
                 if os.write(log.fileno(), line) < len(line):
                     raise OSError('a short write')
@@ -412,8 +467,10 @@ fn exposure_finds_a_write_that_a_full_disk_has_dropped() {
                     raise
 ";
     let changes = &[("            log.write(json.dumps({self.path: value}) + \"\\n\")\n", APPEND)];
-    let planted =
-        Planted { changes, described: &[("[\"power-cut\"]", "[\"disk\"]\nlogs.allowed = ['Traceback']")] };
+    let planted = Planted {
+        changes,
+        described: &[("[\"power-cut\"]", "[\"disk\"]\nlogs.allowed = ['Traceback']")],
+    };
     planted.expect_found(
         "--rate 40 --time-limit 4s --nemesis exposed-disk-full=2s",
         "--rate 40 --time-limit 4s --nemesis disk-full=500ms",
@@ -435,14 +492,19 @@ fn digests_show_a_replica_that_no_client_reads() {
         ("faults = ", "digest = ['sh', '-c', 'tac {data}/values | sort -s -u -k 1,1']\nfaults = ");
     let options = "--rate 40 --nodes 2 --nemesis none --time-limit 2s --recovery-timeout 2s";
     let planted = Planted { changes: &[(STORED, FORWARD)], described: &[CLIENT, DIGEST] };
-    planted.simulate(true, options).expect_code(INVALID).expect_words(&["replicas differ at rest: n1 has"]);
+    planted
+        .simulate(true, options)
+        .expect_code(INVALID)
+        .expect_words(&["replicas differ at rest: n1 has"]);
     let agree = |printed: &str| {
         printed.lines().any(|line| line.contains("✓ VALID") && line.contains("replicas-agree"))
     };
     assert!(agree(&planted.simulate(false, options).expect_code(0).stdout));
     Planted { described: &[CLIENT], ..planted }.simulate(true, options).expect_code(0);
-    let blind =
-        Planted { described: &[CLIENT, ("faults = ", "digest = ['echo', '0']\nfaults = ")], ..planted };
+    let blind = Planted {
+        described: &[CLIENT, ("faults = ", "digest = ['echo', '0']\nfaults = ")],
+        ..planted
+    };
     let printed = blind
         .simulate(true, options)
         .expect_code(crate::common::UNKNOWN)
@@ -457,12 +519,14 @@ fn digests_show_a_replica_that_no_client_reads() {
         .expect_words(&["cannot be compared"]);
 }
 
-/// The first node copies each write to the second, and waits until that has succeeded. `BUG` is in the `changes` of a test.
+/// The first node copies each write to the second, and waits until that has succeeded. `BUG` is in
+/// the `changes` of a test.
 const REPLICATE: (&str, &str) = (
     STORED,
     "            values[self.path] = value
             began = time.time()
-            while address == '10.0.0.1' and not evicted and ask('10.0.0.2', 'PUT', self.path, json.dumps(value)) is None:
+            while address == '10.0.0.1' and not evicted and ask('10.0.0.2', 'PUT', self.path, \
+     json.dumps(value)) is None:
                 time.sleep(0.1)
             # copied
 ",
@@ -473,7 +537,8 @@ const ASK: (&str, &str) = (
 evicted = []
 def ask(peer, *request):
     try:
-        # Without the timeout, the backoff of TCP would stretch several short partitions into one long outage.
+        # Without the timeout, the backoff of TCP would stretch several short partitions into one \
+     long outage.
         connection = http.client.HTTPConnection(peer, port, timeout=0.3)
         connection.request(*request)
         return json.load(connection.getresponse())
@@ -484,7 +549,10 @@ log.seek(0)
 );
 const PAIR: &[(&str, &str)] = &[
     ("{client} {address}", "{client} 10.0.0.1"),
-    ("faults = [\"power-cut\"]", "digest = ['sort', '-u', '{data}/values']\nlogs.allowed = ['Traceback']"),
+    (
+        "faults = [\"power-cut\"]",
+        "digest = ['sort', '-u', '{data}/values']\nlogs.allowed = ['Traceback']",
+    ),
 ];
 
 #[test]
@@ -512,8 +580,10 @@ fn a_restart_without_data_finds_a_replica_that_does_not_catch_up() {
         break
     time.sleep(0.1)
 for line in lines:";
-    const SERVE: &str = "        if self.path == '/log':\n            return self.reply(200, open(path).readlines())\n        with lock:";
-    let changes = &[REPLICATE, ASK, ("for line in lines:", CATCH_UP), ("        with lock:", SERVE)];
+    const SERVE: &str = "        if self.path == '/log':\n            return self.reply(200, \
+        open(path).readlines())\n        with lock:";
+    let changes =
+        &[REPLICATE, ASK, ("for line in lines:", CATCH_UP), ("        with lock:", SERVE)];
     let load = "--nodes 2 --rate 20 --time-limit 4s --recovery-timeout 4s";
     Planted { changes, described: PAIR }.expect_found(
         &format!("{load} --nemesis restart-empty:n2=1s"),
@@ -525,12 +595,14 @@ for line in lines:";
 #[requires("python3")]
 fn watching_changes_nothing_and_shows_how_calls_ended() {
     let example = Example::new(
-        "{ at-ms = 100, duration-ms = 100, kind = 'io-point', target = 'n1', action = 'kill', point = 'sync data/values' }, \
-         { at-ms = 600, duration-ms = 600, kind = 'disk', target = 'n1', fault = { slow-sync-ms = 50 } }, \
-         { at-ms = 1300, duration-ms = 690, kind = 'disk', target = 'n1', fault = 'writes-fail' }",
+        "{ at-ms = 100, duration-ms = 100, kind = 'io-point', target = 'n1', action = 'kill', \
+         point = 'sync data/values' }, { at-ms = 600, duration-ms = 600, kind = 'disk', target = \
+         'n1', fault = { slow-sync-ms = 50 } }, { at-ms = 1300, duration-ms = 690, kind = 'disk', \
+         target = 'n1', fault = 'writes-fail' }",
     );
     let story = Some(ViolationId::of_checker("linearizable"));
-    let watched = example.experiment(Experiment { story, ..Experiment::default() }).run_directory.unwrap();
+    let watched =
+        example.experiment(Experiment { story, ..Experiment::default() }).run_directory.unwrap();
     // Only a repetition that is identical writes this file.
     let steps = fs::read_to_string(watched.join("internal/steps.txt")).unwrap();
     for words in [
@@ -546,18 +618,25 @@ fn watching_changes_nothing_and_shows_how_calls_ended() {
 
 #[test]
 fn an_idle_second_costs_few_stops() {
-    let project =
-        crate::services::project(&[("system.toml", "port = 1\nstart = ['sleep', '999']\nready = ['true']")]);
+    let project = crate::services::project(&[(
+        "system.toml",
+        "port = 1\nstart = ['sleep', '999']\nready = ['true']",
+    )]);
     let [shorter, longer] = [2, 12].map(|seconds| {
         let at_ms = seconds * 1000 - 500;
-        let faults =
-            format!("faults = [{{ at-ms = {at_ms}, duration-ms = 100, kind = 'pause', target = 'n1' }}]");
+        let faults = format!(
+            "faults = [{{ at-ms = {at_ms}, duration-ms = 100, kind = 'pause', target = 'n1' }}]"
+        );
         std::fs::write(project.path().join("faults.toml"), faults).unwrap();
-        let line =
-            format!("sim faults.toml --system . --nodes 3 --workload none --time-limit {seconds}s --seed 1");
+        let line = format!(
+            "sim faults.toml --system . --nodes 3 --workload none --time-limit {seconds}s --seed 1"
+        );
         run(project.path(), &line).expect_code(0);
-        let costs = std::fs::read(project.path().join("labrys-runs/latest/internal/costs.json")).unwrap();
-        serde_json::from_slice::<serde_json::Value>(&costs).unwrap()["labrys"]["stops"].as_i64().unwrap()
+        let costs =
+            std::fs::read(project.path().join("labrys-runs/latest/internal/costs.json")).unwrap();
+        serde_json::from_slice::<serde_json::Value>(&costs).unwrap()["labrys"]["stops"]
+            .as_i64()
+            .unwrap()
     });
     assert!(longer - shorter <= 1000, "{shorter} stops, and {longer} with ten more seconds");
 }

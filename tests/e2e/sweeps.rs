@@ -7,7 +7,8 @@ use labrys_prerequisites::requires;
 use tempfile::TempDir;
 
 use crate::common::{
-    Finished, INVALID, UNKNOWN, USAGE, eventually, expect_same_verdict_from_check, finish, labrys, run,
+    Finished, INVALID, UNKNOWN, USAGE, eventually, expect_same_verdict_from_check, finish, labrys,
+    run,
 };
 use crate::services::project;
 
@@ -32,7 +33,8 @@ const NEVER: &str = "db LREM jobs 1 $job; db RPUSH shipped $job";
 pub const ONCE: &str = "db LMOVE jobs shipped LEFT RIGHT";
 
 fn service(steps: &str) -> TempDir {
-    let service = project(&[("system.toml", SYSTEM), ("db.sh", DB), ("test.sh", TEST), ("check.sh", CHECK)]);
+    let service =
+        project(&[("system.toml", SYSTEM), ("db.sh", DB), ("test.sh", TEST), ("check.sh", CHECK)]);
     set_worker(service.path(), steps);
     service
 }
@@ -81,8 +83,12 @@ fn a_sweep_finds_the_step_refuses_a_wrong_fix_and_accepts_the_right_one() {
         "killed just after it sends: LREM jobs",
     ]);
     set_worker(service, ONCE);
-    run(service, &replay).expect_code(0).expect_words(&["finds no violation: all ", "× still queued"]);
-    run(service, "sim --system . --seed 1 -- bash test.sh").expect_code(INVALID).expect_words(&["--finally"]);
+    run(service, &replay)
+        .expect_code(0)
+        .expect_words(&["finds no violation: all ", "× still queued"]);
+    run(service, "sim --system . --seed 1 -- bash test.sh")
+        .expect_code(INVALID)
+        .expect_words(&["--finally"]);
 }
 
 #[requires("redis-server")]
@@ -96,7 +102,8 @@ fn a_delay_exposes_a_write_that_rests_on_an_old_read() {
     .unwrap();
     fs::write(
         service.path().join("check.sh"),
-        ". ./db.sh; db GET added; n=$reply; echo examined $n; db GET stock; [ $reply = $((2 * n)) ]",
+        ". ./db.sh; db GET added; n=$reply; echo examined $n; db GET stock; [ $reply = $((2 * n)) \
+         ]",
     )
     .unwrap();
     for (point, code) in [
@@ -105,7 +112,8 @@ fn a_delay_exposes_a_write_that_rests_on_an_old_read() {
         ("delay before worker to db: SET stock #2", UNKNOWN),
     ] {
         fs::write(service.path().join("one.toml"), format!("sweep = ['{point}']")).unwrap();
-        let output = checked_by("bash check.sh", service.path(), "sim one.toml").expect_code(code).stdout;
+        let output =
+            checked_by("bash check.sh", service.path(), "sim one.toml").expect_code(code).stdout;
         let after_pause = output
             .split_once("is paused just before")
             .map(|(_, rest)| rest.contains("worker → db  SET stock"));
@@ -140,16 +148,21 @@ fn a_checking_command_must_see_what_the_tests_do() {
 fn tests_may_fail_under_a_fault_but_must_pass_after_it_on_both_testbeds() {
     let service = service(ONCE);
     let service = service.path();
-    fs::write(service.join("test.sh"), ". ./db.sh; db RPUSH rows 1; db EXISTS schema; [ $reply = 1 ]")
-        .unwrap();
     fs::write(
-        service.join("system.toml"),
-        "roles.db.system = 'redis'\njobs.migrate.start = ['redis-cli', '-h', 'db', 'set', 'schema', '1']",
+        service.join("test.sh"),
+        ". ./db.sh; db RPUSH rows 1; db EXISTS schema; [ $reply = 1 ]",
     )
     .unwrap();
-    for (fault, code, words) in
-        [("'kill'", 0, "excused"), ("'restart', data = 'empty'", INVALID, "after the faults had ended")]
-    {
+    fs::write(
+        service.join("system.toml"),
+        "roles.db.system = 'redis'\n\
+         jobs.migrate.start = ['redis-cli', '-h', 'db', 'set', 'schema', '1']",
+    )
+    .unwrap();
+    for (fault, code, words) in [
+        ("'kill'", 0, "excused"),
+        ("'restart', data = 'empty'", INVALID, "after the faults had ended"),
+    ] {
         fs::write(
             service.join("faults.toml"),
             format!("faults = [{{ at-ms = 0, duration-ms = 900, target = 'db', kind = {fault} }}]"),
@@ -157,7 +170,8 @@ fn tests_may_fail_under_a_fault_but_must_pass_after_it_on_both_testbeds() {
         .unwrap();
         for testbed in ["sim", "test"] {
             let line = format!(
-                "{testbed} --faults faults.toml --time-limit 1s --rate 20 --failover-time 100ms --recovery-timeout 3s"
+                "{testbed} --faults faults.toml --time-limit 1s --rate 20 --failover-time 100ms \
+                 --recovery-timeout 3s"
             );
             checked_by("echo examined $(redis-cli -h db llen rows)", service, &line)
                 .expect_code(code)
@@ -166,10 +180,13 @@ fn tests_may_fail_under_a_fault_but_must_pass_after_it_on_both_testbeds() {
     }
 }
 
-const GATE: &str = "[campaigns.a]\nsystem = '.'\ntestbed = 'sim'\ncommand = ['bash', 'test.sh', '{results}']\nfinally = 'bash check.sh {results}'\ntime-limit = '2s'";
+const GATE: &str = "[campaigns.a]\nsystem = '.'\ntestbed = 'sim'\n\
+    command = ['bash', 'test.sh', '{results}']\nfinally = 'bash check.sh {results}'\n\
+    time-limit = '2s'";
 
 pub fn swept(gate: &Finished) -> [u64; 3] {
-    ["tried", "missed", "left"].map(|name| gate.json()["summary"]["sweeps"]["a"][name].as_u64().unwrap())
+    ["tried", "missed", "left"]
+        .map(|name| gate.json()["summary"]["sweeps"]["a"][name].as_u64().unwrap())
 }
 
 #[requires("redis-server")]
@@ -183,14 +200,17 @@ fn shards_share_the_points_and_random_faults_follow() {
     let whole = gate("--test-count 2");
     let runs = &whole.json()["campaigns"]["a"];
     assert!(
-        runs[0]["sweep"].is_object() && runs[1]["sweep"].is_null() && runs[1]["validity"] == "valid",
+        runs[0]["sweep"].is_object()
+            && runs[1]["sweep"].is_null()
+            && runs[1]["validity"] == "valid",
         "{runs}"
     );
     let [[first, ..], [second, ..]] =
         [1, 2].map(|shard| swept(&gate(&format!("--test-count 2 --shard {shard}/2"))));
     assert!(first > 0 && second > 0);
     assert_eq!(swept(&whole), [first + second, 0, 0]);
-    // The first batch starts in any case. If the budget ends even before the sweep, the gate is unknown too.
+    // The first batch starts in any case. If the budget ends even before the sweep, the gate is
+    // unknown too.
     run(service.path(), "gate gate.toml --seed 1 --jobs 1 --budget 200ms").expect_code(UNKNOWN);
 }
 
@@ -198,11 +218,14 @@ fn shards_share_the_points_and_random_faults_follow() {
 #[test]
 #[ignore = "slow: four sweeps, in which many points fail"]
 fn a_sweep_goes_on_past_known_violations() {
-    // One test always fails. The worker ships twice after a crash, and drops a job if it cannot announce it.
-    let service = service(&format!("redis-cli -h db get notice || {{ db LPOP jobs; continue; }}; {TWICE}"));
+    // One test always fails. The worker ships twice after a crash, and drops a job if it cannot
+    // announce it.
+    let service =
+        service(&format!("redis-cli -h db get notice || {{ db LPOP jobs; continue; }}; {TWICE}"));
     let service = service.path();
-    let report =
-        |cases: &str| format!("echo \"<testsuite><testcase name='fine'/>{cases}</testsuite>\" > $1/a.xml");
+    let report = |cases: &str| {
+        format!("echo \"<testsuite><testcase name='fine'/>{cases}</testsuite>\" > $1/a.xml")
+    };
     let failed = |name: &str| format!("<testcase name='{name}'><failure type='Wrong'/></testcase>");
     fs::write(service.join("test.sh"), format!("{TEST}\n{}", report(&failed("broken")))).unwrap();
     let check = CHECK
@@ -226,7 +249,11 @@ fn a_sweep_goes_on_past_known_violations() {
     }
     let passed = gate().expect_code(0);
     assert_eq!(swept(&passed)[1..], [0, 0]);
-    assert!(passed.json()["summary"]["sweeps"]["a"]["excused_errors"].to_string().contains("still queued"));
+    assert!(
+        passed.json()["summary"]["sweeps"]["a"]["excused_errors"]
+            .to_string()
+            .contains("still queued")
+    );
 }
 
 #[requires("redis-server")]
@@ -238,12 +265,14 @@ fn a_violation_before_any_fault_has_a_story() {
         .expect_words(&["before any fault took effect", "worker → db  LPOP jobs"]);
 }
 
-const REPORT: &str = "echo \"<testsuite><testcase name='fine'/><testcase name='old'><failure type='A'/></testcase></testsuite>\" > $1/a.xml";
+const REPORT: &str = "echo \"<testsuite><testcase name='fine'/><testcase name='old'><failure \
+    type='A'/></testcase></testsuite>\" > $1/a.xml";
 
 /// Returns a service with a gate, which knows that one of its tests always fails.
 pub fn service_with_known_violation(steps: &str) -> TempDir {
     let service = service(steps);
-    let waivers = "['a/commands-pass/test-fails-without-faults/old/A@']\nsince = 2020-01-01\nticket = '1'\nexpires = 2099-01-01";
+    let waivers = "['a/commands-pass/test-fails-without-faults/old/A@']\nsince = 2020-01-01\n\
+        ticket = '1'\nexpires = 2099-01-01";
     for (file, text) in
         [("test.sh", &*format!("{TEST}\n{REPORT}")), ("gate.toml", GATE), ("waivers.toml", waivers)]
     {
@@ -286,7 +315,8 @@ fn a_known_violation_does_not_stand_for_a_sweep_that_was_killed_or_had_no_judge(
 fn the_next_point_does_not_hide_late_harm() {
     let service = service(ONCE);
     let service = service.path();
-    let late = "if [ -e $OLDPWD/started ] && mkdir $OLDPWD/once; then sleep 5; redis-cli -h db rpush shipped again; fi & sleep 0.01; : > $OLDPWD/started";
+    let late = "if [ -e $OLDPWD/started ] && mkdir $OLDPWD/once; then sleep 5; redis-cli -h db \
+                rpush shipped again; fi & sleep 0.01; : > $OLDPWD/started";
     fs::write(
         service.join("worker.sh"),
         format!("{late}\n{}", fs::read_to_string(service.join("worker.sh")).unwrap()),
@@ -304,11 +334,13 @@ fn the_next_point_does_not_hide_late_harm() {
 fn what_the_tests_do_after_the_last_point_is_judged() {
     let after_restart = |steps: &str| {
         format!(
-            "mkdir $OLDPWD/started || while :; do db BLMOVE jobs jobs LEFT LEFT 0; job=$reply; {steps}; done"
+            "mkdir $OLDPWD/started || while :; do db BLMOVE jobs jobs LEFT LEFT 0; job=$reply; \
+             {steps}; done"
         )
     };
     let may_skip = TEST.replace("{ echo still queued; exit 1; }", "skipped='<skipped/>'")
-        + "\necho \"<testsuite><testcase name='a'/><testcase name='b'>$skipped</testcase></testsuite>\" > $1/a.xml";
+        + "\necho \"<testsuite><testcase name='a'/><testcase \
+           name='b'>$skipped</testcase></testsuite>\" > $1/a.xml";
     for (steps, code, words) in [
         (&*format!("{ONCE}; db RPUSH shipped $job"), INVALID, "shipped twice"),
         ("sleep 999", INVALID, "never shipped"),
@@ -317,8 +349,11 @@ fn what_the_tests_do_after_the_last_point_is_judged() {
     ] {
         let service = service(ONCE);
         let worker = service.path().join("worker.sh");
-        fs::write(&worker, format!("{}\n{}", after_restart(steps), fs::read_to_string(&worker).unwrap()))
-            .unwrap();
+        fs::write(
+            &worker,
+            format!("{}\n{}", after_restart(steps), fs::read_to_string(&worker).unwrap()),
+        )
+        .unwrap();
         fs::write(service.path().join("test.sh"), &may_skip).unwrap();
         fs::write(
             service.path().join("gate.toml"),
@@ -335,9 +370,12 @@ fn what_the_tests_do_after_the_last_point_is_judged() {
 #[test]
 fn a_known_violation_does_not_stand_for_the_rest_of_a_list_of_points() {
     let service = service(TWICE);
-    let report = "echo '<testsuite><testcase name=\"a\"/><testcase name=\"twice\"><failure type=\"A\"/></testcase></testsuite>' > $1/a.xml; exit";
-    fs::write(service.path().join("check.sh"), CHECK.replace("echo shipped twice; exit 1", report)).unwrap();
-    let known = "['a/commands-pass/failed-test/twice/A@/after-recovery']\nsince = 2020-01-01\nticket = '1'\nexpires = 2099-01-01";
+    let report = "echo '<testsuite><testcase name=\"a\"/><testcase name=\"twice\"><failure \
+        type=\"A\"/></testcase></testsuite>' > $1/a.xml; exit";
+    fs::write(service.path().join("check.sh"), CHECK.replace("echo shipped twice; exit 1", report))
+        .unwrap();
+    let known = "['a/commands-pass/failed-test/twice/A@/after-recovery']\nsince = 2020-01-01\n\
+                 ticket = '1'\nexpires = 2099-01-01";
     fs::write(service.path().join("waivers.toml"), known).unwrap();
     for (points, code) in [
         (&["kill before worker to db: LREM …"][..], 0),
@@ -354,8 +392,8 @@ fn a_recovery_that_comes_too_late_is_not_valid() {
     let service = service(ONCE);
     let service = service.path();
     fs::write(service.join("system.toml"), format!("{SYSTEM}\nroles.worker.port = 7000")).unwrap();
-    let start =
-        "mkdir $OLDPWD/started || sleep 12; redis-server --port 7000 --protected-mode no --dir $OLDPWD &";
+    let start = "mkdir $OLDPWD/started || sleep 12; redis-server --port 7000 --protected-mode no \
+                 --dir $OLDPWD &";
     let worker = service.join("worker.sh");
     fs::write(&worker, format!("{start}\n{}", fs::read_to_string(&worker).unwrap())).unwrap();
     fs::write(service.join("one.toml"), "sweep = ['kill after worker to db: LMOVE …']").unwrap();
@@ -370,7 +408,8 @@ fn a_recovery_that_comes_too_late_is_not_valid() {
 fn a_test_that_runs_only_once_meets_no_fault() {
     let service = service(ONCE);
     let report = "db INCR executions; [ $reply = 1 ] || skipped='<skipped/>'
-        echo \"<testsuite><testcase name='a'/><testcase name='b'>$skipped</testcase></testsuite>\" > $1/a.xml";
+        echo \"<testsuite><testcase name='a'/><testcase \
+        name='b'>$skipped</testcase></testsuite>\" > $1/a.xml";
     fs::write(service.path().join("test.sh"), format!("{TEST}\n{report}")).unwrap();
     fs::write(service.path().join("gate.toml"), GATE).unwrap();
     run(service.path(), "gate gate.toml --seed 1 --test-count 1")

@@ -1,4 +1,5 @@
-//! Other systems under test: descriptions, clients in several languages, and the errors when they do not work.
+//! Other systems under test: descriptions, clients in several languages, and the errors when they
+//! do not work.
 
 use std::fs;
 use std::path::Path;
@@ -9,8 +10,8 @@ use serde_json::Value;
 use tempfile::TempDir;
 
 use crate::common::{
-    ENVIRONMENT, INVALID, Process, USAGE, check_of, expect_effects, finish, free_port, labrys, names_in,
-    root, run, verdict,
+    ENVIRONMENT, INVALID, Process, USAGE, check_of, expect_effects, finish, free_port, labrys,
+    names_in, root, run, verdict,
 };
 
 /// Returns a directory with a copy of the example system in `my-db`.
@@ -23,7 +24,8 @@ fn example() -> TempDir {
 /// Runs `labrys system check my-db`, and asserts that its output includes `steps`.
 fn check(directory: &Path, code: i32, options: &[&str], steps: &[&str]) {
     let mut check = labrys(directory, "system check my-db");
-    // A failed check leaves its logs in `TMPDIR`. Point it at the test's directory, so that the logs are removed with it.
+    // A failed check leaves its logs in `TMPDIR`. Point it at the test's directory, so that the
+    // logs are removed with it.
     finish(check.args(options).env("TMPDIR", directory)).expect_code(code).expect_words(steps);
 }
 
@@ -42,7 +44,10 @@ fn a_copy_has_the_files_of_the_system_without_its_page() {
     run(directory.path(), "system new my-db").expect_code(0).expect_words(&["my-db/system.toml"]);
     let mut files = names_in(directory.path().join("my-db"));
     files.sort_unstable();
-    assert_eq!(files, ["client.go", "client.js", "client.py", "client.sh", "server.py", "system.toml"]);
+    assert_eq!(
+        files,
+        ["client.go", "client.js", "client.py", "client.sh", "server.py", "system.toml"]
+    );
 }
 
 #[requires("python3")]
@@ -53,9 +58,11 @@ fn a_valid_run_of_a_system_without_terms_records_its_leader_once_and_names_the_n
     // This `leads` command is slow and fails every other time, as it would on a paused node.
     let leads = "leads = ['sh', '-c', 'sleep 0.5; mkdir {data}/asked || ! rmdir {data}/asked']";
     fs::write(&file, format!("{leads}\n{}", fs::read_to_string(&file).unwrap())).unwrap();
-    let test = "test --system ./my-db --nemesis none --time-limit 4s --concurrency 2 --rate 50 --seed 1";
+    let test =
+        "test --system ./my-db --nemesis none --time-limit 4s --concurrency 2 --rate 50 --seed 1";
     run(directory.path(), test).expect_code(0).expect_words(&["\nnext    add --test-count 10"]);
-    let history = fs::read_to_string(directory.path().join("labrys-runs/latest/history.jsonl")).unwrap();
+    let history =
+        fs::read_to_string(directory.path().join("labrys-runs/latest/history.jsonl")).unwrap();
     assert_eq!(history.matches(r#""f":"primary","value":{"node":"n1"}"#).count(), 1, "{history}");
 }
 
@@ -64,26 +71,29 @@ fn a_valid_run_of_a_system_without_terms_records_its_leader_once_and_names_the_n
 fn a_kill_reaches_a_server_that_has_detached_from_the_start_command() {
     let directory = example();
     let file = directory.path().join("my-db/system.toml");
-    // The server uses a new data file each time it starts, so a kill that reaches the server loses acknowledged writes.
-    let start = "start = ['sh', '-c', '(setsid python3 {system}/server.py {address} {port} {data}/$$ &); exec sleep 1000']";
+    // The server uses a new data file each time it starts, so a kill that reaches the server loses
+    // acknowledged writes.
+    let start = "start = ['sh', '-c', '(setsid python3 {system}/server.py {address} {port} \
+                 {data}/$$ &); exec sleep 1000']";
     let text = fs::read_to_string(&file).unwrap();
     let lines: Vec<&str> =
         text.lines().map(|line| if line.starts_with("start") { start } else { line }).collect();
     fs::write(&file, lines.join("\n")).unwrap();
-    let test = "test --system ./my-db --swarm false --nemesis pause,kill --nemesis-interval 1s --time-limit 60s --fail-fast \
-                --concurrency 2 --rate 50 --key-count 1 --seed 1";
+    let test = "test --system ./my-db --swarm false --nemesis pause,kill --nemesis-interval 1s \
+                --time-limit 60s --fail-fast --concurrency 2 --rate 50 --key-count 1 --seed 1";
     let printed = run(directory.path(), test).expect_code(crate::common::INVALID).printed();
     assert!(!printed.contains("could not apply"), "{printed}");
 }
 
-/// Tests the example system with `script` as its client, and asserts that the verdict is unknown and that the output contains `words`.
-/// The script must not let any operation succeed.
+/// Tests the example system with `script` as its client, and asserts that the verdict is unknown
+/// and that the output contains `words`. The script must not let any operation succeed.
 fn run_with_client(directory: &Path, script: &str, options: &str, words: &[&str]) {
     fs::write(directory.join("my-db/script.sh"), script).unwrap();
     let file = directory.join("my-db/system.toml");
     fs::write(&file, format!("ready = ['true']\n{}", fs::read_to_string(&file).unwrap())).unwrap();
-    let test =
-        format!("test --system ./my-db --swarm false --seed 1 --nemesis none --time-limit 1s {options}");
+    let test = format!(
+        "test --system ./my-db --swarm false --seed 1 --nemesis none --time-limit 1s {options}"
+    );
     finish(labrys(directory, &test).args(["--option", "client=sh script.sh"]))
         .expect_code(2)
         .expect_words(words);
@@ -100,7 +110,8 @@ fn client_programs_are_warmed_up_before_the_run() {
         "--concurrency 8 --operation-timeout 1m --recovery-timeout 8s",
         &["no operation succeeded"],
     );
-    let history = fs::read_to_string(directory.path().join("labrys-runs/latest/history.jsonl")).unwrap();
+    let history =
+        fs::read_to_string(directory.path().join("labrys-runs/latest/history.jsonl")).unwrap();
     assert!(history.contains("line 2.") && !history.contains("line 1."), "{history}");
 }
 
@@ -154,7 +165,8 @@ fn the_go_client_passes_the_check() {
 fn the_description_of_an_http_api_in_the_documentation_passes_the_check() {
     let directory = example();
     let page = fs::read_to_string(root().join("docs/systems.md")).unwrap();
-    let mut blocks = page.split("```toml\n").skip(1).filter_map(|rest| Some(rest.split_once("```")?.0));
+    let mut blocks =
+        page.split("```toml\n").skip(1).filter_map(|rest| Some(rest.split_once("```")?.0));
     let description = blocks.find(|block| block.contains("[client.http]")).unwrap();
     fs::write(directory.path().join("my-db/system.toml"), description).unwrap();
     check(directory.path(), 0, &[], &ALL_STEPS);
@@ -171,11 +183,13 @@ fn a_mistake_in_a_client_is_reported_with_its_step_and_its_error() {
             "\"info\" if sent and op[\"f\"] != \"read\" else \"fail\"",
             "\"fail\"",
             "30s",
-            &["FAILED   lose the reply to a write: the write happened, but the client returned `fail`"][..],
+            &["FAILED   lose the reply to a write: the write happened, but the client returned \
+               `fail`"][..],
         ),
         (
             "    print(json.dumps(",
-            "    reply = reply if sent or op['f'] != 'write' else {'type': 'ok'}\n    print(json.dumps(",
+            "    reply = reply if sent or op['f'] != 'write' else {'type': 'ok'}\n    \
+             print(json.dumps(",
             "30s",
             &["FAILED   refuse connections: a write ended with `ok`"],
         ),
@@ -238,12 +252,17 @@ fn the_check_notices_a_client_that_ignores_its_address() {
 #[requires("python3")]
 #[test]
 fn a_slow_set_up_shows_progress_and_a_run_leaves_out_what_the_client_lacks() {
-    let slow = "port = 8080\nprepare = [['sleep', '11']]\nready = ['sleep', '2.5']\nlacks = ['cas']";
+    let slow =
+        "port = 8080\nprepare = [['sleep', '11']]\nready = ['sleep', '2.5']\nlacks = ['cas']";
     let directory = changed_example(&[("port = 8080", slow)]);
-    run(directory.path(), "test --system ./my-db --nemesis none --time-limit 1s --concurrency 2 --seed 1")
-        .expect_code(0)
-        .expect_words(&["still running `sleep 11` on n1"]);
-    let history = fs::read_to_string(directory.path().join("labrys-runs/latest/history.jsonl")).unwrap();
+    run(
+        directory.path(),
+        "test --system ./my-db --nemesis none --time-limit 1s --concurrency 2 --seed 1",
+    )
+    .expect_code(0)
+    .expect_words(&["still running `sleep 11` on n1"]);
+    let history =
+        fs::read_to_string(directory.path().join("labrys-runs/latest/history.jsonl")).unwrap();
     assert!(history.contains(r#""f":"write""#) && !history.contains(r#""f":"cas""#));
 }
 
@@ -277,7 +296,8 @@ labrys.client(execute, reads=["read"])
         .replace("{client} {address}:{port}", "python3 driver.py {seeds} {client}");
     fs::write(description, text + "[lists.seeds]\neach = '{address}:{port}'").unwrap();
     check(directory.path(), 0, &["--option", "client=1"], &ALL_STEPS[..4]);
-    let caught = "FAILED   lose the first reply to a cas: the cas happened, but the client returned `fail`";
+    let caught =
+        "FAILED   lose the first reply to a cas: the cas happened, but the client returned `fail`";
     check(directory.path(), ENVIRONMENT, &["--option", "client=2"], &[ALL_STEPS[2], caught]);
 }
 
@@ -287,23 +307,33 @@ fn the_ready_command_runs_in_the_system_directory_and_fails_fast() {
     let directory = example();
     let file = directory.path().join("my-db/system.toml");
     let description = fs::read_to_string(&file).unwrap();
-    let connects = "import socket; open('client.py'); socket.create_connection(('{address}', {port}))";
-    fs::write(&file, format!("ready = [\"python3\", \"-c\", \"{connects}\"]\n{description}")).unwrap();
+    let connects =
+        "import socket; open('client.py'); socket.create_connection(('{address}', {port}))";
+    fs::write(&file, format!("ready = [\"python3\", \"-c\", \"{connects}\"]\n{description}"))
+        .unwrap();
     check(directory.path(), 0, &[], &ALL_STEPS);
     fs::write(&file, format!("ready = ['python3', 'ready.py']\n{description}")).unwrap();
-    // If Labrys retried the broken command, it would report a timeout after ten minutes instead of this error.
-    let steps =
-        ["FAILED   start the nodes: n1: `python3 ready.py` failed", "can't open file", "Change this command"];
+    // If Labrys retried the broken command, it would report a timeout after ten minutes instead of
+    // this error.
+    let steps = [
+        "FAILED   start the nodes: n1: `python3 ready.py` failed",
+        "can't open file",
+        "Change this command",
+    ];
     check(directory.path(), ENVIRONMENT, &["--recovery-timeout", "600s"], &steps);
 }
 
 #[test]
 fn a_system_that_does_not_start_is_reported_with_its_command_and_its_last_lines() {
     let directory = tempfile::tempdir().unwrap();
-    let description =
-        "summary = 'x'\nport = 1\nclient = ['cat']\nstart = ['sh', '-c', 'echo no config; exit 3', '{node}']";
+    let description = "summary = 'x'\nport = 1\nclient = ['cat']\n\
+        start = ['sh', '-c', 'echo no config; exit 3', '{node}']";
     fs::write(directory.path().join("x.toml"), description).unwrap();
-    let words = ["n1 exited unexpectedly (exit code 3)", "sh -c echo no config; exit 3 n1", "    no config"];
+    let words = [
+        "n1 exited unexpectedly (exit code 3)",
+        "sh -c echo no config; exit 3 n1",
+        "    no config",
+    ];
     run(directory.path(), "test --system x.toml --nodes 1 --time-limit 1s")
         .expect_one_clear_error(ENVIRONMENT, &words);
     run(directory.path(), "test --system y.toml")
@@ -328,9 +358,12 @@ fn a_description_above_the_working_directory_replays() {
     let directory = example();
     let below = directory.path().join("below");
     fs::create_dir(&below).unwrap();
-    let options = "--nodes 1 --seed 1 --swarm false --nemesis none --time-limit 1s --rate 20 --concurrency 4";
+    let options =
+        "--nodes 1 --seed 1 --swarm false --nemesis none --time-limit 1s --rate 20 --concurrency 4";
     run(&below, &format!("sim --system ../my-db {options}")).expect_code(0);
-    run(&below, "sim labrys-runs/latest/test.toml").expect_code(0).expect_words(&["replayed: identical"]);
+    run(&below, "sim labrys-runs/latest/test.toml")
+        .expect_code(0)
+        .expect_words(&["replayed: identical"]);
 }
 
 #[requires("python3")]
@@ -345,7 +378,8 @@ fn a_description_at_a_path_installs_and_runs_its_own_versions() {
         format!("mkdir -p $2; cat > $2/db <<END\n{program}\nEND\nchmod +x $2/db"),
     )
     .unwrap();
-    let versions = "versions = { install = ['sh', '{system}/install.sh', '{version}', '{directory}'], program = '{directory}/db' }";
+    let versions = "versions = { install = ['sh', '{system}/install.sh', '{version}', \
+        '{directory}'], program = '{directory}/db' }";
     fs::write(&file, format!("{versions}\n{}", fs::read_to_string(&file).unwrap())).unwrap();
     let run = |arguments| finish(labrys(home, arguments).env("XDG_CACHE_HOME", home.join("cache")));
     let test = "test --system ./my-db@2.1 --nodes 1 --seed 1 --time-limit 1s";
@@ -358,8 +392,8 @@ fn a_description_at_a_path_installs_and_runs_its_own_versions() {
 #[test]
 fn an_attached_cluster_keeps_its_data_and_keeps_running() {
     let directory = example();
-    // The server appends one line per write. The existing data is under key 0, which Labrys would overwrite if it chose keys as it does
-    // for a cluster that it has started itself.
+    // The server appends one line per write. The existing data is under key 0, which Labrys would
+    // overwrite if it chose keys as it does for a cluster that it has started itself.
     let values = directory.path().join("values");
     let own = "{\"/0\": 7}\n";
     fs::write(&values, own).unwrap();
@@ -367,15 +401,20 @@ fn an_attached_cluster_keeps_its_data_and_keeps_running() {
     let mut command = Command::new("python3");
     command.arg(directory.path().join("my-db/server.py")).args(["127.0.0.1", &port]).arg(&values);
     let mut server = Process(command.stdin(Stdio::null()).spawn().unwrap());
-    fs::write(directory.path().join("hosts.toml"), format!("[hosts]\nn1 = \"127.0.0.1:{port}\"\n")).unwrap();
+    fs::write(directory.path().join("hosts.toml"), format!("[hosts]\nn1 = \"127.0.0.1:{port}\"\n"))
+        .unwrap();
     let test = "test --attach hosts.toml --system my-db --time-limit 2s --seed 4";
     let mut lines = 1;
-    // Both runs have the same seed. If that made them use the same keys, the second run would see the first run's data and be invalid.
+    // Both runs have the same seed. If that made them use the same keys, the second run would see
+    // the first run's data and be invalid.
     for _ in 0..2 {
         run(directory.path(), test).expect_code(0);
         assert!(server.0.try_wait().unwrap().is_none(), "the server has exited");
         let text = fs::read_to_string(&values).unwrap();
-        assert!(text.starts_with(own) && text.matches("\"/0\"").count() == 1, "the data was changed");
+        assert!(
+            text.starts_with(own) && text.matches("\"/0\"").count() == 1,
+            "the data was changed"
+        );
         assert!(text.lines().count() > lines, "the clients have written nothing");
         lines = text.lines().count();
     }
@@ -383,7 +422,8 @@ fn an_attached_cluster_keeps_its_data_and_keeps_running() {
         .expect_one_clear_error(USAGE, &["--nemesis", "partition", "faults = true", "docs/ssh.md"]);
 
     let address = format!("127.0.0.1:{}", free_port());
-    fs::write(directory.path().join("hosts.toml"), format!("[hosts]\nn1 = \"{address}\"\n")).unwrap();
+    fs::write(directory.path().join("hosts.toml"), format!("[hosts]\nn1 = \"{address}\"\n"))
+        .unwrap();
     run(directory.path(), "test --attach hosts.toml --system example --recovery-timeout 1s")
         .expect_one_clear_error(
             ENVIRONMENT,
@@ -394,8 +434,10 @@ fn an_attached_cluster_keeps_its_data_and_keeps_running() {
 /// Tests a built-in system and returns the verdict.
 fn tested(system: &str, options: &str) -> Value {
     let directory = tempfile::tempdir().unwrap();
-    let finished =
-        run(directory.path(), &format!("test --swarm false --system {system} --seed 4 --json {options}"));
+    let finished = run(
+        directory.path(),
+        &format!("test --swarm false --system {system} --seed 4 --json {options}"),
+    );
     verdict(&finished.run_directory())
 }
 
@@ -424,13 +466,17 @@ fn a_client_library_for_etcd_passes_against_the_store_and_catches_a_defect() {
 
     // This run stops at its first violation, which takes a few seconds.
     let defective = test("--option defect=follower-read --time-limit 60s").expect_code(INVALID);
-    assert_eq!(check_of(&verdict(&defective.run_directory()), "linearizable")["validity"], "invalid");
+    assert_eq!(
+        check_of(&verdict(&defective.run_directory()), "linearizable")["validity"],
+        "invalid"
+    );
 }
 
 #[requires("redis-server", "redis-sentinel")]
 #[test]
 fn redis_loses_acknowledged_writes_when_its_primary_is_cut_off() {
-    let options = "--nodes 3 --time-limit 90s --fail-fast --nemesis partition:leader --nemesis-interval 5s";
+    let options =
+        "--nodes 3 --time-limit 90s --fail-fast --nemesis partition:leader --nemesis-interval 5s";
     let verdict = tested("redis", options);
     assert_eq!(verdict["validity"], "invalid", "{verdict:#}");
 }
@@ -442,7 +488,10 @@ fn a_node_program_for_maelstrom_is_tested_unchanged() {
         let directory = tempfile::tempdir().unwrap();
         let mut test = labrys(
             directory.path(),
-            &format!("test --system maelstrom --swarm false --seed 4 {limit} --nemesis none --json --option"),
+            &format!(
+                "test --system maelstrom --swarm false --seed 4 {limit} --nemesis none --json \
+                 --option"
+            ),
         );
         let finished = finish(test.arg(format!("node-program={variables} python3 \"$EXAMPLE\"")));
         verdict(&finished.run_directory())["validity"].clone()
@@ -461,7 +510,9 @@ fn code(directory: &Path, lines: &mut Vec<(String, String)>) {
         }
         let text = fs::read_to_string(&path).unwrap();
         let is_code = |line: &&str| !line.trim_start().starts_with("//");
-        lines.extend(text.lines().filter(is_code).map(|line| (path.display().to_string(), line.to_owned())));
+        lines.extend(
+            text.lines().filter(is_code).map(|line| (path.display().to_string(), line.to_owned())),
+        );
     }
 }
 

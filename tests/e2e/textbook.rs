@@ -45,6 +45,7 @@ fn a_scenario_brings_its_own_workload_and_finds_a_lost_record() {
 #[ignore = "takes many minutes: cargo xtask test --all"]
 fn every_textbook_scenario_fails_and_its_control_passes() {
     let directory = tempfile::tempdir().unwrap();
-    let finished = run(directory.path(), "system bugs --system textbook --test-count 1").expect_code(0);
+    let finished =
+        run(directory.path(), "system bugs --system textbook --test-count 1").expect_code(0);
     assert!(!finished.printed().contains("no-crashes"), "a node crashed:\n{}", finished.printed());
 }

@@ -15,7 +15,8 @@ const OPTIONS: &str =
     "--system ./db --swarm false --nemesis none --concurrency 2 --key-count 1 --rate 100 --json";
 
 /// Logs what a program can learn about where it is.
-const CURIOUS: &str = "print(__file__, dict(os.environ), os.uname(), os.stat('/usr').st_uid, os.listdir(sys.path[0]), open(sys.path[0] + '/../../beside').read(), flush=True)\n";
+const CURIOUS: &str = "print(__file__, dict(os.environ), os.uname(), os.stat('/usr').st_uid, \
+    os.listdir(sys.path[0]), open(sys.path[0] + '/../../beside').read(), flush=True)\n";
 
 /// Creates the example in `top/NAME/db`, with a change to its server.
 fn check_out(top: &Path, name: &str, old: &str, new: &str) -> std::path::PathBuf {
@@ -31,8 +32,12 @@ fn check_out(top: &Path, name: &str, old: &str, new: &str) -> std::path::PathBuf
 }
 
 fn simulate(checkout: &Path, arguments: &str) -> Finished {
-    finish(labrys(checkout, &format!("sim {arguments}")).env("PATH", PATH).env_remove("LD_LIBRARY_PATH"))
-        .expect_code(0)
+    finish(
+        labrys(checkout, &format!("sim {arguments}"))
+            .env("PATH", PATH)
+            .env_remove("LD_LIBRARY_PATH"),
+    )
+    .expect_code(0)
 }
 
 fn read(run: &Finished, file: &str) -> String {
@@ -52,7 +57,8 @@ fn a_run_replays_for_another_user_with_other_paths_and_another_environment() {
     simulate(laptop.path(), config.to_str().unwrap())
         .expect_words(&["replayed: identical to the recorded run\n"]);
 
-    let checkout = check_out(&laptop.path().join("deeper"), "another name", "class Handler", &curious);
+    let checkout =
+        check_out(&laptop.path().join("deeper"), "another name", "class Handler", &curious);
     fs::rename(first.run_directory(), checkout.join("from-ci")).unwrap();
     drop(ci);
     fs::copy(binary("labrys"), checkout.join("renamed")).unwrap();
@@ -85,15 +91,19 @@ fn a_line_in_a_log_does_not_change_the_history() {
     let source = include_str!("small_systems.c");
     let build = |source: &str| {
         fs::write(home.join("node.c"), source).unwrap();
-        finish(Command::new("cc").args(["-O1", "-pthread", "node.c", "-o", "node"]).current_dir(home))
-            .expect_code(0);
+        finish(
+            Command::new("cc").args(["-O1", "-pthread", "node.c", "-o", "node"]).current_dir(home),
+        )
+        .expect_code(0);
     };
     build(source);
     let options = OPTIONS.replace("./db", ".");
-    let runs = [1, 2, 3, 4].map(|seed| simulate(home, &format!("{options} --time-limit 1s --seed {seed}")));
+    let runs = [1, 2, 3, 4]
+        .map(|seed| simulate(home, &format!("{options} --time-limit 1s --seed {seed}")));
     build(&source.replace("    lock();", r#"write(2, "applying\n", 9); lock();"#));
     let is_same = |first: &&Finished| {
-        let again = simulate(home, &format!("{}/test.toml --json", first.run_directory().display()));
+        let again =
+            simulate(home, &format!("{}/test.toml --json", first.run_directory().display()));
         read(first, "history.jsonl") == read(&again.expect_words(&["./node"]), "history.jsonl")
     };
     // A breakpoint can lie in the code that has changed.
@@ -109,7 +119,8 @@ fn an_operation_takes_few_stops() {
         .map(|length| simulate(home.path(), &format!("{OPTIONS} --seed 1 --time-limit {length}")));
     let operations = |run| read(run, "history.jsonl").matches(r#""invoke""#).count() as u64;
     let stops = |run| {
-        let costs: serde_json::Map<_, _> = serde_json::from_str(&read(run, "internal/costs.json")).unwrap();
+        let costs: serde_json::Map<_, _> =
+            serde_json::from_str(&read(run, "internal/costs.json")).unwrap();
         costs.values().map(|cost| cost["stops"].as_u64().unwrap()).sum::<u64>()
     };
     let each = (stops(&long) - stops(&short)) / (operations(&long) - operations(&short));

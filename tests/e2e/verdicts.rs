@@ -1,5 +1,5 @@
-//! `valid` must mean valid: tests with histories whose verdicts are known, and with the verdicts of runs. `combinations/` has the generated
-//! histories.
+//! `valid` must mean valid: tests with histories whose verdicts are known, and with the verdicts of
+//! runs. `combinations/` has the generated histories.
 
 use std::fs;
 use std::path::Path;
@@ -24,7 +24,8 @@ fn filtered(directory: &Path, filter: &str, file: &str, options: &str) -> Finish
 
 const CORPUS_FILTER: &str = "import ast, csv, json, sys
 lines = list(sys.stdin)
-typed = lambda row: {name: int(cell) if cell.isdigit() else cell == 'true' or cell or None for name, cell in row.items()}
+typed = lambda row: {name: int(cell) if cell.isdigit() else cell == 'true' or cell or None for \
+    name, cell in row.items()}
 history = list(map(json.loads, lines) if lines[0][0] == '{' else map(typed, csv.DictReader(lines)))
 for r in history:
     STATEMENT
@@ -89,7 +90,9 @@ fn the_skeleton_runs_only_once_each_blank_is_filled_in() {
             "r['t']",
             "r['t']",
         ] {
-            filtered(directory.path(), &filter, "h", "").expect_code(USAGE).expect_words(&["SyntaxError"]);
+            filtered(directory.path(), &filter, "h", "")
+                .expect_code(USAGE)
+                .expect_words(&["SyntaxError"]);
             filter = filter.replacen('?', answer, 1);
         }
         filtered(directory.path(), &filter, "h", "").expect_code(INVALID);
@@ -119,7 +122,8 @@ fn a_pipe_that_may_be_cut_off_is_refused() {
 #[test]
 fn every_history_of_the_corpus_has_its_verdict() {
     let corpus = fs::read_to_string(root().join("tests/corpus/verdicts.txt")).unwrap();
-    let lines: Vec<&str> = corpus.lines().filter(|line| !line.is_empty() && !line.starts_with('#')).collect();
+    let lines: Vec<&str> =
+        corpus.lines().filter(|line| !line.is_empty() && !line.starts_with('#')).collect();
     let directory = tempfile::tempdir().unwrap();
     let mut checked = 0;
     let mut wrong = Vec::new();
@@ -127,7 +131,10 @@ fn every_history_of_the_corpus_has_its_verdict() {
         let header = &case[0][3..];
         let content = &case[1..];
         if !content.is_empty() {
-            write(&directory.path().join(header.split(' ').next().unwrap()), &(content.join("\n") + "\n"));
+            write(
+                &directory.path().join(header.split(' ').next().unwrap()),
+                &(content.join("\n") + "\n"),
+            );
         }
         let Some((arguments, expected)) = header.split_once(" => ") else { continue };
         let (code, text) = expected.split_once(", ").unwrap_or((expected, ""));
@@ -135,7 +142,12 @@ fn every_history_of_the_corpus_has_its_verdict() {
             None => run(directory.path(), &format!("check {arguments}")),
             Some((arguments, statement)) => {
                 let (file, options) = arguments.split_once(' ').unwrap_or((arguments, ""));
-                filtered(directory.path(), &CORPUS_FILTER.replace("STATEMENT", statement), file, options)
+                filtered(
+                    directory.path(),
+                    &CORPUS_FILTER.replace("STATEMENT", statement),
+                    file,
+                    options,
+                )
             }
         };
         if finished.code != code.parse().ok() || !finished.printed().contains(text) {
@@ -143,7 +155,12 @@ fn every_history_of_the_corpus_has_its_verdict() {
         }
         checked += 1;
     }
-    assert!(wrong.is_empty() && checked > 80, "{} of {checked}:\n{}", wrong.len(), wrong.join("\n"));
+    assert!(
+        wrong.is_empty() && checked > 80,
+        "{} of {checked}:\n{}",
+        wrong.len(),
+        wrong.join("\n")
+    );
 }
 
 #[requires("../shared/cases/verdicts")]
@@ -163,10 +180,15 @@ fn expect_exit_codes(cases: &str) {
     let directory = root().join("../shared/cases").join(cases);
     let manifest = fs::read_to_string(directory.join("MANIFEST.tsv")).unwrap();
     for row in manifest.lines().skip(1) {
-        let [file, options, codes, _] = row.split('\t').collect::<Vec<_>>()[..] else { panic!("{row}") };
+        let [file, options, codes, _] = row.split('\t').collect::<Vec<_>>()[..] else {
+            panic!("{row}")
+        };
         // The verdict must not depend on the speed of the machine.
         let finished = run(&directory, &format!("check {file} {options} --check-time-limit 1h"));
-        assert!(codes.split(' ').any(|code| code.parse().ok() == finished.code), "{row}: {finished:?}");
+        assert!(
+            codes.split(' ').any(|code| code.parse().ok() == finished.code),
+            "{row}: {finished:?}"
+        );
     }
 }
 
@@ -198,10 +220,12 @@ fn options_override_the_specification_of_a_run() {
     let directory = tempfile::tempdir().unwrap();
     run(
         directory.path(),
-        "sim --workload list-append --consistency snapshot-isolation --seed 1 --time-limit 500ms --nodes 1 --swarm false --nemesis none",
+        "sim --workload list-append --consistency snapshot-isolation --seed 1 --time-limit 500ms \
+         --nodes 1 --swarm false --nemesis none",
     )
     .expect_code(0);
-    run(directory.path(), "check labrys-runs/latest --consistency serializable").expect_code(INVALID);
+    run(directory.path(), "check labrys-runs/latest --consistency serializable")
+        .expect_code(INVALID);
     fs::remove_file(directory.path().join("labrys-runs/latest/internal/check.json")).unwrap();
     run(directory.path(), "check labrys-runs/latest")
         .expect_one_clear_error(USAGE, &["check.json is missing"]);
@@ -214,13 +238,17 @@ fn every_output_shows_the_assumptions_and_what_was_not_checked() {
         &directory.path().join("h.csv"),
         "client,op,value,etag,start,end\n0,read,7,a,0,1\n0,write,8,b,2,3\n0,read,8,b,4,5\n",
     );
-    let options = "--initial unknown --ignore-field etag --json --junit j.xml --markdown m.md --report page";
+    let options =
+        "--initial unknown --ignore-field etag --json --junit j.xml --markdown m.md --report page";
     let finished = run(directory.path(), &format!("check h.csv {options}")).expect_code(0);
     assert_eq!(finished.json()[0]["verdict"]["spec"]["read"]["ignore_fields"], json!(["etag"]));
     let files = ["j.xml", "m.md", "page/index.html"]
         .map(|file| fs::read_to_string(directory.path().join(file)).unwrap());
     for output in files.iter().chain([&finished.stdout, &finished.stderr]) {
-        assert!(output.contains("it held 7") && output.contains("the ignored fields: etag"), "{output}");
+        assert!(
+            output.contains("it held 7") && output.contains("the ignored fields: etag"),
+            "{output}"
+        );
     }
 }
 
@@ -228,7 +256,14 @@ fn every_output_shows_the_assumptions_and_what_was_not_checked() {
 fn the_limits_cover_reading() {
     let directory = tempfile::tempdir().unwrap();
     let make = "head -c 100000000 /dev/zero | tr '\\0' ' ' | gzip -1 > bomb.gz && mkfifo endless";
-    assert!(Command::new("sh").args(["-c", make]).current_dir(directory.path()).status().unwrap().success());
+    assert!(
+        Command::new("sh")
+            .args(["-c", make])
+            .current_dir(directory.path())
+            .status()
+            .unwrap()
+            .success()
+    );
     run(directory.path(), "check bomb.gz --memory-limit 16")
         .expect_one_clear_error(UNKNOWN, &["Raise --memory-limit"]);
     run(directory.path(), "check endless --check-time-limit 1s")

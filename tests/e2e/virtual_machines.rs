@@ -1,5 +1,5 @@
-//! The ssh testbed on three Debian guests under QEMU's software emulation. They have their own kernels and clocks, and are slow: one call
-//! of `iptables` takes a good part of a second.
+//! The ssh testbed on three Debian guests under QEMU's software emulation. They have their own
+//! kernels and clocks, and are slow: one call of `iptables` takes a good part of a second.
 
 use std::fs;
 use std::path::Path;
@@ -14,11 +14,13 @@ use crate::ssh::Machines;
 
 const COUNT: usize = 3;
 
-const TEST: &str = "test --swarm false --testbed ssh --hosts hosts.toml --rate 10 --concurrency 3 --operation-timeout 5s \
-    --option election-timeout-ms=2000 --failover-time 4s --recovery-timeout 120s";
+const TEST: &str = "test --swarm false --testbed ssh --hosts hosts.toml --rate 10 --concurrency 3 \
+    --operation-timeout 5s --option election-timeout-ms=2000 --failover-time 4s \
+    --recovery-timeout 120s";
 
-/// Each family that the agents support. The first faults overlap, and the partition is slow to apply. The network and clock faults
-/// can take three minutes here. They come last, because the disk and resource faults have an effect only while the clients run.
+/// Each family that the agents support. The first faults overlap, and the partition is slow to
+/// apply. The network and clock faults can take three minutes here. They come last, because the
+/// disk and resource faults have an effect only while the clients run.
 const EACH_FAMILY: &str = r#"faults = [
   { at-ms = 3000, duration-ms = 4000, kind = "kill", target = "all" },
   { at-ms = 6000, duration-ms = 6000, kind = "partition", shape = { links = [{ from = "n1", to = "n2" }, { from = "n2", to = "n1" }, { from = "n3", to = "n1" }] } },
@@ -66,7 +68,10 @@ fn every_family_works_and_is_undone_even_if_the_harness_is_killed() {
 
     let mut run = machines.start_run("killed", UNTIL_KILLED, &format!("{TEST} --time-limit 11m"));
     let traces = machines.traces(1..=COUNT);
-    assert!(["LABRYS-", "NFQUEUE", "T (stopped)"].iter().all(|trace| traces.contains(trace)), "{traces}");
+    assert!(
+        ["LABRYS-", "NFQUEUE", "T (stopped)"].iter().all(|trace| traces.contains(trace)),
+        "{traces}"
+    );
     assert_eq!(clock(&machines, 2), (1, false));
     run.kill();
     expect_as_before(&machines, "the harness was killed");
@@ -96,11 +101,13 @@ fn a_hard_reboot_exposes_a_store_that_does_not_sync() {
     machines.run(&test).expect_code(0).expect_words(&["1 fault: 1 took effect"]);
 
     // Without its first syncs, the store would not even start again.
-    let source =
-        "int fsync(int); int calls; int fdatasync(int file) { return calls++ < 10 ? fsync(file) : 0; }";
-    machines.here(&format!("mkdir lazy; echo '{source}' | cc -shared -fPIC -o lazy/lazy.so -x c -"));
+    let source = "int fsync(int); int calls; int fdatasync(int file) { return calls++ < 10 ? \
+        fsync(file) : 0; }";
+    machines
+        .here(&format!("mkdir lazy; echo '{source}' | cc -shared -fPIC -o lazy/lazy.so -x c -"));
     let description = fs::read_to_string(root().join("systems/labrys-store/system.toml")).unwrap();
-    let lazy = description.replace("environment = {", "environment = { LD_PRELOAD = '{system}/lazy.so',");
+    let lazy =
+        description.replace("environment = {", "environment = { LD_PRELOAD = '{system}/lazy.so',");
     assert_ne!(lazy, description);
     machines.write("lazy/system.toml", &lazy);
     postpone_writeback(&machines, 2);
@@ -113,8 +120,9 @@ fn a_hard_reboot_exposes_a_store_that_does_not_sync() {
     machines.expect_clean("two reboots");
 }
 
-/// Makes the kernels of `count` guests look for data to write back once an hour instead of every five seconds, until they reboot. If one
-/// guest writes its data back just before a reboot, no write is lost, and the run is rightly valid.
+/// Makes the kernels of `count` guests look for data to write back once an hour instead of every
+/// five seconds, until they reboot. If one guest writes its data back just before a reboot, no
+/// write is lost, and the run is rightly valid.
 fn postpone_writeback(machines: &Machines, count: usize) {
     for number in 1..=count {
         machines.on(number, "sysctl vm.dirty_writeback_centisecs=360000").expect_code(0);
@@ -128,16 +136,22 @@ fn systemd_neither_shortens_a_kill_nor_hides_a_crash_and_nft_delays_packets() {
     let machines = guests(2);
     for number in 1..=2 {
         machines.here(&format!(
-            "ssh -i user -o UserKnownHostsFile=known_hosts root@10.9.0.{number} 'cat > /store' < labrys-store"
+            "ssh -i user -o UserKnownHostsFile=known_hosts root@10.9.0.{number} 'cat > /store' < \
+             labrys-store"
         ));
         let start = format!(
-            "rm /usr/sbin/xtables-*-multi; chmod +x /store; systemd-run --unit store --property Restart=always \
-            /store --id {number} --peers 1=10.9.0.1:7000,2=10.9.0.2:7000 --data-dir /var/lib/store --election-timeout-ms 2000"
+            "rm /usr/sbin/xtables-*-multi; chmod +x /store; systemd-run --unit store --property \
+             Restart=always /store --id {number} --peers 1=10.9.0.1:7000,2=10.9.0.2:7000 \
+             --data-dir /var/lib/store --election-timeout-ms 2000"
         );
         machines.on(number, &start).expect_code(0);
     }
-    let process = "process = { pid = 'systemctl show --value --property MainPID store', restart = 'systemctl start store' }";
-    machines.write("running.toml", &format!("faults = true\n{process}\n{}", machines.read("hosts.toml")));
+    let process = "process = { pid = 'systemctl show --value --property MainPID store', restart = \
+        'systemctl start store' }";
+    machines.write(
+        "running.toml",
+        &format!("faults = true\n{process}\n{}", machines.read("hosts.toml")),
+    );
     machines.write(
         "faults.toml",
         r#"faults = [
@@ -160,7 +174,10 @@ fn systemd_neither_shortens_a_kill_nor_hides_a_crash_and_nft_delays_packets() {
     for number in 1..=2 {
         assert_eq!(
             machines
-                .on(number, "systemctl show --value --property NRestarts store; systemctl is-active store")
+                .on(
+                    number,
+                    "systemctl show --value --property NRestarts store; systemctl is-active store"
+                )
                 .stdout,
             "1\nactive\n"
         );
@@ -173,7 +190,8 @@ fn systemd_neither_shortens_a_kill_nor_hides_a_crash_and_nft_delays_packets() {
 #[ignore = "slow: builds Labrys for arm64, and boots a virtual machine"]
 fn an_arm64_host_runs_the_release_for_its_architecture() {
     let cache = Path::new(env!("CARGO_TARGET_TMPDIR")).join("arm64");
-    finish(Command::new("sh").arg("tests/e2e/arm64_image.sh").arg(&cache).current_dir(root())).expect_code(0);
+    finish(Command::new("sh").arg("tests/e2e/arm64_image.sh").arg(&cache).current_dir(root()))
+        .expect_code(0);
     let machines = Machines::with_script("virtual_machines.sh", 1, cache.to_str().unwrap());
     machines
         .run("doctor --hosts hosts.toml")

@@ -1,4 +1,5 @@
-//! Application faults (administrative commands and failpoints) on real nodes of the reference store, verified with `labrys-store ctl`.
+//! Application faults (administrative commands and failpoints) on real nodes of the reference
+//! store, verified with `labrys-store ctl`.
 
 use std::time::Duration;
 
@@ -49,7 +50,12 @@ impl Fixture {
         self.ctl_within(node, "8000", verb)
     }
 
-    fn ctl_within(&self, node: usize, timeout_ms: &str, verb: &[&str]) -> Result<serde_json::Value> {
+    fn ctl_within(
+        &self,
+        node: usize,
+        timeout_ms: &str,
+        verb: &[&str],
+    ) -> Result<serde_json::Value> {
         let program = self.db.daemon_spec(node).program;
         let address = self.db.client_address(node);
         let words = [&["ctl", "--endpoints", &address, "--timeout-ms", timeout_ms], verb].concat();
@@ -74,7 +80,11 @@ fn commands(fixture: &Fixture) -> Result {
     })?;
 
     let report = client.apply(0, command_on_n2(NodeCommandName::Snapshot))?;
-    same(&format!("the fault took effect: {:?}", report.evidence), report.evidence.took_effect, true)?;
+    same(
+        &format!("the fault took effect: {:?}", report.evidence),
+        report.evidence.took_effect,
+        true,
+    )?;
     let taken = snapshots()?;
     same(
         "n2 has a snapshot, and only n2",
@@ -97,14 +107,21 @@ fn commands(fixture: &Fixture) -> Result {
     same("the compacted revision", fixture.ctl(0, &["get", "x"])?["compacted"].clone(), 3.into())?;
 
     let report = client.apply(4, command_on_n2(NodeCommandName::Command("raise".to_owned())))?;
-    same("the user's command ran", (report.evidence.took_effect, fixture.flag.exists()), (true, true))?;
+    same(
+        "the user's command ran",
+        (report.evidence.took_effect, fixture.flag.exists()),
+        (true, true),
+    )?;
     client.undo(4)?;
     same("the flag exists after the undo", fixture.flag.exists(), false)?;
 
     client.apply(5, Fault::Kill { target: vec!["n2".to_owned()] })?;
     let report = client.apply(6, command_on_n2(NodeCommandName::Defrag))?;
-    let refused =
-        report.evidence.details.iter().any(|seen| matches!(seen.effect, Effect::CommandFailed { .. }));
+    let refused = report
+        .evidence
+        .details
+        .iter()
+        .any(|seen| matches!(seen.effect, Effect::CommandFailed { .. }));
     same("a command to a dead node fails", (refused, report.evidence.took_effect), (true, false))?;
     client.undo_all()?;
     Ok(())
@@ -112,11 +129,14 @@ fn commands(fixture: &Fixture) -> Result {
 
 fn failpoint(node: &str, at: &str, action: &str) -> Fault<Nodes> {
     let failpoint = Failpoint { at: at.to_owned(), action: action.to_owned() };
-    Fault::Application { target: vec![node.to_owned()], command: NodeCommandName::Failpoint(failpoint) }
+    Fault::Application {
+        target: vec![node.to_owned()],
+        command: NodeCommandName::Failpoint(failpoint),
+    }
 }
 
-/// n2 pauses at its failpoint and serves no requests. n3 exits at its failpoint and is restarted, which does not count
-/// as a crash.
+/// n2 pauses at its failpoint and serves no requests. n3 exits at its failpoint and is restarted,
+/// which does not count as a crash.
 fn failpoints(fixture: &Fixture) -> Result {
     let mut client = fixture.nemesis()?;
     fixture.ctl(1, &["put", "x", "1"])?;
@@ -131,7 +151,11 @@ fn failpoints(fixture: &Fixture) -> Result {
     let others = [fixture.ctl(0, &get).is_err(), fixture.ctl(2, &get).is_err()];
     same("reads through n1 and n3 fail", others, [false, false])?;
     let report = client.undo(0)?;
-    same(&format!("the fault took effect: {}", report.evidence), report.evidence.took_effect, true)?;
+    same(
+        &format!("the fault took effect: {}", report.evidence),
+        report.evidence.took_effect,
+        true,
+    )?;
     same("a read through n2 fails after the undo", fixture.ctl(1, &get).is_err(), false)?;
 
     let host = fixture.host(2)?;
@@ -143,8 +167,7 @@ fn failpoints(fixture: &Fixture) -> Result {
             host.process_state(daemon).is_ok_and(|state| state == ProcessState::Gone)
         })?;
         let report = client.undo(fault)?;
-        let is_reported =
-            |seen: &Effect| matches!(seen, Effect::FailpointEnded { process, .. } if *process == daemon);
+        let is_reported = |seen: &Effect| matches!(seen, Effect::FailpointEnded { process, .. } if *process == daemon);
         let seen = report.evidence.details.iter().any(|seen| is_reported(&seen.effect));
         same(
             &format!("the fault took effect: {}", report.evidence),
@@ -158,8 +181,10 @@ fn failpoints(fixture: &Fixture) -> Result {
 }
 
 fn failpoint_orphans(fixture: &Fixture) -> Result {
-    let faults =
-        vec![failpoint("n1", "before-wal-sync", "pause 600000"), failpoint("n2", "before-intake", "exit")];
+    let faults = vec![
+        failpoint("n1", "before-wal-sync", "pause 600000"),
+        failpoint("n2", "before-intake", "exit"),
+    ];
     fixture.kill_harness_after(faults, |_| {
         let set = fixture.failpoint(0, "before-wal-sync")?;
         same("the failpoint is set on n1", set["action"].as_str(), Some("pause 600000"))

@@ -20,7 +20,8 @@ pub const TESTS: &[FixtureTest] = &[
     }),
 ];
 
-/// The timeout for requests that should get no reply. It is much longer than a normal response takes, but keeps the test short.
+/// The timeout for requests that should get no reply. It is much longer than a normal response
+/// takes, but keeps the test short.
 const SHORT_TIMEOUT: Duration = Duration::from_millis(400);
 
 fn cut(fixture: &Fixture, link: &Link) -> Result {
@@ -29,8 +30,9 @@ fn cut(fixture: &Fixture, link: &Link) -> Result {
     let mut as_client = StatusClient::new(&address)?;
     let new_as_client = || StatusClient::new(&address);
     let mut as_observer = new_as_client()?.from_address(IpAddr::V4(OBSERVER_ADDRESS));
-    let gets_reply =
-        |sender: &mut StatusClient, within| fixture.runtime.block_on(sender.status(None, within)).is_ok();
+    let gets_reply = |sender: &mut StatusClient, within| {
+        fixture.runtime.block_on(sender.status(None, within)).is_ok()
+    };
     same("a client gets a reply before the cut", gets_reply(&mut as_client, TIMEOUT), true)?;
     same("the observer gets a reply before the cut", gets_reply(&mut as_observer, TIMEOUT), true)?;
 

@@ -1,5 +1,5 @@
-//! Clock faults on real nodes of the reference store. A node's clock is read through its reported uptime, which uses
-//! the same clock as its leases.
+//! Clock faults on real nodes of the reference store. A node's clock is read through its reported
+//! uptime, which uses the same clock as its leases.
 
 use labrys_host::ClockMechanism;
 use labrys_nemesis::{ClockChange, Effect, Fault, FaultReport, Nodes};
@@ -83,11 +83,15 @@ fn jumps_freezes_and_drifts(fixture: &Fixture) -> Result {
         matches!(effects(&report).last(), Some(Effect::ClockRight { .. })),
         true,
     )?;
-    eventually("n2's clock advances", || fixture.reading_ms().is_ok_and(|reading| reading > frozen_at))?;
+    eventually("n2's clock advances", || {
+        fixture.reading_ms().is_ok_and(|reading| reading > frozen_at)
+    })?;
 
     let report = client.apply(2, change_n2_clock(ClockChange::DriftPercent(-50)))?;
     let lost = effects(&report).into_iter().find_map(|effect| match effect {
-        Effect::ClockWrong { from_us, to_us, within_us } => Some((from_us - to_us, within_us.cast_signed())),
+        Effect::ClockWrong { from_us, to_us, within_us } => {
+            Some((from_us - to_us, within_us.cast_signed()))
+        }
         _ => None,
     });
     let (lost_us, within_us) = lost.ok_or("n2's clock was not read")?;
@@ -137,7 +141,9 @@ fn frozen_by_killed_harness(fixture: &Fixture) -> Result {
         eventually("another node's clock advances", || fixture.other_clock_advances())?;
         same("n2's frozen clock", fixture.reading_ms()?, frozen_at)
     })?;
-    eventually("n2's clock advances", || fixture.reading_ms().is_ok_and(|reading| reading > frozen_at))?;
+    eventually("n2's clock advances", || {
+        fixture.reading_ms().is_ok_and(|reading| reading > frozen_at)
+    })?;
     fixture.assert_clean()
 }
 
@@ -149,7 +155,9 @@ fn clock_healed(fixture: &Fixture) -> Result {
     eventually("another node's clock advances", || fixture.other_clock_advances())?;
     same("n2's frozen clock", fixture.reading_ms()?, frozen_at)?;
     fixture.heals(1)?;
-    eventually("n2's clock advances", || fixture.reading_ms().is_ok_and(|reading| reading > frozen_at))?;
+    eventually("n2's clock advances", || {
+        fixture.reading_ms().is_ok_and(|reading| reading > frozen_at)
+    })?;
     fixture.recovers()?;
     fixture.assert_clean()
 }

@@ -1,5 +1,5 @@
-//! Disk faults and power cuts on real nodes of the reference store: the cluster recovers, and nodes that exit because
-//! of their disk are restarted.
+//! Disk faults and power cuts on real nodes of the reference store: the cluster recovers, and nodes
+//! that exit because of their disk are restarted.
 
 use std::fs::Metadata;
 use std::os::unix::fs::PermissionsExt as _;
@@ -33,7 +33,8 @@ pub const BODIES: &[Body] = &[("disk", |_, arguments| {
     Ok(())
 })];
 
-/// Returns why `identity` cannot mount a FUSE disk, if it cannot. On a machine without udev, only root may open `/dev/fuse`.
+/// Returns why `identity` cannot mount a FUSE disk, if it cannot. On a machine without udev, only
+/// root may open `/dev/fuse`.
 pub fn fuse_skip_reason(identity: Identity) -> Option<String> {
     let is_world_accessible = |device: Metadata| device.permissions().mode() & 0o006 == 0o006;
     match std::fs::metadata("/dev/fuse").map(is_world_accessible) {
@@ -45,25 +46,30 @@ pub fn fuse_skip_reason(identity: Identity) -> Option<String> {
     }
 }
 
-/// As root, gives this process a `/dev/fuse` that ordinary users may open, as on most distributions. The machine's own stays as it is.
-/// Call this before any thread starts.
+/// As root, gives this process a `/dev/fuse` that ordinary users may open, as on most
+/// distributions. The machine's own stays as it is. Call this before any thread starts.
 pub fn open_fuse_to_everybody() -> Result {
-    let is_closed =
-        fuse_skip_reason(Identity::Root).is_none() && fuse_skip_reason(Identity::OrdinaryUser).is_some();
+    let is_closed = fuse_skip_reason(Identity::Root).is_none()
+        && fuse_skip_reason(Identity::OrdinaryUser).is_some();
     if !is_closed || !nix::unistd::geteuid().is_root() {
         return Ok(());
     }
     nix::sched::unshare(nix::sched::CloneFlags::CLONE_NEWNS)?;
-    let script = "mount --make-rslave / && d=$(mktemp -d) && mount -t tmpfs tmpfs $d && mknod -m 666 $d/fuse c 10 229 && \
-        mount --bind $d/fuse /dev/fuse && umount $d && rmdir $d";
+    let script = "mount --make-rslave / && d=$(mktemp -d) && mount -t tmpfs tmpfs $d && mknod -m \
+        666 $d/fuse c 10 229 && mount --bind $d/fuse /dev/fuse && umount $d && rmdir $d";
     let output = Command::new("sh").args(["-c", script]).output()?;
-    if output.status.success() { Ok(()) } else { Err(String::from_utf8_lossy(&output.stderr).into()) }
+    if output.status.success() {
+        Ok(())
+    } else {
+        Err(String::from_utf8_lossy(&output.stderr).into())
+    }
 }
 
 /// Returns why an ext4 image cannot be mounted, if it cannot.
 pub fn ext4_skip_reason() -> Option<String> {
-    let probe = "d=$(mktemp -d) && truncate -s 8M $d/image && PATH=$PATH:/usr/sbin:/sbin && mkfs.ext4 -q -F $d/image && \
-        mkdir $d/mount && mount -t ext4 -o loop $d/image $d/mount && umount $d/mount && rm -r $d";
+    let probe = "d=$(mktemp -d) && truncate -s 8M $d/image && PATH=$PATH:/usr/sbin:/sbin && \
+                 mkfs.ext4 -q -F $d/image && mkdir $d/mount && mount -t ext4 -o loop $d/image \
+                 $d/mount && umount $d/mount && rm -r $d";
     let output = Command::new("unshare").args(["--mount", "sh", "-c", probe]).output();
     match output {
         Ok(output) if output.status.success() => None,
@@ -94,8 +100,8 @@ pub fn on_ext4(identity: Identity, scenario: &str) -> Result {
 /// Returns the files below `directory` that back a loop device.
 fn loop_files(directory: &Path) -> Vec<String> {
     let devices = std::fs::read_dir("/sys/block").into_iter().flatten().flatten();
-    let files =
-        devices.filter_map(|device| std::fs::read_to_string(device.path().join("loop/backing_file")).ok());
+    let files = devices
+        .filter_map(|device| std::fs::read_to_string(device.path().join("loop/backing_file")).ok());
     files.filter(|file| Path::new(file).starts_with(directory)).collect()
 }
 
@@ -135,12 +141,16 @@ impl Fixture {
 fn all_without_power(fixture: &Fixture) -> Result {
     // An idle node writes too little for a cut to count.
     for node in &fixture.config.testbed.nodes {
-        (0..10).try_for_each(|_| std::fs::write(disks::mount_point(&node.directory).join("probe"), "x"))?;
+        (0..10).try_for_each(|_| {
+            std::fs::write(disks::mount_point(&node.directory).join("probe"), "x")
+        })?;
     }
     let mut client = fixture.nemesis()?;
     for (id, loss) in (0..).zip([PowerLoss::Everything, PowerLoss::Torn, PowerLoss::Reordered]) {
         let report = client.apply(id, without_power(loss))?;
-        let lost = effects(&report).into_iter().filter(|effect| matches!(effect, Effect::PowerLost { .. }));
+        let lost = effects(&report)
+            .into_iter()
+            .filter(|effect| matches!(effect, Effect::PowerLost { .. }));
         same("nodes without power", lost.count(), 3)?;
         client.undo(id)?;
         fixture.recovers()?;
@@ -159,7 +169,8 @@ fn full_disk(fixture: &Fixture) -> Result {
     })?;
     let report = client.undo(0)?;
     same("the fault took effect", report.evidence.took_effect, true)?;
-    let restarted = effects(&report).into_iter().any(|effect| matches!(effect, Effect::Restarted { .. }));
+    let restarted =
+        effects(&report).into_iter().any(|effect| matches!(effect, Effect::Restarted { .. }));
     same("n2 was restarted", restarted, true)
 }
 
@@ -190,7 +201,9 @@ fn ext4_without_power(fixture: &Fixture) -> Result {
             .into_iter()
             .filter(|effect| matches!(effect, Effect::UnsyncedLost { disk: DiskKind::Ext4, .. }));
         same("nodes whose ext4 lost power", of_ext4.count(), 3)?;
-        let lost = effects(&report).into_iter().filter(|effect| matches!(effect, Effect::PowerLost { .. }));
+        let lost = effects(&report)
+            .into_iter()
+            .filter(|effect| matches!(effect, Effect::PowerLost { .. }));
         same("nodes without power", lost.count(), 3)?;
         client.undo(id)?;
         fixture.recovers()?;

@@ -1,8 +1,9 @@
-//! Tests that run inside the test namespaces. Each test re-executes this program as a child process, called a *scenario*. The scenario
-//! enters the namespaces as `labrys test` does, while the test inspects it from outside.
+//! Tests that run inside the test namespaces. Each test re-executes this program as a child
+//! process, called a *scenario*. The scenario enters the namespaces as `labrys test` does, while
+//! the test inspects it from outside.
 //!
-//! Under root, each test runs twice: as root and as an ordinary user. Tests whose prerequisites are missing are
-//! reported as ignored.
+//! Under root, each test runs twice: as root and as an ordinary user. Tests whose prerequisites are
+//! missing are reported as ignored.
 
 mod application;
 mod clients;
@@ -92,14 +93,16 @@ fn main() -> ExitCode {
             Identity::OrdinaryUser => namespaces::CASES_OF_ORDINARY_USERS,
         };
         let mut add = |name: &str, is_ignored: bool, run: Box<dyn FnOnce() -> Result + Send>| {
-            let trial = Trial::test(format!("{name}_as_{identity}"), move || run().map_err(Into::into));
+            let trial =
+                Trial::test(format!("{name}_as_{identity}"), move || run().map_err(Into::into));
             trials.push(trial.with_ignored_flag(is_ignored));
         };
         let no_namespaces = skip_reason.is_some();
         for (name, case) in namespaces::CASES.iter().chain(ordinary).copied() {
             add(name, no_namespaces, Box::new(move || case(identity)));
         }
-        // Tests that need root are listed once: for root, or as ignored if these tests do not run as root.
+        // Tests that need root are listed once: for root, or as ignored if these tests do not run
+        // as root.
         let may_be_root = identity == Identity::Root || !nix::unistd::geteuid().is_root();
         if may_be_root {
             for (name, _) in testbed::ROOT_TESTS.iter() {

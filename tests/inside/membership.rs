@@ -24,19 +24,24 @@ impl Fixture {
         let members = listed["members"].as_array().ok_or("no members")?.iter();
         let word = |value: &serde_json::Value| value.as_str().unwrap_or_default().to_owned();
         Ok(members
-            .map(|member| format!("{} {} {}", word(&member["role"]), member["id"], word(&member["address"])))
+            .map(|member| {
+                format!("{} {} {}", word(&member["role"]), member["id"], word(&member["address"]))
+            })
             .collect())
     }
 
     fn same_members(&self, expected: &[&str]) -> Result {
-        let expected: BTreeSet<String> = expected.iter().map(|member| (*member).to_owned()).collect();
+        let expected: BTreeSet<String> =
+            expected.iter().map(|member| (*member).to_owned()).collect();
         same("members", self.members()?, expected)
     }
 }
 
 fn changes(report: &FaultReport) -> Vec<String> {
     let words = report.evidence.details.iter().filter_map(|seen| match &seen.effect {
-        Effect::MemberChanged { before, after } => Some(format!("{}: {before}, {after}", seen.node)),
+        Effect::MemberChanged { before, after } => {
+            Some(format!("{}: {before}, {after}", seen.node))
+        }
         _ => None,
     });
     words.collect()
@@ -59,7 +64,11 @@ fn member_removed(fixture: &Fixture) -> Result {
     same("members", fixture.members()?.len(), 2)?;
 
     client.undo(0)?;
-    fixture.same_members(&["voter 1 10.0.0.1:7000", "voter 3 10.0.0.3:7000", "voter 4 10.0.0.2:7000"])?;
+    fixture.same_members(&[
+        "voter 1 10.0.0.1:7000",
+        "voter 3 10.0.0.3:7000",
+        "voter 4 10.0.0.2:7000",
+    ])?;
     eventually("n2 catches up", || fixture.status_of(1).is_ok_and(|status| status.key_count == 1))?;
     same("n2's member ID after rejoining", fixture.status_of(1)?.node, 4)?;
 
@@ -73,15 +82,31 @@ fn member_removed(fixture: &Fixture) -> Result {
 fn members_changed(fixture: &Fixture) -> Result {
     let mut client = fixture.nemesis()?;
     client.apply(0, membership_fault(&["n3"], MembershipChange::Demote))?;
-    fixture.same_members(&["voter 1 10.0.0.1:7000", "voter 2 10.0.0.2:7000", "learner 3 10.0.0.3:7000"])?;
+    fixture.same_members(&[
+        "voter 1 10.0.0.1:7000",
+        "voter 2 10.0.0.2:7000",
+        "learner 3 10.0.0.3:7000",
+    ])?;
     client.undo(0)?;
-    fixture.same_members(&["voter 1 10.0.0.1:7000", "voter 2 10.0.0.2:7000", "voter 3 10.0.0.3:7000"])?;
+    fixture.same_members(&[
+        "voter 1 10.0.0.1:7000",
+        "voter 2 10.0.0.2:7000",
+        "voter 3 10.0.0.3:7000",
+    ])?;
 
     let report = client.apply(1, membership_fault(&["n1"], MembershipChange::Replace))?;
     same("observed changes", changes(&report), vec!["n1: voter 1, voter 4".to_owned()])?;
-    fixture.same_members(&["voter 4 10.0.0.1:7000", "voter 2 10.0.0.2:7000", "voter 3 10.0.0.3:7000"])?;
+    fixture.same_members(&[
+        "voter 4 10.0.0.1:7000",
+        "voter 2 10.0.0.2:7000",
+        "voter 3 10.0.0.3:7000",
+    ])?;
     let report = client.undo(1)?;
-    same("observed changes after the undo", changes(&report), vec!["n1: voter 1, voter 4".to_owned()])?;
+    same(
+        "observed changes after the undo",
+        changes(&report),
+        vec!["n1: voter 1, voter 4".to_owned()],
+    )?;
     fixture.recovers()?;
 
     for (fault, node) in [(2, "n2"), (3, "n3"), (4, "n3")] {
@@ -91,7 +116,8 @@ fn members_changed(fixture: &Fixture) -> Result {
             Effect::LeadershipMoved { from, to } => Some((from.clone(), to.clone())),
             _ => None,
         });
-        let (from, to) = moved.ok_or_else(|| format!("no leadership change was observed: {report:?}"))?;
+        let (from, to) =
+            moved.ok_or_else(|| format!("no leadership change was observed: {report:?}"))?;
         // If the target is already the leader, leadership moves to another node.
         same(&format!("{node} leads after {from}: {to}"), to == node, from != node)?;
         same("the fault took effect", report.evidence.took_effect, true)?;
@@ -109,7 +135,11 @@ fn member_healed(fixture: &Fixture) -> Result {
     fixture.kill_nemesis()?;
     same("members", fixture.members()?.len(), 2)?;
     fixture.heals(1)?;
-    fixture.same_members(&["voter 1 10.0.0.1:7000", "voter 3 10.0.0.3:7000", "voter 4 10.0.0.2:7000"])?;
+    fixture.same_members(&[
+        "voter 1 10.0.0.1:7000",
+        "voter 3 10.0.0.3:7000",
+        "voter 4 10.0.0.2:7000",
+    ])?;
     fixture.recovers()?;
     same("outstanding faults", fixture.outstanding()?, 0)
 }

@@ -1,4 +1,5 @@
-//! Tests of the namespaces of a run: their creation, the relaying of signals and exit codes, and cleanup.
+//! Tests of the namespaces of a run: their creation, the relaying of signals and exit codes, and
+//! cleanup.
 
 use std::collections::BTreeSet;
 use std::io::Write;
@@ -16,7 +17,9 @@ use nix::unistd::{Pid, getpgrp};
 use serde::{Deserialize, Serialize};
 
 use super::Case;
-use super::scenario::{Body, Identity, Result, Scenario, contains, eventually, open_directory, same};
+use super::scenario::{
+    Body, Identity, Result, Scenario, contains, eventually, open_directory, same,
+};
 
 pub const CASES: &[Case] = &[
     ("exit_codes_are_relayed", exit_codes_are_relayed),
@@ -27,10 +30,17 @@ pub const CASES: &[Case] = &[
     ("a_false_marker_is_refused", a_false_marker_is_refused),
     ("the_doctor_tests_every_requirement_and_undoes_it", the_doctor_tests_every_requirement),
     ("orphans_are_reaped_and_noted", orphans_are_reaped_and_noted),
-    ("kill_9_of_the_parent_leaves_nothing", |identity| kill_leaves_nothing(identity, Victim::Parent)),
+    ("kill_9_of_the_parent_leaves_nothing", |identity| {
+        kill_leaves_nothing(identity, Victim::Parent)
+    }),
     ("kill_9_of_init_leaves_nothing", |identity| kill_leaves_nothing(identity, Victim::Init)),
-    ("kill_9_of_the_harness_leaves_nothing", |identity| kill_leaves_nothing(identity, Victim::Harness)),
-    ("a_testbed_can_be_ended_from_outside_any_number_of_times", a_testbed_can_be_ended_from_outside),
+    ("kill_9_of_the_harness_leaves_nothing", |identity| {
+        kill_leaves_nothing(identity, Victim::Harness)
+    }),
+    (
+        "a_testbed_can_be_ended_from_outside_any_number_of_times",
+        a_testbed_can_be_ended_from_outside,
+    ),
 ];
 
 /// Tests that do not apply to root.
@@ -58,7 +68,8 @@ fn exit_codes_are_relayed(identity: Identity) -> Result {
 }
 
 fn inside_everything_is_new(identity: Identity) -> Result {
-    let printed = Scenario::new(identity, "inspect_namespaces", &["two words", "ünïcode"]).succeed()?;
+    let printed =
+        Scenario::new(identity, "inspect_namespaces", &["two words", "ünïcode"]).succeed()?;
     contains(&printed, "two words|ünïcode")?;
     contains(
         &printed,
@@ -102,7 +113,8 @@ fn a_killed_harness_is_255(identity: Identity) -> Result {
 }
 
 fn die(_: &TestNamespaces, arguments: &[String]) -> Result {
-    let number: i32 = arguments.first().and_then(|number| number.parse().ok()).ok_or("no signal")?;
+    let number: i32 =
+        arguments.first().and_then(|number| number.parse().ok()).ok_or("no signal")?;
     kill(nix::unistd::getpid(), Signal::try_from(number)?)?;
     Err("survived".into())
 }
@@ -149,7 +161,8 @@ fn a_false_marker_is_refused(identity: Identity) -> Result {
     let outside = serde_json::to_string(&honest)?;
     let same_namespaces = format!(r#"{{"user_namespace":true,"outside":{outside}}}"#);
     for marker in ["yes", "{}", &same_namespaces] {
-        let finished = Scenario::new(identity, "exit", &["0"]).env(MARKER_VARIABLE, marker).run()?;
+        let finished =
+            Scenario::new(identity, "exit", &["0"]).env(MARKER_VARIABLE, marker).run()?;
         same("exit code", finished.code, Some(255))?;
         contains(&finished.stderr, "Unset it")?;
     }
@@ -163,8 +176,9 @@ fn forbidden_user_namespaces_are_explained(identity: Identity) -> Result {
     contains(&printed, "sudo sysctl -w user.max_user_namespaces=")
 }
 
-/// Runs a scenario as if the machine forbade user namespaces. Each user namespace has its own `max_user_namespaces`, so we can set ours
-/// to 0. The scenario runs without capabilities, like a process of an ordinary user.
+/// Runs a scenario as if the machine forbade user namespaces. Each user namespace has its own
+/// `max_user_namespaces`, so we can set ours to 0. The scenario runs without capabilities, like a
+/// process of an ordinary user.
 fn without_user_namespaces(_: &TestNamespaces, _: &[String]) -> Result {
     std::fs::write("/proc/sys/user/max_user_namespaces", "0")?;
     let output = Command::new("setpriv")
@@ -182,19 +196,25 @@ fn without_user_namespaces(_: &TestNamespaces, _: &[String]) -> Result {
         .env_remove(MARKER_VARIABLE)
         .output()
         .map_err(|error| format!("setpriv: {error}"))?;
-    println!("code {:?}: {}", output.status.code().unwrap_or(-1), String::from_utf8_lossy(&output.stderr));
+    println!(
+        "code {:?}: {}",
+        output.status.code().unwrap_or(-1),
+        String::from_utf8_lossy(&output.stderr)
+    );
     Ok(())
 }
 
 fn the_doctor_tests_every_requirement(identity: Identity) -> Result {
     let printed = Scenario::new(identity, "examine_twice", &[]).succeed()?;
     let diagnosis: Diagnosis = serde_json::from_str(&printed)?;
-    let status =
-        |name: &str| diagnosis.probes.iter().find(|probe| probe.name == name).map(|probe| probe.status);
+    let status = |name: &str| {
+        diagnosis.probes.iter().find(|probe| probe.name == name).map(|probe| probe.status)
+    };
     for name in ["namespaces", "network-namespaces"] {
         same(name, status(name), Some(ProbeStatus::Ok))?;
     }
-    let is_any_not_tested = diagnosis.probes.iter().any(|probe| probe.status == ProbeStatus::NotTested);
+    let is_any_not_tested =
+        diagnosis.probes.iter().any(|probe| probe.status == ProbeStatus::NotTested);
     same("a probe was not tested inside", is_any_not_tested, false)?;
     // The testbed tests need iptables too, so it must be installed.
     same("iptables", status("iptables"), Some(ProbeStatus::Ok))
@@ -229,7 +249,9 @@ fn leave_orphans(_: &TestNamespaces, _: &[String]) -> Result {
             .filter_map(|line| serde_json::from_str::<serde_json::Value>(line).ok())
             .any(|exit| exit["exit_code"] == 7 && exit["start_ticks"].as_u64() > Some(0))
     })?;
-    eventually("nothing but init and this process is left", || processes().is_ok_and(|all| all.len() == 2))
+    eventually("nothing but init and this process is left", || {
+        processes().is_ok_and(|all| all.len() == 2)
+    })
 }
 
 /// The process to kill.
@@ -240,8 +262,8 @@ enum Victim {
     Harness,
 }
 
-/// The output of the `park` scenario: its testbed's identity, and the PIDs that the harness and the daemon have inside the PID
-/// namespace.
+/// The output of the `park` scenario: its testbed's identity, and the PIDs that the harness and the
+/// daemon have inside the PID namespace.
 #[derive(Serialize, Deserialize)]
 struct Parked {
     identity: TestbedIdentity,
@@ -249,7 +271,8 @@ struct Parked {
     daemon_pid_inside: i32,
 }
 
-/// Builds a testbed with an iptables rule, a mount and a daemon, prints [`Parked`], and waits to be killed.
+/// Builds a testbed with an iptables rule, a mount and a daemon, prints [`Parked`], and waits to be
+/// killed.
 fn park(namespaces: &TestNamespaces, arguments: &[String]) -> Result {
     let directory = arguments.first().ok_or("no directory")?;
     let testbed = NetnsTestbed::build(
@@ -262,7 +285,13 @@ fn park(namespaces: &TestNamespaces, arguments: &[String]) -> Result {
     let mount_point = Path::new(directory).join("mount");
     std::fs::create_dir_all(&mount_point)?;
     let none: Option<&str> = None;
-    nix::mount::mount(Some("tmpfs"), &mount_point, Some("tmpfs"), nix::mount::MsFlags::empty(), none)?;
+    nix::mount::mount(
+        Some("tmpfs"),
+        &mount_point,
+        Some("tmpfs"),
+        nix::mount::MsFlags::empty(),
+        none,
+    )?;
     let spec = DaemonSpec {
         program: "sleep".into(),
         args: vec!["1000".to_owned()],
@@ -299,15 +328,18 @@ fn kill_leaves_nothing(identity: Identity, victim: Victim) -> Result {
 
     let before = members(&parked.identity)?;
     let inside: BTreeSet<i32> = before.iter().map(|seen| seen.pid_inside).collect();
-    for (what, number) in
-        [("init", 1), ("the harness", parked.harness_pid_inside), ("the daemon", parked.daemon_pid_inside)]
-    {
+    for (what, number) in [
+        ("init", 1),
+        ("the harness", parked.harness_pid_inside),
+        ("the daemon", parked.daemon_pid_inside),
+    ] {
         same(&format!("{what} is seen from outside"), inside.contains(&number), true)?;
     }
     same("the host has none of the devices", host_devices()?, Vec::<String>::new())?;
     same("the host does not see the mount", mounts_below(&directory_name)?, 0)?;
 
-    let pid_of = |number: i32| before.iter().find(|seen| seen.pid_inside == number).map(|seen| seen.pid);
+    let pid_of =
+        |number: i32| before.iter().find(|seen| seen.pid_inside == number).map(|seen| seen.pid);
     let target = match victim {
         Victim::Parent => running.pid(),
         Victim::Init => pid_of(1).ok_or("no init")?,
@@ -353,9 +385,12 @@ fn a_testbed_can_be_ended_from_outside(identity: Identity) -> Result {
     same("the daemon is named among the others", names.contains(&"sleep"), true)?;
     same("init is a child of the parent", parent_of(init.pid)?, running.pid())?;
 
-    // An identity with the same namespace inodes, but another start time or boot ID, refers to a different testbed.
-    let later =
-        TestbedIdentity { init_start_ticks: parked.identity.init_start_ticks + 1, ..parked.identity.clone() };
+    // An identity with the same namespace inodes, but another start time or boot ID, refers to a
+    // different testbed.
+    let later = TestbedIdentity {
+        init_start_ticks: parked.identity.init_start_ticks + 1,
+        ..parked.identity.clone()
+    };
     let rebooted = TestbedIdentity { boot_id: "another".to_owned(), ..parked.identity.clone() };
     for other in [later, rebooted] {
         same("another testbed", other.liveness()?, Liveness::Gone)?;
@@ -392,7 +427,8 @@ fn members(identity: &TestbedIdentity) -> Result<BTreeSet<TestbedProcess>> {
     for pid in processes()? {
         let inode = namespace_inode(Path::new(&format!("/proc/{pid}/ns/pid")));
         if inode.is_ok_and(|inode| inode == identity.pid_namespace)
-            && let (Some(start_ticks), Some(numbers)) = (start_ticks(pid), status_line(pid, "NSpid:"))
+            && let (Some(start_ticks), Some(numbers)) =
+                (start_ticks(pid), status_line(pid, "NSpid:"))
             && let Some(pid_inside) =
                 numbers.split_ascii_whitespace().last().and_then(|last| last.parse().ok())
         {
@@ -402,8 +438,9 @@ fn members(identity: &TestbedIdentity) -> Result<BTreeSet<TestbedProcess>> {
     Ok(members)
 }
 
-/// Returns the processes that are in one of the testbed's namespaces or have a descriptor for one. Ignores processes that started after
-/// the testbed's last process: the kernel reuses inode numbers, so they may be in an unrelated namespace with the same number.
+/// Returns the processes that are in one of the testbed's namespaces or have a descriptor for one.
+/// Ignores processes that started after the testbed's last process: the kernel reuses inode
+/// numbers, so they may be in an unrelated namespace with the same number.
 fn holders(identity: &TestbedIdentity, before: &BTreeSet<TestbedProcess>) -> Result<Vec<i32>> {
     let ticks = |text: &str| text.parse::<u64>().unwrap_or(u64::MAX);
     let last_start = before.iter().map(|seen| ticks(&seen.start_ticks)).max().unwrap_or(0);
@@ -416,7 +453,11 @@ fn holders(identity: &TestbedIdentity, before: &BTreeSet<TestbedProcess>) -> Res
         for directory in ["ns", "fd"] {
             let entries = std::fs::read_dir(format!("/proc/{pid}/{directory}"));
             links.extend(
-                entries.into_iter().flatten().flatten().filter_map(|entry| entry.path().read_link().ok()),
+                entries
+                    .into_iter()
+                    .flatten()
+                    .flatten()
+                    .filter_map(|entry| entry.path().read_link().ok()),
             );
         }
         let holds = links.iter().any(|link| {
@@ -433,8 +474,10 @@ fn holders(identity: &TestbedIdentity, before: &BTreeSet<TestbedProcess>) -> Res
 /// Returns the testbed devices that exist in this process's network namespace.
 fn host_devices() -> Result<Vec<String>> {
     let devices = std::fs::read_to_string("/proc/self/net/dev")?;
-    let names =
-        devices.lines().filter_map(|line| line.split_once(':')).map(|(name, _)| name.trim().to_owned());
+    let names = devices
+        .lines()
+        .filter_map(|line| line.split_once(':'))
+        .map(|(name, _)| name.trim().to_owned());
     Ok(names.filter(|name| name == "labrys" || name.starts_with("to-n")).collect())
 }
 

@@ -9,11 +9,13 @@ use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
 use std::time::Duration;
 
-use labrys_harness::under_test::{Cluster, NodeClock, Observation, set_up_and_start, wait_until_recovered};
+use labrys_harness::under_test::{
+    Cluster, NodeClock, Observation, set_up_and_start, wait_until_recovered,
+};
 use labrys_host::{CommandLine, DaemonSpec, Host, NodeCommand, find_libfaketime};
 use labrys_nemesis::{
-    DiskKind, Effect, Fault, FaultReport, NemesisClient, Nodes, Programs, ServeConfig, Timeouts, heal,
-    hold_packets, ignore_terminal_signals, limit_cpu, read_journal, serve,
+    DiskKind, Effect, Fault, FaultReport, NemesisClient, Nodes, Programs, ServeConfig, Timeouts,
+    heal, hold_packets, ignore_terminal_signals, limit_cpu, read_journal, serve,
 };
 use labrys_testbed::disks::Disks;
 use labrys_testbed::namespaces::TestNamespaces;
@@ -41,7 +43,8 @@ pub struct NemesisConfig {
     pub ready_file: PathBuf,
 }
 
-/// A test on three nodes of the store. Afterwards the cluster must recover, with no fault outstanding.
+/// A test on three nodes of the store. Afterwards the cluster must recover, with no fault
+/// outstanding.
 pub type FixtureTest = (&'static str, fn(&Fixture) -> Result);
 
 /// How the fixture's nodes are set up.
@@ -102,8 +105,14 @@ impl Fixture {
         clock: NodeClock,
         disk: Option<(&[String], DiskKind)>,
     ) -> Result<Fixture> {
-        let (db, testbed, disks) =
-            cluster_on(namespaces, &directory.to_string_lossy(), 3, &[], options, (Some(clock), disk))?;
+        let (db, testbed, disks) = cluster_on(
+            namespaces,
+            &directory.to_string_lossy(),
+            3,
+            &[],
+            options,
+            (Some(clock), disk),
+        )?;
         let runtime = runtime()?;
         runtime.block_on(set_up_and_start(&db, TIMEOUT))?;
         let flag = directory.join("flag");
@@ -111,10 +120,15 @@ impl Fixture {
             let words = words.iter().map(|word| (*word).to_owned());
             CommandLine(words.chain([flag.display().to_string()]).collect())
         };
-        let raise = NodeCommand { run: line(&["touch"]), undo: Some(line(&["rm", "-f"])), verify: None };
+        let raise =
+            NodeCommand { run: line(&["touch"]), undo: Some(line(&["rm", "-f"])), verify: None };
         let daemon = |(node, name): (usize, String)| {
             let mut daemon = db.daemon_spec(node);
-            daemon.commands.get_or_insert_default().by_name.insert("raise".to_owned(), raise.clone());
+            daemon
+                .commands
+                .get_or_insert_default()
+                .by_name
+                .insert("raise".to_owned(), raise.clone());
             (name, daemon)
         };
         let serve = ServeConfig {
@@ -129,8 +143,12 @@ impl Fixture {
             },
             timeouts: Timeouts::default(),
         };
-        let config =
-            NemesisConfig { testbed, serve, faults: Vec::new(), ready_file: directory.join("ready") };
+        let config = NemesisConfig {
+            testbed,
+            serve,
+            faults: Vec::new(),
+            ready_file: directory.join("ready"),
+        };
         Ok(Fixture { db, config, runtime, disks, flag, nemesis: RefCell::default() })
     }
 
@@ -162,8 +180,13 @@ impl Fixture {
         Ok(self.runtime.block_on(wait_until_recovered(&self.db, TIMEOUT))?)
     }
 
-    /// Collects the exit statuses of nodes until `enough` returns `true` for them, and checks that every exit was expected.
-    pub fn wait_for_expected_exits(&self, what: &str, enough: impl Fn(&[String]) -> bool) -> Result {
+    /// Collects the exit statuses of nodes until `enough` returns `true` for them, and checks that
+    /// every exit was expected.
+    pub fn wait_for_expected_exits(
+        &self,
+        what: &str,
+        enough: impl Fn(&[String]) -> bool,
+    ) -> Result {
         let mut statuses = Vec::new();
         let mut crashes = Vec::new();
         eventually(what, || {
@@ -185,7 +208,8 @@ impl Fixture {
         Ok(read_journal(&self.config.serve.journal)?.outstanding.len())
     }
 
-    /// Waits for the nemesis to exit, checks that the cluster recovers with no fault outstanding, and unmounts the disks.
+    /// Waits for the nemesis to exit, checks that the cluster recovers with no fault outstanding,
+    /// and unmounts the disks.
     fn close(mut self) -> Result {
         if let Some(mut process) = self.nemesis.take() {
             process.wait()?;
@@ -197,7 +221,8 @@ impl Fixture {
         self.unmount_disks()
     }
 
-    /// Heals from the journal twice. Checks that the first pass undoes `faults` faults, and that the second undoes none.
+    /// Heals from the journal twice. Checks that the first pass undoes `faults` faults, and that
+    /// the second undoes none.
     pub fn heals(&self, faults: usize) -> Result {
         for expected in [faults, 0] {
             let hosts = hosts_from(&self.config.testbed)?;
@@ -207,8 +232,8 @@ impl Fixture {
         Ok(())
     }
 
-    /// Applies `faults` from a separate harness process, and passes their reports to `check`. Then kills that harness,
-    /// and waits for its nemesis to undo them.
+    /// Applies `faults` from a separate harness process, and passes their reports to `check`. Then
+    /// kills that harness, and waits for its nemesis to undo them.
     pub fn kill_harness_after(
         &self,
         faults: Vec<Fault<Nodes>>,
@@ -217,11 +242,14 @@ impl Fixture {
         let config = NemesisConfig { faults, ..self.config.clone() };
         let mut harness = start("harness_that_is_killed", &config, Stdio::piped())?;
         eventually("the faults are applied", || config.ready_file.exists())?;
-        let reports: Vec<FaultReport> = serde_json::from_slice(&std::fs::read(&config.ready_file)?)?;
+        let reports: Vec<FaultReport> =
+            serde_json::from_slice(&std::fs::read(&config.ready_file)?)?;
         check(&reports)?;
         harness.kill()?;
         harness.wait()?;
-        eventually("the nemesis undoes the faults", || self.outstanding().is_ok_and(|count| count == 0))?;
+        eventually("the nemesis undoes the faults", || {
+            self.outstanding().is_ok_and(|count| count == 0)
+        })?;
         self.recovers()
     }
 }

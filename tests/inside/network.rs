@@ -1,4 +1,5 @@
-//! Network faults on real nodes of the reference store: an affected node loses its peers, but clients still reach it.
+//! Network faults on real nodes of the reference store: an affected node loses its peers, but
+//! clients still reach it.
 
 use labrys_host::CLIENTS;
 use labrys_nemesis::{Fault, LinkFault};
@@ -17,8 +18,9 @@ pub const TESTS: &[FixtureTest] = &[
     }),
 ];
 
-/// Applies `fault` to the links of n2, and checks that n2 loses its peers but still answers clients. Then undoes the fault, and checks that
-/// the cluster recovers and that no firewall state is left.
+/// Applies `fault` to the links of n2, and checks that n2 loses its peers but still answers
+/// clients. Then undoes the fault, and checks that the cluster recovers and that no firewall state
+/// is left.
 fn check_fault_on_n2(fixture: &Fixture, fault: LinkFault) -> Result {
     let mut nemesis = fixture.nemesis()?;
     let fault_on_n2 = Fault::Network { target: vec!["n2".to_owned()], fault };
@@ -27,8 +29,11 @@ fn check_fault_on_n2(fixture: &Fixture, fault: LinkFault) -> Result {
     eventually("n2 answers a client, and reports that it has no leader", || {
         fixture.status_of(1).is_ok_and(|status| status.leader.is_none())
     })?;
-    eventually("n1 reports a leader", || fixture.status_of(0).is_ok_and(|status| status.leader.is_some()))?;
-    let recovery = fixture.runtime.block_on(fixture.db.recovery(std::time::Duration::from_secs(2)))?;
+    eventually("n1 reports a leader", || {
+        fixture.status_of(0).is_ok_and(|status| status.leader.is_some())
+    })?;
+    let recovery =
+        fixture.runtime.block_on(fixture.db.recovery(std::time::Duration::from_secs(2)))?;
     same("the cluster recovered during the fault", recovery.is_ok(), false)?;
     let report = nemesis.undo(0)?;
     same("the fault took effect", report.evidence.took_effect, true)?;

@@ -35,7 +35,9 @@ fn descriptor_limit(fixture: &Fixture) -> Result {
     let report = client.apply(0, limit_n2(ResourceFault::Descriptors))?;
     same("the fault took effect", report.evidence.took_effect, true)?;
     let limits = report.evidence.details.iter().find_map(|seen| match seen.effect {
-        Effect::DescriptorsLimited { limit, usual: original_limit, .. } => Some((limit, original_limit)),
+        Effect::DescriptorsLimited { limit, usual: original_limit, .. } => {
+            Some((limit, original_limit))
+        }
         _ => None,
     });
     let (limit, original_limit) = limits.ok_or("no evidence of the limit")?;
@@ -56,7 +58,8 @@ fn descriptor_limit(fixture: &Fixture) -> Result {
     Ok(())
 }
 
-/// Returns the cgroups created for `process`. Other tests create theirs concurrently, for the same PID in other namespaces.
+/// Returns the cgroups created for `process`. Other tests create theirs concurrently, for the same
+/// PID in other namespaces.
 fn cgroups_of(process: ProcessIdentity) -> Result<Vec<PathBuf>> {
     let namespace = namespace_inode(Path::new("/proc/self/ns/pid"))?;
     let name = format!("labrys-inside-n2-{namespace}-{}-{}", process.pid, process.start_ticks);
@@ -68,7 +71,11 @@ fn directories_named(name: &str, below: &Path) -> Vec<PathBuf> {
     for entry in std::fs::read_dir(below).into_iter().flatten().flatten() {
         if entry.file_type().is_ok_and(|kind| kind.is_dir()) {
             let path = entry.path();
-            if path.ends_with(name) { found.push(path) } else { found.extend(directories_named(name, &path)) }
+            if path.ends_with(name) {
+                found.push(path)
+            } else {
+                found.extend(directories_named(name, &path))
+            }
         }
     }
     found
@@ -91,18 +98,25 @@ fn limits_after_harness_kill(fixture: &Fixture) -> Result {
     fixture.kill_harness_after(faults, |_| {
         same("the command ran on n1", fixture.flag.exists(), true)?;
         // If this test looked for the wrong name, it could never find a leftover cgroup.
-        same("cgroups during the fault", cgroups_of(process)?.len(), usize::from(cgroups()? != before.1))?;
+        same(
+            "cgroups during the fault",
+            cgroups_of(process)?.len(),
+            usize::from(cgroups()? != before.1),
+        )?;
         same("n2's resource limits changed", limits()? != before.0, true)
     })?;
     same("limits and cgroups after the undo", (limits()?, cgroups()?), before)?;
     same("leftover cgroups", cgroups_of(process)?, Vec::new())?;
     same("n2's state after the undo", host.process_state(process)?, ProcessState::Running)?;
     same("the flag exists after the undo", fixture.flag.exists(), false)?;
-    let command_files: BTreeMap<String, u64> = std::fs::read_dir(&fixture.config.testbed.nodes[1].directory)?
-        .flatten()
-        .filter_map(|entry| Some((entry.file_name().into_string().ok()?, entry.metadata().ok()?.len())))
-        .filter(|(name, _)| name.starts_with("processor-") && !name.ends_with(".log"))
-        .collect();
+    let command_files: BTreeMap<String, u64> =
+        std::fs::read_dir(&fixture.config.testbed.nodes[1].directory)?
+            .flatten()
+            .filter_map(|entry| {
+                Some((entry.file_name().into_string().ok()?, entry.metadata().ok()?.len()))
+            })
+            .filter(|(name, _)| name.starts_with("processor-") && !name.ends_with(".log"))
+            .collect();
     same("leftover command files", command_files, BTreeMap::new())
 }
 

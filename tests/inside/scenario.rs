@@ -55,7 +55,9 @@ pub fn identities() -> Vec<Identity> {
 /// Returns why `identity` cannot create namespaces on this machine, if it cannot.
 pub fn skip_reason(identity: Identity) -> Option<String> {
     match Scenario::new(identity, "exit", &["0"]).run() {
-        Ok(finished) if finished.stderr.contains("cannot create namespaces") => Some(finished.stderr),
+        Ok(finished) if finished.stderr.contains("cannot create namespaces") => {
+            Some(finished.stderr)
+        }
         // Leave any other failure for the tests to report.
         _ => None,
     }
@@ -101,16 +103,18 @@ fn inside(namespaces: &TestNamespaces, arguments: &[String]) -> ExitCode {
     }
 }
 
-/// A scenario's name, and the function that it runs inside the namespaces. If the function fails, the scenario exits with 1.
+/// A scenario's name, and the function that it runs inside the namespaces. If the function fails,
+/// the scenario exits with 1.
 pub type Body = (&'static str, fn(&TestNamespaces, &[String]) -> Result);
 
-/// Termination signals, which scenarios reset to their defaults. The test runner may have inherited them as ignored,
-/// e.g. as a background job of a shell without job control.
+/// Termination signals, which scenarios reset to their defaults. The test runner may have inherited
+/// them as ignored, e.g. as a background job of a shell without job control.
 const TERMINATION_SIGNALS: [Signal; 3] = [Signal::SIGHUP, Signal::SIGINT, Signal::SIGTERM];
 
 pub struct Scenario {
     command: Command,
-    // The program is executed through this descriptor, because an ordinary user may lack access to the program's directory.
+    // The program is executed through this descriptor, because an ordinary user may lack access to
+    // the program's directory.
     _program: File,
 }
 
@@ -132,13 +136,15 @@ impl Scenario {
         if identity == Identity::OrdinaryUser && geteuid().is_root() {
             command.uid(NOBODY).gid(NOBODY);
         }
-        Scenario { command, _program: program }.with_handler(SigHandler::SigDfl, &TERMINATION_SIGNALS)
+        Scenario { command, _program: program }
+            .with_handler(SigHandler::SigDfl, &TERMINATION_SIGNALS)
     }
 
     /// Sets the disposition of `signals`, which survives exec.
     #[allow(unsafe_code, reason = "pre_exec has no safe form")]
     fn with_handler(mut self, handler: SigHandler, signals: &'static [Signal]) -> Scenario {
-        // SAFETY: `signal` is async-signal-safe, and neither SIG_DFL nor SIG_IGN installs a handler.
+        // SAFETY: `signal` is async-signal-safe, and neither SIG_DFL nor SIG_IGN installs a
+        // handler.
         unsafe {
             self.command.pre_exec(move || {
                 for &number in signals {
@@ -167,11 +173,16 @@ impl Scenario {
     /// Runs the scenario and returns its output. Fails unless it exits with 0.
     pub fn succeed(self) -> Result<String> {
         let finished = self.run()?;
-        if finished.code == Some(0) { Ok(finished.stdout) } else { Err(format!("{finished:#?}").into()) }
+        if finished.code == Some(0) {
+            Ok(finished.stdout)
+        } else {
+            Err(format!("{finished:#?}").into())
+        }
     }
 
     pub fn start(mut self) -> Result<Running> {
-        let child = self.command.spawn().map_err(|error| format!("cannot start the scenario: {error}"))?;
+        let child =
+            self.command.spawn().map_err(|error| format!("cannot start the scenario: {error}"))?;
         Ok(Running::new(child))
     }
 }
@@ -243,7 +254,11 @@ pub fn eventually(what: &str, mut condition: impl FnMut() -> bool) -> Result {
 
 /// Like `assert_eq!`, but returns an error.
 pub fn same<T: PartialEq + fmt::Debug>(what: &str, found: T, wanted: T) -> Result {
-    if found == wanted { Ok(()) } else { Err(format!("{what}: found {found:?}, wanted {wanted:?}").into()) }
+    if found == wanted {
+        Ok(())
+    } else {
+        Err(format!("{what}: found {found:?}, wanted {wanted:?}").into())
+    }
 }
 
 /// Fails unless `text` contains `part`.

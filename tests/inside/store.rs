@@ -15,7 +15,9 @@ use labrys_testbed::disks::Disks;
 use labrys_testbed::namespaces::TestNamespaces;
 use labrys_testbed::{NetnsTestbed, NetnsTestbedConfig, OBSERVER_ADDRESS};
 
-use super::scenario::{Body, Identity, Result, Scenario, contains, eventually, open_directory, same};
+use super::scenario::{
+    Body, Identity, Result, Scenario, contains, eventually, open_directory, same,
+};
 
 pub const TESTS: &[Body] = &[
     ("the_store_comes_up_loses_its_leader_and_recovers", |namespaces, arguments| {
@@ -63,7 +65,8 @@ fn cluster(
     cluster_on(namespaces, directory, count, defects, &[], (None, None)).map(|(db, ..)| db)
 }
 
-/// Builds a cluster of the store. If `disk` gives a program and a kind, the nodes get fault-injecting disks.
+/// Builds a cluster of the store. If `disk` gives a program and a kind, the nodes get
+/// fault-injecting disks.
 pub fn cluster_on(
     namespaces: &TestNamespaces,
     directory: &str,
@@ -154,8 +157,10 @@ async fn leader_lost(db: Arc<Cluster>) -> Result {
     contains(&missing, &db.client_address(first))?;
     let killed = db.node_names()[first].clone();
     let is_another = |name: &String| *name != killed;
-    observe_until(&db, &mut seen, "another leader", |_| db.primaries().first().is_some_and(is_another))
-        .await?;
+    observe_until(&db, &mut seen, "another leader", |_| {
+        db.primaries().first().is_some_and(is_another)
+    })
+    .await?;
     observe_until(&db, &mut seen, "the exit of the killed node", |seen| {
         let exit = |one: &Observation| {
             matches!(one, Observation::Exit { node, status, expected: true, .. }
@@ -170,7 +175,9 @@ async fn leader_lost(db: Arc<Cluster>) -> Result {
     seen.extend(db.final_observations().await?);
     let mut terms: Vec<u64> = seen
         .iter()
-        .filter_map(|one| if let Observation::Leader { term, .. } = one { Some(*term) } else { None })
+        .filter_map(
+            |one| if let Observation::Leader { term, .. } = one { Some(*term) } else { None },
+        )
         .collect();
     let leaderships = terms.len();
     terms.sort_unstable();
@@ -200,7 +207,11 @@ fn same_digests(seen: &[Observation]) -> Result {
     let last = digests.iter().map(|(applied, ..)| *applied).max().ok_or("no digest")?;
     let of_last: Vec<_> = digests.iter().filter(|(applied, ..)| *applied == last).collect();
     same("nodes with a digest at the last index", of_last.len(), 3)?;
-    same("their digests are equal", of_last.iter().all(|(_, _, digest)| *digest == of_last[0].2), true)
+    same(
+        "their digests are equal",
+        of_last.iter().all(|(_, _, digest)| *digest == of_last[0].2),
+        true,
+    )
 }
 
 async fn paused_node(db: Arc<Cluster>) -> Result {
@@ -216,7 +227,8 @@ async fn paused_node(db: Arc<Cluster>) -> Result {
     // Teardown also stops a paused process.
     db.pause(follower).await?;
     db.tear_down(follower).await?;
-    let late = wait_until_ready(&db, Duration::from_millis(50)).await.expect_err("one of three is gone");
+    let late =
+        wait_until_ready(&db, Duration::from_millis(50)).await.expect_err("one of three is gone");
     contains(late, "labrys-store was not ready after")?;
     contains(db.pause(follower).await.expect_err("the daemon has exited"), "no daemon is running")
 }

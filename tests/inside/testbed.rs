@@ -10,10 +10,13 @@ use std::time::{Duration, Instant};
 use labrys_host::{DaemonSpec, Host, HostError, ProcessIdentity, ProcessState, Signal};
 use labrys_testbed::namespaces::TestNamespaces;
 use labrys_testbed::{
-    LocalHost, NetnsTestbed, NetnsTestbedConfig, TestbedIdentity, TestbedNode, hosts_from, lifecycle,
+    LocalHost, NetnsTestbed, NetnsTestbedConfig, TestbedIdentity, TestbedNode, hosts_from,
+    lifecycle,
 };
 
-use super::scenario::{Body, FLAG, Identity, Result, Scenario, contains, eventually, open_directory, same};
+use super::scenario::{
+    Body, FLAG, Identity, Result, Scenario, contains, eventually, open_directory, same,
+};
 
 pub const TESTS: &[Body] = &[
     ("five_nodes_reach_each_other", five_nodes),
@@ -28,7 +31,8 @@ pub const TESTS: &[Body] = &[
     ("a_command_that_times_out_is_killed_with_its_children", endless),
 ];
 
-pub const ROOT_TESTS: &[Body] = &[("urgent_commands_have_priority_but_their_daemons_do_not", urgent)];
+pub const ROOT_TESTS: &[Body] =
+    &[("urgent_commands_have_priority_but_their_daemons_do_not", urgent)];
 
 pub const BODIES: &[Body] = &[("share_as_nemesis", share_as_nemesis)];
 
@@ -82,14 +86,18 @@ fn five_nodes(namespaces: &TestNamespaces, arguments: &[String]) -> Result {
 fn endless(namespaces: &TestNamespaces, arguments: &[String]) -> Result {
     let testbed = build(namespaces, 1, arguments)?;
     let host = local_host(&testbed.config().nodes[0])?;
-    // The shell's child holds the output pipes too, so `run_within` would hang if it killed only the shell.
+    // The shell's child holds the output pipes too, so `run_within` would hang if it killed only
+    // the shell.
     let number = directory_of(arguments)?.join("number");
     let script = format!("sleep 100000 & echo $! > {}; wait", number.display());
-    let error =
-        host.run_within(Duration::from_secs(2), "sh", &["-c", &script]).expect_err("the command times out");
+    let error = host
+        .run_within(Duration::from_secs(2), "sh", &["-c", &script])
+        .expect_err("the command times out");
     contains(error, "it did not exit within 2.0 s; it was killed")?;
     let child = std::fs::read_to_string(&number)?;
-    eventually("the shell's child is gone, too", || !Path::new("/proc").join(child.trim()).exists())?;
+    eventually("the shell's child is gone, too", || {
+        !Path::new("/proc").join(child.trim()).exists()
+    })?;
     same("commands that end", host.run("echo", &["hello"])?.as_str(), "hello\n")
 }
 
@@ -118,7 +126,8 @@ fn cut(namespaces: &TestNamespaces, arguments: &[String]) -> Result {
     let target = SocketAddr::new(first.address(), 7000);
     let _listener = first.in_network(|| TcpListener::bind(target))??;
     let connect = |from: &LocalHost, timeout: u64| {
-        let tried = from.in_network(|| TcpStream::connect_timeout(&target, Duration::from_millis(timeout)));
+        let tried =
+            from.in_network(|| TcpStream::connect_timeout(&target, Duration::from_millis(timeout)));
         tried.map(|connected| connected.map(|_| ()).map_err(|error| error.kind()))
     };
     same("before the cut", connect(second, 5000)?, Ok(()))?;
@@ -142,13 +151,17 @@ fn daemon(namespaces: &TestNamespaces, arguments: &[String]) -> Result {
     let log = directory.join("logs/daemon.log");
     same("before the first start", host.daemon()?, None)?;
 
-    let spec = shell(directory, "echo $GREETING in $PWD; ip -oneline address show dev eth0; exec sleep 1000");
+    let spec = shell(
+        directory,
+        "echo $GREETING in $PWD; ip -oneline address show dev eth0; exec sleep 1000",
+    );
     let first = host.start_daemon(&spec)?;
     same("the current daemon", host.daemon()?, Some(first))?;
     same("state", host.process_state(first)?, ProcessState::Running)?;
     eventually("the daemon's output is in its log", || {
         let written = std::fs::read_to_string(&log).unwrap_or_default();
-        written.contains(&format!("hello in {}", spec.directory.display())) && written.contains("10.0.0.1/24")
+        written.contains(&format!("hello in {}", spec.directory.display()))
+            && written.contains("10.0.0.1/24")
     })?;
     let session = nix::unistd::getsid(Some(nix::unistd::Pid::from_raw(first.pid)))?;
     same("the daemon's session ID", session.as_raw(), first.pid)?;
@@ -172,13 +185,17 @@ fn daemon(namespaces: &TestNamespaces, arguments: &[String]) -> Result {
     same("the new daemon equals the old one", first == second, false)?;
     same("the current daemon", host.daemon()?, Some(second))?;
     // Simulate PID reuse: the same PID with an earlier start time.
-    let earlier = labrys_host::ProcessIdentity { pid: second.pid, start_ticks: second.start_ticks - 1 };
+    let earlier =
+        labrys_host::ProcessIdentity { pid: second.pid, start_ticks: second.start_ticks - 1 };
     same("an earlier process", host.process_state(earlier)?, ProcessState::Gone)?;
     host.signal(earlier, Signal::Kill).expect_err("the PID belongs to another process");
     same("the new daemon's state", host.process_state(second)?, ProcessState::Running)
 }
 
-fn exits(host: &Arc<dyn Host>, config: &NetnsTestbedConfig) -> Vec<(Option<i32>, Option<i32>, bool)> {
+fn exits(
+    host: &Arc<dyn Host>,
+    config: &NetnsTestbedConfig,
+) -> Vec<(Option<i32>, Option<i32>, bool)> {
     let exits = lifecycle::exits(host.as_ref(), &config.nodes[0].directory).unwrap_or_default();
     exits.iter().map(|exit| (exit.exit_code, exit.killed_by, exit.expected)).collect()
 }
@@ -188,9 +205,11 @@ fn unexpected_end(namespaces: &TestNamespaces, arguments: &[String]) -> Result {
     let host = &testbed.hosts()[0];
     let directory = directory_of(arguments)?;
     let mut wanted = Vec::new();
-    for (script, exit_code, killed_by) in
-        [("exit 101", Some(101), None), ("kill -ABRT $$", None, Some(6)), ("kill -KILL $$", None, Some(9))]
-    {
+    for (script, exit_code, killed_by) in [
+        ("exit 101", Some(101), None),
+        ("kill -ABRT $$", None, Some(6)),
+        ("kill -KILL $$", None, Some(9)),
+    ] {
         host.start_daemon(&shell(directory, script))?;
         wanted.push((exit_code, killed_by, false));
         eventually("the exit is recorded", || exits(host, testbed.config()) == wanted)?;
@@ -202,7 +221,10 @@ fn unexpected_end(namespaces: &TestNamespaces, arguments: &[String]) -> Result {
         eventually("the exit is recorded as expected", || exits(host, testbed.config()) == wanted)?;
     }
     let missing = DaemonSpec { program: "/no/such/program".into(), ..shell(directory, "") };
-    contains(host.start_daemon(&missing).expect_err("no program"), "`/no/such/program -c ` failed: No such")
+    contains(
+        host.start_daemon(&missing).expect_err("no program"),
+        "`/no/such/program -c ` failed: No such",
+    )
 }
 
 /// Waits until the file `name` has a pid, and returns that process.
@@ -210,7 +232,8 @@ fn process_in(directory: &Path, name: &str) -> Result<ProcessIdentity> {
     let read = || {
         let pid: i32 = std::fs::read_to_string(directory.join(name)).ok()?.trim().parse().ok()?;
         let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
-        let start_ticks = stat.rsplit_once(')')?.1.split_ascii_whitespace().nth(19)?.parse().ok()?;
+        let start_ticks =
+            stat.rsplit_once(')')?.1.split_ascii_whitespace().nth(19)?.parse().ok()?;
         Some(ProcessIdentity { pid, start_ticks })
     };
     eventually("the pid is written", || read().is_some())?;
@@ -221,14 +244,19 @@ fn detached(namespaces: &TestNamespaces, arguments: &[String]) -> Result {
     let testbed = build(namespaces, 1, arguments)?;
     let host = &testbed.hosts()[0];
     let directory = directory_of(arguments)?;
-    let sleeper = |name: &str| format!("sh -c 'echo $$ > {}/{name}; exec sleep 1000'", directory.display());
-    let detach =
-        |wrapper: &str, name: &str| format!("(setsid {wrapper} {} >/dev/null 2>&1 &)", sleeper(name));
-    // Signals must reach three kinds of detached processes. `forked` has left the daemon's session and cleared its environment.
-    // `container` has its own network namespace. `service` does not descend from the daemon, like a process that a container runtime
-    // starts.
-    let script =
-        format!("{}; {}; exec sleep 1000", detach("env -i", "forked"), detach("unshare -n", "container"));
+    let sleeper =
+        |name: &str| format!("sh -c 'echo $$ > {}/{name}; exec sleep 1000'", directory.display());
+    let detach = |wrapper: &str, name: &str| {
+        format!("(setsid {wrapper} {} >/dev/null 2>&1 &)", sleeper(name))
+    };
+    // Signals must reach three kinds of detached processes. `forked` has left the daemon's session
+    // and cleared its environment. `container` has its own network namespace. `service` does not
+    // descend from the daemon, like a process that a container runtime starts.
+    let script = format!(
+        "{}; {}; exec sleep 1000",
+        detach("env -i", "forked"),
+        detach("unshare -n", "container")
+    );
     let daemon = host.start_daemon(&shell(directory, &script))?;
     host.run("sh", &["-c", &detach("", "service")])?;
     let members = ["forked", "container", "service"].map(|name| process_in(directory, name));
@@ -244,7 +272,9 @@ fn detached(namespaces: &TestNamespaces, arguments: &[String]) -> Result {
         (Signal::Kill, ProcessState::Gone),
     ] {
         host.signal(daemon, signal)?;
-        eventually("all processes get the signal", || members.iter().all(|member| is_in(*member, state)))?;
+        eventually("all processes get the signal", || {
+            members.iter().all(|member| is_in(*member, state))
+        })?;
         same("a command of the harness", host.process_state(command)?, ProcessState::Running)?;
     }
     Ok(())
@@ -260,7 +290,8 @@ fn unknown_listener(namespaces: &TestNamespaces, arguments: &[String]) -> Result
     same("with a listener of another process", host.has_unknown_listener(7000)?, true)
 }
 
-/// Acts as the harness and starts a daemon. A second process acts as the nemesis: it kills that daemon and starts a new one.
+/// Acts as the harness and starts a daemon. A second process acts as the nemesis: it kills that
+/// daemon and starts a new one.
 fn share(namespaces: &TestNamespaces, arguments: &[String]) -> Result {
     let testbed = build(namespaces, 2, arguments)?;
     let host = &testbed.hosts()[0];
@@ -271,7 +302,9 @@ fn share(namespaces: &TestNamespaces, arguments: &[String]) -> Result {
     let as_nemesis = |config: &str| {
         let program = std::fs::File::open("/proc/self/exe")?;
         let mut command = Command::new("/proc/self/fd/0");
-        command.args([FLAG, "share_as_nemesis", &directory.to_string_lossy(), config]).stdin(program);
+        command
+            .args([FLAG, "share_as_nemesis", &directory.to_string_lossy(), config])
+            .stdin(program);
         command.output()
     };
     let output = as_nemesis(&config)?;
@@ -295,7 +328,8 @@ fn share(namespaces: &TestNamespaces, arguments: &[String]) -> Result {
     })?;
 
     let identity = &testbed.config().identity;
-    let later = TestbedIdentity { init_start_ticks: identity.init_start_ticks + 1, ..identity.clone() };
+    let later =
+        TestbedIdentity { init_start_ticks: identity.init_start_ticks + 1, ..identity.clone() };
     let other = NetnsTestbedConfig { identity: later, ..testbed.config().clone() };
     let refused = hosts_from(&other).err().ok_or("hosts of another testbed")?;
     contains(refused, "belongs to a different testbed")
@@ -327,7 +361,9 @@ fn full_disk(namespaces: &TestNamespaces, arguments: &[String]) -> Result {
     let full = std::fs::write(nodes.join("ballast"), vec![0_u8; 1 << 17]).expect_err("64 KiB");
     same("ballast", full.kind(), ErrorKind::StorageFull)?;
     let error = host.start_daemon(&shell(directory, "exec sleep 1000")).expect_err("a full disk");
-    let HostError::File { ref path, ref source, .. } = error else { return Err(format!("{error:?}").into()) };
+    let HostError::File { ref path, ref source, .. } = error else {
+        return Err(format!("{error:?}").into());
+    };
     same("reason", source.kind(), ErrorKind::StorageFull)?;
     same("the path is in n1's directory", path.starts_with(nodes.join("n1")), true)?;
     contains(&error, "No space left on device")?;
@@ -337,10 +373,13 @@ fn full_disk(namespaces: &TestNamespaces, arguments: &[String]) -> Result {
 
 fn node_count(namespaces: &TestNamespaces, arguments: &[String]) -> Result {
     for count in [0, 251] {
-        let refused =
-            NetnsTestbed::build(namespaces, &labrys_testbed::numbered_names(count), directory_of(arguments)?)
-                .err()
-                .ok_or("built")?;
+        let refused = NetnsTestbed::build(
+            namespaces,
+            &labrys_testbed::numbered_names(count),
+            directory_of(arguments)?,
+        )
+        .err()
+        .ok_or("built")?;
         contains(refused, &format!("1 to 250 nodes, not {count}"))?;
     }
     Ok(())

@@ -1,5 +1,5 @@
-//! Fault triggers on real nodes: a period without a leader is detected, and a leader that was briefly unreachable does not count as a
-//! new leader when it returns.
+//! Fault triggers on real nodes: a period without a leader is detected, and a leader that was
+//! briefly unreachable does not count as a new leader when it returns.
 
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -53,16 +53,18 @@ impl Fixture {
 fn no_leader(fixture: &Fixture) -> Result {
     let mut was_seen = false;
     for _ in 0..5 {
-        let before = fixture.eventually_signalled("a leader", |signals| signals.leader.is_some())?;
+        let before =
+            fixture.eventually_signalled("a leader", |signals| signals.leader.is_some())?;
         let leader = fixture.position(&before)?;
         fixture.runtime.block_on(fixture.db.kill(leader))?;
         let is_over = |signals: &ClusterSignals| signals.leader != before.leader;
-        let after =
-            fixture.eventually_signalled("the killed node is no longer reported as the leader", is_over)?;
+        let after = fixture
+            .eventually_signalled("the killed node is no longer reported as the leader", is_over)?;
         was_seen |= after.leader.is_none();
         let next = |signals: &ClusterSignals| signals.newest_term_led > before.newest_term_led;
-        fixture
-            .eventually_signalled("another leader", |signals| next(signals) && signals.leader.is_some())?;
+        fixture.eventually_signalled("another leader", |signals| {
+            next(signals) && signals.leader.is_some()
+        })?;
         fixture.runtime.block_on(fixture.db.start(leader))?;
         fixture.recovers()?;
     }
@@ -95,13 +97,16 @@ impl Waiting {
 
     /// Returns whether the fault would start now.
     fn begins(&mut self, fixture: &Fixture) -> Result<bool> {
-        *self.current_signals.lock().unwrap_or_else(PoisonError::into_inner) = fixture.current_signals()?;
+        *self.current_signals.lock().unwrap_or_else(PoisonError::into_inner) =
+            fixture.current_signals()?;
         self.readings += 1;
         // Triggers are polled every 10 ms.
         let now_ns = self.readings * 10_000_000;
         let threads = Threads::new(1, Seed(1));
         // The generator returns the current time only if the fault's first step is due.
-        Ok(matches!(self.generator.peek(&threads.context(now_ns)), Peek::At(at_ns) if at_ns <= now_ns))
+        Ok(
+            matches!(self.generator.peek(&threads.context(now_ns)), Peek::At(at_ns) if at_ns <= now_ns),
+        )
     }
 }
 
@@ -113,15 +118,24 @@ fn hidden_leader(fixture: &Fixture) -> Result {
     // Hide the leader from the observer only.
     let host = fixture.host(leader)?;
     let observer = OBSERVER_ADDRESS.to_string();
-    let rule = |change: &str| host.run("iptables", &["-w", change, "INPUT", "-s", &observer, "-j", "DROP"]);
+    let rule = |change: &str| {
+        host.run("iptables", &["-w", change, "INPUT", "-s", &observer, "-j", "DROP"])
+    };
     rule("-I")?;
-    fixture
-        .eventually_signalled("the observer cannot reach the leader", |signals| signals.leader.is_none())?;
+    fixture.eventually_signalled("the observer cannot reach the leader", |signals| {
+        signals.leader.is_none()
+    })?;
     let mut armed_during_outage = Waiting::new(fixture)?;
     rule("-D")?;
     let back = fixture
-        .eventually_signalled("the observer reaches the leader again", |signals| signals.leader.is_some())?;
-    same("the same leader", (back.leader, back.newest_term_led), (before.leader, before.newest_term_led))?;
+        .eventually_signalled("the observer reaches the leader again", |signals| {
+            signals.leader.is_some()
+        })?;
+    same(
+        "the same leader",
+        (back.leader, back.newest_term_led),
+        (before.leader, before.newest_term_led),
+    )?;
     same("a trigger armed before the outage fires", armed_before_outage.begins(fixture)?, false)?;
     same("a trigger armed during the outage fires", armed_during_outage.begins(fixture)?, false)?;
 

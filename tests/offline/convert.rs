@@ -4,7 +4,9 @@ use std::fs;
 use std::io::Write;
 use std::path::Path;
 
-use labrys_history::{Event, EventKind, Format, History, Process, ReadOptions, Value, read_history};
+use labrys_history::{
+    Event, EventKind, Format, History, Process, ReadOptions, Value, read_history,
+};
 
 use crate::common::{ENVIRONMENT, Finished, USAGE, finish, labrys, names_in, run};
 
@@ -60,17 +62,21 @@ fn a_round_trip_preserves_the_history_and_losses_are_reported() {
 fn a_converted_history_has_the_same_verdict() {
     let directory = tempfile::tempdir().unwrap();
     let directory = directory.path();
-    let foreign = "{:type :invoke, :f :read, :process 0}{:type :ok, :f :read, :process 0, :value 5}";
+    let foreign =
+        "{:type :invoke, :f :read, :process 0}{:type :ok, :f :read, :process 0, :value 5}";
     let recorded = r#"{"index":0,"time_ns":0,"process":0,"kind":"invoke","f":"read"}
 {"index":1,"time_ns":1,"process":0,"kind":"ok","f":"read","value":5}"#;
     let initial = r#"{"initial_value":0,"history":[{"op":"read","result":0,"start":0,"end":1},{"op":"write","value":0,"start":2,"end":3},{"op":"read","result":0,"start":4,"end":5}]}"#;
-    // Two clients each complete one operation and invoke the next at the same timestamp, which no event order can
-    // express.
-    let touching = "client,op,value,start,end\n0,write,1,0,10\n0,read,1,10,20\n1,write,2,0,10\n1,read,2,10,20\n0,read,1,30,40\n";
+    // Two clients each complete one operation and invoke the next at the same timestamp, which no
+    // event order can express.
+    let touching = "client,op,value,start,end\n0,write,1,0,10\n0,read,1,10,20\n1,write,2,0,10\n\
+        1,read,2,10,20\n0,read,1,30,40\n";
     for (text, code) in [(foreign, 2), (recorded, 2), (initial, 0), (touching, 0)] {
         fs::write(directory.join("a"), text).unwrap();
         let formats = ["jsonl", "edn", "jsonl", "edn", "jsonl"];
-        for (format, [from, to]) in formats.into_iter().zip([["a", "b"], ["b", "a"]].into_iter().cycle()) {
+        for (format, [from, to]) in
+            formats.into_iter().zip([["a", "b"], ["b", "a"]].into_iter().cycle())
+        {
             run(directory, &format!("check {from} --model register")).expect_code(code);
             convert(directory, &format!("{from} {to} --to {format} --force")).expect_code(0);
         }
@@ -85,7 +91,9 @@ fn a_missing_value_is_not_converted_to_nil() {
 {"op":"write","start":4,"end":5}
 {"op":"of-no-model","value":3,"start":8,"end":9}"#;
     fs::write(directory.path().join("a"), records).unwrap();
-    convert(directory.path(), "a b.edn").expect_code(USAGE).expect_words(&["this write has no `value`"]);
+    convert(directory.path(), "a b.edn")
+        .expect_code(USAGE)
+        .expect_words(&["this write has no `value`"]);
 }
 
 #[test]
@@ -93,10 +101,13 @@ fn standard_input_and_output_are_dashes() {
     let directory = tempfile::tempdir().unwrap();
     let (reader, mut writer) = std::io::pipe().unwrap();
     writer
-        .write_all(b"INFO  jepsen.util - 0\t:invoke\t:read\tnil\nINFO  jepsen.util - 0\t:ok\t:read\t3\n")
+        .write_all(
+            b"INFO  jepsen.util - 0\t:invoke\t:read\tnil\nINFO  jepsen.util - 0\t:ok\t:read\t3\n",
+        )
         .unwrap();
     drop(writer);
-    let converted = finish(labrys(directory.path(), "convert - - --to edn").stdin(reader)).expect_code(0);
+    let converted =
+        finish(labrys(directory.path(), "convert - - --to edn").stdin(reader)).expect_code(0);
     let expected = "{:index 0, :type :invoke, :process 0, :f :read, :value nil, :time 0}\n\
                     {:index 1, :type :ok, :process 0, :f :read, :value 3, :time 1}\n";
     assert_eq!(converted.stdout, expected);
@@ -126,12 +137,20 @@ fn each_mistake_is_one_clear_error_with_its_code_and_leaves_nothing_behind() {
     write(directory, "a.jsonl");
     fs::write(directory.join("bad.edn"), "{:process 0, :type :begin}").unwrap();
     for (arguments, code, expected) in [
-        ("bad.edn b.jsonl", USAGE, "bad.edn:1:20: expected :invoke, :ok, :fail or :info, found `:begin`"),
+        (
+            "bad.edn b.jsonl",
+            USAGE,
+            "bad.edn:1:20: expected :invoke, :ok, :fail or :info, found `:begin`",
+        ),
         ("absent.edn b.jsonl", USAGE, "cannot read absent.edn: "),
         ("a.jsonl b.txt", USAGE, "b.txt: the format is missing. Add --to FORMAT: jsonl, edn"),
         ("a.jsonl -", USAGE, "-: the format is missing. Add --to FORMAT"),
         ("a.jsonl b --to jepsen-log", USAGE, "jepsen-log is a read-only format"),
-        ("a.jsonl b --to xml", USAGE, "invalid value 'xml' for '--to <FORMAT>': unknown format `xml`"),
+        (
+            "a.jsonl b --to xml",
+            USAGE,
+            "invalid value 'xml' for '--to <FORMAT>': unknown format `xml`",
+        ),
         ("a.jsonl b.edn --from edn", USAGE, "a.jsonl:1:2: expected a keyword, the name of a field"),
         ("a.jsonl . --to edn", USAGE, ". is a directory. Use a file"),
         ("a.jsonl absent/b.edn", ENVIRONMENT, "writing absent/b.edn: "),
@@ -146,8 +165,7 @@ fn each_mistake_is_one_clear_error_with_its_code_and_leaves_nothing_behind() {
 #[test]
 fn micro_operations_are_keywords_in_edn_as_elle_needs_them() {
     let directory = tempfile::tempdir().unwrap();
-    let event =
-        r#"{"index":0,"time_ns":0,"process":0,"kind":"invoke","f":"txn","value":[["append",1,"r"],["r",1]]}"#;
+    let event = r#"{"index":0,"time_ns":0,"process":0,"kind":"invoke","f":"txn","value":[["append",1,"r"],["r",1]]}"#;
     fs::write(directory.path().join("a.jsonl"), format!("{event}\n")).unwrap();
     let converted = convert(directory.path(), "a.jsonl - --to edn").expect_code(0);
     assert!(converted.stdout.contains(r#":value [[:append 1 "r"] [:r 1]]"#), "{converted:?}");

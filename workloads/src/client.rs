@@ -51,8 +51,9 @@ impl Op {
 
 /// The outcome of an operation, as far as the client knows.
 ///
-/// `Fail` is a promise: the operation has not happened and never will. Where a client cannot promise that, it returns `Info`. A wrong
-/// `Fail` makes a correct system look broken, whereas a needless `Info` only makes the checker's work harder.
+/// `Fail` is a promise: the operation has not happened and never will. Where a client cannot
+/// promise that, it returns `Info`. A wrong `Fail` makes a correct system look broken, whereas a
+/// needless `Info` only makes the checker's work harder.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[allow(missing_docs, reason = "`error` is the reason")]
 pub enum Outcome {
@@ -62,7 +63,8 @@ pub enum Outcome {
     Fail { error: Value },
     /// The outcome is unknown.
     Info { error: Value },
-    /// One of the above, with extra fields for the model and the report, e.g. the version that a write created.
+    /// One of the above, with extra fields for the model and the report, e.g. the version that a
+    /// write created.
     WithFields(Box<Outcome>, Fields),
 }
 
@@ -90,7 +92,8 @@ impl Outcome {
         }
     }
 
-    /// Returns the completion of `invocation`. Its value is the result for `ok`, and the invocation's value otherwise.
+    /// Returns the completion of `invocation`. Its value is the result for `ok`, and the
+    /// invocation's value otherwise.
     pub fn completion(self, invocation: &Event) -> Draft {
         let without_result = |kind, error| {
             Draft::completion(invocation, kind, invocation.value.clone()).with_error(Some(error))
@@ -99,7 +102,9 @@ impl Outcome {
             Outcome::Ok(value) => Draft::completion(invocation, EventKind::Ok, value),
             Outcome::Fail { error } => without_result(EventKind::Fail, error),
             Outcome::Info { error } => without_result(EventKind::Info, error),
-            Outcome::WithFields(outcome, fields) => Draft { fields, ..outcome.completion(invocation) },
+            Outcome::WithFields(outcome, fields) => {
+                Draft { fields, ..outcome.completion(invocation) }
+            }
         }
     }
 }
@@ -128,12 +133,13 @@ pub struct OpenError {
 /// One process's connection to the system. Operations come one at a time.
 #[async_trait]
 pub trait Client: Send {
-    /// Executes `op`. Must return within `timeout`, with `Info` or `Fail` if there is no reply by then. If this method has not returned
-    /// shortly after the timeout, the interpreter records `Info` and drops the client.
+    /// Executes `op`. Must return within `timeout`, with `Info` or `Fail` if there is no reply by
+    /// then. If this method has not returned shortly after the timeout, the interpreter records
+    /// `Info` and drops the client.
     async fn invoke(&mut self, op: &Op, timeout: Duration) -> Outcome;
 
-    /// Returns the node that the last operation was sent to, as a name, a host or `host:port`. `None` means the node that the
-    /// client was opened for. Only reports use this.
+    /// Returns the node that the last operation was sent to, as a name, a host or `host:port`.
+    /// `None` means the node that the client was opened for. Only reports use this.
     fn last_node(&self) -> Option<&str> {
         None
     }
@@ -145,17 +151,18 @@ pub trait Client: Send {
 /// Opens clients.
 #[async_trait]
 pub trait ClientFactory: Send + Sync {
-    /// Opens a client for `process`, bound to the node with index `node`. The client may switch to other nodes if the system's usual
-    /// client library would.
+    /// Opens a client for `process`, bound to the node with index `node`. The client may switch to
+    /// other nodes if the system's usual client library would.
     async fn open(&self, process: u64, node: usize) -> Result<Box<dyn Client>, OpenError>;
 
-    /// Returns whether the clients support the function `f`. Workloads omit optional functions that are unsupported.
+    /// Returns whether the clients support the function `f`. Workloads omit optional functions that
+    /// are unsupported.
     fn offers(&self, _f: &str) -> bool {
         true
     }
 
-    /// Returns how often clients retried a write whose earlier attempt may have taken effect, or `None` if they do not count
-    /// this.
+    /// Returns how often clients retried a write whose earlier attempt may have taken effect, or
+    /// `None` if they do not count this.
     fn retried_writes(&self) -> Option<u64> {
         None
     }

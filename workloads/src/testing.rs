@@ -1,7 +1,8 @@
 //! A simulated interpreter for generators: no threads, no clients, no real time.
 //!
-//! For testing generators and workloads: specify each operation's latency and outcome, and get the resulting history. No system
-//! is simulated here; `labrys-store-simulator` simulates networks, disks and faults.
+//! For testing generators and workloads: specify each operation's latency and outcome, and get the
+//! resulting history. No system is simulated here; `labrys-store-simulator` simulates networks,
+//! disks and faults.
 //!
 //! ```
 //! use labrys_history::Value;
@@ -69,7 +70,8 @@ pub struct Simulated {
 }
 
 impl Simulated {
-    /// Returns the invocations in order. For the nemesis, these are the first of each pair of `info` events.
+    /// Returns the invocations in order. For the nemesis, these are the first of each pair of
+    /// `info` events.
     pub fn invocations(&self) -> impl Iterator<Item = &Event> {
         let mut nemesis_open = false;
         self.events.iter().filter(move |event| match &event.process {

@@ -1,7 +1,8 @@
 //! Builds the documentation as a book in `target/book`, and checks its links.
 //!
-//! Pages link to files all over the repository, by relative paths that work in a clone and on GitHub. So the source of the book is a copy
-//! of the whole repository, in which the same paths work. mdBook renders the pages that `docs/SUMMARY.md` lists, and copies other files.
+//! Pages link to files all over the repository, by relative paths that work in a clone and on
+//! GitHub. So the source of the book is a copy of the whole repository, in which the same paths
+//! work. mdBook renders the pages that `docs/SUMMARY.md` lists, and copies other files.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -18,7 +19,8 @@ const BOOK: &str = "target/book";
 ///
 /// # Errors
 ///
-/// If mdBook fails, a page of `docs/` is not in the book, or a link leads to a file or an anchor that does not exist.
+/// If mdBook fails, a page of `docs/` is not in the book, or a link leads to a file or an anchor
+/// that does not exist.
 pub fn build() -> Result<()> {
     let mut files = Vec::new();
     source_files(Path::new(""), &mut files)?;
@@ -32,7 +34,9 @@ pub fn build() -> Result<()> {
         let page = Path::new(BOOK).join(file).with_extension("html");
         if page.exists() {
             let broken = broken_links(&page)?;
-            problems.extend(broken.iter().map(|link| format!("{}: broken link {link}", file.display())));
+            problems.extend(
+                broken.iter().map(|link| format!("{}: broken link {link}", file.display())),
+            );
         } else if file.starts_with("docs") && !file.ends_with("SUMMARY.md") {
             problems.push(format!("{} is not in docs/SUMMARY.md", file.display()));
         }
@@ -46,7 +50,10 @@ pub fn build() -> Result<()> {
 pub fn source_files(directory: &Path, files: &mut Vec<PathBuf>) -> Result<()> {
     for entry in fs::read_dir(Path::new(".").join(directory))? {
         let (name, kind) = entry.and_then(|entry| Ok((entry.file_name(), entry.file_type()?)))?;
-        if [".git", "target", "node_modules", "labrys-runs", "__pycache__"].iter().any(|made| name == *made) {
+        if [".git", "target", "node_modules", "labrys-runs", "__pycache__"]
+            .iter()
+            .any(|made| name == *made)
+        {
             continue;
         }
         let path = directory.join(name);
@@ -71,11 +78,13 @@ fn copy_sources(files: &[PathBuf]) -> Result<()> {
             .with_context(|| format!("copying {}", file.display()))?;
     }
     // mdBook expects the summary at the top, so its links move up by one directory.
-    let summary = read(Path::new("docs/SUMMARY.md"))?.replace("](", "](docs/").replace("](docs/../", "](");
+    let summary =
+        read(Path::new("docs/SUMMARY.md"))?.replace("](", "](docs/").replace("](docs/../", "](");
     fs::write(source.join("SUMMARY.md"), summary).context("writing the summary")
 }
 
-/// Copies the bug reports in `systems/NAME/reports/` as preformatted text. They are not chapters, but chapters link to them.
+/// Copies the bug reports in `systems/NAME/reports/` as preformatted text. They are not chapters,
+/// but chapters link to them.
 fn copy_bug_reports(files: &[PathBuf]) -> Result<()> {
     for file in files {
         let Some(directory) = file.parent() else { continue };
@@ -90,10 +99,13 @@ fn copy_bug_reports(files: &[PathBuf]) -> Result<()> {
     Ok(())
 }
 
-/// Gives `directory` and each directory below it an `index.html`, so that links to directories work on any web server.
+/// Gives `directory` and each directory below it an `index.html`, so that links to directories work
+/// on any web server.
 fn list_directories(directory: &Path) -> Result<()> {
     let mut items = Vec::new();
-    for entry in fs::read_dir(directory).with_context(|| format!("listing {}", directory.display()))? {
+    for entry in
+        fs::read_dir(directory).with_context(|| format!("listing {}", directory.display()))?
+    {
         let entry = entry?;
         let name = entry.file_name().to_string_lossy().into_owned();
         if entry.file_type()?.is_dir() {
@@ -114,7 +126,8 @@ fn list_directories(directory: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Returns the links and images of an HTML page whose file or anchor does not exist. Links to other sites are not checked.
+/// Returns the links and images of an HTML page whose file or anchor does not exist. Links to other
+/// sites are not checked.
 fn broken_links(page: &Path) -> Result<Vec<String>> {
     let html = read(page)?;
     let mut broken = Vec::new();
@@ -133,7 +146,8 @@ fn broken_links(page: &Path) -> Result<Vec<String>> {
     Ok(broken)
 }
 
-/// Returns the values of the attribute `name` in all tags of `html`. mdBook escapes `<` in text, and puts values in double quotes.
+/// Returns the values of the attribute `name` in all tags of `html`. mdBook escapes `<` in text,
+/// and puts values in double quotes.
 fn attributes<'a>(html: &'a str, name: &str) -> impl Iterator<Item = &'a str> + use<'a> {
     let start = format!(" {name}=\"");
     html.split('<').filter_map(move |rest| {

@@ -1,4 +1,5 @@
-//! `cargo xtask demo`: passes the correct reference store, catches a defect in it, and replays that.
+//! `cargo xtask demo`: passes the correct reference store, catches a defect in it, and replays
+//! that.
 
 use std::fs;
 use std::path::Path;
@@ -8,8 +9,8 @@ use anyhow::{Context, Result, ensure};
 
 use crate::{built, cargo, packages, succeed};
 
-const REAL: &str =
-    "test --swarm false --nemesis partition,pause --nemesis-interval 2s --time-limit 15s --rate 200";
+const REAL: &str = "test --swarm false --nemesis partition,pause --nemesis-interval 2s \
+    --time-limit 15s --rate 200";
 const SIMULATED: &str =
     "sim --swarm false --nodes 3 --nemesis partition=500ms --time-limit 3s --rate 100 --seed 1";
 
@@ -23,7 +24,8 @@ const ENVIRONMENT: i32 = 255;
 pub fn run() -> Result<()> {
     packages::install_for_labrys()?;
     println!("Building Labrys. This takes a few minutes the first time.");
-    // With the features of tokio that the tests have, `cargo test` reuses it and the crates that depend on it.
+    // With the features of tokio that the tests have, `cargo test` reuses it and the crates that
+    // depend on it.
     succeed(&mut cargo(&[
         "build",
         "-p",
@@ -31,22 +33,31 @@ pub fn run() -> Result<()> {
         "--no-default-features",
         "--features=tokio/fs,tokio/test-util",
     ]))?;
-    println!("\n1/3: A correct Raft store under iptables partitions and SIGSTOP pauses. Expected: valid.");
+    println!(
+        "\n1/3: A correct Raft store under iptables partitions and SIGSTOP pauses. Expected: valid."
+    );
     expect(VALID, labrys(&format!("{REAL} --name demo-correct"))?)?;
     println!(
-        "\n2/3: Followers now serve stale reads, in the simulator, where a seed decides everything. Expected: invalid."
+        "\n2/3: Followers now serve stale reads, in the simulator, where a seed decides \
+         everything. Expected: invalid."
     );
     let simulated = labrys(&format!("{SIMULATED} --name demo-buggy {DEFECT}"))?;
     if simulated == ENVIRONMENT {
-        println!("\n3/3: The simulator does not run here, so the same bug on real nodes. Expected: invalid.");
+        println!(
+            "\n3/3: The simulator does not run here, so the same bug on real nodes. Expected: \
+             invalid."
+        );
         expect(INVALID, labrys(&format!("{REAL} --name demo-buggy {DEFECT}"))?)?;
         println!("\nLabrys passed the correct store and caught the bug.");
     } else {
         expect(INVALID, simulated)?;
         replay()?;
-        println!("\nLabrys passed the correct store, caught the bug, and replayed it byte for byte.");
+        println!(
+            "\nLabrys passed the correct store, caught the bug, and replayed it byte for byte."
+        );
     }
-    let report = Path::new("labrys-runs/latest/report").canonicalize().context("finding the report")?;
+    let report =
+        Path::new("labrys-runs/latest/report").canonicalize().context("finding the report")?;
     println!("timeline  {}", report.join("timeline.svg").display());
     println!("program   {}", std::path::absolute(built("debug/labrys"))?.display());
     Ok(())
@@ -64,8 +75,10 @@ fn replay() -> Result<()> {
 /// Runs `labrys`, and returns its exit code.
 fn labrys(args: &str) -> Result<i32> {
     println!("$ labrys {args}");
-    let status =
-        Command::new(built("debug/labrys")).args(args.split(' ')).status().context("starting labrys")?;
+    let status = Command::new(built("debug/labrys"))
+        .args(args.split(' '))
+        .status()
+        .context("starting labrys")?;
     status.code().with_context(|| format!("labrys ended with {status}"))
 }
 

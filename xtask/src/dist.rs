@@ -1,4 +1,5 @@
-//! Builds the files of a release in `target/dist`: the archive, the wheel, the crates, and their checksums.
+//! Builds the files of a release in `target/dist`: the archive, the wheel, the crates, and their
+//! checksums.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -51,14 +52,27 @@ fn build_wheel(out: &Path) -> Result<PathBuf> {
     let environment = built("maturin");
     if !environment.join("bin/maturin").exists() {
         succeed(Command::new("python3").args(["-m", "venv"]).arg(&environment))?;
-        succeed(Command::new(environment.join("bin/pip")).args(["install", "--quiet", "maturin>=1.9.3,<2"]))?;
+        succeed(Command::new(environment.join("bin/pip")).args([
+            "install",
+            "--quiet",
+            "maturin>=1.9.3,<2",
+        ]))?;
     }
-    // With an explicit target, the flag applies to the programs but not to procedural macros, which cannot be static.
+    // With an explicit target, the flag applies to the programs but not to procedural macros, which
+    // cannot be static.
     let target = format!("{ARCHITECTURE}-unknown-linux-gnu");
     let mut maturin = Command::new(environment.join("bin/maturin"));
     crate::forget_this_package(&mut maturin);
     maturin.env("RUSTFLAGS", "-C target-feature=+crt-static");
-    maturin.args(["build", "--release", "--target", &target, "--compatibility", "manylinux2014", "--out"]);
+    maturin.args([
+        "build",
+        "--release",
+        "--target",
+        &target,
+        "--compatibility",
+        "manylinux2014",
+        "--out",
+    ]);
     succeed(maturin.arg(out))?;
     Ok(built(&target).join("release"))
 }
@@ -69,17 +83,22 @@ fn build_archive(programs: &Path, out: &Path) -> Result<()> {
     let labrys = programs.join("labrys");
     for program in PROGRAMS {
         let path = programs.join(program);
-        let headers =
-            Command::new("readelf").arg("--program-headers").arg(&path).output().context("readelf")?;
-        let is_static =
-            headers.status.success() && !String::from_utf8_lossy(&headers.stdout).contains("INTERP");
+        let headers = Command::new("readelf")
+            .arg("--program-headers")
+            .arg(&path)
+            .output()
+            .context("readelf")?;
+        let is_static = headers.status.success()
+            && !String::from_utf8_lossy(&headers.stdout).contains("INTERP");
         ensure!(is_static, "{} is not a static program", path.display());
         succeed(Command::new("install").arg("-D").arg(path).arg(prefix.join("bin").join(program)))?;
     }
     for (shell, file) in COMPLETIONS {
         let path = prefix.join(file);
         fs::create_dir_all(path.parent().expect("it is below the prefix"))?;
-        succeed(Command::new(&labrys).args(["completions", shell]).stdout(fs::File::create(path)?))?;
+        succeed(
+            Command::new(&labrys).args(["completions", shell]).stdout(fs::File::create(path)?),
+        )?;
     }
     succeed(Command::new(&labrys).arg("man").arg(prefix.join("share/man/man1")))?;
     // The documentation links to examples and sources all over the repository.
@@ -90,9 +109,18 @@ fn build_archive(programs: &Path, out: &Path) -> Result<()> {
         fs::create_dir_all(copy.parent().expect("it is below the prefix"))?;
         fs::copy(&file, copy).with_context(|| file.display().to_string())?;
     }
-    let options =
-        ["--create", "--gzip", "--sort=name", "--owner=0", "--group=0", "--numeric-owner", "--file"];
-    succeed(Command::new("tar").args(options).arg(format!("{name}.tar.gz")).arg(&name).current_dir(out))?;
+    let options = [
+        "--create",
+        "--gzip",
+        "--sort=name",
+        "--owner=0",
+        "--group=0",
+        "--numeric-owner",
+        "--file",
+    ];
+    succeed(
+        Command::new("tar").args(options).arg(format!("{name}.tar.gz")).arg(&name).current_dir(out),
+    )?;
     Ok(fs::remove_dir_all(prefix)?)
 }
 

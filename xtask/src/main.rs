@@ -1,6 +1,7 @@
 //! Tasks for developing Labrys: `cargo xtask TASK`.
 //!
-//! This package has few dependencies, so that it builds quickly. Tasks that need the Labrys libraries are in `tools/`.
+//! This package has few dependencies, so that it builds quickly. Tasks that need the Labrys
+//! libraries are in `tools/`.
 
 mod book;
 mod demo;
@@ -15,13 +16,14 @@ use std::process::{Command, ExitCode};
 
 use anyhow::{Context, Result, ensure};
 
-const HELP: &str = "\
-Usage: cargo xtask TASK [ARGS]
+const HELP: &str = "Usage: cargo xtask TASK [ARGS]
 
   demo       Test a correct Raft store and a buggy one under faults, and replay the violation
-  test       Run `cargo test`, then install servers and a browser (uses sudo apt-get) and run the tests that need them
+  test       Run `cargo test`, then install servers and a browser (uses sudo apt-get) and run the \
+    tests that need them
   test NAME  Run those of these tests whose names contain NAME
-  test --all Also run the variations, the benchmarks and the slow tests, and fail if a prerequisite is missing
+  test --all Also run the variations, the benchmarks and the slow tests, and fail if a \
+    prerequisite is missing
   lint       Check the Rust, the JavaScript, the workflows and the book; warnings are errors
   book       Build the documentation in target/book, and check its links
   dist       Build the files of a release in target/dist
@@ -43,8 +45,10 @@ fn main() -> ExitCode {
 }
 
 fn run() -> Result<ExitCode> {
-    let manifest_directory = env::var_os("CARGO_MANIFEST_DIR").context("run this as `cargo xtask`")?;
-    env::set_current_dir(Path::new(&manifest_directory).join("..")).context("entering the workspace")?;
+    let manifest_directory =
+        env::var_os("CARGO_MANIFEST_DIR").context("run this as `cargo xtask`")?;
+    env::set_current_dir(Path::new(&manifest_directory).join(".."))
+        .context("entering the workspace")?;
     let task = env::args().nth(1).unwrap_or_default();
     let args: Vec<String> = env::args().skip(2).collect();
     match task.as_str() {
@@ -52,7 +56,9 @@ fn run() -> Result<ExitCode> {
         "store" => return run_store_simulator(&args),
         "test" => tests::run(&args)?,
         "yardstick" => {
-            return exit_code_of(cargo(&["run", "--quiet", "-p", "labrys-yardstick", "--"]).args(args));
+            return exit_code_of(
+                cargo(&["run", "--quiet", "-p", "labrys-yardstick", "--"]).args(args),
+            );
         }
         "demo" if args.is_empty() => demo::run()?,
         "setup" if args.is_empty() => packages::install_for_tests(false)?,
@@ -86,7 +92,8 @@ fn lint() -> Result<()> {
     succeed(cargo(&["doc", "--workspace", "--no-deps"]).env("RUSTDOCFLAGS", "-D warnings"))
 }
 
-/// Builds `labrys-tools` and the `labrys` binary that it starts, runs the task, and returns its exit code.
+/// Builds `labrys-tools` and the `labrys` binary that it starts, runs the task, and returns its
+/// exit code.
 fn run_tool(task: &str, args: &[String]) -> Result<ExitCode> {
     succeed(&mut cargo(&["build", "--release", "-p", "labrys", "-p", "labrys-tools"]))?;
     exit_code_of(Command::new(built("release/labrys-tools")).arg(task).args(args))
@@ -98,13 +105,17 @@ fn run_store_simulator(args: &[String]) -> Result<ExitCode> {
 }
 
 fn exit_code_of(command: &mut Command) -> Result<ExitCode> {
-    let status = command.status().with_context(|| format!("starting {}", command.get_program().display()))?;
+    let status = command
+        .status()
+        .with_context(|| format!("starting {}", command.get_program().display()))?;
     Ok(ExitCode::from(status.code().and_then(|code| u8::try_from(code).ok()).unwrap_or(255)))
 }
 
 /// Returns the path of a file in Cargo's target directory.
 fn built(file: &str) -> PathBuf {
-    env::var_os("CARGO_TARGET_DIR").map_or_else(|| PathBuf::from("target"), PathBuf::from).join(file)
+    env::var_os("CARGO_TARGET_DIR")
+        .map_or_else(|| PathBuf::from("target"), PathBuf::from)
+        .join(file)
 }
 
 fn cargo(args: &[&str]) -> Command {
@@ -114,14 +125,13 @@ fn cargo(args: &[&str]) -> Command {
     command
 }
 
-/// Removes the variables that Cargo has set to describe the xtask package. The build script of `ring` reruns when they change, so
-/// passing them on would rebuild half of the workspace.
+/// Removes the variables that Cargo has set to describe the xtask package. The build script of
+/// `ring` reruns when they change, so passing them on would rebuild half of the workspace.
 fn forget_this_package(command: &mut Command) {
     for (name, _) in env::vars_os() {
-        if name
-            .to_str()
-            .is_some_and(|name| name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_"))
-        {
+        if name.to_str().is_some_and(|name| {
+            name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_")
+        }) {
             command.env_remove(name);
         }
     }

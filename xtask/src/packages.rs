@@ -50,7 +50,8 @@ const SERVERS_OF_SLOW_TESTS: &[Package] = &[
     ("tarantool", "tarantool"),
 ];
 
-/// Storage engines and an exerciser for the fault-injecting disk, tests for the simulator, and the tools for virtual machines and a bare system.
+/// Storage engines and an exerciser for the fault-injecting disk, tests for the simulator, and the
+/// tools for virtual machines and a bare system.
 const FOR_SLOW_TESTS: &[Package] = &[
     ("liblmdb-dev", "/usr/include/lmdb.h"),
     ("libpython3.11-testsuite", "/usr/lib/python3.11/test/test_socket.py"),
@@ -68,7 +69,8 @@ const FOR_SLOW_TESTS: &[Package] = &[
 ];
 
 /// Toolchains for the SDKs. They are large, so only `--all` installs them.
-const TOOLCHAINS: &[Package] = &[("default-jdk-headless", "javac"), ("golang-go", "go"), ("nodejs", "node")];
+const TOOLCHAINS: &[Package] =
+    &[("default-jdk-headless", "javac"), ("golang-go", "go"), ("nodejs", "node")];
 
 /// Installs what `labrys test` needs.
 pub fn install_for_labrys() -> Result<()> {
@@ -80,29 +82,33 @@ pub fn install_for_lints() -> Result<()> {
     install(&[("npm", "npm")])
 }
 
-/// Installs what the tests need. If a package cannot be installed, this fails when `all` is set. Otherwise it prints a warning, and the
-/// tests that need the package are ignored.
+/// Installs what the tests need. If a package cannot be installed, this fails when `all` is set.
+/// Otherwise it prints a warning, and the tests that need the package are ignored.
 pub fn install_for_tests(all: bool) -> Result<()> {
     install_for_labrys()?;
     let large = if all { [TOOLCHAINS, FOR_SLOW_TESTS].concat() } else { Vec::new() };
     let servers = [SERVERS, if all { SERVERS_OF_SLOW_TESTS } else { &[] }].concat();
     for result in [install(FOR_TESTS), install_servers(&servers), install(&large)] {
         match result {
-            Err(error) if !all => eprintln!("xtask: {error:#}. Tests that need them will be ignored"),
+            Err(error) if !all => {
+                eprintln!("xtask: {error:#}. Tests that need them will be ignored")
+            }
             result => result?,
         }
     }
     Ok(())
 }
 
-/// Installs the missing servers. Under systemd, installing a server also starts it and enables it at boot. The user should decide that,
-/// so outside CI this returns an error on such a machine instead.
+/// Installs the missing servers. Under systemd, installing a server also starts it and enables it
+/// at boot. The user should decide that, so outside CI this returns an error on such a machine
+/// instead.
 fn install_servers(servers: &[Package]) -> Result<()> {
     let missing = missing(servers).join(" ");
     let would_start = Path::new("/run/systemd/system").exists() && env::var_os("CI").is_none();
     ensure!(
         missing.is_empty() || !would_start,
-        "not installing servers, because systemd would start them. To install them anyway: sudo apt-get install {missing}"
+        "not installing servers, because systemd would start them. To install them anyway: sudo \
+         apt-get install {missing}"
     );
     install(servers)
 }
@@ -118,7 +124,9 @@ fn install(packages: &[Package]) -> Result<()> {
     }
     eprintln!("xtask: installing {}", names.join(", "));
     apt_get(&["update", "-qq"])
-        .and_then(|()| apt_get(&[&["install", "-y", "-qq", "--no-install-recommends"], &names[..]].concat()))
+        .and_then(|()| {
+            apt_get(&[&["install", "-y", "-qq", "--no-install-recommends"], &names[..]].concat())
+        })
         .with_context(|| format!("packages are missing (sudo apt-get install {})", names.join(" ")))
 }
 
@@ -129,7 +137,12 @@ fn apt_get(args: &[&str]) -> Result<()> {
         // A password prompt would hang a script.
         command.arg("-n");
     }
-    succeed(command.args(["DEBIAN_FRONTEND=noninteractive", "apt-get"]).args(args).stdout(Stdio::null()))
+    succeed(
+        command
+            .args(["DEBIAN_FRONTEND=noninteractive", "apt-get"])
+            .args(args)
+            .stdout(Stdio::null()),
+    )
 }
 
 fn is_root() -> bool {

@@ -1,4 +1,5 @@
-//! `cargo xtask test`: the tiers of tests that CONTRIBUTING.md describes. `.config/nextest.toml` says how cargo-nextest runs them.
+//! `cargo xtask test`: the tiers of tests that CONTRIBUTING.md describes. `.config/nextest.toml`
+//! says how cargo-nextest runs them.
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
@@ -10,8 +11,8 @@ use serde_json::Value;
 
 use crate::{built, cargo, demo, dist, forget_this_package, packages, succeed, tools};
 
-/// All packages but the benchmarks and the tasks that run them. They must enable the same features as the default members, or the second
-/// tier would build everything again.
+/// All packages but the benchmarks and the tasks that run them. They must enable the same features
+/// as the default members, or the second tier would build everything again.
 const PACKAGES: [&str; 5] = [
     "--workspace",
     "--exclude=xtask",
@@ -33,13 +34,18 @@ const FULL_SIZE: [(&str, &str); 6] = [
 /// Other people's histories, which are not in the repository and cannot be installed.
 const EXTERNAL_CORPUS: &str = "../shared";
 
-/// Runs the first two tiers, or with `--all` all three. Other arguments go to nextest, and select tests.
+/// Runs the first two tiers, or with `--all` all three. Other arguments go to nextest, and select
+/// tests.
 pub fn run(args: &[String]) -> Result<()> {
     let filters: Vec<&String> = args.iter().filter(|arg| *arg != "--all").collect();
     let is_all = filters.len() < args.len();
     if !filters.is_empty() {
         packages::install_for_tests(is_all)?;
-        succeed(nextest(is_all)?.args(["--ignore-default-filter", "--final-status-level=fail"]).args(filters))
+        succeed(
+            nextest(is_all)?
+                .args(["--ignore-default-filter", "--final-status-level=fail"])
+                .args(filters),
+        )
     } else if is_all {
         run_all_tiers()
     } else {
@@ -65,11 +71,13 @@ fn run_all_tiers() -> Result<()> {
     // It is the only build without the default features.
     demo::run()?;
     // The example is outside the workspace, so it also tests the Rust library without its features.
-    let mut example = cargo(&["test", "--locked", "--manifest-path", "sdk/rust/turmoil-example/Cargo.toml"]);
+    let mut example =
+        cargo(&["test", "--locked", "--manifest-path", "sdk/rust/turmoil-example/Cargo.toml"]);
     succeed(example.arg("--target-dir").arg(built("turmoil-example")))
 }
 
-/// Returns the command for the doctests. `--doc` overrides `doctest = false`, which keeps them out of the first tier.
+/// Returns the command for the doctests. `--doc` overrides `doctest = false`, which keeps them out
+/// of the first tier.
 fn doctests() -> Command {
     cargo(&["test", "--doc", "--no-fail-fast", "--quiet"])
 }
@@ -85,7 +93,8 @@ fn nextest(is_all: bool) -> Result<Command> {
     nextest.args(["nextest", "run", "--lib", "--test=*"]);
     if is_all {
         nextest.env("ADYA", tools::adya()?);
-        let profile = if Path::new(EXTERNAL_CORPUS).exists() { "all" } else { "all-without-corpus" };
+        let profile =
+            if Path::new(EXTERNAL_CORPUS).exists() { "all" } else { "all-without-corpus" };
         nextest.args(["--workspace", "--bins", "--cargo-profile=long"]);
         nextest.args(["--profile", profile, "--run-ignored", "all"]).envs(FULL_SIZE);
         nextest.env("PROPTEST_RNG_SEED", UNIX_EPOCH.elapsed()?.as_secs().to_string());
@@ -95,12 +104,17 @@ fn nextest(is_all: bool) -> Result<Command> {
     Ok(nextest)
 }
 
-/// Returns the filterset of everything that `cargo test` leaves out, so that no test can fall between the tiers.
+/// Returns the filterset of everything that `cargo test` leaves out, so that no test can fall
+/// between the tiers.
 fn second_tier_filter() -> Result<String> {
-    let output = cargo(&["metadata", "--no-deps", "--format-version=1"]).stderr(Stdio::inherit()).output()?;
-    let metadata: Value = serde_json::from_slice(&output.stdout).context("reading `cargo metadata`")?;
+    let output = cargo(&["metadata", "--no-deps", "--format-version=1"])
+        .stderr(Stdio::inherit())
+        .output()?;
+    let metadata: Value =
+        serde_json::from_slice(&output.stdout).context("reading `cargo metadata`")?;
     let mut first_tier = Vec::new();
-    let default_members = metadata["workspace_default_members"].as_array().context("no default members")?;
+    let default_members =
+        metadata["workspace_default_members"].as_array().context("no default members")?;
     let packages = metadata["packages"].as_array().context("no packages")?;
     for package in packages.iter().filter(|package| default_members.contains(&package["id"])) {
         let targets = package["targets"].as_array().context("no targets")?;
@@ -113,10 +127,12 @@ fn second_tier_filter() -> Result<String> {
     Ok(format!("not ({})", first_tier.join(" | ")))
 }
 
-/// Returns `PATH`, with the directory of the real Python before that of `python3`. The two differ under a version manager, whose shim is a
-/// shell script that takes several times longer than Python itself to start. Tests start thousands of nodes and clients in Python.
+/// Returns `PATH`, with the directory of the real Python before that of `python3`. The two differ
+/// under a version manager, whose shim is a shell script that takes several times longer than
+/// Python itself to start. Tests start thousands of nodes and clients in Python.
 fn path_with_real_python() -> Option<OsString> {
-    let output = Command::new("python3").args(["-c", "import sys; print(sys.executable)"]).output().ok()?;
+    let output =
+        Command::new("python3").args(["-c", "import sys; print(sys.executable)"]).output().ok()?;
     let real = Path::new(str::from_utf8(&output.stdout).ok()?.trim()).parent()?;
     let mut directories: Vec<PathBuf> = std::env::split_paths(&std::env::var_os("PATH")?).collect();
     let first = directories.iter().position(|directory| directory.join("python3").is_file())?;

@@ -1,4 +1,5 @@
-//! Finds or installs the programs that test, lint and build the documentation, which Debian does not package.
+//! Finds or installs the programs that test, lint and build the documentation, which Debian does
+//! not package.
 
 use std::path::PathBuf;
 use std::process::Command;
@@ -18,7 +19,8 @@ pub fn mdbook() -> Result<Command> {
 
 pub fn nextest() -> Result<Command> {
     tool("cargo-nextest", "cargo-nextest", |prefix| {
-        let mut install = cargo(&["install", "--locked", "--debug", "cargo-nextest@0.9.120", "--root"]);
+        let mut install =
+            cargo(&["install", "--locked", "--debug", "cargo-nextest@0.9.120", "--root"]);
         install.arg(prefix);
         install
     })
@@ -44,8 +46,8 @@ pub fn actionlint() -> Result<Command> {
     })
 }
 
-/// Returns the command for `program`. If it is not in `PATH`, installs it below `target/tools`: conda-forge's build of `package` if
-/// micromamba is there, or else `from_source`.
+/// Returns the command for `program`. If it is not in `PATH`, installs it below `target/tools`:
+/// conda-forge's build of `package` if micromamba is there, or else `from_source`.
 fn tool(program: &str, package: &str, from_source: fn(PathBuf) -> Command) -> Result<Command> {
     if is_installed(program) {
         return Ok(Command::new(program));
@@ -58,13 +60,22 @@ fn tool(program: &str, package: &str, from_source: fn(PathBuf) -> Command) -> Re
             let mut create = Command::new("micromamba");
             succeed(
                 create
-                    .args(["create", "--yes", "--quiet", "--channel", "conda-forge", package, "--prefix"])
+                    .args([
+                        "create",
+                        "--yes",
+                        "--quiet",
+                        "--channel",
+                        "conda-forge",
+                        package,
+                        "--prefix",
+                    ])
                     .arg(&prefix),
             )
         } else {
             succeed(&mut from_source(prefix))
         };
-        installed.with_context(|| format!("{program} is missing. Install it, and put it in PATH"))?;
+        installed
+            .with_context(|| format!("{program} is missing. Install it, and put it in PATH"))?;
     }
     Ok(Command::new(path))
 }

@@ -1,7 +1,8 @@
-//! [`Commands`]: the administrative commands of the system under test, as command lines that the nemesis runs on its nodes.
+//! [`Commands`]: the administrative commands of the system under test, as command lines that the
+//! nemesis runs on its nodes.
 //!
-//! The command lines come from the system's description or the test's configuration, so the nemesis needs no built-in knowledge of any
-//! system.
+//! The command lines come from the system's description or the test's configuration, so the nemesis
+//! needs no built-in knowledge of any system.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -21,13 +22,15 @@ pub struct CommandLine(pub Vec<String>);
 pub struct Verify {
     /// Prints the state.
     pub command: CommandLine,
-    /// JSON Pointer into the output (RFC 6901), e.g. `/nodes/0/answer/term`. Without a pointer, the whole output is the value.
+    /// JSON Pointer into the output (RFC 6901), e.g. `/nodes/0/answer/term`. Without a pointer, the
+    /// whole output is the value.
     pub pointer: Option<String>,
 }
 
 /// A command to the system under test.
 ///
-/// In TOML it is either a table with these fields or just a command line: `flush = ["redis-cli", "bgsave"]`.
+/// In TOML it is either a table with these fields or just a command line:
+/// `flush = ["redis-cli", "bgsave"]`.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
 #[serde(from = "RawCommand")]
 pub struct NodeCommand {
@@ -35,7 +38,8 @@ pub struct NodeCommand {
     pub run: CommandLine,
     /// An idempotent command that reverts `run`. If it is absent, nothing is undone.
     pub undo: Option<CommandLine>,
-    /// Reads the state that the command changes. If it is absent, a successful `run` counts as having taken effect.
+    /// Reads the state that the command changes. If it is absent, a successful `run` counts as
+    /// having taken effect.
     pub verify: Option<Verify>,
 }
 
@@ -53,7 +57,8 @@ enum RawCommand {
         run: CommandLine,
         /// An idempotent command that reverts `run`. If it is absent, nothing is undone.
         undo: Option<CommandLine>,
-        /// Reads the state that the command changes. If it is absent, a successful `run` counts as having taken effect.
+        /// Reads the state that the command changes. If it is absent, a successful `run` counts as
+        /// having taken effect.
         verify: Option<Verify>,
     },
 }
@@ -80,7 +85,8 @@ pub struct Commands {
     pub membership: Option<Box<MembershipCommands>>,
 }
 
-/// Commands that list and change the cluster's members. The placeholders `{id}` and `{member-address}` identify a member.
+/// Commands that list and change the cluster's members. The placeholders `{id}` and
+/// `{member-address}` identify a member.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
 pub struct MembershipCommands {
@@ -100,10 +106,12 @@ pub struct MembershipCommands {
     pub remove: CommandLine,
     /// Makes a member the leader.
     pub transfer: CommandLine,
-    /// Makes several changes through a joint configuration. `{promoted}`, `{removed}` and `{demoted}` stand for comma-separated member
-    /// ids. An argument such as `--remove={removed}` is left out if its list is empty.
+    /// Makes several changes through a joint configuration. `{promoted}`, `{removed}` and
+    /// `{demoted}` stand for comma-separated member ids. An argument such as `--remove={removed}`
+    /// is left out if its list is empty.
     pub joint: CommandLine,
-    /// The program of a daemon that joins, if it is not the node's usual one: e.g. a script that waits until the member has been added.
+    /// The program of a daemon that joins, if it is not the node's usual one: e.g. a script that
+    /// waits until the member has been added.
     pub joiner_program: Option<PathBuf>,
     /// Arguments of a daemon that joins as member `{id}`. Its data directory is emptied first.
     pub joiner_args: Vec<String>,
@@ -125,7 +133,8 @@ impl fmt::Display for Failpoint {
     }
 }
 
-/// Commands that set and clear a node's failpoints. The placeholders are `{failpoint}` and `{action}`.
+/// Commands that set and clear a node's failpoints. The placeholders are `{failpoint}` and
+/// `{action}`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
 pub struct FailpointCommands {
@@ -133,8 +142,9 @@ pub struct FailpointCommands {
     pub set: CommandLine,
     /// Clears a failpoint; must be idempotent.
     pub clear: CommandLine,
-    /// Prints all failpoints as a JSON array: `[{"name":"before-sync","action":"exit","hits":0}]`. `action` is `null` if none
-    /// is set. `hits` is how often the most recently set action has run. It keeps its value when the failpoint is cleared.
+    /// Prints all failpoints as a JSON array: `[{"name":"before-sync","action":"exit","hits":0}]`.
+    /// `action` is `null` if none is set. `hits` is how often the most recently set action has run.
+    /// It keeps its value when the failpoint is cleared.
     pub list: Verify,
     /// The failpoints from which a fault chooses.
     pub places: Vec<String>,
@@ -209,7 +219,8 @@ impl fmt::Display for NodeCommandName {
 impl CommandLine {
     /// Returns the command line with each `{name}` replaced by its value.
     pub fn filled(&self, values: &[(&str, &str)]) -> CommandLine {
-        let value_of = |name: &str| values.iter().find(|(known, _)| *known == name).map(|(_, value)| *value);
+        let value_of =
+            |name: &str| values.iter().find(|(known, _)| *known == name).map(|(_, value)| *value);
         CommandLine(self.0.iter().map(|word| crate::expand(word, &[], value_of)).collect())
     }
 }
@@ -217,7 +228,8 @@ impl CommandLine {
 impl NodeCommand {
     /// Returns the command with each `{name}` replaced by its value in all its command lines.
     pub fn filled(&self, values: &[(&str, &str)]) -> NodeCommand {
-        let verify = |verify: &Verify| Verify { command: verify.command.filled(values), ..verify.clone() };
+        let verify =
+            |verify: &Verify| Verify { command: verify.command.filled(values), ..verify.clone() };
         NodeCommand {
             run: self.run.filled(values),
             undo: self.undo.as_ref().map(|undo| undo.filled(values)),
@@ -241,7 +253,8 @@ mod tests {
 
     #[test]
     fn commands_parse_from_arrays_or_tables_and_expand_node_variables() {
-        let line: NodeCommand = serde_json::from_str(r#"["ask", "{address}:7", "{other}"]"#).unwrap();
+        let line: NodeCommand =
+            serde_json::from_str(r#"["ask", "{address}:7", "{other}"]"#).unwrap();
         let table: NodeCommand =
             serde_json::from_str(r#"{"run": ["ask", "{address}:7", "{other}"]}"#).unwrap();
         assert_eq!(line, table);
@@ -263,7 +276,8 @@ mod tests {
             (Some("/nodes"), "no JSON", None),
             (None, "7\n", Some("7")),
         ] {
-            let verify = Verify { command: CommandLine(Vec::new()), pointer: pointer.map(str::to_owned) };
+            let verify =
+                Verify { command: CommandLine(Vec::new()), pointer: pointer.map(str::to_owned) };
             assert_eq!(verify.find(output).as_deref(), found, "{pointer:?}");
         }
     }

@@ -8,10 +8,12 @@ use crate::commands::Commands;
 use crate::faketime::ClockMechanism;
 use crate::network::SharedNetwork;
 
-/// The file in a node's directory that has the [`ProcessIdentity`](crate::ProcessIdentity) of its most recent daemon, as JSON.
+/// The file in a node's directory that has the [`ProcessIdentity`](crate::ProcessIdentity) of its
+/// most recent daemon, as JSON.
 pub const DAEMON_FILE: &str = "daemon.json";
 
-/// How to start a node's daemon. It is plain data, so that the nemesis can restart what it has killed.
+/// How to start a node's daemon. It is plain data, so that the nemesis can restart what it has
+/// killed.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DaemonSpec {
     /// The program.
@@ -24,14 +26,15 @@ pub struct DaemonSpec {
     pub directory: PathBuf,
     /// The file to which its standard output and error are appended.
     pub log_file: PathBuf,
-    /// Files that the daemon overwrites when it starts, each with an archive. Before a start, their content is moved to the end of the
-    /// archive.
+    /// Files that the daemon overwrites when it starts, each with an archive. Before a start, their
+    /// content is moved to the end of the archive.
     #[serde(default)]
     pub archived_files: Vec<(PathBuf, PathBuf)>,
-    /// The TCP port on which it serves clients, if known. The nemesis uses it to check that a kill or pause reaches the process that serves
-    /// clients.
+    /// The TCP port on which it serves clients, if known. The nemesis uses it to check that a kill
+    /// or pause reaches the process that serves clients.
     pub port: Option<u16>,
-    /// Whether it has a restart policy, so that it may exit while another fault keeps it from working.
+    /// Whether it has a restart policy, so that it may exit while another fault keeps it from
+    /// working.
     #[serde(default)]
     pub may_exit: bool,
     /// How its clock is controlled. Required for clock faults.
@@ -40,7 +43,8 @@ pub struct DaemonSpec {
     pub data_directory: Option<PathBuf>,
     /// Its administrative commands. Required for application and membership faults.
     pub commands: Option<Commands>,
-    /// The command file of the disk mounted over its directory. Required for disk faults and power cuts.
+    /// The command file of the disk mounted over its directory. Required for disk faults and power
+    /// cuts.
     pub disk_file: Option<PathBuf>,
     /// `None` if it has a network namespace to itself, in which every packet is its own.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -48,11 +52,14 @@ pub struct DaemonSpec {
 }
 
 impl DaemonSpec {
-    /// Returns the additional environment variables, including those that control the daemon's clock. If the daemon uses libfaketime, call
+    /// Returns the additional environment variables, including those that control the daemon's
+    /// clock. If the daemon uses libfaketime, call
     /// [`Libfaketime::prepare`](crate::Libfaketime::prepare) before starting it.
     pub fn environment(&self) -> Vec<(String, String)> {
         let mut environment = self.env.clone();
-        let Some(ClockMechanism::Libfaketime(libfaketime)) = &self.clock else { return environment };
+        let Some(ClockMechanism::Libfaketime(libfaketime)) = &self.clock else {
+            return environment;
+        };
         for (name, value) in libfaketime.environment() {
             match environment.iter_mut().find(|(known, _)| *known == name) {
                 Some((_, known)) if name == "LD_PRELOAD" => *known = format!("{value}:{known}"),

@@ -1,6 +1,7 @@
 //! [`Host`]: the operations that faults and node set-up need from a machine. Testbeds implement it.
 //!
-//! Its methods are blocking on purpose: the nemesis is a small separate process that must work even when an async runtime would not.
+//! Its methods are blocking on purpose: the nemesis is a small separate process that must work even
+//! when an async runtime would not.
 
 use std::io;
 use std::net::IpAddr;
@@ -23,7 +24,8 @@ pub const NETWORK_FILES: &str = "/proc/thread-self/net";
 #[derive(Debug, Error)]
 #[allow(missing_docs, reason = "the error messages document the fields")]
 pub enum HostError {
-    /// A command could not be started or failed. `detail` contains its exit status and standard error, and `exit_code` is set if it exited.
+    /// A command could not be started or failed. `detail` contains its exit status and standard
+    /// error, and `exit_code` is set if it exited.
     #[error("{host}: `{command}` failed: {detail}")]
     Command { host: String, command: String, detail: String, exit_code: Option<i32> },
     #[error("{host}: {path}: {source}")]
@@ -40,57 +42,70 @@ pub trait Host: Send + Sync {
     /// Returns the address at which peers and clients reach the node.
     fn address(&self) -> IpAddr;
 
-    /// Returns whether the node runs under the deterministic supervisor, which then controls its links and its clocks.
+    /// Returns whether the node runs under the deterministic supervisor, which then controls its
+    /// links and its clocks.
     fn is_supervised(&self) -> bool {
         false
     }
 
-    /// Runs a command in the node's network namespace and returns its standard output. A nonzero exit status is an error.
+    /// Runs a command in the node's network namespace and returns its standard output. A nonzero
+    /// exit status is an error.
     fn run(&self, program: &str, args: &[&str]) -> Result<String, HostError>;
 
-    /// Like [`Host::run`], with an explicit timeout. A host that does not support timeouts ignores `within`.
-    fn run_within(&self, within: Duration, program: &str, args: &[&str]) -> Result<String, HostError> {
+    /// Like [`Host::run`], with an explicit timeout. A host that does not support timeouts ignores
+    /// `within`.
+    fn run_within(
+        &self,
+        within: Duration,
+        program: &str,
+        args: &[&str],
+    ) -> Result<String, HostError> {
         let _ = within;
         self.run(program, args)
     }
 
-    /// Runs `command` in the node's network namespace, with the files and the environment that it is configured with.
+    /// Runs `command` in the node's network namespace, with the files and the environment that it
+    /// is configured with.
     ///
     /// # Errors
-    /// [`TimedOut`](io::ErrorKind::TimedOut) if it had to be killed after `within`. Any other error means that it has not started, as on
-    /// a host that is not this machine.
+    /// [`TimedOut`](io::ErrorKind::TimedOut) if it had to be killed after `within`. Any other error
+    /// means that it has not started, as on a host that is not this machine.
     fn execute(&self, _command: &mut Command, _within: Duration) -> io::Result<ExitStatus> {
         Err(io::Error::new(io::ErrorKind::Unsupported, "it must run on this machine"))
     }
 
-    /// Starts the daemon, detached from the caller's terminal and signals, and records its identity. Fails if the previous daemon
-    /// is still alive.
+    /// Starts the daemon, detached from the caller's terminal and signals, and records its
+    /// identity. Fails if the previous daemon is still alive.
     fn start_daemon(&self, spec: &DaemonSpec) -> Result<ProcessIdentity, HostError>;
 
-    /// Returns the most recently started daemon, if any. The identity is stored on the host, because both the harness and the nemesis
-    /// start daemons.
+    /// Returns the most recently started daemon, if any. The identity is stored on the host,
+    /// because both the harness and the nemesis start daemons.
     fn daemon(&self) -> Result<Option<ProcessIdentity>, HostError>;
 
     /// Returns the current state of a process.
     fn process_state(&self, process: ProcessIdentity) -> Result<ProcessState, HostError>;
 
-    /// Returns the live processes of the node besides `daemon`, whatever their parent. Labrys's own helpers are not included.
+    /// Returns the live processes of the node besides `daemon`, whatever their parent. Labrys's own
+    /// helpers are not included.
     fn other_processes(&self, _daemon: ProcessIdentity) -> Vec<ProcessIdentity> {
         Vec::new()
     }
 
-    /// Returns whether the node accepts connections on `port` although none of its known processes listens there. In that case the server
-    /// is an unknown process, which the signals of a kill or pause would miss.
+    /// Returns whether the node accepts connections on `port` although none of its known processes
+    /// listens there. In that case the server is an unknown process, which the signals of a kill or
+    /// pause would miss.
     fn has_unknown_listener(&self, _port: u16) -> Result<bool, HostError> {
         Ok(false)
     }
 
-    /// Returns the PIDs of the node's processes and of those that serve `port`, also in a container. Only this machine can tell.
+    /// Returns the PIDs of the node's processes and of those that serve `port`, also in a
+    /// container. Only this machine can tell.
     fn serving_processes(&self, _port: u16) -> Vec<i32> {
         Vec::new()
     }
 
-    /// Until [`Host::release`], stops each daemon that a service manager starts in place of one that the fault has killed.
+    /// Until [`Host::release`], stops each daemon that a service manager starts in place of one
+    /// that the fault has killed.
     fn hold_down(&self, _fault_id: u64) -> Result<(), HostError> {
         Ok(())
     }
@@ -100,11 +115,12 @@ pub trait Host: Send + Sync {
         Ok(())
     }
 
-    /// Sends a signal to the daemon `process` and to the [other processes](Host::other_processes) of the node. Fails if the daemon is gone.
-    /// Never signals a process that has reused its pid.
+    /// Sends a signal to the daemon `process` and to the [other processes](Host::other_processes)
+    /// of the node. Fails if the daemon is gone. Never signals a process that has reused its pid.
     fn signal(&self, process: ProcessIdentity, signal: Signal) -> Result<(), HostError>;
 
-    /// Records that another process is about to signal the daemon, so that the daemon's exit is not reported as unexpected.
+    /// Records that another process is about to signal the daemon, so that the daemon's exit is not
+    /// reported as unexpected.
     fn announce_signal(&self, _process: ProcessIdentity, _signal: Signal) -> Result<(), HostError> {
         Ok(())
     }

@@ -1,7 +1,7 @@
 //! The machine of one node: the [`Host`] trait, and the data that crosses it.
 //!
-//! Testbeds implement [`Host`]. The harness starts nodes through it, and the nemesis injects faults through it, so neither needs to
-//! know where a node runs.
+//! Testbeds implement [`Host`]. The harness starts nodes through it, and the nemesis injects faults
+//! through it, so neither needs to know where a node runs.
 
 mod commands;
 mod daemon;
@@ -12,11 +12,13 @@ mod placeholders;
 mod process;
 
 pub use commands::{
-    CommandLine, Commands, Failpoint, FailpointCommands, MembershipCommands, NodeCommand, NodeCommandName,
-    Verify,
+    CommandLine, Commands, Failpoint, FailpointCommands, MembershipCommands, NodeCommand,
+    NodeCommandName, Verify,
 };
 pub use daemon::{DAEMON_FILE, DaemonSpec};
-pub use faketime::{ClockMechanism, FakeTime, Jump, LIBFAKETIME_FIX, Libfaketime, find_libfaketime, is_go};
+pub use faketime::{
+    ClockMechanism, FakeTime, Jump, LIBFAKETIME_FIX, Libfaketime, find_libfaketime, is_go,
+};
 pub use host::{CLIENTS, Host, HostError, NETWORK_FILES};
 pub use network::{Firewall, SharedNetwork};
 pub use placeholders::{expand, variables_in};

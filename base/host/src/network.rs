@@ -21,7 +21,8 @@ pub enum Firewall {
 pub struct SharedNetwork {
     /// How to filter them.
     pub firewall: Firewall,
-    /// The addresses of the machine, and of the node's container if it has one. Another machine may have some of them too.
+    /// The addresses of the machine, and of the node's container if it has one. Another machine may
+    /// have some of them too.
     pub addresses: BTreeSet<IpAddr>,
     /// The addresses from which the clients may connect.
     pub clients: BTreeSet<IpAddr>,

@@ -1,8 +1,10 @@
-//! Writes into directories that someone else may have prepared, such as a run directory from a CI artifact.
+//! Writes into directories that someone else may have prepared, such as a run directory from a CI
+//! artifact.
 //!
-//! These functions never follow a symbolic link in the last component of a path. The caller must make sure that each of the other
-//! components was either chosen by the user or checked by [`create_dir`]. There is no protection against another process that modifies
-//! the directory at the same time.
+//! These functions never follow a symbolic link in the last component of a path. The caller must
+//! make sure that each of the other components was either chosen by the user or checked by
+//! [`create_dir`]. There is no protection against another process that modifies the directory at
+//! the same time.
 
 use std::fs::{self, Permissions};
 use std::io::{self, ErrorKind, Write as _};
@@ -12,7 +14,8 @@ use std::path::{Path, PathBuf};
 /// Maximum length of a name in bytes. It leaves room for suffixes within Linux's limit of 255.
 const MAX_NAME_BYTES: usize = 200;
 
-/// Checks that `name` is a single path component, so that `directory.join(name)` is a child of `directory`.
+/// Checks that `name` is a single path component, so that `directory.join(name)` is a child of
+/// `directory`.
 ///
 /// # Errors
 /// Returns a message that states the rule.
@@ -22,7 +25,8 @@ pub fn check_name(name: &str) -> Result<(), String> {
         return Ok(());
     }
     Err(format!(
-        "`{}` cannot be the name of a directory. Use 1 to {MAX_NAME_BYTES} bytes without `/` or control characters, other than `.` and `..`",
+        "`{}` cannot be the name of a directory. Use 1 to {MAX_NAME_BYTES} bytes without `/` or \
+         control characters, other than `.` and `..`",
         crate::text::line(name)
     ))
 }
@@ -32,15 +36,18 @@ pub fn check_name(name: &str) -> Result<(), String> {
 /// # Errors
 /// Fails if `path` is a symbolic link, or cannot be created.
 pub fn create_dir(path: &Path) -> io::Result<()> {
-    // Rebuilding the path from its components removes a trailing slash, which would make the kernel follow a link and so hide it.
+    // Rebuilding the path from its components removes a trailing slash, which would make the kernel
+    // follow a link and so hide it.
     if path.components().collect::<PathBuf>().is_symlink() {
-        let message = "refusing to write through a symbolic link. Remove it, or use another directory";
+        let message =
+            "refusing to write through a symbolic link. Remove it, or use another directory";
         return Err(io::Error::other(message));
     }
     fs::create_dir_all(path)
 }
 
-/// Atomically replaces the file at `path`. If `path` is a link, the link is replaced and its target is left alone.
+/// Atomically replaces the file at `path`. If `path` is a link, the link is replaced and its target
+/// is left alone.
 ///
 /// The exception is a device such as `/dev/stdout`, which is written in place.
 ///

@@ -1,16 +1,20 @@
 //! Keeps secrets out of files and logs.
 //!
-//! A secret is a value passed to [`register`], the value of an environment variable `LABRYS_SECRET_*`, or the password of a URL. A value
-//! shorter than six bytes, or of only digits, would match unrelated text: `register` and `reveal` reject it.
-//! Secrets stay in memory unchanged and are removed on output, in one of two ways:
+//! A secret is a value passed to [`register`], the value of an environment variable
+//! `LABRYS_SECRET_*`, or the password of a URL. A value shorter than six bytes, or of only digits,
+//! would match unrelated text: `register` and `reveal` reject it. Secrets stay in memory unchanged
+//! and are removed on output, in one of two ways:
 //!
-//! - Files that Labrys reads back (`test.toml`, the journal) get a placeholder such as `${LABRYS_SECRET_TOKEN}`: see [`conceal`] and
-//!   [`reveal`]. The placeholder names the environment variable that supplies the value to a later process.
+//! - Files that Labrys reads back (`test.toml`, the journal) get a placeholder such as
+//!   `${LABRYS_SECRET_TOKEN}`: see [`conceal`] and [`reveal`]. The placeholder names the
+//!   environment variable that supplies the value to a later process.
 //! - All other output gets asterisks: see [`mask`] and [`mask_files`].
 //!
-//! A URL's password is removed only inside URLs, because it is often a common word, as in `postgres://postgres:postgres@host`.
+//! A URL's password is removed only inside URLs, because it is often a common word, as in
+//! `postgres://postgres:postgres@host`.
 //!
-//! The registry of secrets is global, so that a secret cannot leak because a caller forgot to pass the registry to the code that writes.
+//! The registry of secrets is global, so that a secret cannot leak because a caller forgot to pass
+//! the registry to the code that writes.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -29,8 +33,8 @@ const PREFIX: &str = "LABRYS_SECRET_";
 const URL_PASSWORD: &str = "URL_PASSWORD";
 /// Minimum length of a secret. A shorter one would also match unrelated text.
 const MIN_BYTES: usize = 6;
-/// Maximum length of a secret. The chunks in which files are searched overlap by this much, so that a secret on the boundary between two
-/// chunks is still found.
+/// Maximum length of a secret. The chunks in which files are searched overlap by this much, so that
+/// a secret on the boundary between two chunks is still found.
 const MAX_BYTES: usize = 64 << 10;
 /// Size of the chunks in which files are searched.
 const CHUNK_BYTES: usize = 4 << 20;
@@ -41,17 +45,20 @@ struct Registry(BTreeMap<String, String>);
 
 fn registry() -> MutexGuard<'static, Registry> {
     static REGISTRY: LazyLock<Mutex<Registry>> = LazyLock::new(|| {
-        let variables = std::env::vars_os()
-            .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)));
+        let variables = std::env::vars_os().filter_map(|(name, value)| {
+            Some((name.into_string().ok()?, value.into_string().ok()?))
+        });
         Mutex::new(Registry(variables.filter(|(name, _)| name.starts_with(PREFIX)).collect()))
     });
     REGISTRY.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Marks `value` as secret for the rest of this process. `name` is the option or variable that it came from. An empty value is ignored.
+/// Marks `value` as secret for the rest of this process. `name` is the option or variable that it
+/// came from. An empty value is ignored.
 ///
 /// # Errors
-/// Rejects a value that is likely to match unrelated text, since masking it would corrupt the history.
+/// Rejects a value that is likely to match unrelated text, since masking it would corrupt the
+/// history.
 pub fn register(name: &str, value: &str) -> Result<(), String> {
     if value.is_empty() {
         return Ok(());
@@ -65,7 +72,8 @@ pub fn register(name: &str, value: &str) -> Result<(), String> {
 
 fn not_distinctive(name: &str) -> String {
     format!(
-        "the value of `{name}` cannot be redacted reliably. Use {MIN_BYTES} to {MAX_BYTES} characters, not only digits"
+        "the value of `{name}` cannot be redacted reliably. Use {MIN_BYTES} to {MAX_BYTES} \
+         characters, not only digits"
     )
 }
 
@@ -90,17 +98,21 @@ pub fn conceal(text: &str) -> String {
 /// Replaces each placeholder in `text` with its secret.
 ///
 /// # Errors
-/// Fails if the secret for a placeholder is not known. The message names the environment variable to set.
+/// Fails if the secret for a placeholder is not known. The message names the environment variable
+/// to set.
 pub fn reveal(text: &str) -> Result<String, String> {
     registry().reveal(text)
 }
 
-/// Replaces every string value in `json` with the result of `rewrite`, usually [`conceal`] or [`reveal`].
+/// Replaces every string value in `json` with the result of `rewrite`, usually [`conceal`] or
+/// [`reveal`].
 pub fn rewrite_strings(json: &mut Value, rewrite: &mut impl FnMut(&str) -> String) {
     match json {
         Value::String(text) => *text = rewrite(text),
         Value::Array(items) => items.iter_mut().for_each(|item| rewrite_strings(item, rewrite)),
-        Value::Object(fields) => fields.values_mut().for_each(|field| rewrite_strings(field, rewrite)),
+        Value::Object(fields) => {
+            fields.values_mut().for_each(|field| rewrite_strings(field, rewrite))
+        }
         Value::Null | Value::Bool(_) | Value::Number(_) => {}
     }
 }
@@ -113,7 +125,8 @@ pub fn mask(text: &str) -> String {
     String::from_utf8_lossy(&bytes).into_owned()
 }
 
-/// Applies [`mask`] to each write. It suits a logger, which writes one whole record of text at a time.
+/// Applies [`mask`] to each write. It suits a logger, which writes one whole record of text at a
+/// time.
 #[derive(Debug)]
 pub struct MaskingWriter<W>(pub W);
 
@@ -128,10 +141,11 @@ impl<W: io::Write> io::Write for MaskingWriter<W> {
     }
 }
 
-/// Applies [`mask`] in place to every regular file at or below `path`, except those for which `skip` returns true.
+/// Applies [`mask`] in place to every regular file at or below `path`, except those for which
+/// `skip` returns true.
 ///
-/// Each secret is overwritten with as many asterisks as it has bytes, so the files may be binary, or open for appending. Takes time
-/// linear in the size of the files.
+/// Each secret is overwritten with as many asterisks as it has bytes, so the files may be binary,
+/// or open for appending. Takes time linear in the size of the files.
 ///
 /// # Errors
 /// Returns the first error, with its path, after it has tried all files.
@@ -155,10 +169,13 @@ impl Registry {
     fn insert(&mut self, name: &str, value: &str) {
         let name = name.to_ascii_uppercase().replace(|c: char| !c.is_ascii_alphanumeric(), "_");
         let first = format!("{PREFIX}{name}");
-        // One option can have several secret values, e.g. when a gate runs several campaigns. Later values get the suffixes `_2`, `_3`
-        // and so on.
-        let mut variables = std::iter::once(first.clone()).chain((2..).map(|n| format!("{first}_{n}")));
-        if let Some(free) = variables.find(|variable| self.0.get(variable).is_none_or(|old| old == value)) {
+        // One option can have several secret values, e.g. when a gate runs several campaigns. Later
+        // values get the suffixes `_2`, `_3` and so on.
+        let mut variables =
+            std::iter::once(first.clone()).chain((2..).map(|n| format!("{first}_{n}")));
+        if let Some(free) =
+            variables.find(|variable| self.0.get(variable).is_none_or(|old| old == value))
+        {
             self.0.insert(free, value.to_owned());
         }
     }
@@ -166,7 +183,9 @@ impl Registry {
     /// Returns the variables and values of the secrets that are removed wherever they occur.
     fn literals(&self) -> impl Iterator<Item = (&String, &String)> {
         let is_url_password = |variable: &str| variable[PREFIX.len()..].starts_with(URL_PASSWORD);
-        self.0.iter().filter(move |(variable, value)| !is_url_password(variable) && is_distinctive(value))
+        self.0
+            .iter()
+            .filter(move |(variable, value)| !is_url_password(variable) && is_distinctive(value))
     }
 
     /// Returns whether the value of `variable` is removed from output.
@@ -177,7 +196,8 @@ impl Registry {
 
     fn conceal(&self, text: &str) -> String {
         let literals = self.literals().flat_map(|(variable, value)| {
-            text.match_indices(value.as_str()).map(move |(start, _)| (start..start + value.len(), variable))
+            text.match_indices(value.as_str())
+                .map(move |(start, _)| (start..start + value.len(), variable))
         });
         let passwords = url_passwords(text.as_bytes()).filter_map(|range| {
             let (variable, _) = self.0.iter().find(|(_, value)| **value == text[range.clone()])?;
@@ -203,7 +223,8 @@ impl Registry {
         while let Some(start) = rest.find(&opening)
             && let Some((variable, after)) = rest[start + 2..].split_once('}')
         {
-            let missing = || format!("a secret is missing. Set the environment variable {variable}");
+            let missing =
+                || format!("a secret is missing. Set the environment variable {variable}");
             let value = self.0.get(variable).ok_or_else(missing)?;
             if !value.is_empty() && !self.is_removed(variable) {
                 return Err(not_distinctive(variable));
@@ -221,8 +242,10 @@ impl Registry {
         for (_, value) in self.literals() {
             let quoted = Value::from(value.as_str()).to_string();
             let escaped = &quoted[1..quoted.len() - 1];
-            for form in std::iter::once(escaped).chain((escaped != value).then_some(value.as_str())) {
-                ranges.extend(memmem::find_iter(bytes, form).map(|start| start..start + form.len()));
+            for form in std::iter::once(escaped).chain((escaped != value).then_some(value.as_str()))
+            {
+                ranges
+                    .extend(memmem::find_iter(bytes, form).map(|start| start..start + form.len()));
             }
         }
         ranges
@@ -251,23 +274,28 @@ impl Registry {
 }
 
 fn is_distinctive(value: &str) -> bool {
-    (MIN_BYTES..=MAX_BYTES).contains(&value.len()) && !value.bytes().all(|byte| byte.is_ascii_digit())
+    (MIN_BYTES..=MAX_BYTES).contains(&value.len())
+        && !value.bytes().all(|byte| byte.is_ascii_digit())
 }
 
 fn is_variable(password: &[u8]) -> bool {
     (password.starts_with(b"${") || password.starts_with(b"{")) && password.ends_with(b"}")
 }
 
-/// Returns the positions of the passwords in `scheme://user:password@host` and `scheme://host?password=…`.
+/// Returns the positions of the passwords in `scheme://user:password@host` and
+/// `scheme://host?password=…`.
 fn url_passwords(bytes: &[u8]) -> impl Iterator<Item = Range<usize>> {
     memmem::find_iter(bytes, "://").flat_map(move |separator| {
         let start = separator + 3;
-        // A quote or a backslash ends the URL, so that masking cannot break the JSON or XML around it.
+        // A quote or a backslash ends the URL, so that masking cannot break the JSON or XML around
+        // it.
         let ends_url = |byte: &u8| *byte <= b' ' || b"\"\\<>`".contains(byte);
         let url = &bytes[start..bytes.len().min(start + 2_048)];
         let url = url.split(ends_url).next().unwrap_or_default();
         let found = [password_before_host(url), password_in_query(url)].into_iter().flatten();
-        found.filter(|range| !range.is_empty()).map(move |range| start + range.start..start + range.end)
+        found
+            .filter(|range| !range.is_empty())
+            .map(move |range| start + range.start..start + range.end)
     })
 }
 
@@ -305,19 +333,29 @@ mod tests {
              postgres://postgres:${LABRYS_SECRET_URL_PASSWORD}@db:1/postgres ${HOME}"
         );
         assert_eq!(registry().reveal(&concealed).unwrap(), text);
-        assert!(Registry::default().reveal(&concealed).unwrap_err().ends_with("LABRYS_SECRET_API_TOKEN_2"));
+        assert!(
+            Registry::default()
+                .reveal(&concealed)
+                .unwrap_err()
+                .ends_with("LABRYS_SECRET_API_TOKEN_2")
+        );
     }
 
     #[test]
     fn a_secret_that_could_not_be_masked_is_not_revealed() {
         let registry = Registry([("LABRYS_SECRET_PIN".to_owned(), "1234".to_owned())].into());
-        assert!(registry.reveal("${LABRYS_SECRET_PIN}").unwrap_err().contains("cannot be redacted"));
+        assert!(
+            registry.reveal("${LABRYS_SECRET_PIN}").unwrap_err().contains("cannot be redacted")
+        );
     }
 
     #[test]
     fn only_the_password_of_a_url_is_masked() {
         for (text, masked) in [
-            ("redis://:p@ß@h:1 nats://a:b@h,nats://c:d@h", "redis://:****@h:1 nats://a:*@h,nats://c:*@h"),
+            (
+                "redis://:p@ß@h:1 nats://a:b@h,nats://c:d@h",
+                "redis://:****@h:1 nats://a:*@h,nats://c:*@h",
+            ),
             ("jdbc:mysql://h/db?password=abc&x=1", "jdbc:mysql://h/db?password=***&x=1"),
             ("http://h:80/a@b ssh://me@h:22", "http://h:80/a@b ssh://me@h:22"),
             (r#"["http://h:80","a@b"]"#, r#"["http://h:80","a@b"]"#),

@@ -1,8 +1,9 @@
 //! The seed of a run and its named random streams.
 //!
-//! Every random choice in Labrys derives from one printed `u64`. Each component forks its own stream by name,
-//! so that an extra draw in one component does not change the choices of the others. The generator is ChaCha8, whose output is
-//! specified and therefore stable across machines and versions; `StdRng` and `SmallRng` guarantee neither.
+//! Every random choice in Labrys derives from one printed `u64`. Each component forks its own
+//! stream by name, so that an extra draw in one component does not change the choices of the
+//! others. The generator is ChaCha8, whose output is specified and therefore stable across machines
+//! and versions; `StdRng` and `SmallRng` guarantee neither.
 //!
 //! This crate has no source of entropy. The command line chooses the seed.
 
@@ -17,15 +18,18 @@ use serde::{Deserialize, Serialize};
 pub type Rng = rand_chacha::ChaCha8Rng;
 
 /// A seed, or a sub-seed forked from one.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
+)]
 #[serde(transparent)]
 pub struct Seed(pub u64);
 
 impl Seed {
     /// Returns the sub-seed for the component `name`. Different names give independent sub-seeds.
     ///
-    /// Hashes the name with FNV-1a and mixes it with the seed using the SplitMix64 finalizer (Steele, Lea and
-    /// Flood, "Fast splittable pseudorandom number generators", OOPSLA 2014). O(length of the name).
+    /// Hashes the name with FNV-1a and mixes it with the seed using the SplitMix64 finalizer
+    /// (Steele, Lea and Flood, "Fast splittable pseudorandom number generators", OOPSLA 2014).
+    /// O(length of the name).
     #[must_use]
     pub fn fork(self, name: &str) -> Seed {
         let mut hash = 0xcbf2_9ce4_8422_2325_u64;
@@ -48,7 +52,8 @@ impl Seed {
     }
 }
 
-/// The SplitMix64 finalizer: a bijection in which each input bit flips each output bit with probability 1/2.
+/// The SplitMix64 finalizer: a bijection in which each input bit flips each output bit with
+/// probability 1/2.
 fn mix(mut x: u64) -> u64 {
     x = x.wrapping_add(0x9e37_79b9_7f4a_7c15);
     x = (x ^ (x >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);

@@ -1,11 +1,12 @@
 //! Time and memory limits for a check, with an injected clock.
 //!
-//! Checking linearizability is NP-complete (Gibbons and Korach, "Testing shared memories", SIAM J. Comput. 1997), so
-//! every search needs limits. A search asks the [`Meter`] whether time is left about every thousand steps, and whether memory is left
-//! before it allocates. An exhausted budget gives the verdict *unknown*, never *valid*.
+//! Checking linearizability is NP-complete (Gibbons and Korach, "Testing shared memories", SIAM J.
+//! Comput. 1997), so every search needs limits. A search asks the [`Meter`] whether time is left
+//! about every thousand steps, and whether memory is left before it allocates. An exhausted budget
+//! gives the verdict *unknown*, never *valid*.
 //!
-//! Memory is self-reported, not measured by an allocator: searches count their memo tables, stacks and interned states.
-//! The limit applies to the sum over all partitions searched concurrently.
+//! Memory is self-reported, not measured by an allocator: searches count their memo tables, stacks
+//! and interned states. The limit applies to the sum over all partitions searched concurrently.
 
 use std::fmt;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -41,7 +42,11 @@ impl<'a> Budget<'a> {
 
     /// Sets the time limit, as measured by `clock`.
     #[must_use]
-    pub fn with_time_limit(self, clock: &'a (dyn Fn() -> Duration + Sync), limit: Duration) -> Budget<'a> {
+    pub fn with_time_limit(
+        self,
+        clock: &'a (dyn Fn() -> Duration + Sync),
+        limit: Duration,
+    ) -> Budget<'a> {
         Budget { time: Some((clock, limit)), ..self }
     }
 
@@ -121,7 +126,9 @@ impl<'a> Meter<'a> {
     /// Fails if allocating `more_bytes` would exceed the limit. Reserves nothing.
     pub fn check_memory(&self, more_bytes: usize) -> Result<(), Exhausted> {
         match self.budget.memory_limit_bytes {
-            Some(limit) if self.held_bytes.load(Ordering::Relaxed).saturating_add(more_bytes) > limit => {
+            Some(limit)
+                if self.held_bytes.load(Ordering::Relaxed).saturating_add(more_bytes) > limit =>
+            {
                 Err(Exhausted::Memory(limit))
             }
             _ => Ok(()),
@@ -140,17 +147,19 @@ pub struct Pace<'m> {
 }
 
 impl<'m> Pace<'m> {
-    /// Units of work between two clock reads. One unit takes tens of nanoseconds, about as long as one step of a small model.
+    /// Units of work between two clock reads. One unit takes tens of nanoseconds, about as long as
+    /// one step of a small model.
     const UNITS_PER_CHECK: usize = 1 << 12;
-    /// Maximum steps of a model between two clock reads. A model that suddenly turns slow overruns the limit by this many.
+    /// Maximum steps of a model between two clock reads. A model that suddenly turns slow overruns
+    /// the limit by this many.
     const STEPS_PER_CHECK: u32 = 32;
 
     pub fn new(meter: &'m Meter<'m>) -> Pace<'m> {
         Pace { meter, units_until_check: 0, steps: (1, 0), last_step_check: None }
     }
 
-    /// Reports that a model is about to be called, which may take any time. Checks the time limit before every call while calls are
-    /// slow, and less often while they are fast.
+    /// Reports that a model is about to be called, which may take any time. Checks the time limit
+    /// before every call while calls are slow, and less often while they are fast.
     #[inline]
     pub fn step(&mut self) -> Result<(), Exhausted> {
         let (interval, left) = &mut self.steps;
@@ -167,7 +176,8 @@ impl<'m> Pace<'m> {
         Ok(())
     }
 
-    /// Reports `units` of work, and checks the time limit if enough work has accumulated since the last check.
+    /// Reports `units` of work, and checks the time limit if enough work has accumulated since the
+    /// last check.
     #[inline]
     pub fn work(&mut self, units: usize) -> Result<(), Exhausted> {
         match self.units_until_check.checked_sub(units) {
@@ -188,8 +198,9 @@ impl<'m> Pace<'m> {
     }
 }
 
-/// An adaptive interval between clock reads, which shrinks when steps are slow. A fixed interval is not enough, because the cost of
-/// comparing, hashing and dropping a model's states is not known in advance.
+/// An adaptive interval between clock reads, which shrinks when steps are slow. A fixed interval is
+/// not enough, because the cost of comparing, hashing and dropping a model's states is not known in
+/// advance.
 #[derive(Clone, Copy, Debug)]
 pub struct Pulse {
     steps: u64,
@@ -228,7 +239,8 @@ impl Pulse {
         Ok(self.steps)
     }
 
-    /// Excludes the time until the next check from the measurement, because another search runs meanwhile.
+    /// Excludes the time until the next check from the measurement, because another search runs
+    /// meanwhile.
     pub fn pause(&mut self) {
         self.last_check = None;
     }
@@ -314,7 +326,10 @@ mod tests {
             now_ms.fetch_add(milliseconds, Ordering::Relaxed);
             pulse.check(&meter)
         };
-        assert_eq!([after(0), after(10), after(17), after(100)], [Ok(1024), Ok(1024), Ok(256), Ok(64)]);
+        assert_eq!(
+            [after(0), after(10), after(17), after(100)],
+            [Ok(1024), Ok(1024), Ok(256), Ok(64)]
+        );
         assert_eq!([after(3), after(10), after(1), after(1)], [Ok(128), Ok(128), Ok(256), Ok(512)]);
         assert_eq!(after(1_000), Err(Exhausted::Time(Duration::from_secs(1))));
         pulse.pause();

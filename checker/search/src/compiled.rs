@@ -1,7 +1,8 @@
 //! A model over interned calls and states, for the inner loop of a search.
 //!
-//! Calls are interned during preprocessing, and states when a search first reaches them. Transitions are cached in a table of limited
-//! size. A larger table would not help, because a lookup that misses the CPU cache is no faster than calling the model.
+//! Calls are interned during preprocessing, and states when a search first reaches them.
+//! Transitions are cached in a table of limited size. A larger table would not help, because a
+//! lookup that misses the CPU cache is no faster than calling the model.
 
 use std::hash::BuildHasher;
 
@@ -19,14 +20,17 @@ pub type StateId = u32;
 
 /// Returned by [`Compiled::step`] for an illegal call.
 pub(crate) const REFUSED: StateId = u32::MAX;
-/// Returned by [`Compiled::try_step`] for a call that can never become legal ([`Machine::is_unreachable`]).
+/// Returned by [`Compiled::try_step`] for a call that can never become legal
+/// ([`Machine::is_unreachable`]).
 pub(crate) const UNREACHABLE: StateId = u32::MAX - 1;
 /// A table entry that has not been computed.
 const NOT_CACHED: StateId = u32::MAX - 2;
-/// The search checks its budget every so many steps. This much model work counts as one step, so that calls of the model bring the check
-/// forward: at the default interval, it comes after 64 calls or 2 MiB of states.
+/// The search checks its budget every so many steps. This much model work counts as one step, so
+/// that calls of the model bring the check forward: at the default interval, it comes after 64
+/// calls or 2 MiB of states.
 pub(crate) const WORK_PER_STEP: u64 = 1 << 4;
-/// The work of one call of the model, besides that for the size of its state. The model may be slow.
+/// The work of one call of the model, besides that for the size of its state. The model may be
+/// slow.
 const WORK_PER_CALL: u64 = 1 << 8;
 /// Maximum number of cached transitions, 4 bytes each.
 const TABLE_LIMIT: usize = 1 << 20;
@@ -128,11 +132,13 @@ impl<'m> Compiled<'m> {
     pub fn intern(&mut self, state: State) -> StateId {
         let hash = FxBuildHasher.hash_one(&state);
         let states = &self.states;
-        let is_equal = |&(other, id): &(u64, StateId)| other == hash && states[id as usize] == state;
+        let is_equal =
+            |&(other, id): &(u64, StateId)| other == hash && states[id as usize] == state;
         if let Some(&(_, id)) = self.ids.find(hash, is_equal) {
             return id;
         }
-        let id = StateId::try_from(self.states.len()).expect("fewer than 2^32 states fit in memory");
+        let id =
+            StateId::try_from(self.states.len()).expect("fewer than 2^32 states fit in memory");
         assert!(id < NOT_CACHED, "state IDs overflowed");
         self.heap_bytes += self.model.heap_bytes(&state);
         append(&mut self.states, state);
@@ -159,9 +165,10 @@ impl<'m> Compiled<'m> {
     }
 }
 
-/// If the states total more than this many bytes, they are dropped on a background thread. Freeing millions of small allocations takes
-/// seconds, which would overrun the time limit. Smaller searches are freed at once, so that under a low memory limit no
-/// memory lingers on another thread.
+/// If the states total more than this many bytes, they are dropped on a background thread. Freeing
+/// millions of small allocations takes seconds, which would overrun the time limit. Smaller
+/// searches are freed at once, so that under a low memory limit no memory lingers on another
+/// thread.
 const BACKGROUND_DROP_BYTES: usize = 128 << 20;
 
 impl Drop for Compiled<'_> {

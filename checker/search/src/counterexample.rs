@@ -1,22 +1,27 @@
 //! Finds a small counterexample for any model, with nothing but its `step`.
 //!
-//! That a few operations are not linearizable means little by itself: drop a write, and every read of its value is a violation. The
-//! search of the whole history has found a legal order of everything before the *blocked* operation, and has proved that this operation
-//! has no place in any order. A counterexample is a part of that order, plus the blocked operation, that fails for the same reason:
+//! That a few operations are not linearizable means little by itself: drop a write, and every read
+//! of its value is a violation. The search of the whole history has found a legal order of
+//! everything before the *blocked* operation, and has proved that this operation has no place in
+//! any order. A counterexample is a part of that order, plus the blocked operation, that fails for
+//! the same reason:
 //!
 //! 1. It is not linearizable. This is checked by an exhaustive search with the real model.
-//! 2. It is legal without the blocked operation, so leaving operations out has made no other operation wrong.
-//! 3. It explains the blocked operation's result as the whole order does ([`Missed`]), so it keeps the writes of a stale value. If the whole
-//!    order has no such explanation, both lead to the same state.
+//! 2. It is legal without the blocked operation, so leaving operations out has made no other
+//!    operation wrong.
+//! 3. It explains the blocked operation's result as the whole order does ([`Missed`]), so it keeps
+//!    the writes of a stale value. If the whole order has no such explanation, both lead to the
+//!    same state.
 //! 4. No omitted operation from its time would make it linearizable.
 //!
 //! Where an acknowledged operation can take the place of a crashed one, it does.
 //!
-//! If that takes more than a few operations from the initial state, as for a counter or a bank, the counterexample starts from a state
-//! that the order reaches. If the result has no explanation either, it keeps every change that is concurrent with the blocked operation.
-//! Operations are dropped by delta debugging (Zeller and Hildebrandt, "Simplifying and isolating failure-inducing
-//! input", IEEE Trans. Softw. Eng. 28(2), 2002). The cost is one replay of the order and a bounded number of further steps. The clock is
-//! read before each step.
+//! If that takes more than a few operations from the initial state, as for a counter or a bank, the
+//! counterexample starts from a state that the order reaches. If the result has no explanation
+//! either, it keeps every change that is concurrent with the blocked operation. Operations are
+//! dropped by delta debugging (Zeller and Hildebrandt, "Simplifying and isolating failure-inducing
+//! input", IEEE Trans. Softw. Eng. 28(2), 2002). The cost is one replay of the order and a bounded
+//! number of further steps. The clock is read before each step.
 
 use std::cell::Cell;
 use std::collections::VecDeque;
@@ -28,13 +33,16 @@ use crate::{Call, Interval, Machine, State};
 
 /// Number of operations at the end of the order among which the explanation is sought.
 const WINDOW: usize = 4_096;
-/// Number of changes at the end of the order that are tried as the one that was lost, or as those that lead to its last state.
+/// Number of changes at the end of the order that are tried as the one that was lost, or as those
+/// that lead to its last state.
 const RECENT: usize = 64;
-/// Maximum number of operations that lead from the start to the state that explains the blocked operation.
+/// Maximum number of operations that lead from the start to the state that explains the blocked
+/// operation.
 const SOURCES_LIMIT: usize = 8;
 /// Maximum number of concurrent operations that are kept.
 const CONCURRENT_LIMIT: usize = 11;
-/// The successive guesses have this many neighbours on each side of the missed operation, and before the blocked one.
+/// The successive guesses have this many neighbours on each side of the missed operation, and
+/// before the blocked one.
 const NEIGHBOURS: [usize; 7] = [0, 1, 2, 4, 8, 16, 32];
 /// Maximum number of times that an omitted operation is taken back in.
 const REPAIRS_LIMIT: usize = 4;
@@ -42,7 +50,8 @@ const REPAIRS_LIMIT: usize = 4;
 const ATTEMPT_STEPS: u64 = 200_000;
 const SEARCH_STEPS: u64 = 20_000;
 
-/// A partition that is not linearizable. Operations are identified by their position in `intervals`.
+/// A partition that is not linearizable. Operations are identified by their position in
+/// `intervals`.
 #[derive(Clone, Copy)]
 pub struct Violation<'v> {
     /// The model.
@@ -55,7 +64,8 @@ pub struct Violation<'v> {
     pub blocked: u32,
 }
 
-/// A few operations that are not linearizable. Those that complete after the blocked operation count as crashed.
+/// A few operations that are not linearizable. Those that complete after the blocked operation
+/// count as crashed.
 #[derive(Clone, Debug)]
 pub struct Counterexample {
     /// The state to start from, unless that is the initial state.
@@ -69,7 +79,8 @@ pub struct Counterexample {
 pub struct Missed {
     /// Its index in the order.
     pub rank: usize,
-    /// Whether the call fits the order without only this change. Otherwise it fits the order up to this change.
+    /// Whether the call fits the order without only this change. Otherwise it fits the order up to
+    /// this change.
     pub is_lost: bool,
     /// The state in which the call is legal.
     pub state: State,
@@ -79,12 +90,18 @@ pub struct Missed {
 ///
 /// # Errors
 /// Fails if the budget runs out first.
-pub fn find(violation: Violation<'_>, meter: &Meter<'_>) -> Result<Option<Counterexample>, Exhausted> {
+pub fn find(
+    violation: Violation<'_>,
+    meter: &Meter<'_>,
+) -> Result<Option<Counterexample>, Exhausted> {
     let Violation { machine, intervals, order, blocked } = violation;
     let model = Stepper::new(machine, meter);
-    let calls: Vec<Call> = order.iter().map(|&position| intervals[position as usize].call).collect();
+    let calls: Vec<Call> =
+        order.iter().map(|&position| intervals[position as usize].call).collect();
     let mut account = Account::open(meter);
-    let Some(trace) = Trace::of(&model, machine.init(), &calls, &mut account)? else { return Ok(None) };
+    let Some(trace) = Trace::of(&model, machine.init(), &calls, &mut account)? else {
+        return Ok(None);
+    };
     let call = intervals[blocked as usize].call;
     let missed = trace.missed(&model, call)?;
     let pinned: Vec<usize> =
@@ -110,7 +127,8 @@ pub fn find(violation: Violation<'_>, meter: &Meter<'_>) -> Result<Option<Counte
     Ok(None)
 }
 
-/// Returns the change of `order` that `call` seems to have missed, if there is one and `order` is legal from `start`.
+/// Returns the change of `order` that `call` seems to have missed, if there is one and `order` is
+/// legal from `start`.
 ///
 /// # Errors
 /// Fails if the budget runs out.
@@ -122,11 +140,14 @@ pub fn missed(
     meter: &Meter<'_>,
 ) -> Result<Option<Missed>, Exhausted> {
     let model = Stepper::new(machine, meter);
-    let Some(trace) = Trace::of(&model, start, order, &mut Account::open(meter))? else { return Ok(None) };
+    let Some(trace) = Trace::of(&model, start, order, &mut Account::open(meter))? else {
+        return Ok(None);
+    };
     trace.missed(&model, call)
 }
 
-/// If a short exhaustive search shows that `intervals` are not linearizable, returns for each whether it was ever legal.
+/// If a short exhaustive search shows that `intervals` are not linearizable, returns for each
+/// whether it was ever legal.
 ///
 /// # Errors
 /// Fails if the budget runs out.
@@ -165,7 +186,8 @@ impl<'s> Stepper<'s> {
         self.steps_left.set(self.steps_left.get().checked_sub(1).ok_or(Exhausted::Steps)?);
         self.meter.check_time()?;
         let next = self.machine.step(state, &call);
-        // A model that was interrupted by the time limit refuses the step, which must not be taken for its answer.
+        // A model that was interrupted by the time limit refuses the step, which must not be taken
+        // for its answer.
         if next.is_none() {
             self.meter.check_time()?;
         }
@@ -173,14 +195,19 @@ impl<'s> Stepper<'s> {
     }
 
     /// Applies those `calls` that are legal in turn.
-    fn apply(&self, mut state: State, calls: impl Iterator<Item = Call>) -> Result<State, Exhausted> {
+    fn apply(
+        &self,
+        mut state: State,
+        calls: impl Iterator<Item = Call>,
+    ) -> Result<State, Exhausted> {
         for call in calls {
             state = self.step(&state, call)?.unwrap_or(state);
         }
         Ok(state)
     }
 
-    /// Tries all orders of a few operations. Unlike the main search, this needs no preparation and can start in any state.
+    /// Tries all orders of a few operations. Unlike the main search, this needs no preparation and
+    /// can start in any state.
     fn search(&self, start: &State, intervals: &[Interval<Call>]) -> Result<Searched, Exhausted> {
         if intervals.len() > u128::BITS as usize {
             return Ok(Searched::Undecided);
@@ -191,14 +218,16 @@ impl<'s> Stepper<'s> {
         let mut were_legal = 0;
         while let Some((done, state)) = stack.pop() {
             let waiting = || intervals.iter().enumerate().filter(|(at, _)| done >> at & 1 == 0);
-            let Some(deadline) = waiting().filter_map(|(_, interval)| Some(interval.completed?.at)).min()
+            let Some(deadline) =
+                waiting().filter_map(|(_, interval)| Some(interval.completed?.at)).min()
             else {
                 return Ok(Searched::Linearizable);
             };
             if steps_before - self.steps_left.get() > SEARCH_STEPS {
                 return Ok(Searched::Undecided);
             }
-            for (at, interval) in waiting().filter(|(_, interval)| interval.invoked_at <= deadline) {
+            for (at, interval) in waiting().filter(|(_, interval)| interval.invoked_at <= deadline)
+            {
                 let Some(next) = self.step(&state, interval.call)? else { continue };
                 were_legal |= 1 << at;
                 if seen.insert((done | 1 << at, next.clone())) {
@@ -227,7 +256,8 @@ impl<'t> Trace<'t> {
         calls: &'t [Call],
         account: &mut Account<'_>,
     ) -> Result<Option<Trace<'t>>, Exhausted> {
-        let mut trace = Trace { calls, first: 0, states: VecDeque::from([initial.clone()]), initial };
+        let mut trace =
+            Trace { calls, first: 0, states: VecDeque::from([initial.clone()]), initial };
         let mut bytes = model.machine.heap_bytes(&trace.initial);
         for (rank, &call) in calls.iter().enumerate() {
             let Some(next) = model.step(trace.before(rank), call)? else { return Ok(None) };
@@ -249,12 +279,14 @@ impl<'t> Trace<'t> {
         if rank == 0 { &self.initial } else { &self.states[rank - self.first] }
     }
 
-    /// Returns the ranks in `from..to` of the operations that changed the state, as far as the trace reaches back.
+    /// Returns the ranks in `from..to` of the operations that changed the state, as far as the
+    /// trace reaches back.
     fn changes(&self, from: usize, to: usize) -> impl DoubleEndedIterator<Item = usize> {
         (from.max(self.first)..to).filter(|&rank| self.before(rank) != self.before(rank + 1))
     }
 
-    /// Returns the last change before which `call` was legal, or else the last one without which it would be legal at the end.
+    /// Returns the last change before which `call` was legal, or else the last one without which it
+    /// would be legal at the end.
     fn missed(&self, model: &Stepper<'_>, call: Call) -> Result<Option<Missed>, Exhausted> {
         let changes = || self.changes(0, self.calls.len()).rev();
         for rank in changes().chain((self.first > 0).then_some(0)) {
@@ -273,8 +305,14 @@ impl<'t> Trace<'t> {
         Ok(None)
     }
 
-    /// Returns the rank at which the explanation of `call` begins: for a stale result, that of the change that made it legal.
-    fn source(&self, model: &Stepper<'_>, call: Call, missed: Option<&Missed>) -> Result<usize, Exhausted> {
+    /// Returns the rank at which the explanation of `call` begins: for a stale result, that of the
+    /// change that made it legal.
+    fn source(
+        &self,
+        model: &Stepper<'_>,
+        call: Call,
+        missed: Option<&Missed>,
+    ) -> Result<usize, Exhausted> {
         let Some(missed) = missed else { return Ok(self.calls.len()) };
         if !missed.is_lost {
             for rank in self.changes(0, missed.rank).rev() {
@@ -287,7 +325,8 @@ impl<'t> Trace<'t> {
     }
 }
 
-/// The search for a counterexample that starts in the state before the rank `start`. Lists of ranks are ascending.
+/// The search for a counterexample that starts in the state before the rank `start`. Lists of ranks
+/// are ascending.
 #[derive(Clone)]
 struct Attempt<'a> {
     violation: Violation<'a>,
@@ -302,14 +341,16 @@ struct Attempt<'a> {
 }
 
 impl Attempt<'_> {
-    /// Starts before the operations that are concurrent with the blocked one, and pins the changes among them. A correct result might
-    /// reflect any of these, so without them it would look wrong too. Returns `None` if there are too many.
+    /// Starts before the operations that are concurrent with the blocked one, and pins the changes
+    /// among them. A correct result might reflect any of these, so without them it would look wrong
+    /// too. Returns `None` if there are too many.
     fn with_concurrent(mut self) -> Option<Self> {
         let Violation { machine, intervals, order, blocked } = self.violation;
         let blocked_interval = &intervals[blocked as usize];
         let overlaps = |interval: &Interval<Call>| {
             interval.completed.is_some_and(|completed| completed.at >= blocked_interval.invoked_at)
-                && Some(interval.invoked_at) <= blocked_interval.completed.map(|completed| completed.at)
+                && Some(interval.invoked_at)
+                    <= blocked_interval.completed.map(|completed| completed.at)
         };
         let changes: Vec<usize> = self.trace.changes(0, order.len()).collect();
         let first = changes.iter().position(|&rank| overlaps(&intervals[order[rank] as usize]));
@@ -330,7 +371,9 @@ impl Attempt<'_> {
         let required = self.pinned.clone();
         for _ in 0..=REPAIRS_LIMIT {
             let Some(guess) = self.guess(&sources)? else { return Ok(None) };
-            let Some(kept) = shrink(guess, usize::MAX, |ranks| self.refuted(ranks))? else { return Ok(None) };
+            let Some(kept) = shrink(guess, usize::MAX, |ranks| self.refuted(ranks))? else {
+                return Ok(None);
+            };
             let Some(repair) = self.repair(&kept)? else {
                 let kept = self.with_fewer_crashed(kept, &required);
                 let start = (self.start > 0).then(|| self.trace.before(self.start).clone());
@@ -344,7 +387,8 @@ impl Attempt<'_> {
         Ok(None)
     }
 
-    /// Replaces the crashed operations of the counterexample `kept` that are not `required`, for as long as the budget lasts.
+    /// Replaces the crashed operations of the counterexample `kept` that are not `required`, for as
+    /// long as the budget lasts.
     fn with_fewer_crashed(&self, mut kept: Vec<usize>, required: &[usize]) -> Vec<usize> {
         for rank in kept.clone().into_iter().rev() {
             if self.has_crashed(rank) && kept.contains(&rank) && !required.contains(&rank) {
@@ -358,12 +402,15 @@ impl Attempt<'_> {
         kept
     }
 
-    /// Returns a counterexample like `kept`, with an acknowledged operation in place of `crashed`. The guesses overlook one that changed
-    /// nothing in the order, because the crashed one had already had the same effect.
+    /// Returns a counterexample like `kept`, with an acknowledged operation in place of `crashed`.
+    /// The guesses overlook one that changed nothing in the order, because the crashed one had
+    /// already had the same effect.
     fn replacing(&self, crashed: usize, kept: &[usize]) -> Result<Option<Vec<usize>>, Exhausted> {
         let Violation { machine, order, .. } = self.violation;
         let is_candidate = |rank: &usize| {
-            !self.has_crashed(*rank) && !kept.contains(rank) && !machine.is_pure(&self.trace.calls[*rank])
+            !self.has_crashed(*rank)
+                && !kept.contains(rank)
+                && !machine.is_pure(&self.trace.calls[*rank])
         };
         // The likeliest source of a result is the last one before it.
         let next = kept.iter().copied().find(|&rank| rank > crashed).unwrap_or(order.len());
@@ -386,7 +433,8 @@ impl Attempt<'_> {
         self.violation.intervals[self.violation.order[rank] as usize].completed.is_none()
     }
 
-    /// Returns the few changes that explain the blocked operation's result, or `None` if that takes too many.
+    /// Returns the few changes that explain the blocked operation's result, or `None` if that takes
+    /// too many.
     fn sources(&self) -> Result<Option<Vec<usize>>, Exhausted> {
         let stale = self.missed.filter(|missed| !missed.is_lost);
         let end = stale.map_or(self.trace.calls.len(), |missed| missed.rank);
@@ -394,7 +442,9 @@ impl Attempt<'_> {
         let mut length = 0;
         loop {
             if let Some(ranks) = self.explaining(&changes[changes.len() - length..])? {
-                return shrink(ranks, SOURCES_LIMIT + self.pinned.len(), |ranks| self.explaining(ranks));
+                return shrink(ranks, SOURCES_LIMIT + self.pinned.len(), |ranks| {
+                    self.explaining(ranks)
+                });
             }
             // Merely reaching the same state is not worth a long search.
             if length == changes.len() || (self.missed.is_none() && length >= RECENT) {
@@ -404,21 +454,27 @@ impl Attempt<'_> {
         }
     }
 
-    /// Adds ever more operations around the missed one and before the blocked one, until the result is not linearizable.
+    /// Adds ever more operations around the missed one and before the blocked one, until the result
+    /// is not linearizable.
     fn guess(&self, sources: &[usize]) -> Result<Option<Vec<usize>>, Exhausted> {
         let end = self.trace.calls.len();
         let focus = self.missed.map_or(end, |missed| missed.rank);
         for neighbours in NEIGHBOURS {
             let around = focus.saturating_sub(neighbours)..end.min(focus + neighbours + 1);
-            let near = around.chain(end.saturating_sub(neighbours)..end).filter(|&rank| rank >= self.start);
-            if let Some(ranks) = self.refuted(&near.chain(sources.iter().copied()).collect::<Vec<_>>())? {
+            let near = around
+                .chain(end.saturating_sub(neighbours)..end)
+                .filter(|&rank| rank >= self.start);
+            if let Some(ranks) =
+                self.refuted(&near.chain(sources.iter().copied()).collect::<Vec<_>>())?
+            {
                 return Ok(Some(ranks));
             }
         }
         Ok(None)
     }
 
-    /// Returns those of `ranks` and of the pinned ranks that are legal in turn, if they meet conditions 2 and 3.
+    /// Returns those of `ranks` and of the pinned ranks that are legal in turn, if they meet
+    /// conditions 2 and 3.
     fn explaining(&self, ranks: &[usize]) -> Result<Option<Vec<usize>>, Exhausted> {
         let Attempt { model, trace, .. } = *self;
         let mut ranks = [ranks, &self.pinned].concat();
@@ -458,7 +514,8 @@ impl Attempt<'_> {
     fn repair(&self, kept: &[usize]) -> Result<Option<u32>, Exhausted> {
         let Violation { machine, intervals, order, blocked } = self.violation;
         let mut positions = self.positions(kept);
-        let began_at = positions.iter().map(|&position| intervals[position as usize].invoked_at).min();
+        let began_at =
+            positions.iter().map(|&position| intervals[position as usize].invoked_at).min();
         let ended_at = intervals[blocked as usize].completed.map(|completed| completed.at);
         let settled = &order[..self.start.max(self.trace.first)];
         let excluded: FxHashSet<u32> = settled.iter().chain(&positions).copied().collect();
@@ -492,7 +549,8 @@ impl Attempt<'_> {
         positions
     }
 
-    /// Returns an operation as it is when the blocked one completes: one that completes later counts as crashed.
+    /// Returns an operation as it is when the blocked one completes: one that completes later
+    /// counts as crashed.
     fn interval(&self, position: u32) -> Interval<Call> {
         let Violation { intervals, blocked, .. } = self.violation;
         let end = |position: u32| {
@@ -506,8 +564,9 @@ impl Attempt<'_> {
     }
 }
 
-/// Drops chunks of halving size from `kept`, early ones first, until no single rank can be dropped. `accept` returns what remains of a
-/// candidate, if that is good enough. Returns `None` as soon as more than `limit` chunks are needed.
+/// Drops chunks of halving size from `kept`, early ones first, until no single rank can be dropped.
+/// `accept` returns what remains of a candidate, if that is good enough. Returns `None` as soon as
+/// more than `limit` chunks are needed.
 fn shrink(
     mut kept: Vec<usize>,
     limit: usize,

@@ -1,8 +1,9 @@
 //! Interned multisets of used crashed operations.
 //!
-//! A *crash set* records how many operations of each group of equal calls a configuration has used. Counts are enough, because any
-//! linearization can be rewritten to use the members of a group in invocation order. Crash sets are interned, so a configuration stores
-//! one integer, and the result of incrementing a count is cached.
+//! A *crash set* records how many operations of each group of equal calls a configuration has used.
+//! Counts are enough, because any linearization can be rewritten to use the members of a group in
+//! invocation order. Crash sets are interned, so a configuration stores one integer, and the result
+//! of incrementing a count is cached.
 
 use rustc_hash::FxHashMap;
 
@@ -42,7 +43,9 @@ impl CrashSets {
     /// Returns the count of `group` in `set`.
     pub fn used(&self, set: CrashSetId, group: u32) -> u32 {
         let counts = &self.sets[set as usize];
-        counts.binary_search_by_key(&group, |&(group, _)| group).map_or(0, |position| counts[position].1)
+        counts
+            .binary_search_by_key(&group, |&(group, _)| group)
+            .map_or(0, |position| counts[position].1)
     }
 
     /// Returns `set` with the count of `group` incremented.

@@ -1,4 +1,5 @@
-//! Abbreviates the description of a long state to the part that distinguishes it from another state.
+//! Abbreviates the description of a long state to the part that distinguishes it from another
+//! state.
 
 use std::cell::LazyCell;
 
@@ -8,11 +9,13 @@ use rustc_hash::FxHashSet;
 const SHORT_BYTES: usize = 80;
 /// Maximum number of differing items that are shown.
 const ITEMS_SHOWN: usize = 6;
-/// Number of bytes that are kept at the start of a long item, and before the point where it differs.
+/// Number of bytes that are kept at the start of a long item, and before the point where it
+/// differs.
 const CONTEXT_BYTES: usize = 16;
 
-/// Returns `text` if it is short, and otherwise the items in which it differs from `other`, with `…` for the rest. Items are separated by
-/// commas or, if there are none, by spaces, which suits the way in which most languages print lists and maps. O(length).
+/// Returns `text` if it is short, and otherwise the items in which it differs from `other`, with
+/// `…` for the rest. Items are separated by commas or, if there are none, by spaces, which suits
+/// the way in which most languages print lists and maps. O(length).
 ///
 /// ```
 /// let list = |n| format!("{:?}", Vec::from_iter((0..40).map(|i| if i == 20 { n } else { i })));
@@ -27,9 +30,14 @@ pub fn differing(text: &str, other: &str) -> String {
     let items: Vec<&str> = text.split(separator).collect();
     let others: Vec<&str> = other.split(separator).collect();
     let known = LazyCell::new(|| others.iter().copied().collect::<FxHashSet<_>>());
-    // An insertion or a removal shifts the items after it, so positions count only if the lengths are equal.
+    // An insertion or a removal shifts the items after it, so positions count only if the lengths
+    // are equal.
     let differs = |&at: &usize| {
-        if items.len() == others.len() { items[at] != others[at] } else { !known.contains(items[at]) }
+        if items.len() == others.len() {
+            items[at] != others[at]
+        } else {
+            !known.contains(items[at])
+        }
     };
     let mut shown: Vec<usize> = (0..items.len()).filter(differs).take(ITEMS_SHOWN).collect();
     if shown.is_empty() {
@@ -58,10 +66,15 @@ fn differing_item(item: &str, other: &str) -> String {
     let equal = 64 * blocks.take_while(|(one, other)| one == other).count();
     let rest = item.as_bytes()[equal..].iter().zip(&other.as_bytes()[equal..]);
     let first = equal + rest.take_while(|(one, other)| one == other).count();
-    let near = (first < item.len()).then(|| (first.saturating_sub(CONTEXT_BYTES), first + 2 * CONTEXT_BYTES));
-    let parts =
-        [Some((0, CONTEXT_BYTES)), near, Some((item.len().saturating_sub(CONTEXT_BYTES), item.len()))];
-    let boundary = |at: usize| (0..=at.min(item.len())).rfind(|&at| item.is_char_boundary(at)).unwrap_or(0);
+    let near = (first < item.len())
+        .then(|| (first.saturating_sub(CONTEXT_BYTES), first + 2 * CONTEXT_BYTES));
+    let parts = [
+        Some((0, CONTEXT_BYTES)),
+        near,
+        Some((item.len().saturating_sub(CONTEXT_BYTES), item.len())),
+    ];
+    let boundary =
+        |at: usize| (0..=at.min(item.len())).rfind(|&at| item.is_char_boundary(at)).unwrap_or(0);
     let mut text = String::new();
     let mut end = 0;
     for (from, to) in parts.into_iter().flatten() {
@@ -81,8 +94,13 @@ mod tests {
     #[test]
     fn the_entry_that_differs_is_shown_wherever_it_is() {
         let map = |changed: usize, value: &str| {
-            let entry =
-                |key| format!("'k{key}': '{}{}'", "x".repeat(200), if key == changed { value } else { "" });
+            let entry = |key| {
+                format!(
+                    "'k{key}': '{}{}'",
+                    "x".repeat(200),
+                    if key == changed { value } else { "" }
+                )
+            };
             format!("state = {{{}}}", Vec::from_iter((0..50).map(entry)).join(", "))
         };
         for key in 0..50 {
@@ -96,7 +114,8 @@ mod tests {
 
     #[test]
     fn a_removal_is_shown_by_its_neighbours() {
-        let list = |without: u32| format!("{:?}", Vec::from_iter((0..40).filter(|n| *n != without)));
+        let list =
+            |without: u32| format!("{:?}", Vec::from_iter((0..40).filter(|n| *n != without)));
         assert_eq!(differing(&list(20), &list(99)), "[0, …, 19, 21, …, 39]");
         assert_eq!(differing(&list(99), &list(20)), "[0, …, 20, …, 39]");
         assert_eq!(differing("[1, 2]", &list(20)), "[1, 2]");

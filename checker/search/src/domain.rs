@@ -1,11 +1,11 @@
 //! Analyses that exploit a small state space.
 //!
-//! If a partition's calls reach only a few states, [`Domain`] computes the whole transition table. Properties of that
-//! table hold for every search, without any declaration by the model:
+//! If a partition's calls reach only a few states, [`Domain`] computes the whole transition table.
+//! Properties of that table hold for every search, without any declaration by the model:
 //!
-//! - `blind_writes` finds the calls that are legal in every state and always lead to the same state, like a write to a
-//!   register. A register may have too many values for a table, so its model declares them instead
-//!   ([`Machine::is_blind_write`]).
+//! - `blind_writes` finds the calls that are legal in every state and always lead to the same
+//!   state, like a write to a register. A register may have too many values for a table, so its
+//!   model declares them instead ([`Machine::is_blind_write`]).
 //! - `furthest_level` bounds the reachable level without a search.
 
 use rustc_hash::FxHashMap;
@@ -33,13 +33,20 @@ pub struct Domain {
 }
 
 impl Domain {
-    /// Creates a domain from `next[call][state]`: the successor, or [`REFUSED`]. There are at most 128 `states`.
+    /// Creates a domain from `next[call][state]`: the successor, or [`REFUSED`]. There are at most
+    /// 128 `states`.
     pub fn of_table(states: usize, next: Vec<Vec<u8>>) -> Domain {
         Domain { states, next }
     }
 
-    /// Explores all states reachable from `starts`. Returns `None` if there are too many, or the time is up.
-    pub fn of(model: &dyn Machine, calls: &Calls, starts: &[State], meter: &Meter<'_>) -> Option<Domain> {
+    /// Explores all states reachable from `starts`. Returns `None` if there are too many, or the
+    /// time is up.
+    pub fn of(
+        model: &dyn Machine,
+        calls: &Calls,
+        starts: &[State],
+        meter: &Meter<'_>,
+    ) -> Option<Domain> {
         if starts.len() > STATES_LIMIT {
             return None;
         }
@@ -103,17 +110,27 @@ fn bits(mut states: States) -> impl Iterator<Item = usize> {
     })
 }
 
-/// Returns for each call whether it is a blind write. `domain` is the table for these calls, if there is one.
-pub(crate) fn blind_writes(model: &dyn Machine, calls: &Calls, domain: Option<&Domain>) -> Vec<bool> {
+/// Returns for each call whether it is a blind write. `domain` is the table for these calls, if
+/// there is one.
+pub(crate) fn blind_writes(
+    model: &dyn Machine,
+    calls: &Calls,
+    domain: Option<&Domain>,
+) -> Vec<bool> {
     if let Some(declared) = calls.calls.iter().map(|call| model.is_blind_write(call)).collect() {
         return declared;
     }
     let Some(domain) = domain else { return vec![false; calls.calls.len()] };
-    domain.next.iter().map(|next| next[0] != REFUSED && next.iter().all(|&to| to == next[0])).collect()
+    domain
+        .next
+        .iter()
+        .map(|next| next[0] != REFUSED && next.iter().all(|&to| to == next[0]))
+        .collect()
 }
 
-/// Returns a level that no order gets past, or `None` if none is found. It uses a *relaxation*: a cheap analysis that allows more
-/// orders than the history does. That is [`furthest_level_in`] if the state space is small, and otherwise the model's own.
+/// Returns a level that no order gets past, or `None` if none is found. It uses a *relaxation*: a
+/// cheap analysis that allows more orders than the history does. That is [`furthest_level_in`] if
+/// the state space is small, and otherwise the model's own.
 pub(crate) fn furthest_level(
     model: &dyn Machine,
     problem: &Problem,
@@ -125,16 +142,18 @@ pub(crate) fn furthest_level(
     }
 }
 
-/// Returns a level that no order gets past, even if every operation in flight may take effect any number of times.
-/// Returns `None` if this relaxation reaches the end.
+/// Returns a level that no order gets past, even if every operation in flight may take effect any
+/// number of times. Returns `None` if this relaxation reaches the end.
 ///
-/// It tracks the set S of possible states and, for each operation p in flight, the set T(p) of states that are possible
-/// if p is linearized. At each level, all sets are closed under the operations in flight and the crashed ones, and T(p)
-/// gains the image of S under p. When o completes, S becomes T(o), and each T(p) is intersected with T(o).
+/// It tracks the set S of possible states and, for each operation p in flight, the set T(p) of
+/// states that are possible if p is linearized. At each level, all sets are closed under the
+/// operations in flight and the crashed ones, and T(p) gains the image of S under p. When o
+/// completes, S becomes T(o), and each T(p) is intersected with T(o).
 ///
-/// Invariant: every configuration at that level has its state in S, and in T(p) for each p that it has linearized. A
-/// step of p leads from S into T(p), other steps do not leave a closed set, and o is linearized when it completes. So
-/// if T(o) is empty, nothing gets past the completion of o. O(operations × concurrency × states).
+/// Invariant: every configuration at that level has its state in S, and in T(p) for each p that it
+/// has linearized. A step of p leads from S into T(p), other steps do not leave a closed set, and o
+/// is linearized when it completes. So if T(o) is empty, nothing gets past the completion of o.
+/// O(operations × concurrency × states).
 pub fn furthest_level_in(
     domain: &Domain,
     problem: &Problem,
@@ -146,8 +165,10 @@ pub fn furthest_level_in(
     let mut in_flight: Vec<(u32, States)> = Vec::new();
     for (level, &completing) in problem.completes.iter().enumerate() {
         pace.work((in_flight.len() + 1) * domain.states)?;
-        in_flight.extend((problem.arrivals[level]..problem.arrivals[level + 1]).map(|entry| (entry, 0)));
-        let invoked_groups = problem.groups.iter().take_while(|group| group.arrivals[0] as usize <= level);
+        in_flight
+            .extend((problem.arrivals[level]..problem.arrivals[level + 1]).map(|entry| (entry, 0)));
+        let invoked_groups =
+            problem.groups.iter().take_while(|group| group.arrivals[0] as usize <= level);
         let calls = in_flight.iter().map(|&(entry, _)| problem.entries[entry as usize].call);
         let steps = domain.steps(calls.chain(invoked_groups.map(|group| group.call)));
         possible = closure(possible, &steps);

@@ -1,13 +1,14 @@
 //! Configurations of the breadth-first search, and sets of them without dominated members.
 //!
-//! A configuration has two bits for each operation in flight. *Done* means that the operation has a place in the order, so the
-//! configuration will survive its completion. *Available* means that a later step can still apply the operation to the state. An
-//! unlinearized operation is available but not done, and a used one is done but not available. An operation that can be hidden before a
+//! A configuration has two bits for each operation in flight. *Done* means that the operation has a
+//! place in the order, so the configuration will survive its completion. *Available* means that a
+//! later step can still apply the operation to the state. An unlinearized operation is available
+//! but not done, and a used one is done but not available. An operation that can be hidden before a
 //! blind write is both (see [`super::breadth`]).
 //!
-//! **Dominance.** Configuration A dominates B if it has the same state, has all bits of B, and has used no more crashed
-//! operations. Every step of B is then a step of A that preserves this relation, and A survives every completion that B
-//! survives.
+//! **Dominance.** Configuration A dominates B if it has the same state, has all bits of B, and has
+//! used no more crashed operations. Every step of B is then a step of A that preserves this
+//! relation, and A survives every completion that B survives.
 
 use std::hash::Hasher;
 
@@ -18,7 +19,8 @@ use super::compiled::StateId;
 use super::crashed::{CrashSetId, CrashSets};
 use super::path::PathId;
 
-/// Configurations per state that are scanned for dominance. Beyond these, only duplicates are detected.
+/// Configurations per state that are scanned for dominance. Beyond these, only duplicates are
+/// detected.
 const DOMINANCE_SCAN_LIMIT: usize = 512;
 
 /// Like `Vec::push`, but grows by an eighth: doubling a large vector could exceed the memory limit.
@@ -69,13 +71,16 @@ impl<const W: usize> Configuration<W> {
     #[inline]
     fn dominates(&self, other: &Self, sets: &CrashSets) -> bool {
         let missing = (0..W).fold(0, |missing, word| {
-            missing | (other.done[word] & !self.done[word]) | (other.available[word] & !self.available[word])
+            missing
+                | (other.done[word] & !self.done[word])
+                | (other.available[word] & !self.available[word])
         });
         missing == 0 && sets.is_subset(self.used, other.used)
     }
 }
 
-/// A list of configurations that rejects a new one if a member dominates it. The test is limited by `DOMINANCE_SCAN_LIMIT`.
+/// A list of configurations that rejects a new one if a member dominates it. The test is limited by
+/// `DOMINANCE_SCAN_LIMIT`.
 #[derive(Debug)]
 pub(crate) struct Antichain<const W: usize> {
     pub members: Vec<Configuration<W>>,
@@ -88,7 +93,12 @@ pub(crate) struct Antichain<const W: usize> {
 
 impl<const W: usize> Antichain<W> {
     pub fn new() -> Self {
-        Antichain { members: Vec::new(), by_state: Vec::new(), states: Vec::new(), others: HashTable::new() }
+        Antichain {
+            members: Vec::new(),
+            by_state: Vec::new(),
+            states: Vec::new(),
+            others: HashTable::new(),
+        }
     }
 
     pub fn clear(&mut self) {
@@ -110,7 +120,8 @@ impl<const W: usize> Antichain<W> {
         if of_state.iter().any(|&member| members[member as usize].dominates(&configuration, sets)) {
             return false;
         }
-        let number = u32::try_from(members.len()).expect("fewer than 2^32 configurations fit in memory");
+        let number =
+            u32::try_from(members.len()).expect("fewer than 2^32 configurations fit in memory");
         if of_state.len() < DOMINANCE_SCAN_LIMIT {
             if of_state.is_empty() {
                 self.states.push(configuration.state);

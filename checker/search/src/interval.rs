@@ -9,7 +9,8 @@ pub struct Interval<C> {
     pub operation: u64,
     /// Time of the invocation.
     pub invoked_at: u64,
-    /// The completion. `None` if the operation crashed: it may take effect at any time after its invocation, or never.
+    /// The completion. `None` if the operation crashed: it may take effect at any time after its
+    /// invocation, or never.
     pub completed: Option<Completed>,
 }
 

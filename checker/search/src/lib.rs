@@ -1,20 +1,26 @@
 //! The search for a linearization, for any sequential specification.
 //!
-//! This crate knows no file format, no value and no particular model. `labrys-checker` and the Rust library, `labrys-linearizability`,
-//! both build on it; use one of those. It has no I/O, no randomness, and no clock other than the one in [`budget::Budget`].
+//! This crate knows no file format, no value and no particular model. `labrys-checker` and the Rust
+//! library, `labrys-linearizability`, both build on it; use one of those. It has no I/O, no
+//! randomness, and no clock other than the one in [`budget::Budget`].
 //!
 //! - [`Machine`] is what the searches know of a model, and an [`Interval`] is an operation.
-//! - [`problem`] preprocesses a partition. Read it first: it defines *level*, *slot* and *in flight*.
-//! - [`solve`] runs all searches side by side (`portfolio`), and is never much slower than `plain`, the algorithm of Porcupine.
+//! - [`problem`] preprocesses a partition. Read it first: it defines *level*, *slot* and *in
+//!   flight*.
+//! - [`solve`] runs all searches side by side (`portfolio`), and is never much slower than `plain`,
+//!   the algorithm of Porcupine.
 //! - `best_first` is the search for models that declare nothing, and for many crashed operations.
 //! - [`search`] is the depth-first search, with the proof that its pruning is complete.
 //! - [`breadth`] is the breadth-first search; [`frontier`] and [`path`] are its data structures.
 //! - [`race`] interleaves those two; [`domain`] exploits small state spaces.
 //! - `refine` gets an exact answer from searches that track only some crashed operations.
-//! - [`turns`] schedules the partitions of a history, and [`order`] checks an order against real time.
-//! - [`counterexample`] reduces a violation to a few operations, and [`differing`] abbreviates their states.
+//! - [`turns`] schedules the partitions of a history, and [`order`] checks an order against real
+//!   time.
+//! - [`counterexample`] reduces a violation to a few operations, and [`differing`] abbreviates
+//!   their states.
 
-// The modules are public for `labrys-checker`, whose explanations resume the searches. They are no interface for users.
+// The modules are public for `labrys-checker`, whose explanations resume the searches. They are no
+// interface for users.
 #![allow(missing_docs)]
 
 mod best_first;

@@ -1,6 +1,7 @@
 //! [`Machine`]: what the searches know of a model.
 //!
-//! Calls and states have no types here, so the searches are compiled once. That costs one allocation for each new state.
+//! Calls and states have no types here, so the searches are compiled once. That costs one
+//! allocation for each new state.
 
 use std::any::Any;
 use std::fmt::Debug;
@@ -14,8 +15,8 @@ use crate::problem::Problem;
 
 /// A sequential specification, together with the calls of one history.
 ///
-/// Only [`Machine::init`] and [`Machine::step`] are required. The other methods declare facts that the searches rely on, so a wrong
-/// declaration can make them miss a linearization.
+/// Only [`Machine::init`] and [`Machine::step`] are required. The other methods declare facts that
+/// the searches rely on, so a wrong declaration can make them miss a linearization.
 pub trait Machine {
     /// Returns the initial state.
     fn init(&self) -> State;
@@ -31,7 +32,8 @@ pub trait Machine {
         false
     }
 
-    /// Returns whether `call`, which is illegal in `state`, is also illegal in every state that can be reached from it.
+    /// Returns whether `call`, which is illegal in `state`, is also illegal in every state that can
+    /// be reached from it.
     fn is_unreachable(&self, _state: &State, _call: &Call) -> bool {
         false
     }
@@ -41,13 +43,14 @@ pub trait Machine {
         false
     }
 
-    /// Returns whether the model is one of the data types for which the depth-first and the breadth-first search are tuned. That only
-    /// changes how the searches share the work.
+    /// Returns whether the model is one of the data types for which the depth-first and the
+    /// breadth-first search are tuned. That only changes how the searches share the work.
     fn is_well_known(&self) -> bool {
         false
     }
 
-    /// Returns whether `call` is legal in every state and always leads to the same state, or `None` if that is not known.
+    /// Returns whether `call` is legal in every state and always leads to the same state, or `None`
+    /// if that is not known.
     fn is_blind_write(&self, _call: &Call) -> Option<bool> {
         None
     }
@@ -57,11 +60,16 @@ pub trait Machine {
         None
     }
 
-    /// Returns a level that no order of `problem` gets past, if the model can tell one without a search.
+    /// Returns a level that no order of `problem` gets past, if the model can tell one without a
+    /// search.
     ///
     /// # Errors
     /// Fails if the budget runs out.
-    fn furthest_level(&self, _problem: &Problem, _meter: &Meter<'_>) -> Result<Option<u32>, Exhausted> {
+    fn furthest_level(
+        &self,
+        _problem: &Problem,
+        _meter: &Meter<'_>,
+    ) -> Result<Option<u32>, Exhausted> {
         Ok(None)
     }
 }
@@ -69,17 +77,19 @@ pub trait Machine {
 /// What a call with an unknown outcome can mean to a later call. A greater value promises less.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Influence {
-    /// Like [`Influence::Order`]; and wherever the later call is legal directly after the earlier one, it leads to the same state if the
-    /// earlier call is left out, or else if the two are swapped. Examples are a write and a call on another key, or two writes of one key.
+    /// Like [`Influence::Order`]; and wherever the later call is legal directly after the earlier
+    /// one, it leads to the same state if the earlier call is left out, or else if the two are
+    /// swapped. Examples are a write and a call on another key, or two writes of one key.
     Nothing,
-    /// The later call never observes the earlier one: a legal sequence stays legal without a call that none of the following calls
-    /// observes.
+    /// The later call never observes the earlier one: a legal sequence stays legal without a call
+    /// that none of the following calls observes.
     Order,
     /// The later call may observe the earlier one, like a read of the value that was written.
     Observed,
 }
 
-/// A call with its arguments and its result. The [`Machine`] gives the number its meaning; equal calls should have the same number.
+/// A call with its arguments and its result. The [`Machine`] gives the number its meaning; equal
+/// calls should have the same number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Call(pub u32);
 

@@ -1,11 +1,12 @@
 //! The visited set of the depth-first search.
 //!
-//! Keys have a fixed number of words and are stored in chunks, so lookups allocate nothing, growth moves no keys, and
-//! the size is known exactly.
+//! Keys have a fixed number of words and are stored in chunks, so lookups allocate nothing, growth
+//! moves no keys, and the size is known exactly.
 //!
-//! **Dominance.** A configuration need not be entered if a visited one differs only in having used fewer crashed
-//! operations: any order that completes the new one also completes the old one. The key therefore omits the crash set, and each entry
-//! stores a list of the crash sets with which its key was visited. Supersets of other members are removed from that list.
+//! **Dominance.** A configuration need not be entered if a visited one differs only in having used
+//! fewer crashed operations: any order that completes the new one also completes the old one. The
+//! key therefore omits the crash set, and each entry stores a list of the crash sets with which its
+//! key was visited. Supersets of other members are removed from that list.
 
 use std::hash::Hasher;
 
@@ -23,7 +24,8 @@ const END: u32 = u32::MAX;
 #[derive(Debug)]
 pub(crate) struct Memo {
     key_words: usize,
-    /// Words per entry: the key and, if there are crashed operations, the head of its list of crash sets.
+    /// Words per entry: the key and, if there are crashed operations, the head of its list of crash
+    /// sets.
     entry_words: usize,
     chunks: Vec<Box<[u64]>>,
     entries: usize,
@@ -44,7 +46,8 @@ impl Memo {
         }
     }
 
-    /// Records `key` with the crash set `used`. Returns `false` if an equal or dominating configuration was visited.
+    /// Records `key` with the crash set `used`. Returns `false` if an equal or dominating
+    /// configuration was visited.
     pub fn insert(
         &mut self,
         key: &[u64],
@@ -54,7 +57,8 @@ impl Memo {
     ) -> Result<bool, Exhausted> {
         debug_assert_eq!(key.len(), self.key_words);
         let hash = hash_of(key);
-        let found = self.table.find(hash, |&entry| self.entry(entry)[..self.key_words] == *key).copied();
+        let found =
+            self.table.find(hash, |&entry| self.entry(entry)[..self.key_words] == *key).copied();
         match found {
             Some(_) if self.entry_words == self.key_words => Ok(false),
             Some(entry) => Ok(self.insert_used(entry, used, sets)),
@@ -92,13 +96,14 @@ impl Memo {
         self.entries += 1;
         let chunks = &self.chunks;
         let table = &mut self.table;
-        table
-            .insert_unique(hash, entry, |&other| hash_of(&words_of(chunks, entry_words, other)[..key_words]));
+        table.insert_unique(hash, entry, |&other| {
+            hash_of(&words_of(chunks, entry_words, other)[..key_words])
+        });
         Ok(())
     }
 
-    /// Returns `false` if an entry's list contains a subset of `used`. Otherwise adds `used` to the list, and removes the supersets of
-    /// `used`.
+    /// Returns `false` if an entry's list contains a subset of `used`. Otherwise adds `used` to the
+    /// list, and removes the supersets of `used`.
     fn insert_used(&mut self, entry: u32, used: CrashSetId, sets: &CrashSets) -> bool {
         let mut position = self.entry(entry)[self.key_words] as u32;
         let mut previous = END;

@@ -1,16 +1,19 @@
-//! The rules for an order of operations that do not depend on the model: real time, and the program order of each client.
+//! The rules for an order of operations that do not depend on the model: real time, and the program
+//! order of each client.
 //!
-//! The searches treat two operations as concurrent if they *touch*: one is invoked at the time at which the other completes. That is right
-//! for different clients but not within one client, and intervals cannot express both. If the first order found violates program order,
-//! which is rare, the caller searches again with a model that refuses a call until its predecessor has taken effect ([`Link`]).
+//! The searches treat two operations as concurrent if they *touch*: one is invoked at the time at
+//! which the other completes. That is right for different clients but not within one client, and
+//! intervals cannot express both. If the first order found violates program order, which is rare,
+//! the caller searches again with a model that refuses a call until its predecessor has taken
+//! effect ([`Link`]).
 
 use rustc_hash::FxHashMap;
 
 use crate::interval::Interval;
 use crate::machine::Call;
 
-/// Checks that `order`, a list of positions, contains every completed operation once and every other one at most once, and that it
-/// respects real time. O(n).
+/// Checks that `order`, a list of positions, contains every completed operation once and every
+/// other one at most once, and that it respects real time. O(n).
 ///
 /// # Errors
 /// Describes the first rule that is broken.
@@ -29,7 +32,9 @@ pub fn verify<C>(intervals: &[Interval<C>], order: &[u32]) -> Result<(), String>
         latest_invocation = latest_invocation.max(interval.invoked_at);
     }
     let mut all = intervals.iter().zip(is_placed);
-    if let Some((missing, _)) = all.find(|(interval, is_placed)| interval.completed.is_some() && !is_placed) {
+    if let Some((missing, _)) =
+        all.find(|(interval, is_placed)| interval.completed.is_some() && !is_placed)
+    {
         return Err(format!("operation {} is missing from the linearization", missing.operation));
     }
     Ok(())
@@ -61,8 +66,8 @@ pub struct Link {
 }
 
 impl Link {
-    /// `done` lists the calls that have taken effect while their successors have not. Returns that list after this call, or `None` if its
-    /// predecessor is missing.
+    /// `done` lists the calls that have taken effect while their successors have not. Returns that
+    /// list after this call, or `None` if its predecessor is missing.
     pub fn step(&self, done: &[u32]) -> Option<Vec<u32>> {
         let mut done = done.to_vec();
         if let Some(after) = self.after {
@@ -77,8 +82,9 @@ impl Link {
 
 /// Returns the intervals with their program-order constraints.
 pub fn linked(intervals: &[Interval<Call>], touching: &[Touching]) -> Vec<Interval<Link>> {
-    let link =
-        |interval: &Interval<Call>| interval.with(Link { call: interval.call, after: None, awaited: None });
+    let link = |interval: &Interval<Call>| {
+        interval.with(Link { call: interval.call, after: None, awaited: None })
+    };
     let mut linked: Vec<Interval<Link>> = intervals.iter().map(link).collect();
     for &(earlier, later) in touching {
         linked[later as usize].call.after = Some(earlier);

@@ -1,8 +1,9 @@
 //! The paths of the breadth-first search, and their reconstruction as orders.
 //!
-//! Only non-pure steps are stored, each with its level, in a tree that all configurations share. Unreferenced steps are
-//! garbage-collected periodically, so the tree holds only the prefix that the surviving configurations share, which is linear in the
-//! history, and the steps in which their paths differ.
+//! Only non-pure steps are stored, each with its level, in a tree that all configurations share.
+//! Unreferenced steps are garbage-collected periodically, so the tree holds only the prefix that
+//! the surviving configurations share, which is linear in the history, and the steps in which their
+//! paths differ.
 
 use super::breadth::Facts;
 use super::compiled::{Compiled, REFUSED, StateId};
@@ -91,8 +92,8 @@ impl Paths {
         steps
     }
 
-    /// Reconstructs an order from `start` to `level`: the steps up to `end`, with pure operations inserted where they
-    /// are legal and hidden ones directly before a blind write.
+    /// Reconstructs an order from `start` to `level`: the steps up to `end`, with pure operations
+    /// inserted where they are legal and hidden ones directly before a blind write.
     pub(crate) fn order(
         &self,
         start: &Start,
@@ -116,8 +117,10 @@ impl Paths {
                 before[at].hidden.push(step.hidden);
             }
         }
-        let arrived =
-            problem.arrivals.get(level as usize + 1).map_or(problem.entries.len(), |&end| end as usize);
+        let arrived = problem
+            .arrivals
+            .get(level as usize + 1)
+            .map_or(problem.entries.len(), |&end| end as usize);
         let states = states(start.state, &steps, problem, compiled, pace)?;
         let mut from = 0;
         for (number, entry) in problem.entries.iter().enumerate().take(arrived) {
@@ -128,14 +131,15 @@ impl Paths {
             if placed[number] {
                 continue;
             }
-            // The positions at which real time allows this operation: those after its invocation, as long as every step before the
-            // position was taken before the operation completed.
+            // The positions at which real time allows this operation: those after its invocation,
+            // as long as every step before the position was taken before the operation completed.
             let mut visited = 0;
             let mut positions = (from..=steps.len())
                 .take_while(|&at| at == from || steps[at - 1].level <= entry.level)
                 .inspect(|_| visited += 1);
             if compiled.is_pure(entry.call) {
-                let position = positions.find(|&at| compiled.step(states[at], entry.call) != REFUSED);
+                let position =
+                    positions.find(|&at| compiled.step(states[at], entry.call) != REFUSED);
                 before[position.unwrap_or(0)].pure.extend(position.map(|_| number as u32));
             } else if facts.blind_writes[entry.call as usize] {
                 let position = positions.find(|&at| {
@@ -170,7 +174,8 @@ pub(crate) struct Start {
 struct Before {
     /// Pure operations, which are placed first.
     pure: Vec<u32>,
-    /// Hidden operations, which are placed next and overwritten by the step. At most one is not a blind write, and it comes first.
+    /// Hidden operations, which are placed next and overwritten by the step. At most one is not a
+    /// blind write, and it comes first.
     hidden: Vec<u32>,
 }
 
@@ -185,8 +190,8 @@ fn states(
     let mut states = vec![start];
     for step in steps {
         pace.step()?;
-        let next =
-            compiled.step(*states.last().expect("`states` starts non-empty"), problem.call_of(step.taken));
+        let next = compiled
+            .step(*states.last().expect("`states` starts non-empty"), problem.call_of(step.taken));
         assert_ne!(next, REFUSED, "a path of the search is legal");
         states.push(next);
     }

@@ -1,10 +1,12 @@
 //! The plain algorithm, which the other searches are measured against.
 //!
-//! This is the search of Wing and Gong with Lowe's cache (see [`crate::search`] for the sources), as Porcupine implements it. A crashed
-//! operation completes after all others. Operations are tried in order of invocation, so a crashed one is tried as early as possible.
+//! This is the search of Wing and Gong with Lowe's cache (see [`crate::search`] for the sources),
+//! as Porcupine implements it. A crashed operation completes after all others. Operations are tried
+//! in order of invocation, so a crashed one is tried as early as possible.
 //!
-//! It departs from that algorithm in two ways, which only save steps. It stops when all completed operations are linearized. And of
-//! equal crashed operations it tries only the first unused one, since a later one would fail in the same way.
+//! It departs from that algorithm in two ways, which only save steps. It stops when all completed
+//! operations are linearized. And of equal crashed operations it tries only the first unused one,
+//! since a later one would fail in the same way.
 
 use crate::budget::{Exhausted, Meter};
 use crate::compiled::{REFUSED, StateId};
@@ -54,7 +56,8 @@ pub(crate) struct Plain<'p> {
     /// The number of completed operations on the stack.
     linearized: u32,
     uses: Uses,
-    /// The key of the current configuration in `memo`: two words, and then the slots of the linearized operations in flight.
+    /// The key of the current configuration in `memo`: two words, and then the slots of the
+    /// linearized operations in flight.
     key: Vec<u64>,
     memo: Memo,
     no_crashed: CrashSets,
@@ -112,8 +115,9 @@ impl<'p> Plain<'p> {
         } else if (self.at.level, self.linearized) > self.best {
             self.best = (self.at.level, self.linearized);
             self.longest.truncate(self.shared);
-            self.longest
-                .extend(self.stack[self.shared..].iter().map(|frame| self.links[frame.link as usize].taken));
+            self.longest.extend(
+                self.stack[self.shared..].iter().map(|frame| self.links[frame.link as usize].taken),
+            );
             self.shared = self.stack.len();
         }
         Ok(())

@@ -1,17 +1,20 @@
 //! Runs all searches side by side, so that the first to finish decides.
 //!
-//! Three lanes share the work: the plain algorithm ([`crate::plain`]), the best-first search ([`crate::best_first`]), and the depth-first
-//! and breadth-first searches under [`crate::refine`]. Work is counted in steps, not in time, so the same lane wins on every machine.
+//! Three lanes share the work: the plain algorithm ([`crate::plain`]), the best-first search
+//! ([`crate::best_first`]), and the depth-first and breadth-first searches under [`crate::refine`].
+//! Work is counted in steps, not in time, so the same lane wins on every machine.
 //!
 //! # The guarantee
 //!
-//! For each step of the plain algorithm, the best-first search gets three and the third lane one. So if the plain algorithm decides a
-//! partition in p steps of the model, **[`solve`] takes at most 5p**, plus what a lane overshoots its last share by: a few steps for each
-//! pair of operations that are in flight or crashed at one level, and a replay of the order found. This needs no declaration by the
-//! model, and holds on every history as long as the plain algorithm stays within the memory limit.
+//! For each step of the plain algorithm, the best-first search gets three and the third lane one.
+//! So if the plain algorithm decides a partition in p steps of the model, **[`solve`] takes at most
+//! 5p**, plus what a lane overshoots its last share by: a few steps for each pair of operations
+//! that are in flight or crashed at one level, and a replay of the order found. This needs no
+//! declaration by the model, and holds on every history as long as the plain algorithm stays within
+//! the memory limit.
 //!
-//! For a well-known data type ([`Machine::is_well_known`]) the third lane nearly always wins, so each of the others gets only one step
-//! for 64 of its own.
+//! For a well-known data type ([`Machine::is_well_known`]) the third lane nearly always wins, so
+//! each of the others gets only one step for 64 of its own.
 
 use std::cell::RefCell;
 
@@ -26,7 +29,8 @@ use crate::search::Found;
 
 /// The third lane's share of the work. The shares of the others are relative to it.
 const UNIT: u64 = 64;
-/// The pair (a, b) delays the third lane by a × the number of completed operations + b steps. Most partitions are decided by then.
+/// The pair (a, b) delays the third lane by a × the number of completed operations + b steps. Most
+/// partitions are decided by then.
 const HEAD_START: (u64, u64) = (16, 1 << 14);
 /// Work of a lane between two checks of the budget.
 const WORK_PER_CHECK: u64 = 64;
@@ -46,7 +50,9 @@ pub fn solve(
         rivals.solved()
     };
     match algorithm {
-        Algorithm::DepthFirst | Algorithm::BreadthFirst => refine(model, problem, algorithm, meter, turn),
+        Algorithm::DepthFirst | Algorithm::BreadthFirst => {
+            refine(model, problem, algorithm, meter, turn)
+        }
         Algorithm::Plain => alone(Kind::Plain),
         Algorithm::BestFirst => alone(Kind::BestFirst),
         Algorithm::Auto | Algorithm::General if model.is_well_known() => {
@@ -128,8 +134,12 @@ impl<'p> Rivals<'p> {
         turn: Turn<'p>,
         shares: &[(Kind, u64)],
     ) -> Self {
-        let lane =
-            |&(kind, share): &(Kind, u64)| Lane { kind, share, search: None, account: Account::open(meter) };
+        let lane = |&(kind, share): &(Kind, u64)| Lane {
+            kind,
+            share,
+            search: None,
+            account: Account::open(meter),
+        };
         Rivals {
             model,
             problem,
@@ -165,8 +175,8 @@ impl<'p> Rivals<'p> {
         let mut rivals = rivals.into_inner();
         rivals.furthest = rivals.furthest.max(third.furthest);
         rivals.peak_bytes = rivals.peak_bytes.max(third.peak_bytes);
-        // A bound proves a violation without showing where it begins. If only the turn is over, the next one may show that, so the bound
-        // is then withheld.
+        // A bound proves a violation without showing where it begins. If only the turn is over, the
+        // next one may show that, so the bound is then withheld.
         match third.found {
             Found::GivenUp(Exhausted::Decided) => {}
             Found::GivenUp(memory @ Exhausted::Memory(_)) if third.bound.is_none() => {
@@ -178,7 +188,8 @@ impl<'p> Rivals<'p> {
                 return Solved { bound: None, ..third };
             }
             Found::GivenUp(_) | Found::Linearization(_) | Found::Nothing { .. } => {
-                let configurations = if model.is_well_known() { third.configurations } else { rivals.clock };
+                let configurations =
+                    if model.is_well_known() { third.configurations } else { rivals.clock };
                 return Solved {
                     configurations,
                     furthest: rivals.furthest,
@@ -192,10 +203,12 @@ impl<'p> Rivals<'p> {
         Solved { bound: if is_postponed { None } else { third.bound }, ..solved }
     }
 
-    /// Advances the clock by `work`, and gives each lane its share. Returns `false` if all lanes must stop.
+    /// Advances the clock by `work`, and gives each lane its share. Returns `false` if all lanes
+    /// must stop.
     fn advance(&mut self, work: u64) -> bool {
         if self.end.is_none() {
-            self.end = self.catch_up(work).unwrap_or_else(|exhausted| Some(Found::GivenUp(exhausted)));
+            self.end =
+                self.catch_up(work).unwrap_or_else(|exhausted| Some(Found::GivenUp(exhausted)));
         }
         self.end.is_none()
     }
@@ -226,7 +239,8 @@ impl<'p> Rivals<'p> {
         let Rivals { model, problem, meter, .. } = *self;
         let Lane { kind, share, search, account } = &mut self.lanes[number];
         let due = self.clock.saturating_mul(*share) / UNIT;
-        // Building a search takes time in proportion to the history. A lane with a small share waits until that is negligible.
+        // Building a search takes time in proportion to the history. A lane with a small share
+        // waits until that is negligible.
         if *share < UNIT && self.clock < 4 * problem.entries.len() as u64 {
             return Ok(None);
         }

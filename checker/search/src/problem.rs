@@ -1,22 +1,26 @@
 //! Preprocesses a partition for the searches: levels, slots and groups of crashed calls.
 //!
-//! **Order.** Intervals are closed. Their endpoints are sorted by time, with invocations before completions at a tie,
-//! so an operation that is invoked at the instant when another completes is concurrent with it. Ties occur only in histories ordered by
-//! timestamps. Remaining ties are broken by event index, which affects only the choice among equally good answers.
+//! **Order.** Intervals are closed. Their endpoints are sorted by time, with invocations before
+//! completions at a tie, so an operation that is invoked at the instant when another completes is
+//! concurrent with it. Ties occur only in histories ordered by timestamps. Remaining ties are
+//! broken by event index, which affects only the choice among equally good answers.
 //!
-//! **Levels.** Completions are numbered 0, 1, … in this order. A search is *at level k* when the operations of all
-//! earlier completions are linearized and that of completion k is not. At level k, exactly the operations invoked
-//! before completion k may be linearized.
+//! **Levels.** Completions are numbered 0, 1, … in this order. A search is *at level k* when the
+//! operations of all earlier completions are linearized and that of completion k is not. At level
+//! k, exactly the operations invoked before completion k may be linearized.
 //!
-//! **Slots.** A *configuration* is a node of a search. To record which operations it has linearized, it needs only its level k and one
-//! bit for each operation *in flight*: invoked before completion k and not completed before it. The position of that bit is the
-//! operation's slot. An operation takes the lowest free slot when it is invoked and releases it when it completes. The size of a
-//! configuration depends on the concurrency, not on the length of the history or of any operation.
+//! **Slots.** A *configuration* is a node of a search. To record which operations it has
+//! linearized, it needs only its level k and one bit for each operation *in flight*: invoked before
+//! completion k and not completed before it. The position of that bit is the operation's slot. An
+//! operation takes the lowest free slot when it is invoked and releases it when it completes. The
+//! size of a configuration depends on the concurrency, not on the length of the history or of any
+//! operation.
 //!
-//! **Crashed calls**, whose outcome is unknown, would be in flight forever, so they get no slots. Equal crashed calls form a *group*.
-//! Its members are interchangeable except for their invocation times, so a configuration only counts how many of each group it has
-//! used. If the model declares [`Influence`], a group also records which calls can observe its effect: the group need not be used until one of those
-//! calls is in flight.
+//! **Crashed calls**, whose outcome is unknown, would be in flight forever, so they get no slots.
+//! Equal crashed calls form a *group*. Its members are interchangeable except for their invocation
+//! times, so a configuration only counts how many of each group it has used. If the model declares
+//! [`Influence`], a group also records which calls can observe its effect: the group need not be
+//! used until one of those calls is in flight.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -53,9 +57,11 @@ pub struct Group {
     pub arrivals: Vec<u32>,
     /// The positions of their intervals, in the same order.
     pub positions: Vec<u32>,
-    /// For each of them, the numbers of entries and of crashed operations that were invoked before it.
+    /// For each of them, the numbers of entries and of crashed operations that were invoked before
+    /// it.
     ranks: Vec<(u32, u32)>,
-    /// For each call of the partition, whether this group can influence it, directly or through other crashed calls; `None` if unknown.
+    /// For each call of the partition, whether this group can influence it, directly or through
+    /// other crashed calls; `None` if unknown.
     pub observers: Option<Vec<bool>>,
     /// Whether any call of the partition may observe this group.
     is_observed: bool,
@@ -83,7 +89,8 @@ pub struct Problem {
     pub positions: Vec<u32>,
     /// The entry that completes at each level.
     pub completes: Vec<u32>,
-    /// The entries that *arrive* at level k, i.e. are first in flight there, are `arrivals[k]..arrivals[k + 1]`.
+    /// The entries that *arrive* at level k, i.e. are first in flight there, are
+    /// `arrivals[k]..arrivals[k + 1]`.
     pub arrivals: Vec<u32>,
     /// Maximum number of operations in flight, not counting crashed ones.
     pub slots: usize,
@@ -100,7 +107,8 @@ impl Problem {
     pub(crate) fn crashed_in_order(&self) -> Vec<Member> {
         let mut members = Vec::new();
         for (group, of) in (0..).zip(&self.groups) {
-            for (member, (&arrival, &(entries_before, rank))) in (0..).zip(of.arrivals.iter().zip(&of.ranks))
+            for (member, (&arrival, &(entries_before, rank))) in
+                (0..).zip(of.arrivals.iter().zip(&of.ranks))
             {
                 members.push((rank, Member { group, member, arrival, entries_before }));
             }
@@ -165,11 +173,12 @@ impl Problem {
 
     /// Returns the approximate size, excluding heap memory owned by calls.
     pub fn bytes(&self) -> usize {
-        self.entries.len() * (size_of::<Entry>() + 4 + 8) + self.calls.calls.len() * (size_of::<Call>() + 1)
+        self.entries.len() * (size_of::<Entry>() + 4 + 8)
+            + self.calls.calls.len() * (size_of::<Call>() + 1)
     }
 
-    /// Preprocesses `intervals`, which may be in any order. Pure crashed calls constrain nothing and are dropped. O(n
-    /// log n).
+    /// Preprocesses `intervals`, which may be in any order. Pure crashed calls constrain nothing
+    /// and are dropped. O(n log n).
     ///
     /// # Errors
     /// Fails if the budget runs out.
@@ -198,7 +207,8 @@ impl Problem {
         Ok(problem)
     }
 
-    /// Drops the crashed calls that nothing observes. Only for a history that is complete: a later call might observe them.
+    /// Drops the crashed calls that nothing observes. Only for a history that is complete: a later
+    /// call might observe them.
     #[must_use]
     pub fn without_unobserved(mut self) -> Problem {
         self.groups.retain(|group| group.is_observed);
@@ -206,7 +216,11 @@ impl Problem {
     }
 
     /// Fills in [`Group::observers`] if the model declares its influences. O(groups × calls).
-    fn find_observers(&mut self, model: &dyn Machine, pace: &mut Pace<'_>) -> Result<(), Exhausted> {
+    fn find_observers(
+        &mut self,
+        model: &dyn Machine,
+        pace: &mut Pace<'_>,
+    ) -> Result<(), Exhausted> {
         let calls = &self.calls.calls;
         if self.groups.len() * calls.len() > OBSERVERS_LIMIT {
             return Ok(());
@@ -214,7 +228,8 @@ impl Problem {
         let mut direct: Vec<Vec<Influence>> = Vec::with_capacity(self.groups.len());
         for group in &self.groups {
             pace.work(calls.len())?;
-            let influences = calls.iter().map(|later| model.influence(&calls[group.call as usize], later));
+            let influences =
+                calls.iter().map(|later| model.influence(&calls[group.call as usize], later));
             let Some(influences) = influences.collect() else { return Ok(()) };
             direct.push(influences);
         }
@@ -229,7 +244,9 @@ impl Problem {
                     *observes |= influence != Influence::Nothing;
                 }
                 for (other, group) in self.groups.iter().enumerate() {
-                    if observers[group.call as usize] && !std::mem::replace(&mut is_reached[other], true) {
+                    if observers[group.call as usize]
+                        && !std::mem::replace(&mut is_reached[other], true)
+                    {
                         stack.push(other);
                     }
                 }
@@ -310,7 +327,8 @@ impl Problem {
 const OBSERVERS_LIMIT: usize = 1 << 23;
 
 /// Approximate peak memory of preprocessing, per operation.
-const BYTES_PER_OPERATION: usize = 2 * size_of::<End>() + 2 * size_of::<u32>() + size_of::<Entry>() + 12;
+const BYTES_PER_OPERATION: usize =
+    2 * size_of::<End>() + 2 * size_of::<u32>() + size_of::<Entry>() + 12;
 
 /// An endpoint of an interval. The derived order is that of the sweep.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -328,7 +346,10 @@ fn ends(intervals: &[Interval<Call>]) -> Vec<End> {
         let index = interval.operation;
         ends.push(End { at, is_completion: false, index, interval: position });
         if let Some(completed) = interval.completed {
-            assert!(completed.at >= interval.invoked_at, "an operation completes after its invocation");
+            assert!(
+                completed.at >= interval.invoked_at,
+                "an operation completes after its invocation"
+            );
             let Completed { at, index } = completed;
             ends.push(End { at, is_completion: true, index, interval: position });
         }

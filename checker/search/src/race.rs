@@ -1,11 +1,13 @@
 //! Interleaves the depth-first and the breadth-first search.
 //!
-//! The searches alternate in turns of growing length, so the total cost is little more than twice that of the faster
-//! one. Turns are counted in steps, not time: the same search wins on every machine, with the same evidence. Two
-//! threads would gain at most a factor of two and make the evidence nondeterministic.
+//! The searches alternate in turns of growing length, so the total cost is little more than twice
+//! that of the faster one. Turns are counted in steps, not time: the same search wins on every
+//! machine, with the same evidence. Two threads would gain at most a factor of two and make the
+//! evidence nondeterministic.
 //!
-//! The depth-first search is fast when there are many linearizations. The breadth-first search does not suffer from a
-//! bad early choice, and its memory depends on the concurrency rather than the length of the history.
+//! The depth-first search is fast when there are many linearizations. The breadth-first search does
+//! not suffer from a bad early choice, and its memory depends on the concurrency rather than the
+//! length of the history.
 
 use super::breadth::Breadth;
 use super::domain::{self, furthest_level};
@@ -37,7 +39,8 @@ pub enum Algorithm {
 pub struct Turn<'w> {
     /// Maximum number of configurations entered and steps tried.
     pub steps: u64,
-    /// Polled periodically with the work since the last poll; the search stops when it returns `false`.
+    /// Polled periodically with the work since the last poll; the search stops when it returns
+    /// `false`.
     pub is_wanted: &'w dyn Fn(u64) -> bool,
 }
 
@@ -64,7 +67,8 @@ impl<'w> Turn<'w> {
     }
 }
 
-/// The pair (a, b) sets the length of the first turn: a × the number of completed operations + b configurations.
+/// The pair (a, b) sets the length of the first turn: a × the number of completed operations + b
+/// configurations.
 const FIRST_TURN: (u64, u64) = (4, 10_000);
 /// Step limit for finding an order that reaches a level known to be an upper bound.
 const STEPS_TO_KNOWN_LEVEL: u64 = 1 << 19;
@@ -82,8 +86,8 @@ pub struct Solved {
     pub configurations: u64,
     /// The furthest level that was reached.
     pub furthest: u32,
-    /// An upper bound on the reachable level, if one is known. It proves that no linearization exists, even if the
-    /// search gave up.
+    /// An upper bound on the reachable level, if one is known. It proves that no linearization
+    /// exists, even if the search gave up.
     pub bound: Option<u32>,
     /// Number of refinement rounds.
     pub rounds: usize,
@@ -97,7 +101,8 @@ trait Runner {
     fn furthest(&self) -> u32;
 }
 
-/// A depth-first search that restarts with lower targets until it knows the furthest reachable level.
+/// A depth-first search that restarts with lower targets until it knows the furthest reachable
+/// level.
 struct Targeted<'r> {
     model: &'r dyn Machine,
     problem: &'r Problem,
@@ -129,15 +134,22 @@ impl Runner for Targeted<'_> {
                 self.reached = Some((level, longest));
             }
             let reached = self.reached.as_ref().map_or(0, |&(reached, _)| reached);
-            (self.stride, self.beyond) =
-                if is_at_target { (2 * self.stride, self.beyond) } else { (1, self.beyond.min(target)) };
+            (self.stride, self.beyond) = if is_at_target {
+                (2 * self.stride, self.beyond)
+            } else {
+                (1, self.beyond.min(target))
+            };
             if reached + 1 >= self.beyond {
-                return self.reached.take().map(|(level, longest)| Found::Nothing { level, longest });
+                return self
+                    .reached
+                    .take()
+                    .map(|(level, longest)| Found::Nothing { level, longest });
             }
             let target = reached + self.stride.min((self.beyond - reached) / 2).max(1);
             self.spent += self.search.configurations;
-            self.search =
-                Search::new(self.model, self.problem, self.counted).stopping_at(target).with_target(target);
+            self.search = Search::new(self.model, self.problem, self.counted)
+                .stopping_at(target)
+                .with_target(target);
         }
     }
 
@@ -171,8 +183,8 @@ struct Lane<'r> {
     account: Account<'r>,
 }
 
-/// Searches `problem`, counting the uses of the `counted` groups of crashed operations. `bound` is a known upper bound on the
-/// reachable level.
+/// Searches `problem`, counting the uses of the `counted` groups of crashed operations. `bound` is
+/// a known upper bound on the reachable level.
 pub(crate) fn race(
     model: &dyn Machine,
     problem: &Problem,
@@ -182,7 +194,8 @@ pub(crate) fn race(
     meter: &Meter<'_>,
     limit: Turn<'_>,
 ) -> Solved {
-    // Exploring the state space takes steps of the model too. If the search is no longer wanted, its next poll finds that out.
+    // Exploring the state space takes steps of the model too. If the search is no longer wanted,
+    // its next poll finds that out.
     let announce_domain = || (limit.is_wanted)(domain::max_steps(&problem.calls));
     let breadth_first = || {
         if announce_domain() {
@@ -223,7 +236,8 @@ pub(crate) fn race(
     let mut is_bounded = bound.is_some();
     loop {
         let mut lane = lanes.pop().expect("a lane is left until there is an answer");
-        let spent = steps + lane.runner.steps() + lanes.iter().map(|lane| lane.runner.steps()).sum::<u64>();
+        let spent =
+            steps + lane.runner.steps() + lanes.iter().map(|lane| lane.runner.steps()).sum::<u64>();
         let left = limit.after(spent).steps;
         let found = match left {
             0 => Some(Found::GivenUp(Exhausted::Steps)),
@@ -232,8 +246,11 @@ pub(crate) fn race(
         furthest = furthest.max(lane.runner.furthest());
         peak_bytes = peak_bytes.max(meter.held_bytes());
         let needs_bound = found.is_none() && !std::mem::replace(&mut is_bounded, true);
-        let level =
-            if needs_bound && announce_domain() { furthest_level(model, problem, meter) } else { Ok(None) };
+        let level = if needs_bound && announce_domain() {
+            furthest_level(model, problem, meter)
+        } else {
+            Ok(None)
+        };
         if let Ok(Some(level)) = level {
             let spent = lane.runner.steps();
             drop((lane, lanes));
@@ -252,20 +269,32 @@ pub(crate) fn race(
                 turn += turn / 2;
             }
             // Drop this lane, which frees its memory for the other one.
-            Some(Found::GivenUp(Exhausted::Memory(_))) if !lanes.is_empty() => steps += lane.runner.steps(),
+            Some(Found::GivenUp(Exhausted::Memory(_))) if !lanes.is_empty() => {
+                steps += lane.runner.steps()
+            }
             Some(found) => {
-                steps += lane.runner.steps() + lanes.iter().map(|lane| lane.runner.steps()).sum::<u64>();
+                steps +=
+                    lane.runner.steps() + lanes.iter().map(|lane| lane.runner.steps()).sum::<u64>();
                 let algorithm = lane.name;
                 let configurations = steps;
                 let rounds = 1;
-                return Solved { found, algorithm, configurations, furthest, bound, rounds, peak_bytes };
+                return Solved {
+                    found,
+                    algorithm,
+                    configurations,
+                    furthest,
+                    bound,
+                    rounds,
+                    peak_bytes,
+                };
             }
         }
     }
 }
 
-/// Builds the breadth-first search for up to 64 or up to 512 slots; returns `None` if the problem has more. There are only two sizes,
-/// because each is compiled separately and more than 64 concurrent operations on one key are rare.
+/// Builds the breadth-first search for up to 64 or up to 512 slots; returns `None` if the problem
+/// has more. There are only two sizes, because each is compiled separately and more than 64
+/// concurrent operations on one key are rare.
 fn breadth_first<'r>(
     model: &'r dyn Machine,
     problem: &'r Problem,

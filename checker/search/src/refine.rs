@@ -1,18 +1,21 @@
 //! Gets an exact answer from searches that count only the crashed operations that matter.
 //!
-//! Tracking which of c crashed operations were used can multiply the configurations by 2^c, and it rarely matters. An
-//! invalid history usually stays invalid even if crashed operations may take effect any number of times, and a linearization of a valid
-//! history rarely uses one more often than it was invoked. So the first search does not count uses of crashed operations or, if the
-//! model is not finite, counts only their total. If its result uses a group of crashed operations too often, that group is counted from
-//! then on and the search restarts. This is counterexample-guided abstraction refinement (Clarke, Grumberg, Jha, Lu and Veith, CAV
-//! 2000).
+//! Tracking which of c crashed operations were used can multiply the configurations by 2^c, and it
+//! rarely matters. An invalid history usually stays invalid even if crashed operations may take
+//! effect any number of times, and a linearization of a valid history rarely uses one more often
+//! than it was invoked. So the first search does not count uses of crashed operations or, if the
+//! model is not finite, counts only their total. If its result uses a group of crashed operations
+//! too often, that group is counted from then on and the search restarts. This is
+//! counterexample-guided abstraction refinement (Clarke, Grumberg, Jha, Lu and Veith, CAV 2000).
 //!
-//! **Why the answer is exact.** A search that counts fewer groups admits every sequence of steps that the history
-//! admits. If it finds a linearization that overuses nothing, that is a linearization of the history. If it finds none, the history has
-//! none, and no legal order gets past the furthest level that the search reached. Whether a legal order reaches that level is decided
-//! in the same way, by searches that stop there. These are usually fast, because finding an order that reaches a level is as easy as
-//! linearizing a valid history. If the level is unreachable after all, the process is repeated for a lower level. Each round that does
-//! not lower the level counts at least one more group.
+//! **Why the answer is exact.** A search that counts fewer groups admits every sequence of steps
+//! that the history admits. If it finds a linearization that overuses nothing, that is a
+//! linearization of the history. If it finds none, the history has none, and no legal order gets
+//! past the furthest level that the search reached. Whether a legal order reaches that level is
+//! decided in the same way, by searches that stop there. These are usually fast, because finding an
+//! order that reaches a level is as easy as linearizing a valid history. If the level is
+//! unreachable after all, the process is repeated for a lower level. Each round that does not lower
+//! the level counts at least one more group.
 
 use super::problem::Problem;
 use super::race::{self, Algorithm, Solved, Turn, race};
@@ -38,7 +41,8 @@ pub(crate) fn refine(
     // Upper bound on the reachable level.
     let mut bound = None;
     loop {
-        let mut solved = race(model, problem, &counted, bound, algorithm, meter, turn.after(configurations));
+        let mut solved =
+            race(model, problem, &counted, bound, algorithm, meter, turn.after(configurations));
         configurations += solved.configurations;
         peak_bytes = peak_bytes.max(solved.peak_bytes);
         rounds += 1;
@@ -59,16 +63,18 @@ pub(crate) fn refine(
             return Solved { configurations, bound, rounds, peak_bytes, ..solved };
         }
         match solved.found {
-            // With a new or lower bound, retry with the same groups: another order may reach the level without
-            // overusing any.
-            Found::Nothing { level, .. } if bound.is_none_or(|bound| level < bound) => bound = Some(level),
+            // With a new or lower bound, retry with the same groups: another order may reach the
+            // level without overusing any.
+            Found::Nothing { level, .. } if bound.is_none_or(|bound| level < bound) => {
+                bound = Some(level)
+            }
             _ => count(&mut counted, &overused),
         }
     }
 }
 
-/// Returns a longest order that reaches `level`, the furthest one, if the depth-first search finds it quickly. This
-/// makes the evidence for a small history independent of which search won.
+/// Returns a longest order that reaches `level`, the furthest one, if the depth-first search finds
+/// it quickly. This makes the evidence for a small history independent of which search won.
 fn longer(
     model: &dyn Machine,
     problem: &Problem,
@@ -78,9 +84,11 @@ fn longer(
 ) -> Option<Vec<Taken>> {
     let mut counted = counted.to_vec();
     let configurations = CONFIGURATIONS_FOR_LONGER + 4 * u64::from(level);
-    // A longer order may overuse crashed operations that the order found so far does not, so this search is refined too.
+    // A longer order may overuse crashed operations that the order found so far does not, so this
+    // search is refined too.
     for _ in 0..ROUNDS_FOR_LONGER {
-        let mut search = Search::new(model, problem, &counted).stopping_at(level).with_target(level);
+        let mut search =
+            Search::new(model, problem, &counted).stopping_at(level).with_target(level);
         let longest = match search.run(configurations, &mut account) {
             Some(Found::Nothing { level: reached, longest }) if reached == level => longest,
             _ => return None,
@@ -129,7 +137,11 @@ struct Levels<'p> {
 
 impl<'p> Levels<'p> {
     fn at_the_start(problem: &'p Problem) -> Levels<'p> {
-        Levels { completes: &problem.completes, is_linearized: vec![false; problem.entries.len()], level: 0 }
+        Levels {
+            completes: &problem.completes,
+            is_linearized: vec![false; problem.entries.len()],
+            level: 0,
+        }
     }
 
     fn linearize(&mut self, entry: u32) {

@@ -1,78 +1,92 @@
 //! The depth-first search for a linearization.
 //!
-//! The algorithm is that of Wing and Gong, "Testing and verifying concurrent objects" (J. Parallel Distrib. Comput. 17,
-//! 1993), with Lowe's memoization ("Testing for linearizability", Concurrency Computat.: Pract. Exper. 29, 2017). A
-//! configuration consists of a level (see [`super::problem`]), the linearized operations in flight, the state, and the
-//! crashed operations used. A step linearizes an operation in flight or uses a crashed one. When the operation that
-//! completes at the current level is linearized, the level advances to the next completion whose operation is not yet linearized.
-//! Reaching the last level means that everything is linearized.
+//! The algorithm is that of Wing and Gong, "Testing and verifying concurrent objects" (J. Parallel
+//! Distrib. Comput. 17, 1993), with Lowe's memoization ("Testing for linearizability", Concurrency
+//! Computat.: Pract. Exper. 29, 2017). A configuration consists of a level (see
+//! [`super::problem`]), the linearized operations in flight, the state, and the crashed operations
+//! used. A step linearizes an operation in flight or uses a crashed one. When the operation that
+//! completes at the current level is linearized, the level advances to the next completion whose
+//! operation is not yet linearized. Reaching the last level means that everything is linearized.
 //!
-//! The worst case is exponential in the number of operations in flight (the problem is NP-complete), not in the length of the history:
-//! for each level there are at most 2^(in flight) × states × crash sets configurations, and each is entered once.
+//! The worst case is exponential in the number of operations in flight (the problem is
+//! NP-complete), not in the length of the history: for each level there are at most 2^(in flight) ×
+//! states × crash sets configurations, and each is entered once.
 //!
 //! # Uncounted crashed operations
 //!
-//! A search may count the uses of only some groups of crashed operations. An uncounted group can be used any number of times once its
-//! first member is invoked. If the model is not finite ([`Machine::is_finite`]), such a search might not terminate, so the uncounted
-//! groups together may be used only as often as their operations have been invoked so far. Such a search over-approximates the history;
-//! `super::refine` makes the answer exact.
+//! A search may count the uses of only some groups of crashed operations. An uncounted group can be
+//! used any number of times once its first member is invoked. If the model is not finite
+//! ([`Machine::is_finite`]), such a search might not terminate, so the uncounted groups together
+//! may be used only as often as their operations have been invoked so far. Such a search
+//! over-approximates the history; `super::refine` makes the answer exact.
 //!
 //! # Pruning rules and their proof
 //!
-//! Call a configuration *good to level l* if some sequence of steps leads from it to level l or beyond, and let its
-//! *distance* be the least number of steps of such a sequence. Call a configuration *closed* if it has linearized every pure operation
-//! in flight (one that changes no state, like a read) that is legal in it, and *searched* if its steps were tried. The claim is that,
-//! if the start is good to l, then the search reaches l.
+//! Call a configuration *good to level l* if some sequence of steps leads from it to level l or
+//! beyond, and let its *distance* be the least number of steps of such a sequence. Call a
+//! configuration *closed* if it has linearized every pure operation in flight (one that changes no
+//! state, like a read) that is legal in it, and *searched* if its steps were tried. The claim is
+//! that, if the start is good to l, then the search reaches l.
 //!
-//! From every configuration the search first moves to a closed one (first rule below), which is good to l if the
-//! original is, at no greater distance. Suppose that l is not reached. Among the searched closed configurations that
-//! are good to l, take those of minimal distance d, and among those the one searched first, C. Then d > 0, and a
-//! shortest sequence from C starts with a step to some C' of distance d - 1. Each rule that could have pruned C' or its *closure*, the
-//! closed configuration that C' moves to, gives a contradiction: it exhibits a searched closed configuration that is good to l and has
-//! a smaller distance than d, or the same distance and was searched before C.
+//! From every configuration the search first moves to a closed one (first rule below), which is
+//! good to l if the original is, at no greater distance. Suppose that l is not reached. Among the
+//! searched closed configurations that are good to l, take those of minimal distance d, and among
+//! those the one searched first, C. Then d > 0, and a shortest sequence from C starts with a step
+//! to some C' of distance d - 1. Each rule that could have pruned C' or its *closure*, the closed
+//! configuration that C' moves to, gives a contradiction: it exhibits a searched closed
+//! configuration that is good to l and has a smaller distance than d, or the same distance and was
+//! searched before C.
 //!
-//! - **Pure operations first.** If a pure operation p in flight is legal, it is linearized at once and nothing else is
-//!   tried. Real time allows this, because p is in flight. If p occurs in a shortest sequence, it can move to the front,
-//!   since it changes no state; if not, it can be prepended. Either way, the configuration after p is good to l at no greater
-//!   distance. There are finitely many operations in flight, so this ends in a closed configuration.
+//! - **Pure operations first.** If a pure operation p in flight is legal, it is linearized at once
+//!   and nothing else is tried. Real time allows this, because p is in flight. If p occurs in a
+//!   shortest sequence, it can move to the front, since it changes no state; if not, it can be
+//!   prepended. Either way, the configuration after p is good to l at no greater distance. There
+//!   are finitely many operations in flight, so this ends in a closed configuration.
 //! - **Memo.** The closure of C' equals a searched configuration, whose distance is at most d - 1.
-//! - **Equal calls in flight.** Of operations in flight with equal calls, only the one that completes first is tried.
-//!   Let a and b be equal, with a completing first, and suppose that a sequence takes b now and takes a later or never. Swap them: both
-//!   are in flight now, and b is allowed wherever a was, because b completes after a. The sequence is no longer and starts with a step
-//!   that is tried.
-//! - **Operations in flight before crashed ones.** A crashed operation is tried only after all equal operations in flight are
-//!   linearized. The same swap applies, because a crashed operation never completes.
-//! - **Fewer crashed operations** (`super::memo`). A searched configuration D differs from the closure of C' only in
-//!   having used fewer crashed operations. The remaining steps are legal from D, so its distance is at most d - 1.
-//! - **Crashed operations without effect.** A crashed operation that leaves the state unchanged is not used. C' differs from C
-//!   only in having used one more crashed operation, so the d - 1 steps from C' are legal from C, whose distance is d.
-//! - **Crashed operations that enable nothing.** If a crashed operation x led from B to C, a step y from C is not tried if it is also
-//!   legal in B and leads to the same state. Using x does not advance the level, so a shortest sequence from C that starts with y is
-//!   also legal from B, which is closed and was searched before C. If every step that can follow x is of this kind, x is not used in B
-//!   at all: it could be dropped from a shortest sequence.
-//! - **Unobserved crashed operations.** A crashed operation x is not used while it can influence no operation in flight, not even through
-//!   other crashed ones ([`super::problem::Group`]). Take a shortest sequence from C in which crashed operations come as late as
-//!   possible, and suppose that it starts with x. Its first non-crashed operation y is in flight, so x does not influence y. The last
-//!   such crashed operation before y influences none of the steps from there to y, so it can be dropped or move after y. Both
-//!   contradict the choice of the sequence.
+//! - **Equal calls in flight.** Of operations in flight with equal calls, only the one that
+//!   completes first is tried. Let a and b be equal, with a completing first, and suppose that a
+//!   sequence takes b now and takes a later or never. Swap them: both are in flight now, and b is
+//!   allowed wherever a was, because b completes after a. The sequence is no longer and starts with
+//!   a step that is tried.
+//! - **Operations in flight before crashed ones.** A crashed operation is tried only after all
+//!   equal operations in flight are linearized. The same swap applies, because a crashed operation
+//!   never completes.
+//! - **Fewer crashed operations** (`super::memo`). A searched configuration D differs from the
+//!   closure of C' only in having used fewer crashed operations. The remaining steps are legal from
+//!   D, so its distance is at most d - 1.
+//! - **Crashed operations without effect.** A crashed operation that leaves the state unchanged is
+//!   not used. C' differs from C only in having used one more crashed operation, so the d - 1 steps
+//!   from C' are legal from C, whose distance is d.
+//! - **Crashed operations that enable nothing.** If a crashed operation x led from B to C, a step y
+//!   from C is not tried if it is also legal in B and leads to the same state. Using x does not
+//!   advance the level, so a shortest sequence from C that starts with y is also legal from B,
+//!   which is closed and was searched before C. If every step that can follow x is of this kind, x
+//!   is not used in B at all: it could be dropped from a shortest sequence.
+//! - **Unobserved crashed operations.** A crashed operation x is not used while it can influence no
+//!   operation in flight, not even through other crashed ones ([`super::problem::Group`]). Take a
+//!   shortest sequence from C in which crashed operations come as late as possible, and suppose
+//!   that it starts with x. Its first non-crashed operation y is in flight, so x does not influence
+//!   y. The last such crashed operation before y influences none of the steps from there to y, so
+//!   it can be dropped or move after y. Both contradict the choice of the sequence.
 //!
 //! # Unreachable calls
 //!
-//! A search has a *target* level, by default the last one. If an operation in flight completes before the target and
-//! can never become legal ([`Machine::is_unreachable`]), the configuration is not good to the target and is pruned. By
-//! the argument above with l = target, a search that misses its target proves that the target is unreachable. But it may have pruned
-//! configurations that are good to a lower level, so it does not learn the furthest reachable level. To find that level,
-//! [`super::race`] retries with lower targets.
+//! A search has a *target* level, by default the last one. If an operation in flight completes
+//! before the target and can never become legal ([`Machine::is_unreachable`]), the configuration is
+//! not good to the target and is pruned. By the argument above with l = target, a search that
+//! misses its target proves that the target is unreachable. But it may have pruned configurations
+//! that are good to a lower level, so it does not learn the furthest reachable level. To find that
+//! level, [`super::race`] retries with lower targets.
 //!
 //! # The result of a failed search
 //!
-//! **Furthest level.** The claim holds for every l, so a failed search has reached the furthest reachable level. That
-//! completion ends the shortest non-linearizable prefix, in which the operations still in flight have the results that
-//! they returned later.
+//! **Furthest level.** The claim holds for every l, so a failed search has reached the furthest
+//! reachable level. That completion ends the shortest non-linearizable prefix, in which the
+//! operations still in flight have the results that they returned later.
 //!
-//! **Longest order.** Among the orders that reach the furthest level, an exhaustive search keeps one with the most
-//! non-crashed operations. No rule loses it: swaps preserve the number, taking pure operations first can only increase
-//! it, and crashed operations do not count.
+//! **Longest order.** Among the orders that reach the furthest level, an exhaustive search keeps
+//! one with the most non-crashed operations. No rule loses it: swaps preserve the number, taking
+//! pure operations first can only increase it, and crashed operations do not count.
 
 use super::compiled::{CallId, Compiled, REFUSED, StateId, UNREACHABLE, WORK_PER_STEP};
 use super::crashed::{CrashSetId, CrashSets};
@@ -82,7 +96,8 @@ use super::problem::{Entry, Group, NONE, Problem};
 use crate::budget::{Account, Exhausted, Meter, Pulse};
 use crate::machine::Machine;
 
-/// Number of further configurations that a search may enter after reaching its goal level, to look for a longer order to report.
+/// Number of further configurations that a search may enter after reaching its goal level, to look
+/// for a longer order to report.
 pub(crate) const CONFIGURATIONS_FOR_LONGER: u64 = 20_000;
 
 /// The pseudo-group that counts the uses of all uncounted groups together.
@@ -101,8 +116,8 @@ pub enum Found {
     Linearization(Vec<Taken>),
     Nothing {
         level: u32,
-        /// An order that reaches `level` and does not end in a crashed operation. It is a longest such order, unless the search was
-        /// told to stop at a goal level.
+        /// An order that reaches `level` and does not end in a crashed operation. It is a longest
+        /// such order, unless the search was told to stop at a goal level.
         longest: Vec<Taken>,
     },
     GivenUp(Exhausted),
@@ -143,7 +158,8 @@ struct Best {
     level: u32,
     linearized: usize,
     path: Vec<Taken>,
-    /// Length of the common prefix of the current stack and the stack at the time `path` was recorded.
+    /// Length of the common prefix of the current stack and the stack at the time `path` was
+    /// recorded.
     shared: usize,
 }
 
@@ -166,7 +182,8 @@ pub(crate) struct Search<'p> {
     candidates: Vec<Candidate>,
     /// For each group of crashed operations, whether its uses are counted.
     counted: &'p [bool],
-    /// Whether the uses of all uncounted groups are limited by a shared total. This is the case if the model is not finite.
+    /// Whether the uses of all uncounted groups are limited by a shared total. This is the case if
+    /// the model is not finite.
     counts_total: bool,
     /// See [`Problem::uncounted_arrivals`].
     uncounted_arrivals: Vec<u32>,
@@ -236,8 +253,8 @@ impl<'p> Search<'p> {
         search
     }
 
-    /// Makes the search stop soon after reaching `level`. It then reports no linearization, which is a proof only if `level` is known
-    /// to be an upper bound on the reachable level.
+    /// Makes the search stop soon after reaching `level`. It then reports no linearization, which
+    /// is a proof only if `level` is known to be an upper bound on the reachable level.
     pub fn stopping_at(self, level: u32) -> Self {
         Search { goal: Some(level), ..self }
     }
@@ -258,14 +275,18 @@ impl<'p> Search<'p> {
             + self.last_seen.capacity() * size_of::<u64>()
     }
 
-    /// Runs until it has an answer or the budget runs out. Returns `None` if it has entered another `configurations` configurations
-    /// without finishing; it can then be resumed.
+    /// Runs until it has an answer or the budget runs out. Returns `None` if it has entered another
+    /// `configurations` configurations without finishing; it can then be resumed.
     pub fn run(&mut self, configurations: u64, account: &mut Account<'_>) -> Option<Found> {
         let until = self.configurations.saturating_add(configurations);
         self.run_until(until, account).unwrap_or_else(|exhausted| Some(Found::GivenUp(exhausted)))
     }
 
-    fn run_until(&mut self, until: u64, account: &mut Account<'_>) -> Result<Option<Found>, Exhausted> {
+    fn run_until(
+        &mut self,
+        until: u64,
+        account: &mut Account<'_>,
+    ) -> Result<Option<Found>, Exhausted> {
         self.next_check = self.moves;
         self.pulse.pause();
         if self.frames.is_empty() {
@@ -284,7 +305,8 @@ impl<'p> Search<'p> {
             if self.configurations > self.stop_at {
                 return Ok(Some(self.no_linearization()));
             }
-            let frame = self.frames.last_mut().expect("the search ends when the root frame is popped");
+            let frame =
+                self.frames.last_mut().expect("the search ends when the root frame is popped");
             if let Some(&candidate) = self.candidates.get(frame.next) {
                 frame.next += 1;
                 let undo = (self.state, self.used, self.level);
@@ -322,7 +344,14 @@ impl<'p> Search<'p> {
             Some((taken, before)) => (Some(taken), before),
             None => (None, (self.state, self.used, self.level)),
         };
-        self.frames.push(Frame { taken, state_before, used_before, level_before, next: start, start });
+        self.frames.push(Frame {
+            taken,
+            state_before,
+            used_before,
+            level_before,
+            next: start,
+            start,
+        });
         self.furthest = self.furthest.max(self.level);
         if self.level as usize == self.problem.completes.len() {
             return Ok(());
@@ -368,20 +397,22 @@ impl<'p> Search<'p> {
         Found::Nothing { level: self.best.level, longest }
     }
 
-    /// Records the current path if it is the best so far. Copies only the changed suffix, so the cost is amortized O(1)
-    /// per step.
+    /// Records the current path if it is the best so far. Copies only the changed suffix, so the
+    /// cost is amortized O(1) per step.
     fn record_best(&mut self) {
         let pending: u32 = self.linearized.iter().map(|word| word.count_ones()).sum();
         let linearized = self.level as usize + pending as usize;
-        if !self.best.path.is_empty() && (self.level, linearized) <= (self.best.level, self.best.linearized) {
+        if !self.best.path.is_empty()
+            && (self.level, linearized) <= (self.best.level, self.best.linearized)
+        {
             return;
         }
         // The root frame has no step: frame i holds step i - 1.
         let shared = self.best.shared.max(1);
         self.best.path.truncate(shared - 1);
-        self.best
-            .path
-            .extend(self.frames[shared.min(self.frames.len())..].iter().filter_map(|frame| frame.taken));
+        self.best.path.extend(
+            self.frames[shared.min(self.frames.len())..].iter().filter_map(|frame| frame.taken),
+        );
         self.best.shared = self.frames.len();
         if self.stop_at == u64::MAX && self.goal.is_some_and(|goal| self.level >= goal) {
             self.stop_at = self.configurations + CONFIGURATIONS_FOR_LONGER;
@@ -422,8 +453,9 @@ impl<'p> Search<'p> {
         PureScan::Neither
     }
 
-    /// Adds the legal operations in flight as candidates, earliest completion first, and marks the calls in flight in `last_seen`. If
-    /// an operation that completes before the target can never become legal, adds nothing and returns `false`.
+    /// Adds the legal operations in flight as candidates, earliest completion first, and marks the
+    /// calls in flight in `last_seen`. If an operation that completes before the target can never
+    /// become legal, adds nothing and returns `false`.
     fn add_in_flight(&mut self, before: Option<StateId>, start: usize) -> bool {
         for word in 0..self.in_flight.len() {
             let mut bits = self.in_flight[word] & !self.linearized[word];
@@ -461,9 +493,9 @@ impl<'p> Search<'p> {
         true
     }
 
-    /// Returns the state after `call`, or `None` if the call is illegal. If the last step used a crashed operation, `before` is the
-    /// state before that step. If `call` leads to the same state from there, the crashed step was unnecessary, and the result is also
-    /// `None`.
+    /// Returns the state after `call`, or `None` if the call is illegal. If the last step used a
+    /// crashed operation, `before` is the state before that step. If `call` leads to the same state
+    /// from there, the crashed step was unnecessary, and the result is also `None`.
     fn useful_step(&mut self, before: Option<StateId>, call: CallId) -> Option<StateId> {
         let next_state = self.compiled.step(self.state, call);
         let is_useful = next_state != REFUSED
@@ -471,8 +503,13 @@ impl<'p> Search<'p> {
         is_useful.then_some(next_state)
     }
 
-    /// Adds crashed operations as candidates. Must follow `add_in_flight`, which marks the calls in flight.
-    fn add_crashed(&mut self, before: Option<StateId>, account: &mut Account<'_>) -> Result<(), Exhausted> {
+    /// Adds crashed operations as candidates. Must follow `add_in_flight`, which marks the calls in
+    /// flight.
+    fn add_crashed(
+        &mut self,
+        before: Option<StateId>,
+        account: &mut Account<'_>,
+    ) -> Result<(), Exhausted> {
         let uncounted_invoked =
             self.uncounted_arrivals.partition_point(|&arrival| arrival <= self.level) as u32;
         let uncounted_used = self.crash_sets.used(self.used, UNCOUNTED);
@@ -498,7 +535,9 @@ impl<'p> Search<'p> {
                 continue;
             }
             match self.useful_step(before, call) {
-                Some(next_state) if next_state != self.state && self.enables_something(next_state) => {
+                Some(next_state)
+                    if next_state != self.state && self.enables_something(next_state) =>
+                {
                     self.candidates.push(Candidate { taken: Taken::Crashed(number), next_state });
                 }
                 _ => {}
@@ -523,8 +562,8 @@ impl<'p> Search<'p> {
         false
     }
 
-    /// Returns whether a crashed step to `next_state` enables any step that is illegal or has a different outcome in the
-    /// current state.
+    /// Returns whether a crashed step to `next_state` enables any step that is illegal or has a
+    /// different outcome in the current state.
     fn enables_something(&mut self, next_state: StateId) -> bool {
         for word in 0..self.in_flight.len() {
             let mut bits = self.in_flight[word] & !self.linearized[word];
@@ -553,7 +592,8 @@ impl<'p> Search<'p> {
         after != REFUSED && self.compiled.step(self.state, call) != after
     }
 
-    /// Updates the level, the slots and the crash set for a step. The caller updates the model's state.
+    /// Updates the level, the slots and the crash set for a step. The caller updates the model's
+    /// state.
     fn take(&mut self, taken: Taken) {
         match taken {
             Taken::Crashed(group) if self.counted[group as usize] => {

@@ -5,7 +5,8 @@ use crate::compiled::{CallId, Compiled, REFUSED, StateId};
 use crate::machine::Machine;
 use crate::problem::Problem;
 
-/// The least and the greatest number of cached transitions. A larger cache would miss the CPU's, and be no faster than the model.
+/// The least and the greatest number of cached transitions. A larger cache would miss the CPU's,
+/// and be no faster than the model.
 const CACHED: (usize, usize) = (1 << 8, 1 << 15);
 const EMPTY: ((StateId, CallId), StateId) = ((REFUSED, 0), REFUSED);
 

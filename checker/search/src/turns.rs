@@ -1,11 +1,14 @@
-//! Checks the independent partitions of a history in turns, so that a hard one does not delay the verdict that an easy one gives.
+//! Checks the independent partitions of a history in turns, so that a hard one does not delay the
+//! verdict that an easy one gives.
 //!
-//! In each turn, every undecided partition gets a fixed number of steps, largest first. Its search restarts in the next turn with four
-//! times as many, so all the turns that it loses cost at most 4/3 of the steps that it needs.
+//! In each turn, every undecided partition gets a fixed number of steps, largest first. Its search
+//! restarts in the next turn with four times as many, so all the turns that it loses cost at most
+//! 4/3 of the steps that it needs.
 //!
-//! The result does not depend on the number or speed of threads. Unless all partitions are requested, the check ends with the first turn
-//! in which a partition is found invalid, and reports the largest invalid partition of that turn. Smaller partitions of that turn are not
-//! reported, even if they finished, because that depends on timing.
+//! The result does not depend on the number or speed of threads. Unless all partitions are
+//! requested, the check ends with the first turn in which a partition is found invalid, and reports
+//! the largest invalid partition of that turn. Smaller partitions of that turn are not reported,
+//! even if they finished, because that depends on timing.
 
 use std::cmp::Reverse;
 use std::sync::OnceLock;
@@ -15,7 +18,8 @@ use crate::race::Turn;
 
 /// Smaller histories are checked on one thread.
 const PARALLEL_FROM_OPERATIONS: usize = 4_000;
-/// Factor by which the step limit grows in each later turn. There is no limit when only one partition is undecided.
+/// Factor by which the step limit grows in each later turn. There is no limit when only one
+/// partition is undecided.
 const GROWTH: u64 = 4;
 
 /// The partitions of a history, and how to run their checks.
@@ -31,8 +35,8 @@ pub struct Turns<'a> {
 }
 
 impl Turns<'_> {
-    /// Returns the verdicts of the decided partitions with their positions, in ascending order. `check` returns `None` if the turn ends
-    /// before the partition at that position is decided.
+    /// Returns the verdicts of the decided partitions with their positions, in ascending order.
+    /// `check` returns `None` if the turn ends before the partition at that position is decided.
     pub fn run<V: Send + Sync>(
         &self,
         check: impl Fn(usize, Turn<'_>) -> Option<V> + Sync,
@@ -55,14 +59,18 @@ impl Turns<'_> {
                 for rank in ranks.take_while(|&rank| rank < open.len() && is_wanted(rank)) {
                     let steps = first_turn(sizes[open[rank]], is_well_known).saturating_mul(factor);
                     let steps = if open.len() == 1 { u64::MAX } else { steps };
-                    let Some(verdict) = check(open[rank], Turn { steps, is_wanted: &|_| is_wanted(rank) })
+                    let Some(verdict) =
+                        check(open[rank], Turn { steps, is_wanted: &|_| is_wanted(rank) })
                     else {
                         continue;
                     };
                     if is_invalid(&verdict) {
                         first_invalid.fetch_min(rank, Ordering::Relaxed);
                     }
-                    assert!(verdicts[rank].set(verdict).is_ok(), "each partition is checked once in a turn");
+                    assert!(
+                        verdicts[rank].set(verdict).is_ok(),
+                        "each partition is checked once in a turn"
+                    );
                 }
             };
             if is_parallel && open.len() > 1 {
@@ -78,14 +86,16 @@ impl Turns<'_> {
                 }
             }
             let is_over = !all && first_invalid.into_inner() < usize::MAX;
-            (open, factor) = (if is_over { Vec::new() } else { rest }, factor.saturating_mul(GROWTH));
+            (open, factor) =
+                (if is_over { Vec::new() } else { rest }, factor.saturating_mul(GROWTH));
         }
         decided.sort_unstable_by_key(|&(position, _)| position);
         decided
     }
 }
 
-/// Returns the step limit of a partition's first turn. The steps of a well-known data type are cheap, and others may not be.
+/// Returns the step limit of a partition's first turn. The steps of a well-known data type are
+/// cheap, and others may not be.
 fn first_turn(operations: usize, is_well_known: bool) -> u64 {
     let steps = (1 << 10) + 16 * operations as u64;
     if is_well_known { GROWTH * steps } else { steps }

@@ -1,7 +1,7 @@
 //! How often each group of crashed operations has been used, for searches that count all groups.
 //!
-//! A table of counts is a binary tree with one leaf for each group. Equal subtrees are stored once (hash consing), so a table is one
-//! integer, and an update costs O(log groups) in time and memory.
+//! A table of counts is a binary tree with one leaf for each group. Equal subtrees are stored once
+//! (hash consing), so a table is one integer, and an update costs O(log groups) in time and memory.
 
 use rustc_hash::FxHashMap;
 
@@ -24,7 +24,9 @@ impl Uses {
     }
 
     pub fn count(&self, table: UsesId, group: u32) -> u32 {
-        (0..self.depth).rev().fold(table, |tree, bit| self.children[tree as usize][side(group, bit)])
+        (0..self.depth)
+            .rev()
+            .fold(table, |tree, bit| self.children[tree as usize][side(group, bit)])
     }
 
     pub fn with_one_more(&mut self, table: UsesId, group: u32) -> UsesId {

@@ -1,4 +1,5 @@
-//! The table of built-in models. To add one, write a file with its [`Declaration`], and add a line here.
+//! The table of built-in models. To add one, write a file with its [`Declaration`], and add a line
+//! here.
 
 use labrys_history::Value;
 
@@ -106,12 +107,16 @@ pub fn declaration(name: &str) -> Result<&'static Declaration, ModelChoiceError>
 /// Returns the linearizability checker for the model `name`. The initial value defaults to nil.
 ///
 /// # Errors
-/// Fails if no model of that name is checked for linearizability, or the initial value does not suit it.
+/// Fails if no model of that name is checked for linearizability, or the initial value does not
+/// suit it.
 pub fn find(name: &str, initial: Option<Value>) -> Result<Linearizable, ModelChoiceError> {
     if let Property::Linearizable { start, .. } = declaration(name)?.property {
         return start(&initial.unwrap_or_default());
     }
-    Err(unknown(name, declarations().filter(|model| matches!(model.property, Property::Linearizable { .. }))))
+    Err(unknown(
+        name,
+        declarations().filter(|model| matches!(model.property, Property::Linearizable { .. })),
+    ))
 }
 
 fn unknown(name: &str, known: impl Iterator<Item = &'static Declaration>) -> ModelChoiceError {
@@ -140,9 +145,11 @@ mod tests {
 
     #[test]
     fn every_model_has_exactly_the_functions_that_it_declares() {
-        let all = declarations().flat_map(|model| model.functions).flat_map(|function| function.names);
+        let all =
+            declarations().flat_map(|model| model.functions).flat_map(|function| function.names);
         for f in all {
-            let invocation = Event::new(0, 0, Process::Client(0), EventKind::Invoke, *f, Value::Nil);
+            let invocation =
+                Event::new(0, 0, Process::Client(0), EventKind::Invoke, *f, Value::Nil);
             let history = History::from_validated(vec![invocation]);
             for model in declarations() {
                 let checked = CheckConfig::linearizable(model.name, None).unwrap().check(&history);

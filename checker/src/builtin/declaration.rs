@@ -1,8 +1,8 @@
 //! [`Declaration`]: everything that the rest of Labrys knows about a built-in model.
 //!
-//! Each model, transactional data model and workload checker has one declaration, in its own file, and one line in
-//! [`crate::catalog`]. No field has a default, so a new model must answer every question, and a new question must be answered by
-//! every model.
+//! Each model, transactional data model and workload checker has one declaration, in its own file,
+//! and one line in [`crate::catalog`]. No field has a default, so a new model must answer every
+//! question, and a new question must be answered by every model.
 
 use labrys_history::{Operation, Part, Value};
 
@@ -18,7 +18,8 @@ pub struct Declaration {
     pub name: &'static str,
     /// One line for `--help`.
     pub description: &'static str,
-    /// The functions, with the arguments and results that the model reads. A history with any other argument or result is refused.
+    /// The functions, with the arguments and results that the model reads. A history with any other
+    /// argument or result is refused.
     pub functions: &'static [Function],
     /// The extra fields of an operation that the model reads.
     pub fields: &'static [&'static str],
@@ -64,7 +65,8 @@ pub enum Mode {
     Read,
     /// It updates, and shows something of the state only if it returns a result.
     Write,
-    /// Its success alone says something, as that of a compare-and-set. This is also the mode of a model that stores nothing.
+    /// Its success alone says something, as that of a compare-and-set. This is also the mode of a
+    /// model that stores nothing.
     ReadWrite,
 }
 
@@ -84,7 +86,8 @@ pub enum Argument {
 /// The result of a successful operation. Nil and an echo of the argument are always allowed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Returns {
-    /// Nothing, or `"ok"`. `true` could mean that there was something to remove, so it is not allowed.
+    /// Nothing, or `"ok"`. `true` could mean that there was something to remove, so it is not
+    /// allowed.
     Nothing,
     /// An acknowledgement: `true` or `"ok"`.
     Acknowledgement,
@@ -97,11 +100,13 @@ pub enum Returns {
 /// How operations name their keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Keys {
-    /// The model is a single object. If operations have keys, each key is an independent copy of it.
+    /// The model is a single object. If operations have keys, each key is an independent copy of
+    /// it.
     Independent,
     /// The model holds many keys. An operation names them in its argument, or in its key field.
     InArguments,
-    /// The model holds many keys. An operation's key field names a key or a range of keys, and some operations have none.
+    /// The model holds many keys. An operation's key field names a key or a range of keys, and some
+    /// operations have none.
     InField,
 }
 
@@ -110,15 +115,18 @@ pub enum Keys {
 pub enum InitialValue {
     /// No value.
     None,
-    /// A value for every key, or a map from the history's keys to their values. Nil is the empty state.
+    /// A value for every key, or a map from the history's keys to their values. Nil is the empty
+    /// state.
     Plain,
     /// Like `Plain`, but the value is itself a map, whose keys need not be in the history.
     Map,
-    /// Like `Map`, but with nil the model takes its state from the results. The text states that assumption.
+    /// Like `Map`, but with nil the model takes its state from the results. The text states that
+    /// assumption.
     MapOrObserved(&'static str),
 }
 
-/// How the state before the first operation is found, with `--initial unknown`. See [`crate::inference`].
+/// How the state before the first operation is found, with `--initial unknown`. See
+/// [`crate::inference`].
 #[derive(Clone, Copy, Debug)]
 pub enum Inference {
     /// `--initial unknown` is refused.
@@ -128,14 +136,17 @@ pub enum Inference {
         /// Returns whether a result shows something that was there before the history began.
         shows_earlier_state: fn(&[Operation<'_>]) -> bool,
     },
-    /// The model is started from each of some values. All functions get the operations of one partition.
+    /// The model is started from each of some values. All functions get the operations of one
+    /// partition.
     Candidates {
         /// Returns the values to try besides nil.
         candidates: fn(&[Operation<'_>]) -> Candidates,
-        /// Returns whether a candidate is reason enough to doubt that the state was empty, if the user did not say so. The value of a
-        /// failed write is not, nor is a negative count: taking either for the initial state would hide a bug.
+        /// Returns whether a candidate is reason enough to doubt that the state was empty, if the
+        /// user did not say so. The value of a failed write is not, nor is a negative count: taking
+        /// either for the initial state would hide a bug.
         is_plausible: fn(&[Operation<'_>], &Value) -> bool,
-        /// Returns the model with an open initial state, which decides if the candidates are incomplete and all fail.
+        /// Returns the model with an open initial state, which decides if the candidates are
+        /// incomplete and all fail.
         open: Option<fn(&[Operation<'_>]) -> Linearizable>,
     },
 }
@@ -149,7 +160,8 @@ pub enum Time {
     Order,
     /// The order, and the time of every event, which this further checker needs.
     Durations(fn() -> Box<dyn Checker>),
-    /// The order. A further checker needs times in nanoseconds, and so applies only to the runs of Labrys.
+    /// The order. A further checker needs times in nanoseconds, and so applies only to the runs of
+    /// Labrys.
     DurationsInRuns {
         /// Returns that checker.
         checker: fn() -> Box<dyn Checker>,
@@ -163,13 +175,15 @@ pub enum Time {
 pub enum Detection {
     /// Never.
     Never,
-    /// Whenever this function recognizes the operations, although other models may be able to interpret them too.
+    /// Whenever this function recognizes the operations, although other models may be able to
+    /// interpret them too.
     ByShape(fn(&[Operation<'_>]) -> bool),
     /// If it is the only model that fits. A model fits if it can interpret every operation.
     IfItFits {
         /// A further condition for fitting.
         only_if: fn(&[Operation<'_>]) -> bool,
-        /// The models that are preferred if they fit too, because they have fewer functions or are stricter.
+        /// The models that are preferred if they fit too, because they have fewer functions or are
+        /// stricter.
         yields_to: &'static [&'static Declaration],
     },
 }
@@ -179,7 +193,8 @@ pub enum Detection {
 pub enum Property {
     /// Linearizability.
     Linearizable {
-        /// Returns the checker for an initial value, which is nil if none was given. Fails if the value does not suit the model.
+        /// Returns the checker for an initial value, which is nil if none was given. Fails if the
+        /// value does not suit the model.
         start: fn(&Value) -> Result<Linearizable, ModelChoiceError>,
         /// Whether `--consistency` may select a weaker property.
         levels: Levels,
@@ -190,7 +205,8 @@ pub enum Property {
     Workload {
         /// Returns the checker.
         checker: fn(Initial) -> Box<dyn Checker>,
-        /// A model that implies this property. A check of that model runs this checker first, because its explanations are clearer.
+        /// A model that implies this property. A check of that model runs this checker first,
+        /// because its explanations are clearer.
         implied_by: Option<&'static Declaration>,
     },
 }
@@ -200,9 +216,11 @@ pub enum Property {
 pub enum Levels {
     /// No others.
     None,
-    /// Session guarantees, for single reads and writes. If the model has [`Keys::InArguments`], also isolation levels, for transactions.
+    /// Session guarantees, for single reads and writes. If the model has [`Keys::InArguments`],
+    /// also isolation levels, for transactions.
     OfRegisters,
-    /// Session guarantees, for a model that allows stale reads itself, so that a violation is not one of linearizability.
+    /// Session guarantees, for a model that allows stale reads itself, so that a violation is not
+    /// one of linearizability.
     OfSessions,
 }
 
@@ -230,7 +248,8 @@ impl Declaration {
         self.functions.iter().find(|function| function.names.contains(&f))
     }
 
-    /// Returns whether the model reads the extra field `name`, which is spelled as in a history file.
+    /// Returns whether the model reads the extra field `name`, which is spelled as in a history
+    /// file.
     #[must_use]
     pub fn reads_field(&self, name: &str) -> bool {
         self.fields.iter().any(|field| is_field(name, field))
@@ -260,7 +279,11 @@ impl Declaration {
 impl Function {
     /// Creates a function. `names` is its name, followed by its aliases.
     #[must_use]
-    pub const fn new(names: &'static [&'static str], argument: Argument, result: Returns) -> Function {
+    pub const fn new(
+        names: &'static [&'static str],
+        argument: Argument,
+        result: Returns,
+    ) -> Function {
         let requires: &[Part] = match (argument, result) {
             (Argument::Value, Returns::Value) => &[Part::Argument, Part::Result],
             (Argument::Value, _) => &[Part::Argument],
@@ -276,13 +299,15 @@ impl Function {
         Function { requires, ..self }
     }
 
-    /// Sets the mode, which is otherwise `Read` for a [query](Function::query), and `Write` for the rest.
+    /// Sets the mode, which is otherwise `Read` for a [query](Function::query), and `Write` for the
+    /// rest.
     #[must_use]
     pub const fn with_mode(self, mode: Mode) -> Function {
         Function { mode, ..self }
     }
 
-    /// Sets the extra fields of the invocation and of the completion. All must be in [`Declaration::fields`].
+    /// Sets the extra fields of the invocation and of the completion. All must be in
+    /// [`Declaration::fields`].
     #[must_use]
     pub const fn with_fields(
         self,
@@ -311,8 +336,13 @@ impl Function {
     }
 }
 
-/// Returns whether `written`, a field name as spelled in a file, matches `name`. Ignores case, `-` and `_`.
+/// Returns whether `written`, a field name as spelled in a file, matches `name`. Ignores case, `-`
+/// and `_`.
 pub(crate) fn is_field(written: &str, name: &str) -> bool {
     let is_letter = |byte: &u8| !matches!(byte, b'-' | b'_');
-    written.bytes().filter(is_letter).map(|byte| byte.to_ascii_lowercase()).eq(name.bytes().filter(is_letter))
+    written
+        .bytes()
+        .filter(is_letter)
+        .map(|byte| byte.to_ascii_lowercase())
+        .eq(name.bytes().filter(is_letter))
 }

@@ -10,8 +10,8 @@ use crate::builtin::declaration::{Declaration, Property, Time};
 use crate::builtin::inference::FromInitial;
 use crate::builtin::transactions::Isolation;
 use crate::run::invariants::{
-    NO_CRASHES, NODE_INVARIANTS, ONE_LEADER_PER_TERM, RECOVERY, REPLICAS_AGREE, RUN_COMPLETED, RecordedCheck,
-    command_checkers,
+    NO_CRASHES, NODE_INVARIANTS, ONE_LEADER_PER_TERM, RECOVERY, REPLICAS_AGREE, RUN_COMPLETED,
+    RecordedCheck, command_checkers,
 };
 use crate::types::checker::{CheckError, Checker, Context, bug_report};
 use crate::types::initial::Initial;
@@ -65,7 +65,8 @@ impl<'a> CheckConfig<'a> {
         Ok(CheckConfig { checkers, ..CheckConfig::default() })
     }
 
-    /// Adds the checkers of the observations of a run: that it completed, the invariants of its nodes, and their recovery.
+    /// Adds the checkers of the observations of a run: that it completed, the invariants of its
+    /// nodes, and their recovery.
     #[must_use]
     pub fn with_run_checkers(self, history: &History) -> CheckConfig<'a> {
         let mut config = self
@@ -130,16 +131,20 @@ impl<'a> CheckConfig<'a> {
             let outcome = catch_unwind(AssertUnwindSafe(|| checker.check(history, &self.context)));
             checks.push(match outcome {
                 Ok(verdict) => verdict?,
-                Err(panic) => {
-                    CheckVerdict::new(checker.name(), Validity::Unknown, bug_report(&*panic), Vec::new())
-                }
+                Err(panic) => CheckVerdict::new(
+                    checker.name(),
+                    Validity::Unknown,
+                    bug_report(&*panic),
+                    Vec::new(),
+                ),
             });
         }
         Ok(Verdict::of(checks))
     }
 }
 
-/// Returns a test for the observations that `checker` needs, if it checks internal state that only some systems expose.
+/// Returns a test for the observations that `checker` needs, if it checks internal state that only
+/// some systems expose.
 #[must_use]
 pub fn inside_of(checker: &str) -> Option<fn(&Observation) -> bool> {
     let inputs: [(&str, fn(&Observation) -> bool); 3] = [
@@ -186,6 +191,9 @@ mod tests {
     fn an_unknown_model_lists_the_known_ones() {
         let error = CheckConfig::linearizable("banana", None).err().unwrap();
         let names: Vec<&str> = catalog::declarations().map(|model| model.name).collect();
-        assert_eq!(error.to_string(), format!("unknown model \"banana\". Use one of {}", names.join(", ")));
+        assert_eq!(
+            error.to_string(),
+            format!("unknown model \"banana\". Use one of {}", names.join(", "))
+        );
     }
 }

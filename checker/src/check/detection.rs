@@ -16,7 +16,9 @@ const SAMPLED: usize = 1_000;
 ///
 /// # Errors
 /// Fails unless a model recognizes their shape, or exactly one fits.
-pub(super) fn detect(operations: &[Operation<'_>]) -> Result<&'static Declaration, ModelChoiceError> {
+pub(super) fn detect(
+    operations: &[Operation<'_>],
+) -> Result<&'static Declaration, ModelChoiceError> {
     if operations.is_empty() {
         return Ok(ModelId::Register.declaration());
     }
@@ -67,22 +69,28 @@ impl Type {
         match (value, value.as_text(), elements(value)) {
             (Value::Nil, ..) => &[],
             (Value::Bool(_), ..) => &[Type::Boolean],
-            (Value::Int(_) | Value::BigInt(_) | Value::Float(_) | Value::Decimal(_), ..) => &[Type::Number],
+            (Value::Int(_) | Value::BigInt(_) | Value::Float(_) | Value::Decimal(_), ..) => {
+                &[Type::Number]
+            }
             (Value::Map(_), ..) => &[Type::Map],
             (_, Some("true" | "false"), _) => &[Type::Text, Type::Boolean],
             (_, Some(text), _) if text.parse::<f64>().is_ok() => &[Type::Text, Type::Number],
             (.., Some([])) => &[Type::Collection, Type::CollectionOfCollections],
-            (.., Some(items)) if items.iter().all(is_collection) => &[Type::CollectionOfCollections],
+            (.., Some(items)) if items.iter().all(is_collection) => {
+                &[Type::CollectionOfCollections]
+            }
             (.., Some(_)) => &[Type::Collection],
             (.., None) => &[Type::Text],
         }
     }
 }
 
-/// Fails if `model` returns values as they were stored, although no result has the type of any stored value.
+/// Fails if `model` returns values as they were stored, although no result has the type of any
+/// stored value.
 pub(super) fn refuse_other_types(history: &History, model: &Declaration) -> Result<(), CheckError> {
     use ModelId::{
-        Bag, List, ListAppend, PriorityQueue, Queue, RwRegister, Set, SetFull, Stack, VersionedRegister,
+        Bag, List, ListAppend, PriorityQueue, Queue, RwRegister, Set, SetFull, Stack,
+        VersionedRegister,
     };
     let is_among = |models: &[ModelId]| models.iter().any(|other| other.declaration() == model);
     let reads_elements = is_among(&[List, ListAppend, Set, SetFull]);
@@ -115,7 +123,8 @@ pub(super) fn refuse_other_types(history: &History, model: &Declaration) -> Resu
             }
         }
     }
-    let (Some((_, written)), Some(((kind, _), read))) = (written.pop_first(), read.pop_last()) else {
+    let (Some((_, written)), Some(((kind, _), read))) = (written.pop_first(), read.pop_last())
+    else {
         return Ok(());
     };
     // One plain value may be the initial one, or stand for absence. `readings` deals with those.
@@ -123,8 +132,9 @@ pub(super) fn refuse_other_types(history: &History, model: &Declaration) -> Resu
         return Ok(());
     }
     super::unfit(format!(
-        "cannot detect the model: values such as {written} are written, but all that are read have another type, such as {read}. Record \
-         both in the same form, and call a write that adds to a collection `add` or `append`. To check them as they are, add --model {}",
+        "cannot detect the model: values such as {written} are written, but all that are read \
+         have another type, such as {read}. Record both in the same form, and call a write that \
+         adds to a collection `add` or `append`. To check them as they are, add --model {}",
         model.name
     ))
 }
@@ -134,13 +144,14 @@ fn values_in<'h>(event: &'h Event, model: &Declaration) -> Vec<(&'static str, &'
     let (true, Some(function)) = (event.process.is_client(), model.function(&event.f)) else {
         return Vec::new();
     };
-    let second = |pair: &'h Value| if let Some([_, second]) = pair.as_sequence() { second } else { pair };
+    let second =
+        |pair: &'h Value| if let Some([_, second]) = pair.as_sequence() { second } else { pair };
     let has_key_in_value = model.keys == Keys::InArguments && event.key.is_none();
     let value = if has_key_in_value { second(&event.value) } else { &event.value };
     match (function.names[0], function.argument, event.kind) {
         ("txn", ..) => {
-            let steps =
-                MicroOp::all_in(&event.value).filter(|step| step.f != "r" || event.kind == EventKind::Ok);
+            let steps = MicroOp::all_in(&event.value)
+                .filter(|step| step.f != "r" || event.kind == EventKind::Ok);
             steps.map(|step| (step.f, step.value)).collect()
         }
         ("delete", ..) => Vec::new(),
@@ -181,8 +192,8 @@ impl<'h> Sample<'h> {
         self.functions.iter().all(|f| model.function(f).is_some())
     }
 
-    /// Returns the error of `model` for the first argument or result of the wrong shape. Only the models of linearizability can tell
-    /// without a check.
+    /// Returns the error of `model` for the first argument or result of the wrong shape. Only the
+    /// models of linearizability can tell without a check.
     pub fn interpret(&self, model: &Declaration) -> Result<(), ModelError> {
         match model.property {
             Property::Linearizable { start, .. } => {

@@ -5,8 +5,9 @@ use labrys_history::{History, Operation};
 use crate::builtin::declaration::{Declaration, Keys};
 use crate::types::checker::CheckError;
 
-/// Fails unless the key field means the same throughout. That of a transaction names a database of its own, which neither a transaction
-/// without the field nor an operation on a single key can reach.
+/// Fails unless the key field means the same throughout. That of a transaction names a database of
+/// its own, which neither a transaction without the field nor an operation on a single key can
+/// reach.
 pub(super) fn refuse_mixed_keys(history: &History, model: &Declaration) -> Result<(), CheckError> {
     let Some(txn) = model.function("txn") else { return Ok(()) };
     if history.events().iter().all(|event| event.key.is_none()) {
@@ -14,7 +15,8 @@ pub(super) fn refuse_mixed_keys(history: &History, model: &Declaration) -> Resul
     }
     let names_database = |operation: &&Operation<'_>| {
         // Kafka's checker takes every key for a database.
-        operation.key().is_some() && (model.keys == Keys::InField || txn.names.contains(&operation.f()))
+        operation.key().is_some()
+            && (model.keys == Keys::InField || txn.names.contains(&operation.f()))
     };
     let has_data = |operation: &&Operation<'_>| {
         model.function(operation.f()).is_some()
@@ -25,8 +27,8 @@ pub(super) fn refuse_mixed_keys(history: &History, model: &Declaration) -> Resul
     let outside = operations.iter().filter(has_data).find(|operation| !names_database(operation));
     let (Some(inside), Some(outside)) = (inside, outside) else { return Ok(()) };
     super::usage(format!(
-        "event {}: this {} has a key of its own, so it would be checked apart from the {} at event {}. If they can touch the same data, \
-         name its keys only in its steps",
+        "event {}: this {} has a key of its own, so it would be checked apart from the {} at \
+         event {}. If they can touch the same data, name its keys only in its steps",
         inside.invoke_index(),
         inside.f(),
         outside.f(),

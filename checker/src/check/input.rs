@@ -1,10 +1,11 @@
-//! Refuses histories with parts that the chosen model would silently ignore, according to its declaration. The file readers do the
-//! same for fields that no model reads. O(n).
+//! Refuses histories with parts that the chosen model would silently ignore, according to its
+//! declaration. The file readers do the same for fields that no model reads. O(n).
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use labrys_history::{
-    Completion, EventKind, Format, History, Operation, Outcome, Part, Process, Value, argument, code, is_read,
+    Completion, EventKind, Format, History, Operation, Outcome, Part, Process, Value, argument,
+    code, is_read,
 };
 
 use super::detection::Sample;
@@ -17,40 +18,55 @@ use crate::builtin::models::field_in;
 use crate::run::invariants::Available;
 use crate::types::checker::CheckError;
 
-pub(super) fn validate(history: &History, spec: &CheckSpec, model: &Declaration) -> Result<(), CheckError> {
+pub(super) fn validate(
+    history: &History,
+    spec: &CheckSpec,
+    model: &Declaration,
+) -> Result<(), CheckError> {
     let untimed = history.source().untimed;
     let name = model.name;
     if untimed > 0 && Available::from(spec.availability).is_limited() {
         return usage(format!(
-            "{untimed} events have no time, so availability cannot be measured. Remove the availability limits, e.g. --max-outage"
+            "{untimed} events have no time, so availability cannot be measured. Remove the \
+             availability limits, e.g. --max-outage"
         ));
     }
     if untimed > 0 && matches!(model.time, Time::Durations(_)) {
         return usage(format!(
-            "{untimed} events have no time, but the model {name} needs times to check how long things last"
+            "{untimed} events have no time, but the model {name} needs times to check how long \
+             things last"
         ));
     }
     if let Some(field) = spec.read.ignore_fields.iter().find(|field| model.reads_field(field)) {
         return usage(format!(
-            "--ignore-field {field} does nothing: the model {name} reads that field. Remove the option"
+            "--ignore-field {field} does nothing: the model {name} reads that field. Remove the \
+             option"
         ));
     }
     if is_run(history, spec) {
         return Ok(());
     }
-    if spec.availability.max_recovery_ms.is_some() && history.named(Process::NEMESIS).next().is_none() {
+    if spec.availability.max_recovery_ms.is_some()
+        && history.named(Process::NEMESIS).next().is_none()
+    {
         return usage(
-            "--max-recovery does nothing: the history has no faults. Remove it, or use --max-outage",
+            "--max-recovery does nothing: the history has no faults. Remove it, or use \
+             --max-outage",
         );
     }
     if let Some(error) = missing_part(history, model) {
         return Err(error);
     }
     let operations = history.operations();
-    let keyed =
-        if history.has_keys() { operations.iter().find(|operation| operation.key().is_some()) } else { None };
+    let keyed = if history.has_keys() {
+        operations.iter().find(|operation| operation.key().is_some())
+    } else {
+        None
+    };
     let reads_other_fields = |other: &&Declaration| {
-        matches!(other.property, Property::Linearizable { .. }) && !other.fields.is_empty() && *other != model
+        matches!(other.property, Property::Linearizable { .. })
+            && !other.fields.is_empty()
+            && *other != model
     };
     let foreign: Vec<&Declaration> = declarations().filter(reads_other_fields).collect();
     for operation in &operations {
@@ -61,14 +77,18 @@ pub(super) fn validate(history: &History, spec: &CheckSpec, model: &Declaration)
             .or_else(|| misplaced_field(operation, model))
             .or_else(|| ignored_field(operation, &foreign, spec, model))
             .or_else(|| {
-                Some(Ignored::in_operation(operation, model)?.message(operation, model, &operations))
+                Some(Ignored::in_operation(operation, model)?.message(
+                    operation,
+                    model,
+                    &operations,
+                ))
             });
         if let Some(problem) = problem {
             return Err(error_in(operation, &problem));
         }
     }
-    let has_flags =
-        model.keys == Keys::InField || model.functions.iter().any(|it| it.result == Returns::Boolean);
+    let has_flags = model.keys == Keys::InField
+        || model.functions.iter().any(|it| it.result == Returns::Boolean);
     if !has_flags || history.source().format.is_none_or(Format::is_jepsen) {
         Ok(())
     } else {
@@ -76,7 +96,8 @@ pub(super) fn validate(history: &History, spec: &CheckSpec, model: &Declaration)
     }
 }
 
-/// Fails if the file lacks an argument or a result that a built-in model would ask for, even after some functions have been renamed.
+/// Fails if the file lacks an argument or a result that a built-in model would ask for, even after
+/// some functions have been renamed.
 ///
 /// # Errors
 /// Names the first such record.
@@ -84,25 +105,29 @@ pub fn require_parts(history: &History) -> Result<(), CheckError> {
     require_parts_of_fitting_models(history)?;
     for (offset, f, part) in &history.source().missing {
         let functions: Vec<_> = declarations().filter_map(|model| model.function(f)).collect();
-        if !functions.is_empty() && functions.iter().all(|function| function.requires.contains(part)) {
+        if !functions.is_empty()
+            && functions.iter().all(|function| function.requires.contains(part))
+        {
             return Err(lacks(*offset, f, *part));
         }
     }
     Ok(())
 }
 
-/// Fails if the file lacks an argument or a result, and no built-in model with all its functions can do without.
+/// Fails if the file lacks an argument or a result, and no built-in model with all its functions
+/// can do without.
 pub(super) fn require_parts_of_fitting_models(history: &History) -> Result<(), CheckError> {
     let sample = Sample::of(&history.operations());
     let models = declarations().filter(|model| sample.has_only_functions_of(model));
-    let errors: Option<Vec<CheckError>> = models.map(|model| missing_part(history, model)).collect();
+    let errors: Option<Vec<CheckError>> =
+        models.map(|model| missing_part(history, model)).collect();
     errors.and_then(|mut errors| errors.pop()).map_or(Ok(()), Err)
 }
 
 fn missing_part(history: &History, model: &Declaration) -> Option<CheckError> {
     let mut missing = history.source().missing.iter();
-    let (offset, f, part) =
-        missing.find(|(_, f, part)| model.function(f).is_some_and(|it| it.requires.contains(part)))?;
+    let (offset, f, part) = missing
+        .find(|(_, f, part)| model.function(f).is_some_and(|it| it.requires.contains(part)))?;
     Some(lacks(*offset, f, *part))
 }
 
@@ -110,7 +135,9 @@ fn lacks(offset: usize, f: &str, part: Part) -> CheckError {
     let message = match part {
         Part::Argument => format!("this {f} has no `value`"),
         Part::Result => {
-            format!("this {f} has succeeded, but has no `result`. Record it, as null if there is none")
+            format!(
+                "this {f} has succeeded, but has no `result`. Record it, as null if there is none"
+            )
         }
     };
     CheckError::Record { message, offset: Some(offset), event: None }
@@ -118,11 +145,18 @@ fn lacks(offset: usize, f: &str, part: Part) -> CheckError {
 
 fn error_in(operation: &Operation<'_>, message: &str) -> CheckError {
     let index = operation.invoke_index();
-    CheckError::Record { message: format!("event {index}: {message}"), offset: None, event: Some(index) }
+    CheckError::Record {
+        message: format!("event {index}: {message}"),
+        offset: None,
+        event: Some(index),
+    }
 }
 
 /// Fails if the model would be detected from fencing tokens that could all be flags.
-pub(super) fn refuse_flags_as_tokens(history: &History, spec: &CheckSpec) -> Result<(), CheckError> {
+pub(super) fn refuse_flags_as_tokens(
+    history: &History,
+    spec: &CheckSpec,
+) -> Result<(), CheckError> {
     if spec.model.is_some() || history.source().format.is_none_or(Format::is_jepsen) {
         return Ok(());
     }
@@ -130,19 +164,23 @@ pub(super) fn refuse_flags_as_tokens(history: &History, spec: &CheckSpec) -> Res
     let mut numbers = acquisitions.filter(|event| event.value.as_int().is_some());
     // A number in an invocation counts permits.
     if numbers.clone().count() > 1
-        && numbers.all(|event| event.kind != EventKind::Invoke && matches!(event.value, Value::Int(0 | 1)))
+        && numbers.all(|event| {
+            event.kind != EventKind::Invoke && matches!(event.value, Value::Int(0 | 1))
+        })
         && !history.events().iter().any(|event| &*event.f == "write-if-held")
         && !is_run(history, spec)
     {
         return unfit(
-            "acquire returns only 0 or 1. If these are fencing tokens, add --model fenced-lock. Otherwise record true or false",
+            "acquire returns only 0 or 1. If these are fencing tokens, add --model fenced-lock. \
+             Otherwise record true or false",
         );
     }
     Ok(())
 }
 
-/// Returns an error message if `operation` has no key although the operation `keyed` has one. Without this error, `operation`
-/// would be checked against a separate object, which no keyed operation touches.
+/// Returns an error message if `operation` has no key although the operation `keyed` has one.
+/// Without this error, `operation` would be checked against a separate object, which no keyed
+/// operation touches.
 fn missing_key(
     operation: &Operation<'_>,
     keyed: Option<&Operation<'_>>,
@@ -168,18 +206,21 @@ fn missing_key(
 
 fn unclear_final(operation: &Operation<'_>) -> Option<String> {
     let value = field_in(operation.fields(), "final").or(field_in(operation.fields(), "final?"))?;
-    (!matches!(value, Value::Bool(_))).then(|| format!("expected true or false as `final`, found {value}"))
+    (!matches!(value, Value::Bool(_)))
+        .then(|| format!("expected true or false as `final`, found {value}"))
 }
 
 fn ambiguous_failure(operation: &Operation<'_>) -> Option<String> {
     let Completion::Fail { error, .. } = operation.completion() else { return None };
     (operation.f() == "txn" && error?.as_text() == Some(Outcome::NotFound.name())).then(|| {
-        "this transaction failed with not-found, which does not say which key was absent. Record a read of null, or add --outcome not-found=fail".to_owned()
+        "this transaction failed with not-found, which does not say which key was absent. Record \
+         a read of null, or add --outcome not-found=fail"
+            .to_owned()
     })
 }
 
-/// Returns an error message if `operation` has a field that changes its meaning for one of the models `others`. A history that was
-/// converted, or built in memory, can have any field.
+/// Returns an error message if `operation` has a field that changes its meaning for one of the
+/// models `others`. A history that was converted, or built in memory, can have any field.
 fn ignored_field(
     operation: &Operation<'_>,
     others: &[&Declaration],
@@ -188,11 +229,14 @@ fn ignored_field(
 ) -> Option<String> {
     let ignored = &spec.read.ignore_fields;
     operation.fields().iter().chain(operation.result_fields()).find_map(|(field, value)| {
-        let other = others.iter().find(|other| other.reads_field(field) && other.function(operation.f()).is_some())?;
+        let other = others
+            .iter()
+            .find(|other| other.reads_field(field) && other.function(operation.f()).is_some())?;
         let is_ignored = value.is_nil() || ignored.contains(&**field) || ignored.contains("*");
         (!is_ignored).then(|| {
             format!(
-                "this {} has the field `{field}`, which the model {} would ignore. To check it, add --model {}. If it is only metadata, add {}",
+                "this {} has the field `{field}`, which the model {} would ignore. To check it, \
+                 add --model {}. If it is only metadata, add {}",
                 operation.f(),
                 model.name,
                 other.name,
@@ -202,18 +246,23 @@ fn ignored_field(
     })
 }
 
-/// Returns an error message if the model would take an operation with an unknown outcome for one without an argument, although its
-/// completion has a value. A keyword there is an error code.
+/// Returns an error message if the model would take an operation with an unknown outcome for one
+/// without an argument, although its completion has a value. A keyword there is an error code.
 fn late_argument(operation: &Operation<'_>, model: &Declaration) -> Option<String> {
     let Completion::Info { value, .. } = operation.completion() else { return None };
     let is_late = operation.value().is_nil() && !matches!(value, Value::Nil | Value::Keyword(_));
     (is_late && model.function(operation.f())?.argument == Argument::Value).then(|| {
-        format!("only the completion of this {} has the value {value}. If that is its argument, record it in the invocation", operation.f())
+        format!(
+            "only the completion of this {} has the value {value}. If that is its argument, \
+             record it in the invocation",
+            operation.f()
+        )
     })
 }
 
-/// Returns an error message if `operation` has one of the model's fields twice, or where the model does not read it: in another function,
-/// or in the other event. Either event may repeat a field of the other.
+/// Returns an error message if `operation` has one of the model's fields twice, or where the model
+/// does not read it: in another function, or in the other event. Either event may repeat a field of
+/// the other.
 fn misplaced_field(operation: &Operation<'_>, model: &Declaration) -> Option<String> {
     if model.fields.is_empty() || !matches!(model.property, Property::Linearizable { .. }) {
         return None;
@@ -226,23 +275,29 @@ fn misplaced_field(operation: &Operation<'_>, model: &Declaration) -> Option<Str
         [(invocation, completion), (completion, invocation)]
     {
         for (written, value) in fields {
-            let Some(name) = model.fields.iter().find(|name| is_field(written, name)) else { continue };
+            let Some(name) = model.fields.iter().find(|name| is_field(written, name)) else {
+                continue;
+            };
             if fields.iter().any(|(twin, other)| is_field(twin, name) && other != value) {
                 return Some(format!(
                     "the {side} of this {f} has two different values for the field `{name}`"
                 ));
             }
             let repeated = field_in(opposite, name);
-            // Go writes 0 for a field that is not set, but a condition that only the completion has can be 0 too.
+            // Go writes 0 for a field that is not set, but a condition that only the completion has
+            // can be 0 too.
             let is_unset = field_in(fields, name).is_none()
                 || *value == Value::Bool(false)
-                || *value == Value::Int(0) && (repeated.is_some() || !function.given.contains(name));
+                || *value == Value::Int(0)
+                    && (repeated.is_some() || !function.given.contains(name));
             let is_repeated = read_opposite.contains(name)
                 && (repeated == Some(value) || operation.completed_at().is_none());
             if !(read.contains(name) || is_unset || is_repeated) {
                 return Some(format!(
-                    "the {side} of this {f} has the field `{written}`, which the model {} does not read there. If it means another of the \
-                     model's fields, map it with --field. Otherwise leave it out, or write a model of your own (docs/models.md)",
+                    "the {side} of this {f} has the field `{written}`, which the model {} does \
+                     not read there. If it means another of the model's fields, map it with \
+                     --field. Otherwise leave it out, or write a model of your own \
+                     (docs/models.md)",
                     model.name
                 ));
             }
@@ -258,8 +313,12 @@ pub(super) fn says_nothing(operation: &Operation<'_>, result: &Value) -> bool {
         || result.as_text().is_some_and(|text| text.eq_ignore_ascii_case("ok"))
 }
 
-/// Fails if some updates return `true` and the others nothing, as when Go's `omitempty` or Protocol Buffers leave out `false`.
-fn refuse_omitted_false(operations: &[Operation<'_>], model: &Declaration) -> Result<(), CheckError> {
+/// Fails if some updates return `true` and the others nothing, as when Go's `omitempty` or Protocol
+/// Buffers leave out `false`.
+fn refuse_omitted_false(
+    operations: &[Operation<'_>],
+    model: &Declaration,
+) -> Result<(), CheckError> {
     let mut has_true = false;
     let mut with_false = BTreeSet::new();
     let mut silent = BTreeMap::new();
@@ -268,7 +327,9 @@ fn refuse_omitted_false(operations: &[Operation<'_>], model: &Declaration) -> Re
         // A delete of a range may count the keys.
         let says_whether = model.function(f).is_some_and(|it| it.result == Returns::Boolean)
             || f == "delete" && model.keys == Keys::InField;
-        let (true, Completion::Ok { value, .. }) = (says_whether, operation.completion()) else { continue };
+        let (true, Completion::Ok { value, .. }) = (says_whether, operation.completion()) else {
+            continue;
+        };
         if says_nothing(operation, value) {
             silent.entry(f).or_insert(operation);
         } else if matches!(value, Value::Bool(true) | Value::Int(1..)) {
@@ -281,7 +342,8 @@ fn refuse_omitted_false(operations: &[Operation<'_>], model: &Declaration) -> Re
         return Ok(());
     };
     let message = format!(
-        "this {} has no result, while other updates say that they changed something, so a false or a 0 may have been omitted. Record the result of every update, or of none",
+        "this {} has no result, while other updates say that they changed something, so a false \
+         or a 0 may have been omitted. Record the result of every update, or of none",
         silent.f()
     );
     Err(error_in(silent, &message))
@@ -294,7 +356,8 @@ enum Ignored<'h> {
 }
 
 impl<'h> Ignored<'h> {
-    /// Returns the part of `operation` that `model` would ignore. An unknown function is left to the model to report.
+    /// Returns the part of `operation` that `model` would ignore. An unknown function is left to
+    /// the model to report.
     fn in_operation(operation: &Operation<'h>, model: &Declaration) -> Option<Ignored<'h>> {
         let function = model.function(operation.f())?;
         if !reads_argument(function, operation) {
@@ -324,28 +387,35 @@ impl<'h> Ignored<'h> {
             .unwrap_or_default();
         match self {
             Ignored::Argument(value) => format!(
-                "this {f} has the argument {value}, which the model {name} would ignore.{other} If it is what was returned, record it as `result`. If it names the object, record it as the \
-                 operation's `key`. Otherwise write a model of your own (docs/models.md)"
+                "this {f} has the argument {value}, which the model {name} would ignore.{other} \
+                 If it is what was returned, record it as `result`. If it names the object, \
+                 record it as the operation's `key`. Otherwise write a model of your own \
+                 (docs/models.md)"
             ),
             Ignored::Result(value) if model.function(&format!("{f}-and-get")).is_some() => {
                 format!(
-                    "{f} returned {value}. If that is the counter's new value, add --function {f}={f}-and-get"
+                    "{f} returned {value}. If that is the counter's new value, add --function \
+                     {f}={f}-and-get"
                 )
             }
             Ignored::Result(value) if f == "cas" => format!(
-                "cas returned {value}, which the model {name} would ignore.{other} If it means that the key did not hold the expected \
-                 value, add {} (`fail` would leave that unchecked). If it means success, add {}",
+                "cas returned {value}, which the model {name} would ignore.{other} If it means \
+                 that the key did not hold the expected value, add {} (`fail` would leave that \
+                 unchecked). If it means success, add {}",
                 argument("outcome", &format!("{}=precondition-failed", code(value))),
                 argument("outcome", &format!("{}=ok", code(value)))
             ),
             Ignored::Result(value) if f == "delete" => {
                 format!(
-                    "delete returned {value}, which the model {name} would ignore. To check it, add --model versioned-register"
+                    "delete returned {value}, which the model {name} would ignore. To check it, \
+                     add --model versioned-register"
                 )
             }
             Ignored::Result(value) => format!(
-                "{f} returned {value}, which the model {name} would ignore.{other} If it is an outcome, map it with --outcome: a false condition is precondition-failed, not fail. Otherwise record it in a form that a \
-                 built-in model reads, or write a model of your own (docs/models.md)"
+                "{f} returned {value}, which the model {name} would ignore.{other} If it is an \
+                 outcome, map it with --outcome: a false condition is precondition-failed, not \
+                 fail. Otherwise record it in a form that a built-in model reads, or write a \
+                 model of your own (docs/models.md)"
             ),
         }
     }
@@ -355,9 +425,10 @@ impl<'h> Ignored<'h> {
 fn reads_argument(function: &Function, operation: &Operation<'_>) -> bool {
     let argument = operation.value();
     // Go programs and CSV files write the empty string for an argument that is not set.
-    let is_missing = argument.is_nil() || argument.as_text() == Some("") || operation.key() == Some(argument);
-    // Knossos copies the result of a read to its invocation. Without a result, a read constrains nothing. The argument
-    // of a delete would be a condition.
+    let is_missing =
+        argument.is_nil() || argument.as_text() == Some("") || operation.key() == Some(argument);
+    // Knossos copies the result of a read to its invocation. Without a result, a read constrains
+    // nothing. The argument of a delete would be a condition.
     let is_result = || {
         function.result == Returns::Value
             && operation.f() != "delete"
@@ -370,16 +441,17 @@ fn reads_argument(function: &Function, operation: &Operation<'_>) -> bool {
         Argument::None => is_missing || is_result(),
         Argument::Key => is_missing || operation.key().is_none() || is_result(),
         Argument::Fields(known) => match argument {
-            Value::Map(fields) => {
-                fields.iter().all(|(name, _)| name.as_name().is_some_and(|name| known.contains(&name)))
-            }
+            Value::Map(fields) => fields
+                .iter()
+                .all(|(name, _)| name.as_name().is_some_and(|name| known.contains(&name))),
             _ => is_missing,
         },
         Argument::Value => true,
     }
 }
 
-/// Returns the name of the only model that detection considers and that reads every argument and result of `operations`.
+/// Returns the name of the only model that detection considers and that reads every argument and
+/// result of `operations`.
 fn other_model(operations: &[Operation<'_>]) -> Option<&'static str> {
     let sample = Sample::of(operations);
     let reads_all = |model: &&Declaration| {

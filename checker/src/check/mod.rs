@@ -1,14 +1,18 @@
-//! Checks a history against a [`CheckSpec`]. This is the only place that chooses checkers, for runs and for files alike.
+//! Checks a history against a [`CheckSpec`]. This is the only place that chooses checkers, for runs
+//! and for files alike.
 //!
-//! A guess never decides a verdict. Where the options and the history file leave something open, the history is checked under each
-//! plausible interpretation, called a *reading*, and the verdict is unknown if the readings disagree.
+//! A guess never decides a verdict. Where the options and the history file leave something open,
+//! the history is checked under each plausible interpretation, called a *reading*, and the verdict
+//! is unknown if the readings disagree.
 //!
 //! - `config` runs a list of checkers.
-//! - `question` resolves the model, the consistency level and the initial value, and refuses options that would do nothing.
+//! - `question` resolves the model, the consistency level and the initial value, and refuses
+//!   options that would do nothing.
 //! - `detection` finds the model if none is given.
 //! - `independence` refuses keys that would separate operations on the same data.
 //! - `input` refuses operations with parts that the model would ignore.
-//! - `readings` finds the plausible readings and combines their verdicts; `rewrite` applies a reading to a history.
+//! - `readings` finds the plausible readings and combines their verdicts; `rewrite` applies a
+//!   reading to a history.
 //! - `observed` finds histories in which no result depends on an update.
 //! - `own` runs the user's own checkers in place of a built-in model.
 //! - `notes` says which other consistency levels hold.
@@ -47,8 +51,9 @@ use question::{Judge, Question};
 pub use question::{consistency_names, fields_of, is_path, model_names, models_with_field};
 pub use readings::joined_or_separate;
 
-/// The number of transactions from which the model is detected. If the check then returns an error, detection is repeated on all
-/// transactions. Always examining all of them would take a third of the time of the check.
+/// The number of transactions from which the model is detected. If the check then returns an error,
+/// detection is repeated on all transactions. Always examining all of them would take a third of
+/// the time of the check.
 const SAMPLED_TRANSACTIONS: usize = 10_000;
 
 /// The name of the check that the input has all that a verdict needs.
@@ -66,8 +71,13 @@ pub fn detect(history: &History) -> Result<CheckSpec, CheckError> {
 /// Checks `history`, which must have been read with `spec.read`.
 ///
 /// # Errors
-/// Fails if the operations do not fit the model, or if the check would ignore an option in `spec` or a part of an operation.
-pub fn check(history: &History, spec: &CheckSpec, context: &Context<'_>) -> Result<Verdict, CheckError> {
+/// Fails if the operations do not fit the model, or if the check would ignore an option in `spec`
+/// or a part of an operation.
+pub fn check(
+    history: &History,
+    spec: &CheckSpec,
+    context: &Context<'_>,
+) -> Result<Verdict, CheckError> {
     let _notation = history.notation().enter();
     let context = &context_for(spec, context);
     if spec.run.is_some() && spec.model.is_none() && !has_operations(history) {
@@ -110,7 +120,9 @@ fn check_sampled(
         (judge(&history, &spec, context, sampled), history.operations().iter().any(suggests_keys))
     });
     let (question, verdict) = match (as_read, other) {
-        (Err(error), Some((Err(other), _))) if other.to_string() == error.to_string() => return Err(error),
+        (Err(error), Some((Err(other), _))) if other.to_string() == error.to_string() => {
+            return Err(error);
+        }
         (Err(error), Some(_)) => {
             return usage(format!("{error}. If each value is [key value], add --independent"));
         }
@@ -146,15 +158,20 @@ fn judge(
         return Ok((question, Verdict { spec, ..Verdict::of(Vec::new()) }));
     }
     if history.source().lacks_clients && question.needs_clients(history) {
-        let reason = "this check needs to know which operations are those of one client, and the input does not say. Record a `client` \
-                      that has one operation in flight and is unique across files, or choose another --consistency or --model";
-        let check = CheckVerdict::new(COMPLETE_INPUT, Validity::Unknown, reason.to_owned(), Vec::new());
+        let reason = "this check needs to know which operations are those of one client, and the \
+            input does not say. Record a `client` that has one operation in flight and is unique \
+            across files, or choose another --consistency or --model";
+        let check =
+            CheckVerdict::new(COMPLETE_INPUT, Validity::Unknown, reason.to_owned(), Vec::new());
         return Ok((question, Verdict { spec, ..Verdict::of(vec![check]) }));
     }
     match readings::check(history, &spec, &question, context) {
-        Err(CheckError::Model(ref error @ ModelError::UnknownFunction { event, .. })) if !question.is_run => {
-            let message =
-                format!("{error}. If the file has another name for one of these, map it with --function");
+        Err(CheckError::Model(ref error @ ModelError::UnknownFunction { event, .. }))
+            if !question.is_run =>
+        {
+            let message = format!(
+                "{error}. If the file has another name for one of these, map it with --function"
+            );
             Err(CheckError::Record { message, offset: None, event: Some(event) })
         }
         verdict => Ok((question, verdict?)),
@@ -190,7 +207,8 @@ fn complete(
     let others = CheckConfig { context: *context, ..other_checkers(history, spec) };
     let others = others.check(history)?.checks;
     let gap_under = |spec: &CheckSpec| {
-        let reason = scope::gap(history, question).or_else(|| scope::vacuity(history, spec, question))?;
+        let reason =
+            scope::gap(history, question).or_else(|| scope::vacuity(history, spec, question))?;
         Some(CheckVerdict::new(COMPLETE_INPUT, Validity::Unknown, reason, Vec::new()))
     };
     for reading in &mut verdict.readings {
@@ -200,7 +218,8 @@ fn complete(
     }
     let gap = gap_under(spec);
     verdict.checks.extend(others);
-    verdict.validity = verdict.checks.iter().map(|check| check.validity).max().unwrap_or(Validity::Unknown);
+    verdict.validity =
+        verdict.checks.iter().map(|check| check.validity).max().unwrap_or(Validity::Unknown);
     if let Some(gap) = gap
         && verdict.validity == Validity::Valid
     {
@@ -229,7 +248,8 @@ pub fn checker_names(spec: &CheckSpec) -> Result<Vec<String>, CheckError> {
     Ok(config.checkers.iter().map(|checker| checker.name().to_owned()).collect())
 }
 
-/// Returns the isolation checker for a history of transactions, e.g. to find a small counterexample.
+/// Returns the isolation checker for a history of transactions, e.g. to find a small
+/// counterexample.
 ///
 /// # Errors
 /// See [`check`].
@@ -238,7 +258,8 @@ pub fn isolation(history: &History, spec: &CheckSpec) -> Result<Isolation, Check
     Ok(question.isolation(&question.initial(history, spec.initial.as_deref())?))
 }
 
-/// Returns whether the harness or the simulator recorded `history`. Such a history is unambiguous, so it has only one reading.
+/// Returns whether the harness or the simulator recorded `history`. Such a history is unambiguous,
+/// so it has only one reading.
 fn is_run(history: &History, spec: &CheckSpec) -> bool {
     spec.run.is_some() || history.named(Process::OBSERVER).any(Event::marks_run)
 }
@@ -255,9 +276,9 @@ fn other_checkers<'a>(history: &History, spec: &CheckSpec) -> CheckConfig<'a> {
     }
     if history.named(Process::OBSERVER).next().is_some() {
         // A checker whose observations are absent would pass vacuously.
-        config = config
-            .with_run_checkers(history)
-            .without_internal_checkers(|is_input| !observations(history).any(|(_, seen)| is_input(&seen)));
+        config = config.with_run_checkers(history).without_internal_checkers(|is_input| {
+            !observations(history).any(|(_, seen)| is_input(&seen))
+        });
     }
     if spec.run.as_ref().is_some_and(|run| run.is_black_box) {
         config = config.without_internal_checkers(|_| true);
@@ -269,13 +290,17 @@ fn other_checkers<'a>(history: &History, spec: &CheckSpec) -> CheckConfig<'a> {
 /// A duration of zero, or a percentage that every history meets, disables that limit.
 impl From<Availability> for Available {
     fn from(limits: Availability) -> Available {
-        let duration =
-            |limit_ms: Option<u64>| limit_ms.filter(|limit_ms| *limit_ms > 0).map(Duration::from_millis);
+        let duration = |limit_ms: Option<u64>| {
+            limit_ms.filter(|limit_ms| *limit_ms > 0).map(Duration::from_millis)
+        };
         Available {
             longest: duration(limits.max_outage_ms),
             max_percent: limits.max_outage_percent.filter(|percent| *percent < 100).map(f64::from),
             recovery: duration(limits.max_recovery_ms),
-            min_success_percent: limits.min_success_percent.filter(|percent| *percent > 0).map(f64::from),
+            min_success_percent: limits
+                .min_success_percent
+                .filter(|percent| *percent > 0)
+                .map(f64::from),
         }
     }
 }

@@ -14,11 +14,12 @@ use crate::types::checker::Context;
 use crate::types::spec::CheckSpec;
 use crate::types::verdict::{Anomaly, CheckVerdict, Evidence, LevelsVerdict, Validity, Verdict};
 
-/// For a history with more events, the note on which isolation levels hold is omitted: it needs one check per level, which would take too
-/// long.
+/// For a history with more events, the note on which isolation levels hold is omitted: it needs one
+/// check per level, which would take too long.
 const MAX_EVENTS: usize = 50_000;
 
-/// Returns sentences on the consistency levels that `verdict` was not about. The checks that they need share `budget`.
+/// Returns sentences on the consistency levels that `verdict` was not about. The checks that they
+/// need share `budget`.
 #[must_use]
 pub fn notes(history: &History, verdict: &Verdict, budget: Budget<'_>) -> Vec<String> {
     let find = |name: &str| verdict.checks.iter().find(|check| check.checker == name);
@@ -28,7 +29,8 @@ pub fn notes(history: &History, verdict: &Verdict, budget: Budget<'_>) -> Vec<St
         notes.extend(satisfied_levels(history, check, &verdict.spec, budget));
     }
     if let Some(check) = find(Sessions::NAME).filter(|check| check.validity == Validity::Valid) {
-        let stronger = check.levels.as_ref().filter(|levels| levels.satisfied != [levels.requested.as_str()]);
+        let stronger =
+            check.levels.as_ref().filter(|levels| levels.satisfied != [levels.requested.as_str()]);
         notes.extend(
             stronger
                 .and_then(|levels| joined(&levels.satisfied))
@@ -54,16 +56,20 @@ fn satisfied_workloads(verdict: &Verdict) -> impl Iterator<Item = String> {
                 .any(|check| check.checker == weaker.name && check.validity == Validity::Valid)
     };
     catalog::declarations().filter(holds).map(|Declaration { name, .. }| {
-        format!("the weaker check {name} found no violation. Use --model {name} if the system promises only that, as with snapshot isolation")
+        format!(
+            "the weaker check {name} found no violation. Use --model {name} if the system \
+             promises only that, as with snapshot isolation"
+        )
     })
 }
 
-/// Names the checker of convergence, if it finds no violation in a set or a counter that is not linearizable. The operations do not show
-/// which was promised.
+/// Names the checker of convergence, if it finds no violation in a set or a counter that is not
+/// linearizable. The operations do not show which was promised.
 fn converging(history: &History, spec: &CheckSpec, budget: Budget<'_>) -> Option<String> {
     const WEAKER: [(ModelId, ModelId); 2] =
         [(ModelId::Set, ModelId::SetFull), (ModelId::Counter, ModelId::EventualCounter)];
-    let (_, weaker) = WEAKER.iter().find(|(model, _)| model_of(spec) == Some(model.declaration()))?;
+    let (_, weaker) =
+        WEAKER.iter().find(|(model, _)| model_of(spec) == Some(model.declaration()))?;
     let name = weaker.name();
     let spec = CheckSpec { model: Some(name.to_owned()), consistency: None, ..spec.clone() };
     let verdict = check_within(history, &spec, budget)?;
@@ -71,17 +77,20 @@ fn converging(history: &History, spec: &CheckSpec, budget: Budget<'_>) -> Option
     let advice = format!("Use --model {name} if the system promises only that reads converge");
     match check.validity {
         Validity::Valid => Some(format!("the weaker check {name} found no violation. {advice}")),
-        Validity::Unknown => Some(format!("{name} finds no violation, but {}. {advice}", check.reason)),
+        Validity::Unknown => {
+            Some(format!("{name} finds no violation, but {}. {advice}", check.reason))
+        }
         Validity::Invalid => None,
     }
 }
 
-/// Names the option for a lock that was held before the history began, if that explains the violation. It is no plausible reading, because
-/// a release without an acquisition is a common bug.
+/// Names the option for a lock that was held before the history began, if that explains the
+/// violation. It is no plausible reading, because a release without an acquisition is a common bug.
 fn held_at_first(history: &History, verdict: &Verdict, budget: Budget<'_>) -> Option<String> {
     let mut violations = verdict.checks.iter().flat_map(CheckVerdict::violations);
-    let needs_holder =
-        |found: &Evidence| matches!(found.anomaly(), Anomaly::LostLock | Anomaly::SpuriousLockDenial);
+    let needs_holder = |found: &Evidence| {
+        matches!(found.anomaly(), Anomaly::LostLock | Anomaly::SpuriousLockDenial)
+    };
     if super::is_run(history, &verdict.spec)
         || verdict.spec.initial.as_deref() != Some("nil")
         || !violations.any(needs_holder)
@@ -90,7 +99,9 @@ fn held_at_first(history: &History, verdict: &Verdict, budget: Budget<'_>) -> Op
     }
     let spec = CheckSpec { initial: Some(CheckSpec::UNKNOWN.to_owned()), ..verdict.spec.clone() };
     (check_within(history, &spec, budget)?.validity == Validity::Valid).then(|| {
-        "the history is valid if the lock was already held when it began. If it may have been, use --initial unknown".to_owned()
+        "the history is valid if the lock was already held when it began. If it may have been, \
+         use --initial unknown"
+            .to_owned()
     })
 }
 
@@ -104,13 +115,17 @@ fn model_of(spec: &CheckSpec) -> Option<&'static Declaration> {
     ModelId::named(spec.model.as_deref()?).map(ModelId::declaration)
 }
 
-/// Returns whether the verdict is unknown only because some kind of operation, such as `read`, never succeeded. Returns false if no
-/// operation succeeded at all, because such a test is broken and must not pass.
+/// Returns whether the verdict is unknown only because some kind of operation, such as `read`,
+/// never succeeded. Returns false if no operation succeeded at all, because such a test is broken
+/// and must not pass.
 #[must_use]
 pub fn is_only_vacuous(history: &History, verdict: &Verdict) -> bool {
     let not_valid = verdict.checks.iter().filter(|check| check.validity != Validity::Valid);
     not_valid.map(|check| &check.checker).eq([Statistics::NAME])
-        && history.events().iter().any(|event| event.process.is_client() && event.kind == EventKind::Ok)
+        && history
+            .events()
+            .iter()
+            .any(|event| event.process.is_client() && event.kind == EventKind::Ok)
 }
 
 /// Returns `None` if there are no names.
@@ -129,14 +144,15 @@ fn on_isolation(check: &CheckVerdict, spec: &CheckSpec) -> Option<String> {
     }
     (*unordered > 0 && model_of(spec) == Some(DataModel::RwRegister.declaration())).then(|| {
         format!(
-            "the order of {unordered} written values is unknown, so some violations may have been missed. If each key by itself is \
-             linearizable, add --assume linearizable-keys"
+            "the order of {unordered} written values is unknown, so some violations may have been \
+             missed. If each key by itself is linearizable, add --assume linearizable-keys"
         )
     })
 }
 
-/// Names the strongest isolation levels that hold, if the requested one does not. The check at the requested level may not have found every
-/// anomaly, so a level counts as satisfied only after a check at that level or a stronger one.
+/// Names the strongest isolation levels that hold, if the requested one does not. The check at the
+/// requested level may not have found every anomaly, so a level counts as satisfied only after a
+/// check at that level or a stronger one.
 fn satisfied_levels(
     history: &History,
     check: &CheckVerdict,
@@ -151,7 +167,8 @@ fn satisfied_levels(
     let mut undecided = Levels::default();
     // Check stronger levels first: if one holds, the weaker levels that it implies need no check.
     for level in Level::all().collect::<Vec<_>>().into_iter().rev() {
-        let mut anomalies = check.evidence.iter().filter(|found| matches!(found, Evidence::Anomaly(_)));
+        let mut anomalies =
+            check.evidence.iter().filter(|found| matches!(found, Evidence::Anomaly(_)));
         if level.included().contains(requested)
             || anomalies.any(|found| level.is_violated_by(found))
             || satisfied.contains(level)
@@ -166,10 +183,13 @@ fn satisfied_levels(
             Validity::Invalid => {}
         }
     }
-    let parts =
-        [("the strongest levels that the transactions satisfy", satisfied), ("not decided", undecided)];
+    let parts = [
+        ("the strongest levels that the transactions satisfy", satisfied),
+        ("not decided", undecided),
+    ];
     let parts = parts.into_iter().filter(|(_, levels)| !levels.is_empty());
-    let parts = parts.map(|(what, levels)| format!("{what}: {}", levels.strongest().names().join(", ")));
+    let parts =
+        parts.map(|(what, levels)| format!("{what}: {}", levels.strongest().names().join(", ")));
     (!satisfied.is_empty()).then(|| parts.collect::<Vec<_>>().join("; "))
 }
 
@@ -182,14 +202,18 @@ fn satisfied_guarantees(history: &History, spec: &CheckSpec, budget: Budget<'_>)
     let check = |guarantee: &str| check_at(guarantee, Sessions::NAME, history, spec, budget);
     let mut satisfied = check(Guarantee::CausalConvergence.name())?.levels?.satisfied;
     // A guarantee that no read puts to the test is not violated, but checking it gives no verdict.
-    satisfied.retain(|guarantee| check(guarantee).is_some_and(|check| check.validity == Validity::Valid));
+    satisfied.retain(|guarantee| {
+        check(guarantee).is_some_and(|check| check.validity == Validity::Valid)
+    });
     Some(format!(
-        "the operations are not linearizable, but satisfy weaker guarantees: {}. To check a weaker guarantee, use --consistency",
+        "the operations are not linearizable, but satisfy weaker guarantees: {}. To check a \
+         weaker guarantee, use --consistency",
         joined(&satisfied)?
     ))
 }
 
-/// Returns the verdict of `checker` at another level; `None` if the level does not apply or the time is up.
+/// Returns the verdict of `checker` at another level; `None` if the level does not apply or the
+/// time is up.
 fn check_at(
     level: &str,
     checker: &str,

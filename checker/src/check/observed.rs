@@ -1,4 +1,5 @@
-//! Finds out whether any result concerns an object that the history updates. If none does, a store that drops everything would pass. O(n).
+//! Finds out whether any result concerns an object that the history updates. If none does, a store
+//! that drops everything would pass. O(n).
 
 use labrys_history::{Completion, EventKind, History, MicroOp, Operation, Outcome, Value, is_read};
 use rustc_hash::{FxHashMap, FxHashSet};
@@ -44,7 +45,8 @@ struct Objects {
 }
 
 impl Objects {
-    /// Adds the uses of an object, or of unnamed ones. Returns whether a result may now show an update.
+    /// Adds the uses of an object, or of unnamed ones. Returns whether a result may now show an
+    /// update.
     fn add(&mut self, object: Option<Object>, uses: Uses) -> bool {
         self.all.add(uses);
         let Some(object) = object else {
@@ -75,7 +77,8 @@ pub(super) fn is_any_update_observed(
     for operation in history.operations() {
         let Some(function) = model.function(operation.f()) else { continue };
         for (keys, mode) in parts(&operation, function, model) {
-            let mut object: Option<Object> = keys.map(|keys| keys.into_iter().map(comparable).collect());
+            let mut object: Option<Object> =
+                keys.map(|keys| keys.into_iter().map(comparable).collect());
             let mut uses = Uses::default();
             if may_update(&operation, function, mode) && !leaves_empty(&operation, model, initial) {
                 uses.updated_at = Some(if in_real_time { operation.invoked_at() } else { 0 });
@@ -83,7 +86,8 @@ pub(super) fn is_any_update_observed(
             if has_result(&operation, function, mode, spec, model) {
                 uses.observed_at = operation.completed_at();
             }
-            // An operation on an element updates the whole set, but its result concerns only that element.
+            // An operation on an element updates the whole set, but its result concerns only that
+            // element.
             if has_elements
                 && function.argument == Argument::Value
                 && let Some(set) = &mut object
@@ -101,8 +105,8 @@ pub(super) fn is_any_update_observed(
     false
 }
 
-/// Returns whether the ends of operations seem to have a finer unit or another clock than their starts. They would then overlap, and a
-/// stale read would pass.
+/// Returns whether the ends of operations seem to have a finer unit or another clock than their
+/// starts. They would then overlap, and a stale read would pass.
 pub(super) fn may_mix_clocks(history: &History) -> bool {
     /// Units differ by a factor of 1,000. This leaves room for pauses between operations.
     const MIN_FACTOR: u64 = 200;
@@ -114,10 +118,13 @@ pub(super) fn may_mix_clocks(history: &History) -> bool {
     }
     let mut starts_ns = Vec::new();
     let mut durations_ns = Vec::new();
-    for operation in history.operations().iter().filter(|it| it.completion().kind() != EventKind::Info) {
+    for operation in
+        history.operations().iter().filter(|it| it.completion().kind() != EventKind::Info)
+    {
         let start_ns = operation.invoke_time_ns();
         starts_ns.push(start_ns);
-        durations_ns.extend(operation.completion().time_ns().map(|end_ns| end_ns.saturating_sub(start_ns)));
+        durations_ns
+            .extend(operation.completion().time_ns().map(|end_ns| end_ns.saturating_sub(start_ns)));
     }
     let gaps_ns = starts_ns.windows(2).map(|pair| pair[0].abs_diff(pair[1])).collect();
     median_above_zero(durations_ns)
@@ -131,7 +138,8 @@ fn median_above_zero(mut numbers: Vec<u64>) -> Option<u64> {
     Some(*numbers.select_nth_unstable(middle).1)
 }
 
-/// Returns whether an update could at most restore the initial state, in which its object is absent.
+/// Returns whether an update could at most restore the initial state, in which its object is
+/// absent.
 fn leaves_empty(operation: &Operation<'_>, model: &Declaration, initial: &Initial) -> bool {
     match operation.f() {
         // A filter with a misspelt field writes only null, and reads it back.
@@ -156,22 +164,32 @@ fn parts<'h>(
     function: &Function,
     model: &Declaration,
 ) -> Vec<(Option<Vec<&'h Value>>, Mode)> {
-    let object = |inner: Option<&'h Value>| Some(operation.key().into_iter().chain(inner).collect());
-    let value = if let Completion::Ok { value, .. } = operation.completion() { value } else { &Value::Nil };
+    let object =
+        |inner: Option<&'h Value>| Some(operation.key().into_iter().chain(inner).collect());
+    let value =
+        if let Completion::Ok { value, .. } = operation.completion() { value } else { &Value::Nil };
     match model.keys {
         Keys::InArguments if function.names.contains(&"txn") => {
             let steps = MicroOp::all_in(if value.is_nil() { operation.value() } else { value });
             steps
-                .map(|step| (object(Some(step.key)), if step.f == "r" { Mode::Read } else { Mode::Write }))
+                .map(|step| {
+                    (object(Some(step.key)), if step.f == "r" { Mode::Read } else { Mode::Write })
+                })
                 .collect()
         }
         Keys::InArguments => vec![(object(keys_in_argument(operation).pop()), function.mode)],
         Keys::InField if operation.f() == "batch" => {
-            let steps =
-                operation.value().as_sequence().unwrap_or_default().iter().filter_map(Value::as_sequence);
+            let steps = operation
+                .value()
+                .as_sequence()
+                .unwrap_or_default()
+                .iter()
+                .filter_map(Value::as_sequence);
             let reads = |step: &[Value]| step.first().and_then(Value::as_name).is_some_and(is_read);
             steps
-                .map(|step| (object(step.get(1)), if reads(step) { Mode::Read } else { Mode::Write }))
+                .map(|step| {
+                    (object(step.get(1)), if reads(step) { Mode::Read } else { Mode::Write })
+                })
                 .collect()
         }
         Keys::InField
@@ -214,11 +232,14 @@ fn has_result(
     match (operation.completion(), mode) {
         (Completion::Info { .. }, _) => false,
         (Completion::Fail { error, .. }, _) => {
-            let answers = [Outcome::NotFound.name(), Outcome::PreconditionFailed.name(), "present", "absent"];
+            let answers =
+                [Outcome::NotFound.name(), Outcome::PreconditionFailed.name(), "present", "absent"];
             (can_answer || mode == Mode::ReadWrite)
                 && error.and_then(Value::as_text).is_some_and(|it| answers.contains(&it))
         }
-        (Completion::Ok { value, .. }, Mode::Read) => !value.is_nil() || spec.nil_read != Some(NilRead::Any),
+        (Completion::Ok { value, .. }, Mode::Read) => {
+            !value.is_nil() || spec.nil_read != Some(NilRead::Any)
+        }
         (Completion::Ok { .. }, Mode::ReadWrite) => true,
         // The results of a transaction are those of its reads.
         (Completion::Ok { value, .. }, Mode::Write)
@@ -229,7 +250,10 @@ fn has_result(
         (Completion::Ok { value, .. }, Mode::Write) => {
             can_answer && !super::input::says_nothing(operation, value)
                 || model.keys != Keys::InField && is_conditional(operation, function)
-                || function.returned.iter().any(|name| field_in(operation.result_fields(), name).is_some())
+                || function
+                    .returned
+                    .iter()
+                    .any(|name| field_in(operation.result_fields(), name).is_some())
         }
     }
 }

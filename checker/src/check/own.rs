@@ -7,12 +7,15 @@ use labrys_history::{
 };
 
 use super::question::{Judge, Question};
-use super::{COMPLETE_INPUT, CheckSpec, Compare, NilRead, complete, has_operations, is_run, readings, usage};
+use super::{
+    COMPLETE_INPUT, CheckSpec, Compare, NilRead, complete, has_operations, is_run, readings, usage,
+};
 use crate::types::checker::{CheckError, Checker, Context};
 use crate::types::verdict::{CheckVerdict, Validity, Verdict};
 
-/// Like [`check`](super::check), but the checkers in `own` judge the operations, and `spec.model` is only the name under which
-/// they are reported. If `own` is empty or `spec.model` is unset, this is the same as `check`.
+/// Like [`check`](super::check), but the checkers in `own` judge the operations, and `spec.model`
+/// is only the name under which they are reported. If `own` is empty or `spec.model` is unset, this
+/// is the same as `check`.
 ///
 /// # Errors
 /// Fails if a checker returns an error, or if `spec` has options that only built-in models use.
@@ -38,7 +41,8 @@ pub fn check_with(
     ];
     if let Some((option, _)) = unused.into_iter().find(|(_, is_set)| *is_set) {
         return usage(format!(
-            "--{option} does nothing: it applies only to built-in models, not to {model}. Remove the option"
+            "--{option} does nothing: it applies only to built-in models, not to {model}. Remove \
+             the option"
         ));
     }
     let judge = Judge::Own(model, own.to_vec());
@@ -56,21 +60,26 @@ pub fn check_with(
     } else {
         Verdict { spec: literal, ..Verdict::of(Vec::new()) }
     };
-    for spec in verdict.readings.iter_mut().map(|reading| &mut reading.spec).chain([&mut verdict.spec]) {
+    for spec in
+        verdict.readings.iter_mut().map(|reading| &mut reading.spec).chain([&mut verdict.spec])
+    {
         (spec.initial, spec.nil_read, spec.compare) = (None, None, None);
     }
     let mut verdict = complete(verdict, history, spec, &question, context)?;
     if verdict.validity == Validity::Valid
         && let Some(reason) = unexplained_absence(history, spec, own, context)
     {
-        verdict.checks.insert(0, CheckVerdict::new(COMPLETE_INPUT, Validity::Unknown, reason, Vec::new()));
+        verdict
+            .checks
+            .insert(0, CheckVerdict::new(COMPLETE_INPUT, Validity::Unknown, reason, Vec::new()));
         verdict.validity = Validity::Unknown;
     }
     Ok(verdict)
 }
 
-/// Returns why the history is not valid, if a model has skipped reads that found no key, and does not accept them as reads of nil. That
-/// proves no violation, because the model may have another value for an absent key.
+/// Returns why the history is not valid, if a model has skipped reads that found no key, and does
+/// not accept them as reads of nil. That proves no violation, because the model may have another
+/// value for an absent key.
 fn unexplained_absence(
     history: &History,
     spec: &CheckSpec,
@@ -109,16 +118,21 @@ fn unexplained_absence(
         format!("record null as the result. If no read fails in this way, add {}", outcome("fail"))
     };
     Some(format!(
-        "a key may have been lost: a {f} failed with {error}, and the model does not get failed operations. If that is a read of \
-         null, {remedy}. To let the model judge the error, give it `include = [\"failed\"]`"
+        "a key may have been lost: a {f} failed with {error}, and the model does not get failed \
+         operations. If that is a read of null, {remedy}. To let the model judge the error, give \
+         it `include = [\"failed\"]`"
     ))
 }
 
 /// Returns whether `operation` may be a read. A user's reads can have any name, such as `lookup`.
 fn may_be_read(operation: &Operation<'_>) -> bool {
     const UPDATES: [&str; 7] = ["del", "delete", "release", "remove", "renew", "revoke", "unlock"];
-    let is_update =
-        operation.f().to_lowercase().split(['-', '_']).next().is_some_and(|verb| UPDATES.contains(&verb));
+    let is_update = operation
+        .f()
+        .to_lowercase()
+        .split(['-', '_'])
+        .next()
+        .is_some_and(|verb| UPDATES.contains(&verb));
     is_read(operation.f()) || operation.value().is_nil() && !is_update
 }
 

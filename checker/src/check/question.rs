@@ -39,7 +39,8 @@ pub fn models_with_field(name: &str) -> impl Iterator<Item = &'static str> {
     declarations().filter(move |model| model.reads_field(name)).map(|model| model.name)
 }
 
-/// Returns whether the name of a model or a workload is the path of a program. Built-in names contain neither `/` nor `.`.
+/// Returns whether the name of a model or a workload is the path of a program. Built-in names
+/// contain neither `/` nor `.`.
 #[must_use]
 pub fn is_path(name: &str) -> bool {
     name.contains(['/', '.'])
@@ -57,7 +58,8 @@ pub(super) enum Judge {
     Own(String, Vec<Arc<dyn Checker>>),
 }
 
-/// The property that the operations must have: the model's own, or the one that `--consistency` selects.
+/// The property that the operations must have: the model's own, or the one that `--consistency`
+/// selects.
 #[derive(Clone, Copy)]
 pub(super) enum Property {
     Linearizable,
@@ -74,13 +76,15 @@ pub(super) struct Question {
 }
 
 impl Question {
-    /// Resolves `spec`. If the model must be detected, detection looks only at the first `sampled` transactions.
+    /// Resolves `spec`. If the model must be detected, detection looks only at the first `sampled`
+    /// transactions.
     pub fn of(history: &History, spec: &CheckSpec, sampled: usize) -> Result<Question, CheckError> {
         let operations = history.operations();
         let are_transactions =
             !operations.is_empty() && operations.iter().all(|operation| operation.f() == "txn");
         // Naming the default level changes nothing.
-        let is_default = |name: &str| name == LINEARIZABLE || Level::named(name) == Some(Level::default());
+        let is_default =
+            |name: &str| name == LINEARIZABLE || Level::named(name) == Some(Level::default());
         let level = spec.consistency.as_deref().filter(|name| !is_default(name));
         let needs_isolation = are_transactions && (level.is_some() || spec.assume.is_some());
         let given = spec.model.as_deref().map(built_in).transpose()?;
@@ -129,7 +133,8 @@ impl Question {
         self.model().is_some_and(|model| model.keys != Keys::Independent)
     }
 
-    /// Returns whether the verdict depends on which operations are those of one client, beyond what real time implies.
+    /// Returns whether the verdict depends on which operations are those of one client, beyond what
+    /// real time implies.
     pub fn needs_clients(&self, history: &History) -> bool {
         let is = |model: ModelId| self.model() == Some(model.declaration());
         match self.property() {
@@ -138,8 +143,13 @@ impl Question {
                 level.orders_sessions() && !level.orders_by_real_time()
                     || assumption == Assumption::SequentialKeys
             }
-            Some(Property::Linearizable) if is(ModelId::ReentrantMutex) || is(ModelId::FencedLock) => {
-                history.operations().iter().any(|operation| operation.value().get("client").is_none())
+            Some(Property::Linearizable)
+                if is(ModelId::ReentrantMutex) || is(ModelId::FencedLock) =>
+            {
+                history
+                    .operations()
+                    .iter()
+                    .any(|operation| operation.value().get("client").is_none())
             }
             Some(Property::Linearizable | Property::Workload) => {
                 is(ModelId::SessionRegister) || is(ModelId::Kafka)
@@ -148,7 +158,8 @@ impl Question {
         }
     }
 
-    /// Parses the initial state. If `text` is `None`, uses the initial value that the file declares, or else nil.
+    /// Parses the initial state. If `text` is `None`, uses the initial value that the file
+    /// declares, or else nil.
     pub fn initial(&self, history: &History, text: Option<&str>) -> Result<Initial, CheckError> {
         let Some(model) = self.model() else { return Ok(Initial::Value(Value::Nil)) };
         let name = model.name;
@@ -160,11 +171,14 @@ impl Question {
                     "Give an explicit value, or remove"
                 };
                 return usage(format!(
-                    "--initial unknown: the model {name} cannot infer its initial state. {remedy} the option"
+                    "--initial unknown: the model {name} cannot infer its initial state. {remedy} \
+                     the option"
                 ));
             }
             Some(CheckSpec::UNKNOWN) => return Ok(Initial::Unknown),
-            Some(text) => read_value(text).or_else(|error| usage(format!("--initial {text}: {error}")))?,
+            Some(text) => {
+                read_value(text).or_else(|error| usage(format!("--initial {text}: {error}")))?
+            }
             None => history.source().initial.clone().unwrap_or_default(),
         };
         match &value {
@@ -172,12 +186,15 @@ impl Question {
             _ if model.initial == InitialValue::None => usage(format!(
                 "--initial {value} does nothing: the model {name} has no initial value. Remove it"
             )),
-            Value::Map(entries) if !entries.is_empty() => self.initial_by_key(model, history, entries),
+            Value::Map(entries) if !entries.is_empty() => {
+                self.initial_by_key(model, history, entries)
+            }
             _ => Ok(Initial::Value(value)),
         }
     }
 
-    /// Matches the keys of an initial map to those of the history. `:x`, `"x"` and `x` are the same key, and so are `1` and `"1"`.
+    /// Matches the keys of an initial map to those of the history. `:x`, `"x"` and `x` are the same
+    /// key, and so are `1` and `"1"`.
     fn initial_by_key(
         &self,
         model: &Declaration,
@@ -185,9 +202,10 @@ impl Question {
         entries: &[(Value, Value)],
     ) -> Result<Initial, CheckError> {
         let operations = history.operations();
-        // `Initial::ByKey` would check an operation without a key field apart from those that name the same key in theirs.
-        let has_keys_in_arguments =
-            model.keys == Keys::InArguments && operations.iter().any(|operation| operation.key().is_none());
+        // `Initial::ByKey` would check an operation without a key field apart from those that name
+        // the same key in theirs.
+        let has_keys_in_arguments = model.keys == Keys::InArguments
+            && operations.iter().any(|operation| operation.key().is_none());
         let in_fields = || operations.iter().filter_map(Operation::key);
         if !has_keys_in_arguments && let Some(by_key) = matching(entries, in_fields()) {
             let holds_maps = entries.iter().any(|(_, value)| matches!(value, Value::Map(_)));
@@ -196,7 +214,11 @@ impl Question {
                 Keys::InArguments => holds_maps && !self.are_transactions,
                 Keys::InField => true,
             };
-            return Ok(if is_one_map { Initial::Value(map_of(by_key)) } else { Initial::ByKey(by_key) });
+            return Ok(if is_one_map {
+                Initial::Value(map_of(by_key))
+            } else {
+                Initial::ByKey(by_key)
+            });
         }
         if self.is_map()
             && let Some(by_key) =
@@ -204,10 +226,12 @@ impl Question {
         {
             return Ok(Initial::Value(map_of(by_key)));
         }
-        let has_keys = self.is_map() || operations.iter().any(|operation| operation.key().is_some());
+        let has_keys =
+            self.is_map() || operations.iter().any(|operation| operation.key().is_some());
         if has_keys && model.initial == InitialValue::Plain && !operations.is_empty() {
             return usage(
-                "--initial does nothing: the history has none of its keys. Write a map from the history's keys to their values",
+                "--initial does nothing: the history has none of its keys. Write a map from the \
+                 history's keys to their values",
             );
         }
         Ok(Initial::Value(Value::map(entries.to_vec())))
@@ -217,8 +241,12 @@ impl Question {
     pub fn checkers<'a>(&self, initial: &Initial) -> Result<CheckConfig<'a>, CheckError> {
         let config = CheckConfig::default();
         let model = match self.judge {
-            Judge::Own(_, ref own) => return Ok(own.iter().cloned().fold(config, CheckConfig::with)),
-            Judge::BuiltIn(_, Property::Isolation(..)) => return Ok(config.with(self.isolation(initial))),
+            Judge::Own(_, ref own) => {
+                return Ok(own.iter().cloned().fold(config, CheckConfig::with));
+            }
+            Judge::BuiltIn(_, Property::Isolation(..)) => {
+                return Ok(config.with(self.isolation(initial)));
+            }
             Judge::BuiltIn(model, Property::Sessions(guarantee)) => {
                 return Ok(config.with(Sessions { model, initial: initial.clone(), guarantee }));
             }
@@ -238,8 +266,8 @@ impl Question {
         Ok(config)
     }
 
-    /// Returns the isolation checker for this question. If the property is not an isolation level, the checker tests strict
-    /// serializability of `rw-register` transactions.
+    /// Returns the isolation checker for this question. If the property is not an isolation level,
+    /// the checker tests strict serializability of `rw-register` transactions.
     pub fn isolation(&self, initial: &Initial) -> Isolation {
         let initial = initial.clone();
         if let Some(Property::Isolation(data, level, assumption)) = self.property() {
@@ -249,7 +277,8 @@ impl Question {
         }
     }
 
-    /// Returns whether the results suggest that the history, which is `invalid` from an empty state, did not begin with one.
+    /// Returns whether the results suggest that the history, which is `invalid` from an empty
+    /// state, did not begin with one.
     pub fn earlier_state(
         &self,
         history: &History,
@@ -261,21 +290,27 @@ impl Question {
             Judge::BuiltIn(model, Property::Sessions(_)) => {
                 Ok(EarlierState::shown_if(Sessions::shows_earlier_state(model, history)?))
             }
-            Judge::BuiltIn(model, Property::Linearizable | Property::Isolation(..) | Property::Workload) => {
-                EarlierState::of(model, history, invalid, context)
-            }
+            Judge::BuiltIn(
+                model,
+                Property::Linearizable | Property::Isolation(..) | Property::Workload,
+            ) => EarlierState::of(model, history, invalid, context),
         }
     }
 
-    /// Returns whether the checker needs values that differ from the initial ones, and a value was read before it was written. If the
-    /// initial state is unknown, a violation may then be due to an initial value that was written again.
+    /// Returns whether the checker needs values that differ from the initial ones, and a value was
+    /// read before it was written. If the initial state is unknown, a violation may then be due to
+    /// an initial value that was written again.
     pub fn may_rewrite_initial_value(&self, history: &History) -> Result<bool, CheckError> {
         Ok(match self.judge {
             Judge::BuiltIn(_, Property::Isolation(data, ..)) => {
                 history.by_key().iter().any(|(_, operations)| data.reads_before_write(operations))
             }
-            Judge::BuiltIn(model, Property::Sessions(_)) => Sessions::reads_before_write(model, history)?,
-            Judge::BuiltIn(_, Property::Linearizable | Property::Workload) | Judge::Own(..) => false,
+            Judge::BuiltIn(model, Property::Sessions(_)) => {
+                Sessions::reads_before_write(model, history)?
+            }
+            Judge::BuiltIn(_, Property::Linearizable | Property::Workload) | Judge::Own(..) => {
+                false
+            }
         })
     }
 }
@@ -284,7 +319,8 @@ impl Question {
 fn built_in(name: &str) -> Result<&'static Declaration, CheckError> {
     if is_path(name) {
         return usage(format!(
-            "the model is the program {name:?}, and a run directory cannot start programs. If you trust that file, run `labrys check` with {}",
+            "the model is the program {name:?}, and a run directory cannot start programs. If you \
+             trust that file, run `labrys check` with {}",
             argument("model", name)
         ));
     }
@@ -292,23 +328,27 @@ fn built_in(name: &str) -> Result<&'static Declaration, CheckError> {
         .or_else(|error| usage(format!("{error}, or a file (docs/models.md)")))
 }
 
-/// Returns whether `model` is a map of registers, whose transactions the isolation checker can judge too.
+/// Returns whether `model` is a map of registers, whose transactions the isolation checker can
+/// judge too.
 fn has_transactions(model: &Declaration) -> bool {
     model.levels() == Levels::OfRegisters && model.keys == Keys::InArguments
 }
 
-/// Returns `entries` with their keys replaced by the equivalent ones in `keys`; `None` if no key of `entries` has an equivalent.
-/// Entries without an equivalent are kept unchanged.
+/// Returns `entries` with their keys replaced by the equivalent ones in `keys`; `None` if no key of
+/// `entries` has an equivalent. Entries without an equivalent are kept unchanged.
 fn matching<'h>(
     entries: &[(Value, Value)],
     keys: impl Iterator<Item = &'h Value>,
 ) -> Option<BTreeMap<Value, Value>> {
     let text = |key: &Value| key.as_text().map_or_else(|| key.to_string(), str::to_owned);
-    let by_text: FxHashMap<String, &Value> = entries.iter().map(|(key, value)| (text(key), value)).collect();
+    let by_text: FxHashMap<String, &Value> =
+        entries.iter().map(|(key, value)| (text(key), value)).collect();
     let matched: BTreeMap<Value, Value> =
         keys.filter_map(|key| Some((key.clone(), (*by_text.get(&text(key))?).clone()))).collect();
-    let unmatched =
-        entries.iter().filter(|(key, _)| !matched.keys().any(|known| text(known) == text(key))).cloned();
+    let unmatched = entries
+        .iter()
+        .filter(|(key, _)| !matched.keys().any(|known| text(known) == text(key)))
+        .cloned();
     (!matched.is_empty()).then(|| unmatched.chain(matched.clone()).collect())
 }
 
@@ -328,13 +368,18 @@ pub(super) fn keys_in_argument<'h>(operation: &Operation<'h>) -> Vec<&'h Value> 
 }
 
 /// Resolves the consistency level for `model`. Fails if that level cannot be checked for the model.
-fn property(model: &Declaration, level: Option<&str>, spec: &CheckSpec) -> Result<Property, CheckError> {
+fn property(
+    model: &Declaration,
+    level: Option<&str>,
+    spec: &CheckSpec,
+) -> Result<Property, CheckError> {
     let assumption = spec.assume.as_deref().map(assumption).transpose()?;
     if assumption.is_some()
         && !matches!(model.property, declaration::Property::Isolation(DataModel::RwRegister))
     {
         return usage(format!(
-            "--assume does nothing for the model {}: it is only for rw-register transactions. Remove it",
+            "--assume does nothing for the model {}: it is only for rw-register transactions. \
+             Remove it",
             model.name
         ));
     }
@@ -353,20 +398,25 @@ fn property(model: &Declaration, level: Option<&str>, spec: &CheckSpec) -> Resul
         )),
         (Property::Isolation(data, ..), Some(level), _) => Ok(isolation(data, level)),
         (Property::Isolation(..), None, _) => usage(format!(
-            "--consistency {name} is for single reads and writes, and these are transactions. Use a level of docs/transactions.md"
+            "--consistency {name} is for single reads and writes, and these are transactions. Use \
+             a level of docs/transactions.md"
         )),
         (_, _, Some(guarantee)) if has_guarantees(model) => Ok(Property::Sessions(guarantee)),
         _ if has_guarantees(model) => usage(format!(
-            "--consistency {name} needs transactions, and these are single reads and writes. Use one of {}, {LINEARIZABLE}",
+            "--consistency {name} needs transactions, and these are single reads and writes. Use \
+             one of {}, {LINEARIZABLE}",
             Guarantee::ALL.map(Guarantee::name).join(", ")
         )),
         _ => usage(format!(
-            "--consistency {name} cannot be checked: the model {} has no levels. The models with levels are {} for transactions, and {} \
-             for single reads and writes. Remove the option to check the model's own property",
+            "--consistency {name} cannot be checked: the model {} has no levels. The models with \
+             levels are {} for transactions, and {} for single reads and writes. Remove the \
+             option to check the model's own property",
             model.name,
             DataModel::ALL.map(DataModel::name).join(" and "),
-            Vec::from_iter(declarations().filter(|model| has_guarantees(model)).map(|model| model.name))
-                .join(", ")
+            Vec::from_iter(
+                declarations().filter(|model| has_guarantees(model)).map(|model| model.name)
+            )
+            .join(", ")
         )),
     }
 }

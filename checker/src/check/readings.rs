@@ -1,5 +1,5 @@
-//! Checks a history under every plausible *reading*: an interpretation of the points that neither the options nor the file
-//! settle.
+//! Checks a history under every plausible *reading*: an interpretation of the points that neither
+//! the options nor the file settle.
 //!
 //! | open | readings | plausible if |
 //! | --- | --- | --- |
@@ -9,9 +9,10 @@
 //! | the initial state | empty, unknown | a result shows something that no operation had written by then |
 //! | a read of nil | absent, any | the file is in Jepsen's format, and the initial state is not empty |
 //!
-//! A different event order, splitting off keys, or treating two spellings of a key as one key, can create a violation, so those readings
-//! are always checked. The other readings can only remove violations. They are tried one after the other, and only while the history is
-//! invalid, so they cost nothing for a valid history.
+//! A different event order, splitting off keys, or treating two spellings of a key as one key, can
+//! create a violation, so those readings are always checked. The other readings can only remove
+//! violations. They are tried one after the other, and only while the history is invalid, so they
+//! cost nothing for a valid history.
 
 use std::borrow::Cow;
 
@@ -31,7 +32,8 @@ struct Readings<'a> {
     history: &'a History,
     question: &'a Question,
     context: &'a Context<'a>,
-    /// The verdicts so far, from the strictest reading to the most lenient. Each holds the `CheckSpec` of its reading.
+    /// The verdicts so far, from the strictest reading to the most lenient. Each holds the
+    /// `CheckSpec` of its reading.
     verdicts: Vec<Verdict>,
     /// Whether the user has asked for the exact comparison.
     is_exact: bool,
@@ -39,9 +41,13 @@ struct Readings<'a> {
 
 const PROPOSE_LOOSE: &str = "If \"1\" means 1 and \"\" means no value, add --compare loose";
 
-/// Resolves `spec` as [`Question::of`] does. Numbers that are written as text can keep every model from fitting, so if that fails, tries
-/// the loose comparison, or proposes it.
-pub(super) fn question(history: &History, spec: &CheckSpec, sampled: usize) -> Result<Question, CheckError> {
+/// Resolves `spec` as [`Question::of`] does. Numbers that are written as text can keep every model
+/// from fitting, so if that fails, tries the loose comparison, or proposes it.
+pub(super) fn question(
+    history: &History,
+    spec: &CheckSpec,
+    sampled: usize,
+) -> Result<Question, CheckError> {
     let error = match Question::of(history, spec, sampled) {
         Err(error) if spec.compare != Some(Compare::Exact) => error,
         resolved => return resolved,
@@ -70,15 +76,19 @@ pub(super) fn check(
     };
     let needs_both = is_comparison_open(history, spec, question)
         && (rewrite::has_similar_keys(history, question) || rewrite::has_null_words(history));
-    let comparisons =
-        if needs_both { vec![Some(Compare::Loose), Some(Compare::Exact)] } else { vec![spec.compare] };
+    let comparisons = if needs_both {
+        vec![Some(Compare::Loose), Some(Compare::Exact)]
+    } else {
+        vec![spec.compare]
+    };
     let mut verdicts = Vec::new();
     let is_exact = spec.compare == Some(Compare::Exact);
     for (history, order_by) in orders {
         for &compare in &comparisons {
             let mut spec = CheckSpec { compare, ..spec.clone() };
             spec.read.order_by = order_by;
-            let mut readings = Readings { history, question, context, is_exact, verdicts: Vec::new() };
+            let mut readings =
+                Readings { history, question, context, is_exact, verdicts: Vec::new() };
             readings.check_all(spec)?;
             verdicts.append(&mut readings.verdicts);
         }
@@ -90,15 +100,18 @@ impl Readings<'_> {
     fn check_all(&mut self, mut spec: CheckSpec) -> Result<(), CheckError> {
         let history = self.history;
         let source = self.history.source();
-        let asked = CheckSpec { compare: spec.compare.filter(|it| *it == Compare::Loose), ..spec.clone() };
-        let is_initial_open = spec.initial.is_none() && source.initial.is_none() && !self.question.is_run;
+        let asked =
+            CheckSpec { compare: spec.compare.filter(|it| *it == Compare::Loose), ..spec.clone() };
+        let is_initial_open =
+            spec.initial.is_none() && source.initial.is_none() && !self.question.is_run;
         if spec.initial.is_none() && source.initial.is_none() {
             spec.initial = Some("nil".to_owned());
         }
         let mut initial = self.question.initial(history, spec.initial.as_deref())?;
         let first = self.check(&spec, &initial);
         let may_be_loose = |spec: &CheckSpec| {
-            is_comparison_open(history, spec, self.question) && rewrite::has_similar_values(history, &initial)
+            is_comparison_open(history, spec, self.question)
+                && rewrite::has_similar_values(history, &initial)
         };
         self.verdicts.push(match first {
             Err(CheckError::Model(error)) if may_be_loose(&spec) => {
@@ -125,7 +138,10 @@ impl Readings<'_> {
             && !self.question.is_run
             && !is_empty(&initial)
             && self.question.model() != Some(DataModel::ListAppend.declaration());
-        if self.is_invalid() && spec.nil_read.is_none() && may_lack_results && rewrite::has_nil_reads(history)
+        if self.is_invalid()
+            && spec.nil_read.is_none()
+            && may_lack_results
+            && rewrite::has_nil_reads(history)
         {
             spec.nil_read = Some(NilRead::Any);
             self.relax(&spec, &initial, |spec| spec.nil_read = Some(NilRead::Absent));
@@ -133,9 +149,9 @@ impl Readings<'_> {
         Ok(())
     }
 
-    /// Checks the history under a more lenient reading and adds the verdict, unless the check returns an error. Returns whether
-    /// the verdict was added. If it was, calls `pin` on the `CheckSpec` of each earlier verdict, to make its stricter choice
-    /// explicit.
+    /// Checks the history under a more lenient reading and adds the verdict, unless the check
+    /// returns an error. Returns whether the verdict was added. If it was, calls `pin` on the
+    /// `CheckSpec` of each earlier verdict, to make its stricter choice explicit.
     fn relax(&mut self, spec: &CheckSpec, initial: &Initial, pin: fn(&mut CheckSpec)) -> bool {
         let Ok(verdict) = self.check(spec, initial) else { return false };
         self.verdicts.iter_mut().for_each(|verdict| pin(&mut verdict.spec));
@@ -143,17 +159,31 @@ impl Readings<'_> {
         true
     }
 
-    /// Returns why a violation is doubtful, if it rests on a result such as `(nil)` or `timeout`, which a program wrote in place of a value.
-    fn doubt_placeholder(&self, spec: &CheckSpec, initial: &Initial, only_codes: bool) -> Option<String> {
-        if self.is_exact || self.question.is_run || self.history.source().format.is_none_or(Format::is_jepsen)
+    /// Returns why a violation is doubtful, if it rests on a result such as `(nil)` or `timeout`,
+    /// which a program wrote in place of a value.
+    fn doubt_placeholder(
+        &self,
+        spec: &CheckSpec,
+        initial: &Initial,
+        only_codes: bool,
+    ) -> Option<String> {
+        if self.is_exact
+            || self.question.is_run
+            || self.history.source().format.is_none_or(Format::is_jepsen)
         {
             return None;
         }
-        let (result, history) = rewrite::without_placeholders(self.history, &spec.read, only_codes)?;
-        let verdict =
-            Readings { history: &history, verdicts: Vec::new(), ..*self }.check(spec, initial).ok()?;
-        (verdict.validity != Validity::Invalid).then(|| format!("{result} was returned, but never written. If it stands for no value or for an error, record null or a `status`. If it is a \
-                 value, add --compare exact"))
+        let (result, history) =
+            rewrite::without_placeholders(self.history, &spec.read, only_codes)?;
+        let verdict = Readings { history: &history, verdicts: Vec::new(), ..*self }
+            .check(spec, initial)
+            .ok()?;
+        (verdict.validity != Validity::Invalid).then(|| {
+            format!(
+                "{result} was returned, but never written. If it stands for no value or for an \
+                 error, record null or a `status`. If it is a value, add --compare exact"
+            )
+        })
     }
 
     fn is_invalid(&self) -> bool {
@@ -189,24 +219,27 @@ impl Readings<'_> {
             && verdict.validity == Validity::Invalid
             && self.question.may_rewrite_initial_value(&history)?
         {
-            let reason = "a value was read before it was written. If it was also the initial value, values are not unique, which this \
-                          check needs. If the history began with an empty state, use --initial nil";
+            let reason = "a value was read before it was written. If it was also the initial \
+                value, values are not unique, which this check needs. If the history began with \
+                an empty state, use --initial nil";
             verdict = undecided(reason);
         }
         Ok(Verdict { spec: spec.clone(), ..verdict })
     }
 
-    /// Adds the readings in which the initial state is not empty, if the results suggest one. Returns whether it added any.
+    /// Adds the readings in which the initial state is not empty, if the results suggest one.
+    /// Returns whether it added any.
     fn relax_initial(&mut self, spec: &CheckSpec) -> Result<bool, CheckError> {
         let Some(invalid) = self.verdicts.last() else { return Ok(false) };
-        let evident = match self.question.earlier_state(&self.history_under(spec), invalid, self.context)? {
-            EarlierState::NotShown => return Ok(false),
-            EarlierState::Shown => None,
-            EarlierState::Evident(value) => {
-                let _notation = Notation::Edn.enter();
-                Some(value.to_string())
-            }
-        };
+        let evident =
+            match self.question.earlier_state(&self.history_under(spec), invalid, self.context)? {
+                EarlierState::NotShown => return Ok(false),
+                EarlierState::Shown => None,
+                EarlierState::Evident(value) => {
+                    let _notation = Notation::Edn.enter();
+                    Some(value.to_string())
+                }
+            };
         let with = |initial: &str| CheckSpec { initial: Some(initial.to_owned()), ..spec.clone() };
         let unknown = self.check(&with(CheckSpec::UNKNOWN), &Initial::Unknown)?;
         if unknown.validity == Validity::Valid
@@ -222,13 +255,20 @@ impl Readings<'_> {
     }
 }
 
-/// Returns whether `"4"` may stand for 4. In EDN it does not: Clojure prints each value with its type.
+/// Returns whether `"4"` may stand for 4. In EDN it does not: Clojure prints each value with its
+/// type.
 fn is_comparison_open(history: &History, spec: &CheckSpec, question: &Question) -> bool {
-    spec.compare.is_none() && !question.is_run && !history.source().format.is_some_and(Format::is_jepsen)
+    spec.compare.is_none()
+        && !question.is_run
+        && !history.source().format.is_some_and(Format::is_jepsen)
 }
 
 /// Combines the verdicts on a history whose values may be `[key value]`, or just pairs.
-pub(super) fn with_or_without_keys(with_keys: Verdict, mut as_read: Verdict, spec: &CheckSpec) -> Verdict {
+pub(super) fn with_or_without_keys(
+    with_keys: Verdict,
+    mut as_read: Verdict,
+    spec: &CheckSpec,
+) -> Verdict {
     if with_keys.validity == as_read.validity {
         return as_read;
     }
@@ -236,9 +276,11 @@ pub(super) fn with_or_without_keys(with_keys: Verdict, mut as_read: Verdict, spe
     combine(vec![with_keys, as_read], spec)
 }
 
-/// Returns an unknown verdict if files that could be the parts of one history give different results when checked as one and separately.
-/// That may also be so if the joined history leaves something else open.
-/// `separate` is the worst validity of the single files, and `files` has their paths, quoted for a shell.
+/// Returns an unknown verdict if files that could be the parts of one history give different
+/// results when checked as one and separately. That may also be so if the joined history leaves
+/// something else open.
+/// `separate` is the worst validity of the single files, and `files` has their paths, quoted for a
+/// shell.
 #[must_use]
 pub fn joined_or_separate(
     joined: &Verdict,
@@ -250,35 +292,44 @@ pub fn joined_or_separate(
         return None;
     }
     let reading = |choice: &str, validity, reason| {
-        let command =
-            [vec![format!("labrys check {files} --files {choice}")], spec.arguments()].concat().join(" ");
+        let command = [vec![format!("labrys check {files} --files {choice}")], spec.arguments()]
+            .concat()
+            .join(" ");
         Reading { spec: spec.clone(), validity, reason, command }
     };
     let readings = vec![
         reading("separate", separate, String::new()),
         reading("joined", joined.validity, reason_of(joined)),
     ];
-    let reason =
-        "the verdict depends on whether the files are separate histories or the parts of one (--files)";
+    let reason = "the verdict depends on whether the files are separate histories or the parts of \
+        one (--files)";
     Some(Verdict { spec: spec.clone(), readings, ..undecided(reason) })
 }
 
 /// Returns the verdict on a history that can be read in several ways.
 fn undecided(reason: &str) -> Verdict {
-    Verdict::of(vec![CheckVerdict::new(Reading::CHECKER, Validity::Unknown, reason.to_owned(), Vec::new())])
+    Verdict::of(vec![CheckVerdict::new(
+        Reading::CHECKER,
+        Validity::Unknown,
+        reason.to_owned(),
+        Vec::new(),
+    )])
 }
 
 pub(super) fn is_empty(initial: &Initial) -> bool {
     let is_empty = |value: &Value| match value {
-        Value::Vector(elements) | Value::List(elements) | Value::Set(elements) => elements.is_empty(),
+        Value::Vector(elements) | Value::List(elements) | Value::Set(elements) => {
+            elements.is_empty()
+        }
         Value::Map(entries) => entries.is_empty(),
         _ => value.is_nil(),
     };
     matches!(initial, Initial::Value(value) if is_empty(value))
 }
 
-/// If all verdicts agree, returns the last one, because its evidence also shows a violation under the earlier, stricter readings.
-/// If they disagree, returns an unknown verdict that lists the readings.
+/// If all verdicts agree, returns the last one, because its evidence also shows a violation under
+/// the earlier, stricter readings. If they disagree, returns an unknown verdict that lists the
+/// readings.
 fn combine(mut verdicts: Vec<Verdict>, spec: &CheckSpec) -> Verdict {
     let readings: Vec<Reading> = verdicts.iter().map(reading).collect();
     let last = verdicts.pop().unwrap_or_else(|| Verdict::of(Vec::new()));
@@ -296,13 +347,16 @@ fn combine(mut verdicts: Vec<Verdict>, spec: &CheckSpec) -> Verdict {
         ),
         (
             differ(|a, b| a.compare == b.compare),
-            "whether two spellings, such as \"1\" and 1 or \"\" and null, are one value (--compare)",
+            "whether two spellings, such as \"1\" and 1 or \"\" and null, are one value \
+             (--compare)",
         ),
         (differ(|a, b| a.initial == b.initial), "the initial value (--initial)"),
         (differ(|a, b| a.nil_read == b.nil_read), "what a read without a value means (--nil-read)"),
     ];
-    let open: Vec<&str> = open.into_iter().filter(|(differs, _)| *differs).map(|(_, what)| what).collect();
-    let reason = format!("the verdict depends on what the file does not specify: {}", open.join(", and "));
+    let open: Vec<&str> =
+        open.into_iter().filter(|(differs, _)| *differs).map(|(_, what)| what).collect();
+    let reason =
+        format!("the verdict depends on what the file does not specify: {}", open.join(", and "));
     Verdict { spec: spec.clone(), readings, ..undecided(&reason) }
 }
 

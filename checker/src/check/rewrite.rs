@@ -1,7 +1,9 @@
-//! Applies a reading to a history. Events keep their indices, so evidence refers to the original history too. O(size of the history).
+//! Applies a reading to a history. Events keep their indices, so evidence refers to the original
+//! history too. O(size of the history).
 
 use labrys_history::{
-    Event, EventKind, FOUND, History, MicroOp, NULL_WORDS, Outcome, ReadOptions, Value, is_read, only_returns,
+    Event, EventKind, FOUND, History, MicroOp, NULL_WORDS, Outcome, ReadOptions, Value, is_read,
+    only_returns,
 };
 use rustc_hash::{FxHashMap, FxHashSet};
 
@@ -23,7 +25,8 @@ fn is_nil_read(step: &MicroOp<'_>) -> bool {
     step.f == "r" && step.value.is_nil()
 }
 
-/// Returns whether `event` completes a read with nil, and does not say explicitly that the key is absent.
+/// Returns whether `event` completes a read with nil, and does not say explicitly that the key is
+/// absent.
 fn reads_nil(event: &Event) -> bool {
     let is_nil = || {
         event.value.is_nil()
@@ -39,11 +42,13 @@ fn is_committed_transaction(event: &Event) -> bool {
 pub(super) fn has_nil_reads(history: &History) -> bool {
     client_events(history).any(|event| {
         reads_nil(event)
-            || is_committed_transaction(event) && MicroOp::all_in(&event.value).any(|step| is_nil_read(&step))
+            || is_committed_transaction(event)
+                && MicroOp::all_in(&event.value).any(|step| is_nil_read(&step))
     })
 }
 
-/// Returns a copy of the history in which reads of nil have no result, so that they match any state.
+/// Returns a copy of the history in which reads of nil have no result, so that they match any
+/// state.
 pub(super) fn without_nil_reads(history: &History) -> History {
     rewritten(history, |event| {
         if reads_nil(event) {
@@ -60,12 +65,14 @@ pub(super) fn without_nil_reads(history: &History) -> History {
     })
 }
 
-/// Returns the canonical form of a scalar under loose comparison, if that differs from the scalar itself.
+/// Returns the canonical form of a scalar under loose comparison, if that differs from the scalar
+/// itself.
 fn canonical(value: &Value) -> Option<Value> {
     // C's `%.17g` prints the float 0.1 as 0.10000000000000001.
     const FLOAT_DIGITS: usize = 17;
     if let Value::Decimal(text) = value {
-        let mantissa = text.trim_start_matches(['-', '0', '.']).bytes().take_while(|byte| *byte != b'e');
+        let mantissa =
+            text.trim_start_matches(['-', '0', '.']).bytes().take_while(|byte| *byte != b'e');
         if mantissa.filter(u8::is_ascii_digit).count() <= FLOAT_DIGITS {
             return text.parse().ok().map(Value::Float);
         }
@@ -94,17 +101,21 @@ fn have_collision<'v>(values: impl Iterator<Item = &'v Value> + Clone) -> bool {
 
 /// Returns whether the history spells one key in two ways, such as `1` and `"1"`.
 pub(super) fn has_similar_keys(history: &History, question: &Question) -> bool {
-    if history.has_keys() && have_collision(history.events().iter().filter_map(|event| event.key.as_ref())) {
+    if history.has_keys()
+        && have_collision(history.events().iter().filter_map(|event| event.key.as_ref()))
+    {
         return true;
     }
     if !question.is_map() {
         return false;
     }
-    let keys: FxHashSet<&Value> = history.each_operation().flat_map(|it| keys_in_argument(&it)).collect();
+    let keys: FxHashSet<&Value> =
+        history.each_operation().flat_map(|it| keys_in_argument(&it)).collect();
     have_collision(keys.iter().copied().filter(|key| !key.is_nil()))
 }
 
-/// Returns whether a table has a word such as `None` as a value. Taking it for null can create a violation, as well as remove one.
+/// Returns whether a table has a word such as `None` as a value. Taking it for null can create a
+/// violation, as well as remove one.
 pub(super) fn has_null_words(history: &History) -> bool {
     history.source().format == Some(labrys_history::Format::Csv)
         && client_events(history).any(|event| matches!(event.value, Value::Symbol(_)))
@@ -118,8 +129,9 @@ fn collect<'v>(value: &'v Value, scalars: &mut FxHashSet<&'v Value>) {
     }
 }
 
-/// Finds the first result that no operation wrote, and that may be a placeholder: a text such as `(nil)` or, if keys are deleted, a number
-/// below 1. Returns it, and the history in which it stands for nil, and in which such results that are codes stand for their outcomes.
+/// Finds the first result that no operation wrote, and that may be a placeholder: a text such as
+/// `(nil)` or, if keys are deleted, a number below 1. Returns it, and the history in which it
+/// stands for nil, and in which such results that are codes stand for their outcomes.
 pub(super) fn without_placeholders(
     history: &History,
     options: &ReadOptions,
@@ -141,8 +153,8 @@ pub(super) fn without_placeholders(
             && !written.contains(&event.value)
     };
     let first = &client_events(history).find(|event| is_doubtful(event))?.value;
-    let rewritten =
-        rewritten(history, |event| match is_doubtful(event).then(|| options.outcome(&event.value)) {
+    let rewritten = rewritten(history, |event| {
+        match is_doubtful(event).then(|| options.outcome(&event.value)) {
             Some(Some(Outcome::Fail | Outcome::Info)) => {
                 (event.kind, event.value) = (EventKind::Info, Value::Nil)
             }
@@ -150,7 +162,8 @@ pub(super) fn without_placeholders(
                 event.value = Value::Nil
             }
             Some(_) | None => {}
-        });
+        }
+    });
     Some((first.clone(), rewritten))
 }
 
@@ -175,7 +188,8 @@ pub(super) fn has_similar_values(history: &History, initial: &Initial) -> bool {
 }
 
 fn appends_numbers_to_text(history: &History) -> bool {
-    client_events(history).any(|event| &*event.f == "append" && matches!(event.value, Value::Int(_)))
+    client_events(history)
+        .any(|event| &*event.f == "append" && matches!(event.value, Value::Int(_)))
         && client_events(history).any(|event| {
             is_read(&event.f)
                 && event.kind == EventKind::Ok
@@ -183,9 +197,11 @@ fn appends_numbers_to_text(history: &History) -> bool {
         })
 }
 
-/// Replaces the scalars in `value` by their canonical forms. A string of digits becomes a number if `has_numbers` is true, and otherwise the reverse.
+/// Replaces the scalars in `value` by their canonical forms. A string of digits becomes a number if
+/// `has_numbers` is true, and otherwise the reverse.
 pub(super) fn loosen(value: &Value, has_numbers: bool) -> Value {
-    let all = |elements: &[Value]| elements.iter().map(|element| loosen(element, has_numbers)).collect();
+    let all =
+        |elements: &[Value]| elements.iter().map(|element| loosen(element, has_numbers)).collect();
     match value {
         Value::Vector(elements) | Value::List(elements) => Value::Vector(all(elements)),
         Value::Set(elements) => Value::Set(all(elements)),
@@ -202,7 +218,8 @@ pub(super) fn has_numbers(history: &History) -> bool {
         matches!(value, Value::Int(_) | Value::BigInt(_))
             || elements(value).is_some_and(|elements| elements.iter().any(has_number))
     }
-    client_events(history).any(|event| has_number(&event.value) || event.key.as_ref().is_some_and(has_number))
+    client_events(history)
+        .any(|event| has_number(&event.value) || event.key.as_ref().is_some_and(has_number))
 }
 
 /// Returns the history with all keys and values in their canonical form.

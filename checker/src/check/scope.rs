@@ -1,8 +1,11 @@
-//! Describes a verdict's assumptions and the properties that it leaves unchecked, as human-readable sentences. O(n).
+//! Describes a verdict's assumptions and the properties that it leaves unchecked, as human-readable
+//! sentences. O(n).
 
 use std::collections::BTreeSet;
 
-use labrys_history::{Completion, EventKind, FOUND, Format, History, OrderBy, Outcome, Value, code, is_read};
+use labrys_history::{
+    Completion, EventKind, FOUND, Format, History, OrderBy, Outcome, Value, code, is_read,
+};
 
 use super::observed::{is_any_update_observed, may_mix_clocks};
 use super::question::{Judge, Property, Question};
@@ -41,26 +44,32 @@ pub(super) fn gap(history: &History, question: &Question) -> Option<String> {
     };
     source.omissions.first().cloned().or_else(|| {
         (source.lacks_real_time && needs_real_time(question)).then(|| {
-            format!("no violation was found, but the file has no real-time order. Check a level that needs none, e.g. --consistency {level}")
+            format!(
+                "no violation was found, but the file has no real-time order. Check a level that \
+                 needs none, e.g. --consistency {level}"
+            )
         })
     })
 }
 
-/// Returns why an imported history could not have failed. Runs and isolation levels have stricter conditions of their own.
+/// Returns why an imported history could not have failed. Runs and isolation levels have stricter
+/// conditions of their own.
 pub(super) fn vacuity(history: &History, spec: &CheckSpec, question: &Question) -> Option<String> {
     if spec.allow_vacuous || question.is_run {
         return None;
     }
     if needs_real_time(question) && may_mix_clocks(history) {
-        let reason = "operations last hundreds of times as long as the time between their starts, so they are hardly ordered. Check that \
-                      starts and ends have the same unit and clock. If they do, add --allow-vacuous";
+        let reason = "operations last hundreds of times as long as the time between their starts, \
+            so they are hardly ordered. Check that starts and ends have the same unit and clock. \
+            If they do, add --allow-vacuous";
         return Some(reason.to_owned());
     }
     let is_exempt = matches!(question.property()?, Property::Isolation(..));
     let model = question.model()?;
     let initial = question.initial(history, spec.initial.as_deref()).unwrap_or(Initial::Unknown);
-    let is_observed =
-        |history: &History| is_any_update_observed(history, spec, model, &initial, needs_real_time(question));
+    let is_observed = |history: &History| {
+        is_any_update_observed(history, spec, model, &initial, needs_real_time(question))
+    };
     let is_observed_by_time = || history.ordered_by_time().as_ref().map(is_observed);
     let is_observed_in_order = || match spec.read.order_by {
         Some(OrderBy::Record) => is_observed(history),
@@ -70,16 +79,24 @@ pub(super) fn vacuity(history: &History, spec: &CheckSpec, question: &Question) 
     if is_exempt || is_observed_in_order() {
         return None;
     }
-    let reason = "no result concerns an object that the history updates, so a store that drops everything would pass. Record reads of \
-                  the same keys after the updates, with their results, or add --allow-vacuous";
+    let reason = "no result concerns an object that the history updates, so a store that drops \
+        everything would pass. Record reads of the same keys after the updates, with their \
+        results, or add --allow-vacuous";
     Some(reason.to_owned())
 }
 
-pub(super) fn assumptions(history: &History, question: &Question, verdict: &Verdict) -> Vec<String> {
+pub(super) fn assumptions(
+    history: &History,
+    question: &Question,
+    verdict: &Verdict,
+) -> Vec<String> {
     let spec = &verdict.spec;
     let mut assumptions = Vec::new();
-    let detected =
-        if question.is_detected { " (detected from the operations; change with --model)" } else { "" };
+    let detected = if question.is_detected {
+        " (detected from the operations; change with --model)"
+    } else {
+        ""
+    };
     let is_by_anomalies = verdict.checks.iter().any(|check| check.checker == Isolation::NAME);
     let mut model = question.name().to_owned();
     let rw_register = DataModel::RwRegister.name();
@@ -98,14 +115,18 @@ pub(super) fn assumptions(history: &History, question: &Question, verdict: &Verd
         Some(Property::Sessions(guarantee)) => Some(guarantee.name()),
         Some(Property::Workload) | None => None,
     };
-    let level = level.map(|level| format!(", and the consistency level is {level}")).unwrap_or_default();
+    let level =
+        level.map(|level| format!(", and the consistency level is {level}")).unwrap_or_default();
     assumptions.push(format!("the model is {model}{detected}{level}"));
     assumptions.extend(initial_state(history, question, verdict));
-    assumptions
-        .extend(spec.assume.as_ref().map(|property| format!("single keys satisfy {property} (--assume)")));
+    assumptions.extend(
+        spec.assume.as_ref().map(|property| format!("single keys satisfy {property} (--assume)")),
+    );
     if spec.nil_read == Some(NilRead::Any) {
-        assumptions
-            .push(format!("a read of {} has no result, and matches any state (--nil-read)", Value::Nil));
+        assumptions.push(format!(
+            "a read of {} has no result, and matches any state (--nil-read)",
+            Value::Nil
+        ));
     }
     if spec.compare == Some(Compare::Loose) {
         assumptions.push(format!(
@@ -114,8 +135,10 @@ pub(super) fn assumptions(history: &History, question: &Question, verdict: &Verd
         ));
     }
     let read = &spec.read;
-    let outcomes = read.outcomes.iter().map(|(text, outcome)| format!("{text:?} means {}", outcome.name()));
-    let names = read.fields.iter().chain(&read.functions).map(|(from, to)| format!("{from} means {to}"));
+    let outcomes =
+        read.outcomes.iter().map(|(text, outcome)| format!("{text:?} means {}", outcome.name()));
+    let names =
+        read.fields.iter().chain(&read.functions).map(|(from, to)| format!("{from} means {to}"));
     let mappings: Vec<String> = names.chain(outcomes).collect();
     if !mappings.is_empty() {
         assumptions.push(mappings.join(", "));
@@ -125,7 +148,8 @@ pub(super) fn assumptions(history: &History, question: &Question, verdict: &Verd
         && matches!(question.property(), Some(Property::Linearizable))
     {
         assumptions.push(
-            "operations on different keys that touch in time are concurrent, even those of one client"
+            "operations on different keys that touch in time are concurrent, even those of one \
+             client"
                 .to_owned(),
         );
     }
@@ -135,18 +159,22 @@ pub(super) fn assumptions(history: &History, question: &Question, verdict: &Verd
 
 fn initial_state(history: &History, question: &Question, verdict: &Verdict) -> Option<String> {
     if let Some("nil" | CheckSpec::UNKNOWN) = verdict.spec.initial.as_deref()
-        && let Some(InitialValue::MapOrObserved(assumption)) = question.model().map(|model| model.initial)
+        && let Some(InitialValue::MapOrObserved(assumption)) =
+            question.model().map(|model| model.initial)
     {
         return Some(format!("{assumption} (--initial)"));
     }
     Some(match verdict.spec.initial.as_deref() {
-        None => format!("the initial value is {}, as the file says", history.source().initial.as_ref()?),
+        None => {
+            format!("the initial value is {}, as the file says", history.source().initial.as_ref()?)
+        }
 
         Some("nil") => "the initial state is empty (change with --initial)".to_owned(),
         Some(CheckSpec::UNKNOWN) => {
             let held: Vec<String> =
                 verdict.checks.iter().flat_map(|check| &check.held_before).cloned().collect();
-            let examples = if held.is_empty() { String::new() } else { format!(": {}", listed(held)) };
+            let examples =
+                if held.is_empty() { String::new() } else { format!(": {}", listed(held)) };
             format!("the initial state is whatever explains the results{examples} (--initial)")
         }
         Some(value) => format!("the initial value is {value}"),
@@ -161,7 +189,11 @@ fn listed(items: impl IntoIterator<Item = String>) -> String {
     }
 }
 
-pub(super) fn not_checked(history: &History, question: &Question, verdict: &Verdict) -> Vec<String> {
+pub(super) fn not_checked(
+    history: &History,
+    question: &Question,
+    verdict: &Verdict,
+) -> Vec<String> {
     let spec = &verdict.spec;
     let mut gaps = history.source().omissions.clone();
     let ignored = spec
@@ -174,7 +206,8 @@ pub(super) fn not_checked(history: &History, question: &Question, verdict: &Verd
     }
     if spec.allow_vacuous {
         gaps.push(
-            "whether each function succeeded at least once, and any update was observed (--allow-vacuous)"
+            "whether each function succeeded at least once, and any update was observed \
+             (--allow-vacuous)"
                 .to_owned(),
         );
     }
@@ -200,11 +233,12 @@ pub(super) fn not_checked(history: &History, question: &Question, verdict: &Verd
     gaps
 }
 
-/// Lists the extra fields of operations that no checker read. Jepsen's formats define extra fields as metadata, so they are not
-/// an input error there.
+/// Lists the extra fields of operations that no checker read. Jepsen's formats define extra fields
+/// as metadata, so they are not an input error there.
 fn metadata(history: &History, spec: &CheckSpec) -> Option<String> {
     let clients = history.detailed_events();
-    let names: BTreeSet<&str> = clients.flat_map(|event| event.extra()).map(|(name, _)| &**name).collect();
+    let names: BTreeSet<&str> =
+        clients.flat_map(|event| event.extra()).map(|(name, _)| &**name).collect();
     let is_new = |name: &&str| {
         !["node", FOUND, "original-time", "transaction-order"].contains(name)
             && !spec.read.ignore_fields.contains(*name)
@@ -229,26 +263,35 @@ fn hidden_node_state(history: &History, verdict: &Verdict) -> Option<String> {
     } else if missing == [ONE_LEADER_PER_TERM.name()] {
         "this system's client does not report each node's election term"
     } else {
-        "this system's client reports no election terms, and no `digest` of the nodes' data was compared"
+        "this system's client reports no election terms, and no `digest` of the nodes' data was \
+         compared"
     };
     let has_leader = observations(history)
         .any(|(_, seen)| matches!(seen, Observation::Leader { .. } | Observation::Primary { .. }));
     (!missing.is_empty() && has_leader).then(|| format!("{}, because {why}", missing.join(", ")))
 }
 
-/// Describes a property that could not be checked in a history from another program, because no result observes it.
+/// Describes a property that could not be checked in a history from another program, because no
+/// result observes it.
 fn unobserved(history: &History) -> Option<String> {
     let failures = history.detailed_events().filter(|event| event.kind == EventKind::Fail);
     if failures.clone().any(|event| event.f == "acquire") {
         return Some("whether the lock was held when an acquire failed".to_owned());
     }
-    let errors = failures.filter(|event| is_read(&event.f)).filter_map(|event| event.error().map(code));
+    let errors =
+        failures.filter(|event| is_read(&event.f)).filter_map(|event| event.error().map(code));
     let errors: BTreeSet<String> = errors.collect();
-    (!errors.is_empty()).then(|| format!("reads that failed with {}. If an error means that the key is absent, add --outcome ERROR=not-found", listed(errors)))
+    (!errors.is_empty()).then(|| {
+        format!(
+            "reads that failed with {}. If an error means that the key is absent, add --outcome \
+             ERROR=not-found",
+            listed(errors)
+        )
+    })
 }
 
-/// Describes the reads that ended with an unknown outcome for another reason than a timeout or the like. An exception in a test, such as
-/// Python's `KeyError`, may have been the answer.
+/// Describes the reads that ended with an unknown outcome for another reason than a timeout or the
+/// like. An exception in a test, such as Python's `KeyError`, may have been the answer.
 fn unanswered_reads(history: &History, spec: &CheckSpec) -> Option<String> {
     let mut count = 0_usize;
     let mut errors = BTreeSet::new();
@@ -268,11 +311,14 @@ fn unanswered_reads(history: &History, spec: &CheckSpec) -> Option<String> {
         _ => format!("{count} reads"),
     };
     let errors = if errors.is_empty() { String::new() } else { format!(" ({})", listed(errors)) };
-    Some(format!("{reads} with an unknown outcome{errors}. Record a missing key as a read of {}", Value::Nil))
+    Some(format!(
+        "{reads} with an unknown outcome{errors}. Record a missing key as a read of {}",
+        Value::Nil
+    ))
 }
 
-/// Describes the updates of a counter that complete with their own argument. Recorders write that for no result, but a counter that is
-/// stuck returns it too.
+/// Describes the updates of a counter that complete with their own argument. Recorders write that
+/// for no result, but a counter that is stuck returns it too.
 fn echoed_amounts(history: &History, question: &Question) -> Option<String> {
     if question.model() != Some(ModelId::Counter.declaration())
         || history.source().format != Some(Format::JsonLines)
@@ -285,6 +331,7 @@ fn echoed_amounts(history: &History, question: &Question) -> Option<String> {
     })?;
     let f = echo.f();
     Some(format!(
-        "the result of {f}, which repeats its argument. Only if your test recorded the counter's new value, add --function {f}={f}-and-get"
+        "the result of {f}, which repeats its argument. Only if your test recorded the counter's \
+         new value, add --function {f}={f}-and-get"
     ))
 }

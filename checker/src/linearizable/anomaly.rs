@@ -1,8 +1,9 @@
 //! Names the anomaly of a non-linearizable partition.
 //!
-//! The name follows from the role of the operation that cannot be linearized and, for some roles, from one pass over the
-//! operations before it. The name describes the symptom and never affects a verdict. The module `reason` names the anomalies of
-//! registers, maps and sets, and of models without roles.
+//! The name follows from the role of the operation that cannot be linearized and, for some roles,
+//! from one pass over the operations before it. The name describes the symptom and never affects a
+//! verdict. The module `reason` names the anomalies of registers, maps and sets, and of models
+//! without roles.
 
 use labrys_history::Value;
 
@@ -21,13 +22,23 @@ struct Earlier<'c> {
 }
 
 /// Returns the anomaly, or `None` if the model gives the operation at `blocked` no role. O(n).
-pub(super) fn name(model: &Erased<'_>, intervals: &[Interval<Call>], blocked: u32) -> Option<Anomaly> {
+pub(super) fn name(
+    model: &Erased<'_>,
+    intervals: &[Interval<Call>],
+    blocked: u32,
+) -> Option<Anomaly> {
     let offending = &intervals[blocked as usize];
     let ended_at = offending.completed?.at;
-    let earlier = intervals.iter().filter(|other| other.invoked_at <= ended_at).filter_map(|other| {
-        let precedes = other.completed.is_some_and(|completed| completed.at < offending.invoked_at);
-        Some(Earlier { role: model.role(&other.call)?, precedes, is_completed: other.completed.is_some() })
-    });
+    let earlier =
+        intervals.iter().filter(|other| other.invoked_at <= ended_at).filter_map(|other| {
+            let precedes =
+                other.completed.is_some_and(|completed| completed.at < offending.invoked_at);
+            Some(Earlier {
+                role: model.role(&other.call)?,
+                precedes,
+                is_completed: other.completed.is_some(),
+            })
+        });
     Some(match model.role(&offending.call)? {
         Role::Read(value) => of_list(value, earlier)?,
         Role::CompareAndSet { .. } => Anomaly::ImpossibleCas,
@@ -45,7 +56,8 @@ pub(super) fn name(model: &Erased<'_>, intervals: &[Interval<Call>], blocked: u3
     })
 }
 
-/// Recognizes a read that lacks a completed append. Applies only if the register is never overwritten.
+/// Recognizes a read that lacks a completed append. Applies only if the register is never
+/// overwritten.
 fn of_list<'c>(list: &Value, earlier: impl Iterator<Item = Earlier<'c>>) -> Option<Anomaly> {
     let has = |part: &Value| match (list.as_text(), part.as_text()) {
         (Some(text), Some(part)) => text.contains(part),
@@ -76,7 +88,8 @@ fn of_removal<'c>(value: &Value, earlier: impl Iterator<Item = Earlier<'c>>) -> 
     }
 }
 
-/// Compares a read of a grow-only counter with the lower and upper bounds that real-time order implies.
+/// Compares a read of a grow-only counter with the lower and upper bounds that real-time order
+/// implies.
 fn of_total<'c>(total: i64, earlier: impl Iterator<Item = Earlier<'c>>) -> Option<Anomaly> {
     let mut certain = 0;
     let mut possible = 0;

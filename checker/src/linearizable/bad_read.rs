@@ -1,8 +1,9 @@
 //! Finds a key whose observed value real time alone rules out.
 //!
-//! Let w be a write of the key that completed before an observation began. From w's linearization point on, the key holds only
-//! values of w, of writes that did not complete before w began, and of crashed writes. A crashed write with a condition counts only if
-//! the value that it expects is among these. If the observed value is not, then w and the observation contradict each other,
+//! Let w be a write of the key that completed before an observation began. From w's linearization
+//! point on, the key holds only values of w, of writes that did not complete before w began, and of
+//! crashed writes. A crashed write with a condition counts only if the value that it expects is
+//! among these. If the observed value is not, then w and the observation contradict each other,
 //! whatever the other operations did. The same holds for the initial value if there is no such w.
 
 use std::cell::Cell;
@@ -27,7 +28,8 @@ pub(super) struct BadRead<'c> {
     pub seen: Effect<'c>,
     /// Where that came from.
     pub origin: Origin,
-    /// The writes that completed before the operation began and rule out what it found, the latest first.
+    /// The writes that completed before the operation began and rule out what it found, the latest
+    /// first.
     pub overwriters: Vec<u32>,
     /// The values that real time allows. Empty if some are not known.
     pub possible: Vec<&'c Value>,
@@ -74,7 +76,8 @@ impl BadRead<'_> {
     }
 }
 
-/// Returns whether a key that holds `value` may look like `seen`. `None` stands for any value other than nil.
+/// Returns whether a key that holds `value` may look like `seen`. `None` stands for any value other
+/// than nil.
 pub(super) fn is_explained_by(seen: Effect<'_>, value: Option<&Value>) -> bool {
     match seen {
         Effect::Found(found) | Effect::Expected(found) => {
@@ -88,19 +91,32 @@ pub(super) fn is_explained_by(seen: Effect<'_>, value: Option<&Value>) -> bool {
 impl<'c> Writes<'c> {
     /// Indexes the changes. O(n log n).
     pub fn of(model: &'c Erased<'c>, intervals: &'c [Interval<Call>]) -> Writes<'c> {
-        let mut writes =
-            Writes { model, intervals, work: Cell::new(0), by_key: BTreeMap::new(), of_ranges: Vec::new() };
+        let mut writes = Writes {
+            model,
+            intervals,
+            work: Cell::new(0),
+            by_key: BTreeMap::new(),
+            of_ranges: Vec::new(),
+        };
         for (position, interval) in (0..).zip(intervals) {
             if model.is_pure(&interval.call) {
                 continue;
             }
-            let (changes, observations): (Vec<_>, Vec<_>) =
-                model.accesses(&interval.call).into_iter().partition(|access| access.effect.is_change());
+            let (changes, observations): (Vec<_>, Vec<_>) = model
+                .accesses(&interval.call)
+                .into_iter()
+                .partition(|access| access.effect.is_change());
             for change in changes {
-                let value = if let Effect::Wrote(value) = change.effect { Some(value) } else { None };
+                let value =
+                    if let Effect::Wrote(value) = change.effect { Some(value) } else { None };
                 let completed_at = interval.completed.map(|completed| completed.at);
-                let write =
-                    Write { position, invoked_at: interval.invoked_at, completed_at, value, expected: None };
+                let write = Write {
+                    position,
+                    invoked_at: interval.invoked_at,
+                    completed_at,
+                    value,
+                    expected: None,
+                };
                 let Keys::One(key) = change.keys else {
                     writes.of_ranges.push((change.keys, write));
                     continue;
@@ -115,15 +131,21 @@ impl<'c> Writes<'c> {
         writes
     }
 
-    /// Returns the bad reads about the operation at `observer`. Each key that it observed costs time linear in the changes of that key.
+    /// Returns the bad reads about the operation at `observer`. Each key that it observed costs
+    /// time linear in the changes of that key.
     pub fn bad_reads(&self, observer: u32) -> impl Iterator<Item = BadRead<'c>> {
         let interval = &self.intervals[observer as usize];
-        let observations =
-            self.model.accesses(&interval.call).into_iter().filter(|access| !access.effect.is_change());
+        let observations = self
+            .model
+            .accesses(&interval.call)
+            .into_iter()
+            .filter(|access| !access.effect.is_change());
         let by_key = observations.flat_map(|access| {
             let keys = match &access.keys {
                 Keys::One(key) => vec![*key],
-                Keys::Matching(matches) => self.by_key.keys().copied().filter(|key| matches(key)).collect(),
+                Keys::Matching(matches) => {
+                    self.by_key.keys().copied().filter(|key| matches(key)).collect()
+                }
             };
             keys.into_iter().map(move |key| (key, access.effect))
         });
@@ -135,8 +157,10 @@ impl<'c> Writes<'c> {
     /// Returns whether an operation that completed after `observer` found some value in `key`.
     pub fn is_found_later(&self, observer: u32, key: &Value) -> bool {
         let end = |interval: &Interval<Call>| interval.completed.map(|completed| completed.at);
-        let later =
-            self.intervals.iter().filter(|other| end(other) > end(&self.intervals[observer as usize]));
+        let later = self
+            .intervals
+            .iter()
+            .filter(|other| end(other) > end(&self.intervals[observer as usize]));
         later.flat_map(|other| self.model.accesses(&other.call)).any(|access| {
             self.work.set(self.work.get() + 1);
             access.effect == Effect::FoundAny && access.keys.contains(key)
@@ -150,7 +174,8 @@ impl<'c> Writes<'c> {
 
     /// Returns the changes of `key` by other operations than `observer`, in order of invocation.
     fn of_key(&self, key: &Value, observer: u32) -> Vec<Write<'c>> {
-        let of_ranges = self.of_ranges.iter().filter(|(keys, _)| keys.contains(key)).map(|(_, write)| write);
+        let of_ranges =
+            self.of_ranges.iter().filter(|(keys, _)| keys.contains(key)).map(|(_, write)| write);
         let mut writes: Vec<Write<'c>> =
             self.by_key.get(key).into_iter().flatten().chain(of_ranges).copied().collect();
         self.work.set(self.work.get() + self.of_ranges.len() + writes.len() + LOOKUP_WORK);
@@ -160,7 +185,8 @@ impl<'c> Writes<'c> {
     }
 }
 
-/// Returns a bad read if `writes`, the changes of `key`, rule out that `observer` has `seen` what it says.
+/// Returns a bad read if `writes`, the changes of `key`, rule out that `observer` has `seen` what
+/// it says.
 fn examine<'c>(
     key: &'c Value,
     seen: Effect<'c>,
@@ -169,15 +195,18 @@ fn examine<'c>(
     observer: &Interval<Call>,
 ) -> Option<BadRead<'c>> {
     let ended_at = observer.completed?.at;
-    let (writes, future) = writes.split_at(writes.partition_point(|write| write.invoked_at <= ended_at));
+    let (writes, future) =
+        writes.split_at(writes.partition_point(|write| write.invoked_at <= ended_at));
     let explains = |write: &&Write<'_>| is_explained_by(seen, write.value);
-    let precedes = |write: &&Write<'_>| write.completed_at.is_some_and(|at| at < observer.invoked_at);
+    let precedes =
+        |write: &&Write<'_>| write.completed_at.is_some_and(|at| at < observer.invoked_at);
     let latest = writes.iter().rfind(precedes);
     let possible = possible(writes, latest, initial);
     if possible.iter().any(|value| is_explained_by(seen, *value)) {
         return None;
     }
-    // What an append led to is not known, so it cannot be named as the source of a particular value.
+    // What an append led to is not known, so it cannot be named as the source of a particular
+    // value.
     let is_known = |write: &Write<'_>| write.value.is_some() || seen == Effect::FoundAny;
     if !writes.iter().filter(explains).all(is_known) {
         return None;
@@ -195,14 +224,18 @@ fn examine<'c>(
     // An earlier write may have been followed by a crashed one whose condition held only then.
     let is_exact = !writes.iter().filter(explains).any(|write| write.completed_at.is_none());
     let since = source.and_then(|source| source.completed_at);
-    let overwriters = writes.iter().rev().filter(precedes).take_while(|write| Some(write.invoked_at) > since);
     let overwriters =
-        overwriters.take(if is_exact { usize::MAX } else { 1 }).map(|write| write.position).collect();
+        writes.iter().rev().filter(precedes).take_while(|write| Some(write.invoked_at) > since);
+    let overwriters = overwriters
+        .take(if is_exact { usize::MAX } else { 1 })
+        .map(|write| write.position)
+        .collect();
     let possible = possible.into_iter().collect::<Option<_>>().unwrap_or_default();
     Some(BadRead { key, seen, origin, overwriters, possible })
 }
 
-/// Returns the values that the key may hold after `latest`, or after the start if there is no such write. That value comes first.
+/// Returns the values that the key may hold after `latest`, or after the start if there is no such
+/// write. That value comes first.
 fn possible<'c>(
     writes: &[Write<'c>],
     latest: Option<&Write<'c>>,

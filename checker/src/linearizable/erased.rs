@@ -1,8 +1,8 @@
 //! Type-erased models, calls and states.
 //!
-//! The code that splits, searches, explains and minimizes does not depend on a model's types, so it is compiled once,
-//! for [`Erased`]. Only the implementations of [`AnyModel`] and [`AnyCalls`] are monomorphized; keep their methods
-//! short. Erasure costs one allocation for each new state.
+//! The code that splits, searches, explains and minimizes does not depend on a model's types, so it
+//! is compiled once, for [`Erased`]. Only the implementations of [`AnyModel`] and [`AnyCalls`] are
+//! monomorphized; keep their methods short. Erasure costs one allocation for each new state.
 
 use std::hash::BuildHasher;
 
@@ -83,7 +83,8 @@ pub(crate) type Replayed = Result<(), (u32, String)>;
 
 /// A list of calls to a [`Model`], addressed by position.
 pub(crate) trait AnyCalls: Sync {
-    /// Appends the call of `operation` and returns its interval, or `None` if the model ignores the operation.
+    /// Appends the call of `operation` and returns its interval, or `None` if the model ignores the
+    /// operation.
     fn push(&mut self, operation: &Operation) -> Result<Option<Interval<()>>, ModelError>;
     fn hash_of(&self, call: u32) -> u64;
     fn are_equal(&self, one: u32, other: u32) -> bool;
@@ -91,7 +92,8 @@ pub(crate) trait AnyCalls: Sync {
     fn role(&self, call: u32) -> Option<Role<'_>>;
     fn accesses(&self, call: u32) -> Vec<Access<'_>>;
     fn step(&self, state: &State, call: u32) -> Option<State>;
-    /// Applies the calls in `order` to the initial state, without relying on hints such as `is_pure`.
+    /// Applies the calls in `order` to the initial state, without relying on hints such as
+    /// `is_pure`.
     fn replay(&self, order: &[u32], pace: &mut Pace<'_>) -> Result<Replayed, Exhausted>;
     fn refusal(&self, state: &State, call: u32) -> String;
     fn is_unreachable(&self, state: &State, call: u32) -> bool;
@@ -141,8 +143,8 @@ impl<M: Model> AnyCalls for Typed<'_, M> {
     fn step(&self, state: &State, call: u32) -> Option<State> {
         let call = self.call(call);
         let next = self.model.step(state.typed(), call)?;
-        // A pure call leaves the state unchanged, so share `state`. That saves an allocation, and later comparisons only need to
-        // compare pointers.
+        // A pure call leaves the state unchanged, so share `state`. That saves an allocation, and
+        // later comparisons only need to compare pointers.
         Some(if self.model.is_pure(call) { state.clone() } else { State::new(next) })
     }
 
@@ -237,13 +239,15 @@ impl<'m> Operations<'m> {
         by_role.map(|(position, interval)| interval.with(self.calls.role(position))).collect()
     }
 
-    /// Returns the model and the intervals as input for the searches, with equal calls interned. O(n).
+    /// Returns the model and the intervals as input for the searches, with equal calls interned.
+    /// O(n).
     pub fn erased(&self) -> (Erased<'_>, Vec<Interval<Call>>) {
         let mut interned: HashTable<(u64, u32)> = HashTable::new();
         let intervals = (0..).zip(&self.intervals).map(|(position, interval)| {
             let hash = self.calls.hash_of(position);
-            let is_equal =
-                |&(other, first): &(u64, u32)| other == hash && self.calls.are_equal(first, position);
+            let is_equal = |&(other, first): &(u64, u32)| {
+                other == hash && self.calls.are_equal(first, position)
+            };
             let first = interned.find(hash, is_equal).map(|&(_, first)| first);
             if first.is_none() {
                 interned.insert_unique(hash, (hash, position), |&(hash, _)| hash);

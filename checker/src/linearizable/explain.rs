@@ -1,9 +1,11 @@
 //! Builds the evidence for a non-linearizable partition, whichever algorithm decided it.
 //!
-//! The verdict is settled before this module runs ([`Impasse`]). Each piece of evidence may run out of budget or fail
-//! independently; the omission is then recorded as a [`CutShort`](crate::verdict::CutShort).
+//! The verdict is settled before this module runs ([`Impasse`]). Each piece of evidence may run out
+//! of budget or fail independently; the omission is then recorded as a
+//! [`CutShort`](crate::verdict::CutShort).
 //!
-//! - [`Explainer::explain_order`] replays the order before the impasse and lists the candidates for the next step.
+//! - [`Explainer::explain_order`] replays the order before the impasse and lists the candidates for
+//!   the next step.
 //! - [`super::surviving`] finds the last surviving configurations.
 //! - [`super::minimal`] finds a minimal counterexample, and [`super::reason`] puts it into words.
 
@@ -26,7 +28,8 @@ use crate::support::sort::sort_by_numbers;
 use crate::types::interval::{Completed, Interval};
 use crate::types::model::Model;
 use crate::types::verdict::{
-    Anomaly, Candidate, ExplanationPart, LinearizedOperation, MinimalHistory, NonLinearizable, Surviving,
+    Anomaly, Candidate, ExplanationPart, LinearizedOperation, MinimalHistory, NonLinearizable,
+    Surviving,
 };
 
 /// Maximum number of steps of the longest linearization in the evidence. The last ones are kept.
@@ -34,7 +37,8 @@ pub const STEPS_LIMIT: usize = 1_000;
 /// Maximum number of candidates in the evidence.
 pub const CANDIDATES_LIMIT: usize = 200;
 
-/// Returns the evidence for an impasse of the partition with `key`. Pieces that fail are omitted and listed in `cut_short`.
+/// Returns the evidence for an impasse of the partition with `key`. Pieces that fail are omitted
+/// and listed in `cut_short`.
 pub(crate) fn explain(
     model: Erased<'_>,
     intervals: &[Interval<Call>],
@@ -48,10 +52,16 @@ pub(crate) fn explain(
     let call = &intervals[blocked as usize].call;
     let blocked_call = catch_unwind(AssertUnwindSafe(|| model.describe_call(call)));
     let blocked_call = blocked_call.unwrap_or_else(|_| "its result".to_owned());
-    let anomaly = catch_unwind(AssertUnwindSafe(|| anomaly::name(&model, intervals, blocked))).ok().flatten();
+    let anomaly =
+        catch_unwind(AssertUnwindSafe(|| anomaly::name(&model, intervals, blocked))).ok().flatten();
     // The counterexample comes first, because it matters most if time is short.
-    let prefix =
-        Prefix { model, intervals, ending, order: order.as_ref().map(|order| &*order.positions), meter };
+    let prefix = Prefix {
+        model,
+        intervals,
+        ending,
+        order: order.as_ref().map(|order| &*order.positions),
+        meter,
+    };
     let found = guarded(ExplanationPart::MinimalHistory, &mut evidence.cut_short, || {
         counterexample(&prefix, anomaly)
     });
@@ -61,14 +71,18 @@ pub(crate) fn explain(
     }
     let own = evidence.candidates.iter().find(|candidate| candidate.operation == ending.operation);
     let in_history = own.map(|own| own.reason.as_str());
-    let refused = |refusal: Option<&str>| reason::refused(ending.operation, &blocked_call, refusal, anomaly);
+    let refused =
+        |refusal: Option<&str>| reason::refused(ending.operation, &blocked_call, refusal, anomaly);
     let (minimal, shown) = found.unzip();
     let reason = match shown {
         Some(Shown::Reason(reason)) => reason,
         Some(Shown::Refusal(Some(refusal))) if in_history != Some(&refusal) => {
             let reason = refused(Some(&refusal));
             Reason {
-                text: format!("{} This counts only the operations of the counterexample.", reason.text),
+                text: format!(
+                    "{} This counts only the operations of the counterexample.",
+                    reason.text
+                ),
                 ..reason
             }
         }
@@ -80,7 +94,8 @@ pub(crate) fn explain(
     evidence
 }
 
-/// Returns the evidence for a bad read about the blocked operation of `prefix`, which need not be the first violation.
+/// Returns the evidence for a bad read about the blocked operation of `prefix`, which need not be
+/// the first violation.
 pub(super) fn explain_bad_read(
     prefix: &Prefix<'_>,
     key: Option<&Value>,
@@ -126,12 +141,17 @@ fn set_reason(
 /// What a counterexample shows.
 enum Shown {
     Reason(Reason),
-    /// Only that the blocked operation is not possible, with the model's words if the others have a known order.
+    /// Only that the blocked operation is not possible, with the model's words if the others have a
+    /// known order.
     Refusal(Option<String>),
 }
 
-/// Returns a counterexample and what it shows. `anomaly` is the one that the blocked operation's role implies.
-fn counterexample(prefix: &Prefix<'_>, anomaly: Option<Anomaly>) -> Result<(MinimalHistory, Shown), String> {
+/// Returns a counterexample and what it shows. `anomaly` is the one that the blocked operation's
+/// role implies.
+fn counterexample(
+    prefix: &Prefix<'_>,
+    anomaly: Option<Anomaly>,
+) -> Result<(MinimalHistory, Shown), String> {
     prefix.meter.check_time().map_err(|why| why.to_string())?;
     let writes = Writes::of(&prefix.model, prefix.intervals);
     if let Some(bad_read) = writes.bad_reads(prefix.ending.blocked).next() {
@@ -139,25 +159,35 @@ fn counterexample(prefix: &Prefix<'_>, anomaly: Option<Anomaly>) -> Result<(Mini
         return Ok((minimal, Shown::Reason(reason)));
     }
     let replayed = Replayed::of(prefix, prefix.minimal()?);
-    let shown = replayed.reason(anomaly).map_or_else(|| Shown::Refusal(replayed.refusal()), Shown::Reason);
+    let shown =
+        replayed.reason(anomaly).map_or_else(|| Shown::Refusal(replayed.refusal()), Shown::Reason);
     Ok((replayed.evidence(), shown))
 }
 
-fn of_bad_read(prefix: &Prefix<'_>, writes: &Writes<'_>, bad_read: &BadRead<'_>) -> (MinimalHistory, Reason) {
+fn of_bad_read(
+    prefix: &Prefix<'_>,
+    writes: &Writes<'_>,
+    bad_read: &BadRead<'_>,
+) -> (MinimalHistory, Reason) {
     let anomaly = reason::anomaly_of(writes, prefix.ending.blocked, bad_read);
     let (minimal, missed) = prefix.of_bad_read(bad_read);
-    (Replayed::of(prefix, minimal).evidence(), reason::of_bad_read(prefix, anomaly, bad_read, missed))
+    (
+        Replayed::of(prefix, minimal).evidence(),
+        reason::of_bad_read(prefix, anomaly, bad_read, missed),
+    )
 }
 
-/// If `evidence` is about a value that nothing wrote, but a failed operation tried to, makes that operation the explanation. The search
-/// never sees failed writes, so this starts again from `operations`, those of the partition with `key`.
+/// If `evidence` is about a value that nothing wrote, but a failed operation tried to, makes that
+/// operation the explanation. The search never sees failed writes, so this starts again from
+/// `operations`, those of the partition with `key`.
 pub(super) fn blame_failed_write(
     model: &dyn super::AnyModel,
     operations: &[Operation],
     key: Option<&Value>,
     evidence: &mut NonLinearizable,
 ) -> Option<()> {
-    let observer = operations.iter().find(|operation| operation.invoke_index() == evidence.operation)?;
+    let observer =
+        operations.iter().find(|operation| operation.invoke_index() == evidence.operation)?;
     let has_failed_before = |operation: &&Operation| {
         matches!(operation.completion(), Completion::Fail { .. })
             && Some(operation.invoked_at()) <= observer.completed_at()
@@ -166,21 +196,32 @@ pub(super) fn blame_failed_write(
     let mut all = Operations::on(model);
     all.extend(operations).ok()?;
     let first_attempt = all.intervals.len();
-    all.extend(&failed.iter().map(|operation| operation.without_completion()).collect::<Vec<_>>()).ok()?;
+    all.extend(&failed.iter().map(|operation| operation.without_completion()).collect::<Vec<_>>())
+        .ok()?;
     let (model, intervals) = all.erased();
-    let blocked = intervals.iter().position(|interval| interval.operation == evidence.operation)? as u32;
+    let blocked =
+        intervals.iter().position(|interval| interval.operation == evidence.operation)? as u32;
     let is_unwritten =
         |bad_read: &BadRead<'_>| matches!(bad_read.origin, Origin::Nowhere | Origin::Future(_));
-    let bad_read = Writes::of(&model, &intervals[..first_attempt]).bad_reads(blocked).find(is_unwritten)?;
+    let bad_read =
+        Writes::of(&model, &intervals[..first_attempt]).bad_reads(blocked).find(is_unwritten)?;
     let meter = &Meter::new(Budget::unlimited());
-    let prefix =
-        Prefix { model, intervals: &intervals, ending: Ending::of(&intervals, blocked), order: None, meter };
+    let prefix = Prefix {
+        model,
+        intervals: &intervals,
+        ending: Ending::of(&intervals, blocked),
+        order: None,
+        meter,
+    };
     let mut attempts = (first_attempt as u32..intervals.len() as u32).rev();
-    let reason = attempts.find_map(|attempt| reason::of_failed_write(&prefix, &bad_read, attempt))?;
+    let reason =
+        attempts.find_map(|attempt| reason::of_failed_write(&prefix, &bad_read, attempt))?;
     let attempt = &intervals[reason.named[0] as usize];
     let writer = failed.iter().find(|operation| operation.invoke_index() == attempt.operation)?;
-    let completed =
-        writer.completed_at().zip(writer.completion().index()).map(|(at, index)| Completed { at, index });
+    let completed = writer
+        .completed_at()
+        .zip(writer.completion().index())
+        .map(|(at, index)| Completed { at, index });
     let describe = |interval: &Interval<Call>| model.describe_call(&interval.call);
     let blocked = &intervals[blocked as usize];
     let mut shown = vec![
@@ -224,8 +265,9 @@ impl Ending {
         interval.invoked_at <= self.completed.at
     }
 
-    /// Returns the operations that are in flight at the end of the prefix and are not in `order`. Those that eventually complete come
-    /// first, in completion order. They are followed by one crashed operation for each distinct non-pure call, in invocation order.
+    /// Returns the operations that are in flight at the end of the prefix and are not in `order`.
+    /// Those that eventually complete come first, in completion order. They are followed by one
+    /// crashed operation for each distinct non-pure call, in invocation order.
     pub fn pending(
         &self,
         model: Erased<'_>,
@@ -283,17 +325,21 @@ pub(crate) struct Explainer<'t> {
 impl Explainer<'_> {
     /// Adds the longest linearization and the surviving configurations to `evidence`.
     fn add_orders(&self, order: &Order, evidence: &mut NonLinearizable, meter: &Meter<'_>) {
-        let explained = guarded(ExplanationPart::LongestLinearization, &mut evidence.cut_short, || {
-            self.explain_order(order, meter).map_err(|why| why.to_string())
-        });
-        let Some(Explained { steps, omitted, state, candidates, own, states }) = explained else { return };
+        let explained =
+            guarded(ExplanationPart::LongestLinearization, &mut evidence.cut_short, || {
+                self.explain_order(order, meter).map_err(|why| why.to_string())
+            });
+        let Some(Explained { steps, omitted, state, candidates, own, states }) = explained else {
+            return;
+        };
         (evidence.longest_linearization, evidence.omitted_steps) = (steps, omitted);
         (evidence.state, evidence.candidates) = (state, candidates);
-        let surviving = guarded(ExplanationPart::SurvivingConfigurations, &mut evidence.cut_short, || {
-            surviving::surviving(self, &order.positions, own.clone(), states, meter)
-        });
-        evidence.surviving =
-            surviving.unwrap_or_else(|| Surviving { configurations: vec![own], ..Surviving::default() });
+        let surviving =
+            guarded(ExplanationPart::SurvivingConfigurations, &mut evidence.cut_short, || {
+                surviving::surviving(self, &order.positions, own.clone(), states, meter)
+            });
+        evidence.surviving = surviving
+            .unwrap_or_else(|| Surviving { configurations: vec![own], ..Surviving::default() });
     }
 
     fn explain_order(&self, order: &Order, meter: &Meter<'_>) -> Result<Explained, Exhausted> {
@@ -303,7 +349,9 @@ impl Explainer<'_> {
         let mut states = Vec::with_capacity(cuts.len());
         let first_included = order.positions.len().saturating_sub(STEPS_LIMIT);
         for at in 0..=order.positions.len() {
-            states.extend(cuts.iter().filter(|cut| cut.at == at).map(|&cut| (cut, replay.state.clone())));
+            states.extend(
+                cuts.iter().filter(|cut| cut.at == at).map(|&cut| (cut, replay.state.clone())),
+            );
             if let Some(&position) = order.positions.get(at) {
                 replay.step(position, at >= first_included)?;
             }
@@ -316,17 +364,21 @@ impl Explainer<'_> {
             pending.contains(&ending.blocked),
             "the blocked operation must be pending, or the prefix would be linearizable"
         );
-        let pending: Vec<_> = pending.iter().map(|&position| &intervals[position as usize]).collect();
+        let pending: Vec<_> =
+            pending.iter().map(|&position| &intervals[position as usize]).collect();
         let placed = order.positions.iter().chain(&replay.lengthened);
         let placed = placed.map(|&position| &intervals[position as usize]);
-        let candidates = self.candidates(&replay.state, &pending, CANDIDATES_LIMIT, &mut replay.pace)?;
-        let own = surviving::configuration(self, &replay.state, placed, &pending, &mut replay.pace)?;
+        let candidates =
+            self.candidates(&replay.state, &pending, CANDIDATES_LIMIT, &mut replay.pace)?;
+        let own =
+            surviving::configuration(self, &replay.state, placed, &pending, &mut replay.pace)?;
         let Replay { steps, omitted, state, .. } = replay;
         let state = model.describe_state(&state);
         Ok(Explained { steps: steps.into(), omitted, state, candidates, own, states })
     }
 
-    /// Returns, for up to `limit` pending operations, why each is illegal in `state` or does not help.
+    /// Returns, for up to `limit` pending operations, why each is illegal in `state` or does not
+    /// help.
     pub fn candidates(
         &self,
         state: &State,
@@ -395,7 +447,8 @@ impl<'r> Replay<'r> {
 
     fn step(&mut self, position: u32, is_included: bool) -> Result<(), Exhausted> {
         let next = self.next(position)?;
-        let next = next.unwrap_or_else(|| panic!("operation {position} of an order is not legal in it"));
+        let next =
+            next.unwrap_or_else(|| panic!("operation {position} of an order is not legal in it"));
         if is_included {
             self.take(position, next);
         } else {
@@ -420,7 +473,8 @@ impl<'r> Replay<'r> {
         self.described = described;
     }
 
-    /// Greedily appends the legal non-crashed operations of `pending`, pure ones first. Returns the rest.
+    /// Greedily appends the legal non-crashed operations of `pending`, pure ones first. Returns the
+    /// rest.
     fn lengthen(&mut self, mut pending: Vec<u32>) -> Result<Vec<u32>, Exhausted> {
         'lengthening: loop {
             for pure in [true, false] {

@@ -59,18 +59,24 @@ impl labrys_search::Machine for Erased<'_> {
 
     /// Uses a *relaxation*: a cheap analysis that allows more orders than the history does.
     ///
-    /// - Set: [`furthest_level_in`] for each element separately. A linearization restricted to one element is a linearization of that
-    ///   element, so each bound holds for the whole set.
+    /// - Set: [`furthest_level_in`] for each element separately. A linearization restricted to one
+    ///   element is a linearization of that element, so each bound holds for the whole set.
     /// - Counter: [`furthest_total`].
     /// - Queue, stack, bag or priority queue: [`furthest_removal`].
-    fn furthest_level(&self, problem: &Problem, meter: &Meter<'_>) -> Result<Option<u32>, Exhausted> {
-        let roles: Option<Vec<Role<'_>>> = problem.calls.calls.iter().map(|call| self.role(call)).collect();
+    fn furthest_level(
+        &self,
+        problem: &Problem,
+        meter: &Meter<'_>,
+    ) -> Result<Option<u32>, Exhausted> {
+        let roles: Option<Vec<Role<'_>>> =
+            problem.calls.calls.iter().map(|call| self.role(call)).collect();
         let (Some(class), Some(roles)) = (self.class(), roles) else { return Ok(None) };
         match class {
             Class::Set => {
                 let mut furthest = None;
                 for member in members(&roles) {
-                    let level = furthest_level_in(&domain_of_member(member, &roles), problem, meter)?;
+                    let level =
+                        furthest_level_in(&domain_of_member(member, &roles), problem, meter)?;
                     furthest = level.into_iter().chain(furthest).min();
                 }
                 Ok(furthest)
@@ -100,7 +106,9 @@ fn members<'c>(roles: &[Role<'c>]) -> Vec<&'c Value> {
     let mut members: Vec<&Value> = Vec::new();
     for role in roles {
         match *role {
-            Role::Insert(value) | Role::Remove(value) | Role::Contains(value, _) => members.push(value),
+            Role::Insert(value) | Role::Remove(value) | Role::Contains(value, _) => {
+                members.push(value)
+            }
             Role::Members(values) => members.extend(values),
             _ => {}
         }
@@ -124,9 +132,9 @@ fn domain_of_member(member: &Value, roles: &[Role<'_>]) -> Domain {
     Domain::of_table(2, next.collect())
 }
 
-/// Returns the first level at which a counter read is out of bounds. The lower bound is the sum of the increments that completed before
-/// the read was invoked, minus the sum of the decrements that were invoked before the read completed; the upper bound is symmetric.
-/// O(n).
+/// Returns the first level at which a counter read is out of bounds. The lower bound is the sum of
+/// the increments that completed before the read was invoked, minus the sum of the decrements that
+/// were invoked before the read completed; the upper bound is symmetric. O(n).
 fn furthest_total(roles: &[Role<'_>], problem: &Problem) -> Option<u32> {
     let amount = |call: CallId| match roles[call as usize] {
         Role::Add(amount) | Role::AddAndTotal(amount, _) => i128::from(amount),
@@ -134,7 +142,8 @@ fn furthest_total(roles: &[Role<'_>], problem: &Problem) -> Option<u32> {
     };
     let call = |entry: u32| problem.entries[entry as usize].call;
     let levels = problem.completes.len();
-    // For each level, the sums of increments and of decrements: those completed before it, and those invoked by then.
+    // For each level, the sums of increments and of decrements: those completed before it, and
+    // those invoked by then.
     let mut certainly = vec![(0, 0); levels + 1];
     let mut possibly = vec![(0, 0); levels + 1];
     let accumulate = |(more, less): &mut (i128, i128), amount: i128| {
@@ -175,8 +184,8 @@ fn furthest_total(roles: &[Role<'_>], problem: &Problem) -> Option<u32> {
     (0..levels).find(is_impossible).map(|level| level as u32)
 }
 
-/// Returns the first level at which a value has been removed from a container more often than its insertion was
-/// invoked. O(n).
+/// Returns the first level at which a value has been removed from a container more often than its
+/// insertion was invoked. O(n).
 fn furthest_removal(roles: &[Role<'_>], problem: &Problem) -> Option<u32> {
     let mut crashed: Vec<(u32, CallId)> = problem
         .groups
@@ -189,8 +198,9 @@ fn furthest_removal(roles: &[Role<'_>], problem: &Problem) -> Option<u32> {
     for (level, &completing) in (0_u32..).zip(&problem.completes) {
         let arriving = problem.arrivals[level as usize]..problem.arrivals[level as usize + 1];
         let arriving = arriving.map(|entry| problem.entries[entry as usize].call);
-        let crashed =
-            std::iter::from_fn(|| crashed.next_if(|&(arrival, _)| arrival <= level).map(|(_, call)| call));
+        let crashed = std::iter::from_fn(|| {
+            crashed.next_if(|&(arrival, _)| arrival <= level).map(|(_, call)| call)
+        });
         for call in arriving.chain(crashed) {
             if let Role::Insert(value) = roles[call as usize] {
                 *left.entry(value).or_default() += 1;

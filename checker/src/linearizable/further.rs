@@ -1,8 +1,11 @@
-//! Looks for other anomalies in a partition that is not linearizable, so that its first violation does not hide the next.
+//! Looks for other anomalies in a partition that is not linearizable, so that its first violation
+//! does not hide the next.
 //!
-//! A search ends at the first operation that has no place. But a [`BadRead`](super::bad_read::BadRead) holds whatever happened before, and
-//! dropping pure calls never creates a violation. So every operation is examined for bad reads, and the search is repeated without the pure
-//! calls that are known to be wrong. After a wrong call that changes the state, only bad reads are reported.
+//! A search ends at the first operation that has no place. But a
+//! [`BadRead`](super::bad_read::BadRead) holds whatever happened before, and dropping pure calls
+//! never creates a violation. So every operation is examined for bad reads, and the search is
+//! repeated without the pure calls that are known to be wrong. After a wrong call that changes the
+//! state, only bad reads are reported.
 
 use std::collections::BTreeSet;
 
@@ -24,7 +27,8 @@ const WORK_LIMIT: usize = 50_000_000;
 const SEARCHES: usize = 4;
 const STEPS: u64 = 1 << 17;
 
-/// Returns the evidence for one instance of each anomaly of `operations` that is found besides that of `first`.
+/// Returns the evidence for one instance of each anomaly of `operations` that is found besides that
+/// of `first`.
 pub(super) fn further(
     operations: &Operations<'_>,
     key: Option<&Value>,
@@ -36,7 +40,9 @@ pub(super) fn further(
     let mut seen = BTreeSet::from([first.anomaly]);
     let mut wrong = BTreeSet::from([first.operation]);
     let writes = Writes::of(&model, &intervals);
-    for (position, interval) in (0..).zip(&intervals).filter(|(_, interval)| interval.completed.is_some()) {
+    for (position, interval) in
+        (0..).zip(&intervals).filter(|(_, interval)| interval.completed.is_some())
+    {
         if meter.check_time().is_err() {
             return found;
         }
@@ -59,15 +65,19 @@ pub(super) fn further(
     }
     let mut blocked = first.operation;
     for _ in 0..SEARCHES {
-        if !intervals.iter().any(|interval| interval.operation == blocked && model.is_pure(&interval.call)) {
+        if !intervals
+            .iter()
+            .any(|interval| interval.operation == blocked && model.is_pure(&interval.call))
+        {
             break;
         }
-        let rest = intervals
-            .iter()
-            .filter(|interval| !(wrong.contains(&interval.operation) && model.is_pure(&interval.call)));
+        let rest = intervals.iter().filter(|interval| {
+            !(wrong.contains(&interval.operation) && model.is_pure(&interval.call))
+        });
         let rest = Operations::of(&model, rest.cloned());
         let turn = Turn::of(STEPS);
-        let Outcome::NonLinearizable(impasse) = answer(&rest, Algorithm::Auto, meter, turn).outcome else {
+        let Outcome::NonLinearizable(impasse) = answer(&rest, Algorithm::Auto, meter, turn).outcome
+        else {
             break;
         };
         blocked = rest.intervals[impasse.blocked as usize].operation;
@@ -82,8 +92,9 @@ pub(super) fn further(
     found
 }
 
-/// After one lost increment, every read of a counter is wrong, so dropping a few does not reach the next anomaly. This tries the reads
-/// that are out of bounds in a new way, each alone with the updates.
+/// After one lost increment, every read of a counter is wrong, so dropping a few does not reach the
+/// next anomaly. This tries the reads that are out of bounds in a new way, each alone with the
+/// updates.
 fn totals_out_of_bounds(
     operations: &Operations<'_>,
     key: Option<&Value>,
@@ -93,16 +104,21 @@ fn totals_out_of_bounds(
     let (model, intervals) = operations.erased();
     let mut found = Vec::new();
     let mut searches = 0;
-    let totals = (0..).zip(&intervals).filter(|(_, it)| matches!(model.role(&it.call), Some(Role::Total(_))));
+    let totals = (0..)
+        .zip(&intervals)
+        .filter(|(_, it)| matches!(model.role(&it.call), Some(Role::Total(_))));
     for (position, read) in totals.take(WORK_LIMIT / intervals.len().max(1)) {
         if searches == SEARCHES || meter.check_time().is_err() {
             break;
         }
-        if anomaly::name(&model, &intervals, position).is_none_or(|anomaly| seen.contains(&anomaly)) {
+        if anomaly::name(&model, &intervals, position).is_none_or(|anomaly| seen.contains(&anomaly))
+        {
             continue;
         }
         searches += 1;
-        let rest = intervals.iter().filter(|it| it.operation == read.operation || !model.is_pure(&it.call));
+        let rest = intervals
+            .iter()
+            .filter(|it| it.operation == read.operation || !model.is_pure(&it.call));
         let rest = Operations::of(&model, rest.cloned());
         if let Outcome::NonLinearizable(impasse) =
             answer(&rest, Algorithm::Auto, meter, Turn::of(STEPS)).outcome

@@ -20,7 +20,8 @@ pub(crate) struct Impasse {
 #[derive(Clone, Debug)]
 pub(crate) struct Order {
     pub positions: Vec<u32>,
-    /// Whether no longer order is possible. If that is not known, the explanation extends the order greedily.
+    /// Whether no longer order is possible. If that is not known, the explanation extends the order
+    /// greedily.
     pub is_longest: bool,
 }
 
@@ -30,6 +31,7 @@ pub(crate) fn guarded<T>(
     cut_short: &mut Vec<CutShort>,
     explain: impl FnOnce() -> Result<T, String>,
 ) -> Option<T> {
-    let outcome = catch_unwind(AssertUnwindSafe(explain)).unwrap_or_else(|panic| Err(bug_report(&*panic)));
+    let outcome =
+        catch_unwind(AssertUnwindSafe(explain)).unwrap_or_else(|panic| Err(bug_report(&*panic)));
     outcome.map_err(|reason| cut_short.push(CutShort { part, reason })).ok()
 }

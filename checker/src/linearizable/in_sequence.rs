@@ -1,6 +1,7 @@
 //! Keeps a client's operations in program order when their timestamps tie.
 //!
-//! Timestamps tie only with [`labrys_history::OrderBy::Time`]. [`labrys_search::order`] explains when [`InSequence`] is needed.
+//! Timestamps tie only with [`labrys_history::OrderBy::Time`]. [`labrys_search::order`] explains
+//! when [`InSequence`] is needed.
 //!
 //! Ties between different keys are not considered: each key is checked separately.
 

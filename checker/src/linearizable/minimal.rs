@@ -1,4 +1,5 @@
-//! Reduces a non-linearizable partition to a minimal counterexample. There are three ways, and the first that gives a few operations wins.
+//! Reduces a non-linearizable partition to a minimal counterexample. There are three ways, and the
+//! first that gives a few operations wins.
 //!
 //! 1. A [`BadRead`] names two or three operations that contradict each other by real time alone.
 //! 2. A model with a class has rules by which operations can be dropped. This module applies them.
@@ -6,15 +7,16 @@
 //!
 //! # The rules
 //!
-//! Everything after the shortest non-linearizable prefix is dropped, because linearizability is prefix-closed. Further
-//! operations are dropped as long as [`Removal`] allows it and the rest is still non-linearizable, in the manner of
-//! delta debugging (Zeller and Hildebrandt, "Simplifying and isolating failure-inducing input", IEEE Trans. Softw. Eng.
-//! 28(2), 2002). The first guess keeps the last operations to complete and their dependencies. Then chunks of halving
-//! size are removed, down to single operations.
+//! Everything after the shortest non-linearizable prefix is dropped, because linearizability is
+//! prefix-closed. Further operations are dropped as long as [`Removal`] allows it and the rest is
+//! still non-linearizable, in the manner of delta debugging (Zeller and Hildebrandt, "Simplifying
+//! and isolating failure-inducing input", IEEE Trans. Softw. Eng. 28(2), 2002). The first guess
+//! keeps the last operations to complete and their dependencies. Then chunks of halving size are
+//! removed, down to single operations.
 //!
-//! Each candidate subset is checked by a polynomial algorithm or by a short general search. If the check is inconclusive, the candidate
-//! is rejected. No counterexample is reported if the prefix exceeds [`OPERATIONS_LIMIT`], or if more than `MINIMAL_LIMIT` operations
-//! remain in the end.
+//! Each candidate subset is checked by a polynomial algorithm or by a short general search. If the
+//! check is inconclusive, the candidate is rejected. No counterexample is reported if the prefix
+//! exceeds [`OPERATIONS_LIMIT`], or if more than `MINIMAL_LIMIT` operations remain in the end.
 
 use std::cell::Cell;
 
@@ -44,9 +46,11 @@ const MINIMAL_LIMIT: usize = 200;
 const GUESS: usize = 8;
 /// Factor by which each further guess grows.
 const GROWTH: usize = 4;
-/// The pair (a, b) limits the work: the weights of all checked candidates may add up to a + b × the weight of the prefix.
+/// The pair (a, b) limits the work: the weights of all checked candidates may add up to a + b × the
+/// weight of the prefix.
 const DECIDED_OPERATIONS: (usize, usize) = (100_000, 50);
-/// An operation's weight estimates the cost of checking it. It is 1, plus 1 for every this many bytes or elements that it read.
+/// An operation's weight estimates the cost of checking it. It is 1, plus 1 for every this many
+/// bytes or elements that it read.
 const OBSERVED_PER_OPERATION: usize = 8;
 const STEPS: u64 = 50_000;
 /// A counterexample with at most this many operations can be read at a glance.
@@ -82,27 +86,37 @@ impl Prefix<'_> {
 
     /// Returns a counterexample, or the reason why there is none.
     pub fn minimal(&self) -> Result<Minimal, String> {
-        // The removal of an element that was never inserted is a violation by itself, but that does not show what the container held.
+        // The removal of an element that was never inserted is a violation by itself, but that does
+        // not show what the container held.
         let is_container = matches!(
             self.model.class(),
             Some(Class::Queue | Class::Stack | Class::Bag | Class::PriorityQueue)
         );
         let fewest = if is_container { 2 } else { 1 };
         let reduced = match self.model.class().map(|_| by_rules(self, &[])) {
-            Some(Ok(minimal)) if (fewest..=SMALL).contains(&minimal.positions.len()) => return Ok(minimal),
+            Some(Ok(minimal)) if (fewest..=SMALL).contains(&minimal.positions.len()) => {
+                return Ok(minimal);
+            }
             reduced => reduced,
         };
         let Prefix { model, intervals, ending, order, meter } = *self;
-        let violation =
-            order.map(|order| Violation { machine: &model, intervals, order, blocked: ending.blocked });
-        match violation.and_then(|violation| counterexample::find(violation, meter).ok().flatten()) {
-            Some(found) => Ok(Minimal { start: found.start, positions: found.positions, is_minimal: true }),
+        let violation = order.map(|order| Violation {
+            machine: &model,
+            intervals,
+            order,
+            blocked: ending.blocked,
+        });
+        match violation.and_then(|violation| counterexample::find(violation, meter).ok().flatten())
+        {
+            Some(found) => {
+                Ok(Minimal { start: found.start, positions: found.positions, is_minimal: true })
+            }
             None => reduced.unwrap_or_else(|| by_rules(self, &[])),
         }
     }
 
-    /// Returns the counterexample that consists of the blocked operation, the write of the value that it found, and a write that it missed.
-    /// The position of the latter comes second.
+    /// Returns the counterexample that consists of the blocked operation, the write of the value
+    /// that it found, and a write that it missed. The position of the latter comes second.
     pub fn of_bad_read(&self, bad_read: &BadRead<'_>) -> (Minimal, Option<u32>) {
         let model = self.model;
         let latest = bad_read.overwriters.first().copied();
@@ -111,9 +125,11 @@ impl Prefix<'_> {
             (Minimal { start, positions, is_minimal: true }, others[1])
         };
         // The latest write is only context for a value that nothing had written.
-        let context = || latest.filter(|&latest| model.step(&model.init(), self.call(latest)).is_some());
+        let context =
+            || latest.filter(|&latest| model.step(&model.init(), self.call(latest)).is_some());
         let source = match bad_read.origin {
-            // An earlier delete adds nothing to the story of an object that vanished, nor does an initial value.
+            // An earlier delete adds nothing to the story of an object that vanished, nor does an
+            // initial value.
             _ if bad_read.is_absence()
                 && !matches!(bad_read.seen, Effect::Expected(_))
                 && latest.is_some() =>
@@ -125,20 +141,24 @@ impl Prefix<'_> {
             Origin::Future(later) => return minimal(None, [Some(later), context()]),
             Origin::Nowhere => return minimal(None, [None, context()]),
         };
-        // Conditional writes are legal only in some states. Choose one that makes the counterexample legal without the blocked operation.
+        // Conditional writes are legal only in some states. Choose one that makes the
+        // counterexample legal without the blocked operation.
         let overwriter_from = |start: &State| {
-            let state = source.map_or(Some(start.clone()), |source| model.step(start, self.call(source)))?;
+            let state = source
+                .map_or(Some(start.clone()), |source| model.step(start, self.call(source)))?;
             let mut tried = bad_read.overwriters.iter().copied().take(OVERWRITERS_TRIED);
             tried.find(|&overwriter| model.step(&state, self.call(overwriter)).is_some())
         };
         if let Some(overwriter) = overwriter_from(&model.init()) {
             return minimal(None, [source, Some(overwriter)]);
         }
-        // Without an order, the prefix may have an earlier violation, and the rules would reduce it to that one.
+        // Without an order, the prefix may have an earlier violation, and the rules would reduce it
+        // to that one.
         if model.class().is_some()
             && self.order.is_some()
             && !bad_read.is_absence()
-            && let Ok(reduced) = by_rules(self, &source.into_iter().chain(latest).collect::<Vec<_>>())
+            && let Ok(reduced) =
+                by_rules(self, &source.into_iter().chain(latest).collect::<Vec<_>>())
             && reduced.positions.len() <= SMALL
         {
             return (reduced, latest);
@@ -197,11 +217,13 @@ fn by_rules(whole: &Prefix<'_>, keep: &[u32]) -> Result<Minimal, String> {
     let kept = reduction.reduce(reduction.guess(blocked as u32));
     let is_found = kept.len() < prefix.len() || reduction.is_violation(&kept);
     if !is_found || kept.len() > MINIMAL_LIMIT {
-        let why = reduction.exhausted.get().map(|exhausted| format!(": {exhausted}")).unwrap_or_default();
+        let why =
+            reduction.exhausted.get().map(|exhausted| format!(": {exhausted}")).unwrap_or_default();
         return Err(format!("{} of {} operations are left{why}", kept.len(), prefix.len()));
     }
     let kept = reduction.without_irrelevant(&kept).unwrap_or(kept);
-    let kept: FxHashSet<u64> = kept.iter().map(|&position| prefix[position as usize].operation).collect();
+    let kept: FxHashSet<u64> =
+        kept.iter().map(|&position| prefix[position as usize].operation).collect();
     let positions = (0..).zip(intervals).filter(|(_, interval)| kept.contains(&interval.operation));
     Ok(Minimal {
         start: None,
@@ -210,8 +232,8 @@ fn by_rules(whole: &Prefix<'_>, keep: &[u32]) -> Result<Minimal, String> {
     })
 }
 
-/// Returns the operations of the prefix, sorted by invocation. Those in flight at its end become incomplete, or are
-/// dropped if they are pure.
+/// Returns the operations of the prefix, sorted by invocation. Those in flight at its end become
+/// incomplete, or are dropped if they are pure.
 fn prefix(
     model: Erased<'_>,
     intervals: &[Interval<Call>],
@@ -226,7 +248,9 @@ fn prefix(
     };
     let operations = intervals.iter().filter(is_inside).count();
     if operations > OPERATIONS_LIMIT {
-        return Err(format!("the prefix has {operations} operations, but the limit is {OPERATIONS_LIMIT}"));
+        return Err(format!(
+            "the prefix has {operations} operations, but the limit is {OPERATIONS_LIMIT}"
+        ));
     }
     // Account for two copies: the prefix and one candidate.
     account.set(2 * operations * size_of::<Interval<Call>>()).map_err(|why| why.to_string())?;
@@ -240,8 +264,9 @@ fn prefix(
     Ok(prefix)
 }
 
-/// Drops all pure calls except `blocked`, if the rest is still a violation. Otherwise tries the same with only the failed comparisons.
-/// This reduces the number of bonds (dependencies between operations). Dropping pure calls is sound for every model.
+/// Drops all pure calls except `blocked`, if the rest is still a violation. Otherwise tries the
+/// same with only the failed comparisons. This reduces the number of bonds (dependencies between
+/// operations). Dropping pure calls is sound for every model.
 fn with_fewer_pure(
     model: Erased<'_>,
     prefix: Vec<Interval<Call>>,
@@ -254,7 +279,9 @@ fn with_fewer_pure(
     for only_unequal in [false, true] {
         let is_kept = |interval: &&Interval<Call>| {
             let is_unequal = matches!(model.role(&interval.call), Some(Role::CompareUnequal(_)));
-            interval.operation == blocked || !model.is_pure(&interval.call) || (only_unequal && !is_unequal)
+            interval.operation == blocked
+                || !model.is_pure(&interval.call)
+                || (only_unequal && !is_unequal)
         };
         let rest: Vec<Interval<Call>> = prefix.iter().filter(is_kept).cloned().collect();
         if let Ok(Some(Answer::NonLinearizable)) = polynomial::decide(&model, &rest, meter) {
@@ -294,7 +321,8 @@ impl Bonds {
         }
     }
 
-    /// Marks the operations that must be dropped with `positions`. Returns `None` if one of them is not removable.
+    /// Marks the operations that must be dropped with `positions`. Returns `None` if one of them is
+    /// not removable.
     pub(crate) fn removed_with(&self, positions: Vec<u32>) -> Option<Vec<bool>> {
         let mut removed = vec![false; self.removable.len()];
         for &position in &positions {
@@ -332,7 +360,8 @@ impl Adjacency {
     }
 
     fn of_vertex(&self, vertex: u32) -> &[u32] {
-        &self.targets[self.starts[vertex as usize] as usize..self.starts[vertex as usize + 1] as usize]
+        &self.targets
+            [self.starts[vertex as usize] as usize..self.starts[vertex as usize + 1] as usize]
     }
 
     /// Marks everything reachable from `stack`.
@@ -363,8 +392,9 @@ struct Reduction<'r> {
 }
 
 impl Reduction<'_> {
-    /// Returns the sorted positions of a non-linearizable subset: `blocked`, the last operations to complete before it, and their
-    /// dependencies. Tries growing numbers of operations, and falls back to the whole prefix.
+    /// Returns the sorted positions of a non-linearizable subset: `blocked`, the last operations to
+    /// complete before it, and their dependencies. Tries growing numbers of operations, and falls
+    /// back to the whole prefix.
     fn guess(&self, blocked: u32) -> Vec<u32> {
         let mut by_completion: Vec<u32> = (0..self.prefix.len() as u32).collect();
         by_completion.retain(|&position| self.prefix[position as usize].completed.is_some());
@@ -374,7 +404,8 @@ impl Reduction<'_> {
         });
         let mut size = GUESS;
         while size < by_completion.len() {
-            let mut kept: Vec<bool> = self.bonds.removable.iter().map(|removable| !removable).collect();
+            let mut kept: Vec<bool> =
+                self.bonds.removable.iter().map(|removable| !removable).collect();
             for &position in by_completion.iter().rev().take(size).chain([&blocked]) {
                 kept[position as usize] = true;
             }
@@ -390,8 +421,9 @@ impl Reduction<'_> {
         (0..self.prefix.len() as u32).collect()
     }
 
-    /// Drops the crashed operations that can never take effect, which the rules keep for the reads of their values. Returns `None` if other
-    /// operations were kept in order to rule them out, because then they are part of the explanation.
+    /// Drops the crashed operations that can never take effect, which the rules keep for the reads
+    /// of their values. Returns `None` if other operations were kept in order to rule them out,
+    /// because then they are part of the explanation.
     fn without_irrelevant(&self, kept: &[u32]) -> Option<Vec<u32>> {
         let part: Vec<Interval<Call>> =
             kept.iter().map(|&position| self.prefix[position as usize].clone()).collect();
@@ -406,10 +438,15 @@ impl Reduction<'_> {
 
     /// Returns the marked positions and everything reachable from them.
     fn closed(&self, mut marked: Vec<bool>, along: &Adjacency) -> Vec<u32> {
-        let stack = (0..).zip(&marked).filter(|&(_, &is_marked)| is_marked).map(|(position, _)| position);
+        let stack =
+            (0..).zip(&marked).filter(|&(_, &is_marked)| is_marked).map(|(position, _)| position);
         let stack: Vec<u32> = stack.collect();
         along.close(&mut marked, stack);
-        (0..).zip(marked).filter(|&(_, is_marked)| is_marked).map(|(position, _)| position).collect()
+        (0..)
+            .zip(marked)
+            .filter(|&(_, is_marked)| is_marked)
+            .map(|(position, _)| position)
+            .collect()
     }
 
     /// Drops operations from `kept` until no more can be dropped.
@@ -437,7 +474,8 @@ impl Reduction<'_> {
         }
     }
 
-    /// Returns `kept` without the operations at `range` and their dependents, if that is still non-linearizable.
+    /// Returns `kept` without the operations at `range` and their dependents, if that is still
+    /// non-linearizable.
     fn without(&self, kept: &[u32], range: std::ops::Range<usize>) -> Option<Vec<u32>> {
         let is_removable = |position: &u32| self.bonds.removable[*position as usize];
         let removable: Vec<u32> = kept[range].iter().copied().filter(is_removable).collect();
@@ -445,7 +483,8 @@ impl Reduction<'_> {
             return None;
         }
         let removed = self.bonds.removed_with(removable)?;
-        let rest: Vec<u32> = kept.iter().copied().filter(|&position| !removed[position as usize]).collect();
+        let rest: Vec<u32> =
+            kept.iter().copied().filter(|&position| !removed[position as usize]).collect();
         self.is_violation(&rest).then_some(rest)
     }
 

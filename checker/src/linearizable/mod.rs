@@ -1,16 +1,20 @@
-//! The linearizability checker: is there a total order of the operations that respects real time and is legal in the
-//! model?
+//! The linearizability checker: is there a total order of the operations that respects real time
+//! and is legal in the model?
 //!
-//! The history is split into the model's independent partitions, usually keys (locality: Herlihy and Wing 1990, theorem
-//! 1; also called P-compositionality). Partitions are checked in parallel, and take turns ([`labrys_search::turns`]).
+//! The history is split into the model's independent partitions, usually keys (locality: Herlihy
+//! and Wing 1990, theorem 1; also called P-compositionality). Partitions are checked in parallel,
+//! and take turns ([`labrys_search::turns`]).
 //!
 //! - `parts` splits a history and combines the verdicts.
-//! - `erased` erases the model's types, and `facts` presents it to the searches, which are in [`labrys_search`].
-//! - `polynomial` decides well-known data types without a search. Either kind of algorithm ends with an order or an `impasse`.
+//! - `erased` erases the model's types, and `facts` presents it to the searches, which are in
+//!   [`labrys_search`].
+//! - `polynomial` decides well-known data types without a search. Either kind of algorithm ends
+//!   with an order or an `impasse`.
 //! - `in_sequence` keeps a client's operations in program order when their timestamps tie.
 //! - `linearization` replays every order found before the verdict is `valid`.
-//! - `explain`, `surviving`, `bad_read`, `minimal`, `anomaly` and `reason` build the evidence for an invalid partition; `further` looks for
-//!   other anomalies in it. [`removal`] says which operations a counterexample can do without.
+//! - `explain`, `surviving`, `bad_read`, `minimal`, `anomaly` and `reason` build the evidence for
+//!   an invalid partition; `further` looks for other anomalies in it. [`removal`] says which
+//!   operations a counterexample can do without.
 
 mod anomaly;
 mod bad_read;
@@ -42,7 +46,9 @@ pub use surviving::CONFIGURATIONS_LIMIT;
 
 use crate::types::checker::{CheckError, Checker, Context};
 use crate::types::model::{Model, ModelError};
-use crate::types::verdict::{CheckVerdict, CutShort, ExplanationPart, NonLinearizable, Validity, statistics};
+use crate::types::verdict::{
+    CheckVerdict, CutShort, ExplanationPart, NonLinearizable, Validity, statistics,
+};
 use impasse::{Impasse, Order};
 pub(crate) use parts::combine;
 use polynomial::Checked;
@@ -101,8 +107,8 @@ pub fn check_with(
     verdict_of(model, || operations.to_vec(), context)
 }
 
-/// Checks the operations and explains a violation. `operations` is a closure so that the list can be freed during the search and
-/// rebuilt for the explanation.
+/// Checks the operations and explains a violation. `operations` is a closure so that the list can
+/// be freed during the search and rebuilt for the explanation.
 pub(crate) fn verdict_of<'h>(
     model: &dyn AnyModel,
     operations: impl Fn() -> Vec<Operation<'h>>,
@@ -138,7 +144,11 @@ pub enum Decision {
 
 /// Checks a single partition, given as calls with intervals instead of a history.
 #[must_use]
-pub fn decide<M: Model>(model: &M, intervals: &[Interval<M::Call>], context: &Context<'_>) -> Decision {
+pub fn decide<M: Model>(
+    model: &M,
+    intervals: &[Interval<M::Call>],
+    context: &Context<'_>,
+) -> Decision {
     decide_erased(&Operations::of(model, intervals.iter().cloned()), context)
 }
 
@@ -181,7 +191,9 @@ pub(crate) fn answer(
     turn: Turn<'_>,
 ) -> AlgorithmResult {
     let checked = match (algorithm, operations.class()) {
-        (Algorithm::Auto, Some(class)) => polynomial::check_operations(&class, &operations.by_role(), meter),
+        (Algorithm::Auto, Some(class)) => {
+            polynomial::check_operations(&class, &operations.by_role(), meter)
+        }
         _ => Ok(None),
     };
     let result = match checked {
@@ -227,10 +239,11 @@ fn search(
             cut_short: Vec::new(),
         }),
         Found::GivenUp(exhausted)
-            if solved.bound.is_some() && !matches!(exhausted, Exhausted::Cancelled | Exhausted::Decided) =>
+            if solved.bound.is_some()
+                && !matches!(exhausted, Exhausted::Cancelled | Exhausted::Decided) =>
         {
-            // The bound proves that no order gets past this completion. The search gave up before it found an order that reaches the
-            // completion, so the first violation may be earlier.
+            // The bound proves that no order gets past this completion. The search gave up before
+            // it found an order that reaches the completion, so the first violation may be earlier.
             let parts = [ExplanationPart::ShortestPrefix, ExplanationPart::LongestLinearization];
             let cut_short = parts.map(|part| CutShort { part, reason: exhausted.to_string() });
             let blocked = problem.completes_at(solved.bound.expect("the guard has checked it"));
@@ -238,7 +251,8 @@ fn search(
         }
         Found::GivenUp(Exhausted::Steps) => Outcome::TurnIsOver,
         Found::GivenUp(exhausted) => Outcome::Unknown(format!(
-            "{exhausted} after linearizing {} of {} completed operations; up to {} were concurrent and {} crashed",
+            "{exhausted} after linearizing {} of {} completed operations; up to {} were \
+             concurrent and {} crashed",
             solved.furthest,
             problem.completes.len(),
             problem.slots,
@@ -289,8 +303,8 @@ impl AlgorithmResult {
     }
 }
 
-/// Returns whether `intervals` are non-linearizable, using only the general search; `None` if the budget or `steps` run
-/// out. Subtracts the steps used from `steps`.
+/// Returns whether `intervals` are non-linearizable, using only the general search; `None` if the
+/// budget or `steps` run out. Subtracts the steps used from `steps`.
 fn is_non_linearizable(
     model: Erased<'_>,
     intervals: &[Interval<Call>],

@@ -1,4 +1,5 @@
-//! Splits a history into independent partitions, checks them in parallel, and combines their verdicts.
+//! Splits a history into independent partitions, checks them in parallel, and combines their
+//! verdicts.
 
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -39,12 +40,16 @@ struct Part<'m> {
     operations: Operations<'m>,
     /// Number of operations, including those that the model ignores.
     number: usize,
-    /// Consecutive operations of one client whose timestamps tie. Empty if events are totally ordered.
+    /// Consecutive operations of one client whose timestamps tie. Empty if events are totally
+    /// ordered.
     touching: Vec<Touching>,
 }
 
 /// Returns the partitions sorted by key. Consumes `operations` to free them before the check.
-fn split<'m>(model: &'m dyn AnyModel, operations: Vec<Operation>) -> Result<Vec<Part<'m>>, ModelError> {
+fn split<'m>(
+    model: &'m dyn AnyModel,
+    operations: Vec<Operation>,
+) -> Result<Vec<Part<'m>>, ModelError> {
     let mut parts: Vec<Part<'m>> = Vec::new();
     let mut index_of: FxHashMap<Option<Value>, usize> = FxHashMap::default();
     // Each client's last operation on each key, to detect ties.
@@ -60,13 +65,16 @@ fn split<'m>(model: &'m dyn AnyModel, operations: Vec<Operation>) -> Result<Vec<
         let Part { key, operations, number, touching } = &mut parts[index];
         *number += 1;
         let position = operations.intervals.len() as u32;
-        let Some(invoked_at) = operations.push(&operation)?.map(|interval| interval.invoked_at) else {
+        let Some(invoked_at) = operations.push(&operation)?.map(|interval| interval.invoked_at)
+        else {
             continue;
         };
         if operation.order_by() == OrderBy::Time {
             let before = last.insert((key.clone(), operation.process()), position);
             let touches = |&before: &u32| {
-                operations.intervals[before as usize].completed.is_some_and(|end| end.at == invoked_at)
+                operations.intervals[before as usize]
+                    .completed
+                    .is_some_and(|end| end.at == invoked_at)
             };
             touching.extend(before.filter(touches).map(|before| (before, position)));
         }
@@ -80,7 +88,9 @@ fn check_parts(model: &dyn AnyModel, parts: &[Part<'_>], context: &Context<'_>) 
     let meter = Meter::new(context.budget);
     let sizes: Vec<usize> = parts.iter().map(Part::size).collect();
     let on_all_threads = |work: &(dyn Fn() + Sync)| {
-        rayon::scope(|scope| (0..rayon::current_num_threads()).for_each(|_| scope.spawn(|_| work())));
+        rayon::scope(|scope| {
+            (0..rayon::current_num_threads()).for_each(|_| scope.spawn(|_| work()))
+        });
     };
     let turns = Turns {
         sizes: &sizes,
@@ -93,8 +103,10 @@ fn check_parts(model: &dyn AnyModel, parts: &[Part<'_>], context: &Context<'_>) 
         // Explanations use the notation of the calling thread.
         let _notation = notation.enter();
         let part = &parts[position];
-        // Panics in explanations are caught separately, so that they cannot turn `invalid` into `unknown`.
-        let checked = catch_unwind(AssertUnwindSafe(|| part.check_operations(context, &meter, turn)));
+        // Panics in explanations are caught separately, so that they cannot turn `invalid` into
+        // `unknown`.
+        let checked =
+            catch_unwind(AssertUnwindSafe(|| part.check_operations(context, &meter, turn)));
         checked.unwrap_or_else(|panic| Some(part.verdict(Validity::Unknown, bug_report(&*panic))))
     };
     let decided = turns.run(check, |verdict| verdict.validity == Validity::Invalid);
@@ -103,7 +115,8 @@ fn check_parts(model: &dyn AnyModel, parts: &[Part<'_>], context: &Context<'_>) 
 
 /// Combines the verdicts of the partitions, which must be sorted by key.
 pub(crate) fn combine(partitions: Vec<PartitionVerdict>, total: usize) -> CheckVerdict {
-    let validity = partitions.iter().map(|partition| partition.validity).max().unwrap_or(Validity::Valid);
+    let validity =
+        partitions.iter().map(|partition| partition.validity).max().unwrap_or(Validity::Valid);
     let not_checked = total - partitions.len();
     let reason = summarize(&partitions, not_checked);
     let numbers = vec![
@@ -111,22 +124,36 @@ pub(crate) fn combine(partitions: Vec<PartitionVerdict>, total: usize) -> CheckV
         ("partitions", total.into()),
         ("partitions-not-checked", not_checked.into()),
     ];
-    let not_checked: Vec<_> = (not_checked > 0).then(|| {
-        format!("{not_checked} of the keys, because checking stops at the first violation (to continue: labrys check --all RUN_OR_FILE)")
-    }).into_iter().collect();
+    let not_checked: Vec<_> = (not_checked > 0)
+        .then(|| {
+            format!(
+                "{not_checked} of the keys, because checking stops at the first violation (to \
+                 continue: labrys check --all RUN_OR_FILE)"
+            )
+        })
+        .into_iter()
+        .collect();
     let verdict = CheckVerdict::new(Linearizable::NAME, validity, reason, numbers);
     CheckVerdict { partitions, not_checked, ..verdict }
 }
 
-/// Returns the reason of the first partition with the worst validity, followed by counts of the others.
+/// Returns the reason of the first partition with the worst validity, followed by counts of the
+/// others.
 fn summarize(partitions: &[PartitionVerdict], not_checked: usize) -> String {
-    let validity = partitions.iter().map(|partition| partition.validity).max().unwrap_or(Validity::Valid);
+    let validity =
+        partitions.iter().map(|partition| partition.validity).max().unwrap_or(Validity::Valid);
     let mut worst = partitions.iter().filter(|partition| partition.validity == validity);
-    let (Some(first), true) = (worst.next(), validity != Validity::Valid) else { return String::new() };
-    let keys = |number: usize| if number == 1 { "key is".to_owned() } else { format!("{number} keys are") };
+    let (Some(first), true) = (worst.next(), validity != Validity::Valid) else {
+        return String::new();
+    };
+    let keys = |number: usize| {
+        if number == 1 { "key is".to_owned() } else { format!("{number} keys are") }
+    };
     let others = match worst.count() {
         0 => String::new(),
-        more if validity == Validity::Invalid => format!(" Another {} not linearizable.", keys(more)),
+        more if validity == Validity::Invalid => {
+            format!(" Another {} not linearizable.", keys(more))
+        }
         more => format!(" Another {} undecided.", keys(more)),
     };
     let rest = match not_checked {
@@ -135,11 +162,16 @@ fn summarize(partitions: &[PartitionVerdict], not_checked: usize) -> String {
     };
     let is_unnamed = first.key.is_null() || validity == Validity::Invalid;
     let key = if is_unnamed { String::new() } else { format!("Key {}: ", first.key) };
-    let end = if (others.is_empty() && rest.is_empty()) || first.reason.ends_with('.') { "" } else { "." };
+    let end = if (others.is_empty() && rest.is_empty()) || first.reason.ends_with('.') {
+        ""
+    } else {
+        "."
+    };
     format!("{key}{}{end}{others}{rest}", first.reason)
 }
 
-/// Maximum number of reads of unwritten values that are traced to failed writes. Each takes a pass over the history.
+/// Maximum number of reads of unwritten values that are traced to failed writes. Each takes a pass
+/// over the history.
 const BLAMED_LIMIT: usize = 200;
 
 /// Explains reads of unwritten values by the failed writes of those values, if there are any.
@@ -160,16 +192,21 @@ pub(super) fn blame_failed_writes(
     }
     let prepared = model.prepared(operations);
     let model = prepared.as_deref().unwrap_or(model);
-    let blamed = verdict.partitions.iter_mut().filter(|part| part.evidence.iter().any(is_unwritten));
+    let blamed =
+        verdict.partitions.iter_mut().filter(|part| part.evidence.iter().any(is_unwritten));
     for partition in blamed.take(BLAMED_LIMIT) {
         for evidence in partition.evidence.iter_mut().filter(|evidence| is_unwritten(evidence)) {
             let Evidence::NonLinearizable(proof) = evidence else { continue };
-            let Some(read) = operations.iter().find(|read| read.invoke_index() == proof.operation) else {
+            let Some(read) = operations.iter().find(|read| read.invoke_index() == proof.operation)
+            else {
                 continue;
             };
             let key = model.partition(read);
-            let of_key: Vec<Operation> =
-                operations.iter().filter(|operation| model.partition(operation) == key).copied().collect();
+            let of_key: Vec<Operation> = operations
+                .iter()
+                .filter(|operation| model.partition(operation) == key)
+                .copied()
+                .collect();
             blame_failed_write(model, &of_key, key.as_ref(), proof);
         }
         partition.reason = partition.evidence[0].summary();
@@ -195,14 +232,16 @@ impl Part<'_> {
         {
             let (model, intervals) = self.operations.erased();
             let model = InSequence(model);
-            let operations = Operations::of(&model, in_sequence::linked(&intervals, &self.touching));
+            let operations =
+                Operations::of(&model, in_sequence::linked(&intervals, &self.touching));
             let result = answer(&operations, context.algorithm, meter, turn);
             return self.conclude(&operations, result, context, meter);
         }
         self.conclude(&self.operations, result, context, meter)
     }
 
-    /// Turns the answer for `operations` into a verdict: verifies a linearization, or explains an impasse.
+    /// Turns the answer for `operations` into a verdict: verifies a linearization, or explains an
+    /// impasse.
     fn conclude(
         &self,
         operations: &Operations<'_>,
@@ -211,17 +250,22 @@ impl Part<'_> {
         meter: &Meter<'_>,
     ) -> Option<PartitionVerdict> {
         let mut verdict = match result.outcome {
-            Outcome::Linearizable(order) => match linearization::verify(&self.operations, &order, meter) {
-                Ok(()) => {
-                    assert!(
-                        in_sequence::is_kept(&self.touching, &order),
-                        "the linearization violates program order"
-                    );
-                    let linearization = context.linearization.then(|| operations.names(&order));
-                    PartitionVerdict { linearization, ..self.verdict(Validity::Valid, String::new()) }
+            Outcome::Linearizable(order) => {
+                match linearization::verify(&self.operations, &order, meter) {
+                    Ok(()) => {
+                        assert!(
+                            in_sequence::is_kept(&self.touching, &order),
+                            "the linearization violates program order"
+                        );
+                        let linearization = context.linearization.then(|| operations.names(&order));
+                        PartitionVerdict {
+                            linearization,
+                            ..self.verdict(Validity::Valid, String::new())
+                        }
+                    }
+                    Err(problem) => self.verdict(Validity::Unknown, problem.to_string()),
                 }
-                Err(problem) => self.verdict(Validity::Unknown, problem.to_string()),
-            },
+            }
             Outcome::NonLinearizable(impasse) => {
                 let first = explained(operations, self.key.as_ref(), impasse, meter);
                 let further = || further(operations, self.key.as_ref(), &first, meter);
@@ -231,7 +275,8 @@ impl Part<'_> {
                     Vec::new()
                 };
                 let verdict = self.verdict(Validity::Invalid, first.what.clone());
-                let evidence = std::iter::once(first).chain(others).map(Evidence::NonLinearizable).collect();
+                let evidence =
+                    std::iter::once(first).chain(others).map(Evidence::NonLinearizable).collect();
                 PartitionVerdict { evidence, ..verdict }
             }
             Outcome::Unknown(reason) => self.verdict(Validity::Unknown, reason),

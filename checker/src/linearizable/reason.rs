@@ -1,6 +1,7 @@
 //! Describes a counterexample, and says in words what it shows.
 //!
-//! The anomaly, the headline and the explanation are derived from the counterexample that reports draw, and name only its operations.
+//! The anomaly, the headline and the explanation are derived from the counterexample that reports
+//! draw, and name only its operations.
 
 use labrys_history::Value;
 use labrys_search::counterexample::{self, Missed};
@@ -27,7 +28,8 @@ pub(super) struct Reason {
     pub key: Option<Value>,
     /// A short summary, e.g. `#1258 read 4 instead of 1`.
     pub headline: String,
-    /// The full explanation, e.g. `#1258 read 4 after write 1 (#1229) had completed. Only 1 was possible. The value 4 was written by #1194.`
+    /// The full explanation, e.g. `#1258 read 4 after write 1 (#1229) had completed. Only 1 was
+    /// possible. The value 4 was written by #1194.`
     pub text: String,
     /// The positions of the operations that the text names, besides the blocked one.
     pub named: Vec<u32>,
@@ -36,7 +38,8 @@ pub(super) struct Reason {
 impl Reason {
     /// Returns the explanation with its title. `partition` is the key of the partition.
     pub fn with_title(&self, partition: Option<&Value>) -> String {
-        let on_key = self.key.as_ref().or(partition).map(|key| format!(" on key {key}")).unwrap_or_default();
+        let on_key =
+            self.key.as_ref().or(partition).map(|key| format!(" on key {key}")).unwrap_or_default();
         format!("{}{on_key}: {}", self.anomaly.title(), self.text)
     }
 }
@@ -47,18 +50,23 @@ pub(super) struct Replayed<'r> {
     minimal: Minimal,
     /// Empty if no legal order is known.
     order: Vec<u32>,
-    /// The state at the start and after each operation of the order. Empty if no legal order is known.
+    /// The state at the start and after each operation of the order. Empty if no legal order is
+    /// known.
     states: Vec<State>,
 }
 
 impl<'r> Replayed<'r> {
     pub fn of(prefix: &'r Prefix<'r>, mut minimal: Minimal) -> Replayed<'r> {
         let Prefix { model, intervals, ending, .. } = *prefix;
-        minimal.positions.sort_by_key(|&position| (intervals[position as usize].invoked_at, position));
+        minimal
+            .positions
+            .sort_by_key(|&position| (intervals[position as usize].invoked_at, position));
         let mut order: Vec<u32> = match prefix.order {
-            Some(order) => {
-                order.iter().copied().filter(|position| minimal.positions.contains(position)).collect()
-            }
+            Some(order) => order
+                .iter()
+                .copied()
+                .filter(|position| minimal.positions.contains(position))
+                .collect(),
             None => minimal
                 .positions
                 .iter()
@@ -68,7 +76,9 @@ impl<'r> Replayed<'r> {
         };
         let mut states = vec![minimal.start.clone().unwrap_or_else(|| model.init())];
         for &position in &order {
-            let Some(next) = model.step(&states[states.len() - 1], prefix.call(position)) else { break };
+            let Some(next) = model.step(&states[states.len() - 1], prefix.call(position)) else {
+                break;
+            };
             states.push(next);
         }
         if states.len() <= order.len() {
@@ -80,7 +90,8 @@ impl<'r> Replayed<'r> {
     /// Returns the counterexample as evidence.
     pub fn evidence(&self) -> MinimalHistory {
         let Prefix { model, intervals, ending, .. } = *self.prefix;
-        let texts: Vec<String> = self.states.iter().map(|state| model.describe_state(state)).collect();
+        let texts: Vec<String> =
+            self.states.iter().map(|state| model.describe_state(state)).collect();
         let step = |(&position, pair): (&u32, &[String])| LinearizedOperation {
             operation: intervals[position as usize].operation,
             description: model.describe_call(self.prefix.call(position)),
@@ -88,12 +99,18 @@ impl<'r> Replayed<'r> {
         };
         let operation = |&position: &u32| {
             let interval = &intervals[position as usize];
-            let is_in_flight =
-                ending.has(interval) && position != ending.blocked && !ending.completes_within(interval);
+            let is_in_flight = ending.has(interval)
+                && position != ending.blocked
+                && !ending.completes_within(interval);
             let completed = if is_in_flight { None } else { interval.completed };
-            operation(&Interval { completed, ..interval.with(()) }, model.describe_call(&interval.call))
+            operation(
+                &Interval { completed, ..interval.with(()) },
+                model.describe_call(&interval.call),
+            )
         };
-        let start = |state| differing(&model.describe_state(state), texts.last().map_or("", String::as_str));
+        let start = |state| {
+            differing(&model.describe_state(state), texts.last().map_or("", String::as_str))
+        };
         MinimalHistory {
             start: self.minimal.start.as_ref().map(start),
             operations: self.minimal.positions.iter().map(operation).collect(),
@@ -102,22 +119,28 @@ impl<'r> Replayed<'r> {
         }
     }
 
-    /// Says which write the blocked operation missed, if it missed one. `anomaly` is the one that its role implies.
+    /// Says which write the blocked operation missed, if it missed one. `anomaly` is the one that
+    /// its role implies.
     pub fn reason(&self, anomaly: Option<Anomaly>) -> Option<Reason> {
         let Prefix { model, ending, meter, .. } = *self.prefix;
         let call = self.prefix.call(ending.blocked);
         let end = self.states.last()?;
-        // An element that was delivered twice, or a lock that was granted twice, is better explained by the model.
-        let is_about_writes = matches!(model.class(), None | Some(Class::Register { .. } | Class::Set));
+        // An element that was delivered twice, or a lock that was granted twice, is better
+        // explained by the model.
+        let is_about_writes =
+            matches!(model.class(), None | Some(Class::Register { .. } | Class::Set));
         if !is_about_writes || model.step(end, call).is_some() {
             return None;
         }
-        let calls: Vec<Call> = self.order.iter().map(|&position| *self.prefix.call(position)).collect();
-        let missed = counterexample::missed(&model, self.states[0].clone(), &calls, *call, meter).ok()??;
+        let calls: Vec<Call> =
+            self.order.iter().map(|&position| *self.prefix.call(position)).collect();
+        let missed =
+            counterexample::missed(&model, self.states[0].clone(), &calls, *call, meter).ok()??;
         Some(self.of_missed(&missed, anomaly))
     }
 
-    /// Returns why the model refuses the blocked operation after the others. The whole history may never have been in that state.
+    /// Returns why the model refuses the blocked operation after the others. The whole history may
+    /// never have been in that state.
     pub fn refusal(&self) -> Option<String> {
         let Prefix { model, ending, .. } = *self.prefix;
         let call = self.prefix.call(ending.blocked);
@@ -130,43 +153,51 @@ impl<'r> Replayed<'r> {
         let blocked = &intervals[ending.blocked as usize];
         let change = self.order[missed.rank];
         let precedes = |position: u32| {
-            intervals[position as usize].completed.is_some_and(|completed| completed.at < blocked.invoked_at)
+            intervals[position as usize]
+                .completed
+                .is_some_and(|completed| completed.at < blocked.invoked_at)
         };
         let name = |position: u32| name(self.prefix, position);
         let mut named = vec![change];
         let next = self.order.get(missed.rank + 1).copied().filter(|&next| precedes(next));
         let why = match next {
             _ if precedes(change) => ", which had completed before it began".to_owned(),
-            Some(next) if model.step(&self.states[missed.rank], self.prefix.call(next)).is_none() => {
+            Some(next)
+                if model.step(&self.states[missed.rank], self.prefix.call(next)).is_none() =>
+            {
                 named.push(next);
                 format!(", which {} had already seen", name(next))
             }
             Some(_) | None => String::new(),
         };
-        let [needed, actual] =
-            [&missed.state, &self.states[self.order.len()]].map(|state| model.describe_state(state));
+        let [needed, actual] = [&missed.state, &self.states[self.order.len()]]
+            .map(|state| model.describe_state(state));
         let (needed, actual) = (differing(&needed, &actual), differing(&actual, &needed));
         let states = if needed == actual {
             String::new()
         } else {
             format!(" Its result needs {needed}, but the others lead to {actual}.")
         };
-        // The name of a counter's anomaly assumes that it starts at 0, but a read that missed an increment is too low from any start.
-        let anomaly =
-            if anomaly == Some(Anomaly::ExtraIncrement) { Some(Anomaly::MissingIncrement) } else { anomaly };
+        // The name of a counter's anomaly assumes that it starts at 0, but a read that missed an
+        // increment is too low from any start.
+        let anomaly = if anomaly == Some(Anomaly::ExtraIncrement) {
+            Some(Anomaly::MissingIncrement)
+        } else {
+            anomaly
+        };
         let anomaly = anomaly.unwrap_or_else(|| {
             if missed.is_lost {
                 Anomaly::LostWrite
-            } else if model
-                .step(&missed.state, &blocked.call)
-                .is_some_and(|next| model.describe_state(&next) == model.describe_state(&missed.state))
-            {
+            } else if model.step(&missed.state, &blocked.call).is_some_and(|next| {
+                model.describe_state(&next) == model.describe_state(&missed.state)
+            }) {
                 Anomaly::StaleRead
             } else {
                 Anomaly::StaleUpdate
             }
         });
-        let headline = format!("#{} missed #{}", ending.operation, intervals[change as usize].operation);
+        let headline =
+            format!("#{} missed #{}", ending.operation, intervals[change as usize].operation);
         let text = format!("{} missed {}{why}.{states}", name(ending.blocked), name(change));
         Reason { anomaly, key: None, headline, text, named }
     }
@@ -183,11 +214,18 @@ pub(super) fn operation<C>(interval: &Interval<C>, description: String) -> Minim
     }
 }
 
-/// Returns the reason for an operation about which nothing is known but the model's `refusal`, if that.
-pub(super) fn refused(operation: u64, call: &str, refusal: Option<&str>, anomaly: Option<Anomaly>) -> Reason {
+/// Returns the reason for an operation about which nothing is known but the model's `refusal`, if
+/// that.
+pub(super) fn refused(
+    operation: u64,
+    call: &str,
+    refusal: Option<&str>,
+    anomaly: Option<Anomaly>,
+) -> Reason {
     let headline = format!("#{operation} ({}) is not possible", brief(call));
     let text = match refusal {
-        // A refusal of this length quotes a long state. What matters is where it differs from the result.
+        // A refusal of this length quotes a long state. What matters is where it differs from the
+        // result.
         Some(refusal) if refusal.len() > LONG_REFUSAL => {
             format!("#{operation} ({}): {}.", differing(call, refusal), differing(refusal, call))
         }
@@ -223,7 +261,8 @@ pub(super) fn anomaly_of(writes: &Writes<'_>, observer: u32, bad_read: &BadRead<
     }
 }
 
-/// Explains a bad read about the blocked operation. `missed` is the overwriter that the counterexample contains.
+/// Explains a bad read about the blocked operation. `missed` is the overwriter that the
+/// counterexample contains.
 pub(super) fn of_bad_read(
     prefix: &Prefix<'_>,
     anomaly: Anomaly,
@@ -240,7 +279,8 @@ pub(super) fn of_bad_read(
         && bad_read.is_absence()
         && anomaly != Anomaly::ImpossibleCas
     {
-        let (object, verb) = if is_set { (seen.as_str(), "added") } else { ("the object", "written") };
+        let (object, verb) =
+            if is_set { (seen.as_str(), "added") } else { ("the object", "written") };
         let headline = format!("{observer} did not find {object}, which {} had {verb}", id(missed));
         let text = format!(
             "{} did not find {object}, although {} had completed and nothing had removed it since.",
@@ -252,12 +292,20 @@ pub(super) fn of_bad_read(
     let is_plain_read = !is_set
         && model.accesses(prefix.call(ending.blocked)).len() == 1
         && matches!(bad_read.seen, Effect::Found(_));
-    let (subject, verb) =
-        if is_plain_read { (observer.clone(), "read") } else { (name(prefix, ending.blocked), "found") };
+    let (subject, verb) = if is_plain_read {
+        (observer.clone(), "read")
+    } else {
+        (name(prefix, ending.blocked), "found")
+    };
     let after = missed.map(|missed| {
-        format!(" after {} ({}) had completed", brief(&model.describe_call(prefix.call(missed))), id(missed))
+        format!(
+            " after {} ({}) had completed",
+            brief(&model.describe_call(prefix.call(missed))),
+            id(missed)
+        )
     });
-    // The first possible value is that of the latest write. The others come from writes that the counterexample does not have.
+    // The first possible value is that of the latest write. The others come from writes that the
+    // counterexample does not have.
     let has_latest = !is_set && missed.is_some() && missed == bad_read.overwriters.first().copied();
     let mut instead = String::new();
     let mut only = String::new();
@@ -293,8 +341,13 @@ pub(super) fn of_bad_read(
     }
 }
 
-/// Explains a bad read of a value that only the failed operation `writer` tried to write. Returns `None` if it did not.
-pub(super) fn of_failed_write(prefix: &Prefix<'_>, bad_read: &BadRead<'_>, writer: u32) -> Option<Reason> {
+/// Explains a bad read of a value that only the failed operation `writer` tried to write. Returns
+/// `None` if it did not.
+pub(super) fn of_failed_write(
+    prefix: &Prefix<'_>,
+    bad_read: &BadRead<'_>,
+    writer: u32,
+) -> Option<Reason> {
     let wrote_it = |effect| match effect {
         Effect::Wrote(value) => is_explained_by(bad_read.seen, Some(value)),
         Effect::Changed => bad_read.seen == Effect::FoundAny,
@@ -325,7 +378,9 @@ fn key_of(prefix: &Prefix<'_>, bad_read: &BadRead<'_>) -> Option<Value> {
 fn seen(bad_read: &BadRead<'_>, is_set: bool) -> String {
     match bad_read.seen {
         _ if is_set => brief(&bad_read.key.to_string()),
-        Effect::Found(value) | Effect::Expected(value) | Effect::Wrote(value) => brief(&value.to_string()),
+        Effect::Found(value) | Effect::Expected(value) | Effect::Wrote(value) => {
+            brief(&value.to_string())
+        }
         Effect::FoundAny | Effect::Changed => "the object".to_owned(),
     }
 }
@@ -342,5 +397,9 @@ fn brief(text: &str) -> String {
     if chars.len() <= TEXT_LIMIT {
         return text.to_owned();
     }
-    chars[..TEXT_LIMIT / 2].iter().chain(&['…']).chain(&chars[chars.len() - TEXT_LIMIT / 2..]).collect()
+    chars[..TEXT_LIMIT / 2]
+        .iter()
+        .chain(&['…'])
+        .chain(&chars[chars.len() - TEXT_LIMIT / 2..])
+        .collect()
 }

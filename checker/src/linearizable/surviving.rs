@@ -1,11 +1,12 @@
 //! Finds the configurations that survive until just before the failing completion.
 //!
-//! A configuration is a model state, together with the pending operations that were linearized to reach it. Whichever algorithm
-//! gave the verdict, a breadth-first search finds the configurations, and each is then replayed through the model. Searching the
-//! whole prefix could cost more than a polynomial verdict did. So the search uses a narrow beam, and starts from a point in
-//! the *known order*, the linearization that was found for the operations before the impasse. That point is 100 completions
-//! before the impasse or, if that is too expensive, 20 or 4. Shorter histories are searched from the start, which finds all
-//! configurations unless the beam was too narrow.
+//! A configuration is a model state, together with the pending operations that were linearized to
+//! reach it. Whichever algorithm gave the verdict, a breadth-first search finds the configurations,
+//! and each is then replayed through the model. Searching the whole prefix could cost more than a
+//! polynomial verdict did. So the search uses a narrow beam, and starts from a point in the *known
+//! order*, the linearization that was found for the operations before the impasse. That point is
+//! 100 completions before the impasse or, if that is too expensive, 20 or 4. Shorter histories are
+//! searched from the start, which finds all configurations unless the beam was too narrow.
 
 use std::cmp::Reverse;
 
@@ -28,7 +29,8 @@ use crate::types::verdict::{Configuration, Surviving};
 pub const CONFIGURATIONS_LIMIT: usize = 8;
 const CANDIDATES_LIMIT: usize = 20;
 const CRASHED_LIMIT: usize = 100;
-/// Window sizes in completions. They are tried in order, until the search of a window finishes within [`STEPS`] steps.
+/// Window sizes in completions. They are tried in order, until the search of a window finishes
+/// within [`STEPS`] steps.
 const WINDOWS: [usize; 3] = [100, 20, 4];
 const STEPS: u64 = 5_000;
 /// Initial beam width.
@@ -39,7 +41,8 @@ const WIDTH: usize = 16;
 pub(crate) struct Cut {
     /// Number of operations of the known order before the cut.
     pub at: usize,
-    /// The time and event index of the first completion after the cut; `None` if the cut is at the start of the history.
+    /// The time and event index of the first completion after the cut; `None` if the cut is at the
+    /// start of the history.
     from: Option<(u64, u64)>,
 }
 
@@ -61,13 +64,15 @@ pub(crate) fn cuts<C>(intervals: &[Interval<C>], ending: &Ending, order: &[u32])
             continue;
         };
         let (_, &mut from, _) = behind.select_nth_unstable(first);
-        let last = order.iter().rposition(|&position| completion(position).is_some_and(|at| at < from));
+        let last =
+            order.iter().rposition(|&position| completion(position).is_some_and(|at| at < from));
         cuts.push(Cut { at: last.map_or(0, |last| last + 1), from: Some(from) });
     }
     cuts
 }
 
-/// Returns the surviving configurations. The first is `own`, which is the configuration that `order` leads to.
+/// Returns the surviving configurations. The first is `own`, which is the configuration that
+/// `order` leads to.
 pub(crate) fn surviving(
     explainer: &Explainer<'_>,
     order: &[u32],
@@ -91,7 +96,8 @@ fn select(own: Configuration, (mut configurations, is_all): Known<Configuration>
     configurations.retain(|other| *other != own);
     configurations.sort_unstable_by(|one, other| {
         let key = |of: &Configuration| Reverse(of.linearized.len());
-        let rest = |of: &Configuration| (of.state.clone(), of.linearized.clone(), of.crashed.clone());
+        let rest =
+            |of: &Configuration| (of.state.clone(), of.linearized.clone(), of.crashed.clone());
         key(one).cmp(&key(other)).then_with(|| rest(one).cmp(&rest(other)))
     });
     configurations.dedup();
@@ -114,7 +120,9 @@ pub(crate) fn configuration<'i>(
     for interval in placed {
         match interval.completed {
             None => crashed.push(interval.operation),
-            Some(_) if !explainer.ending.completes_within(interval) => linearized.push(interval.operation),
+            Some(_) if !explainer.ending.completes_within(interval) => {
+                linearized.push(interval.operation)
+            }
             Some(_) => {}
         }
     }
@@ -137,8 +145,8 @@ struct Window<'i> {
     is_from_the_beginning: bool,
     /// Operations before the cut that crashed or are still in flight at the end of the prefix.
     carried: Vec<&'i Interval<Call>>,
-    /// The operations that the known order has not placed before the cut, and those that it has placed but that complete after
-    /// the cut.
+    /// The operations that the known order has not placed before the cut, and those that it has
+    /// placed but that complete after the cut.
     intervals: Vec<Interval<Call>>,
     /// Positions in `intervals` of the operations that are already placed, ascending.
     done: Vec<u32>,
@@ -200,17 +208,22 @@ impl<'i> Window<'i> {
         meter: &Meter<'_>,
     ) -> Result<Option<Known<Vec<Taken>>>, Exhausted> {
         let model = explainer.model;
-        let is_blocked =
-            |&position: &u32| self.intervals[position as usize].operation == explainer.ending.operation;
-        let blocked =
-            problem.positions.iter().position(is_blocked).expect("the window contains the blocked operation");
+        let is_blocked = |&position: &u32| {
+            self.intervals[position as usize].operation == explainer.ending.operation
+        };
+        let blocked = problem
+            .positions
+            .iter()
+            .position(is_blocked)
+            .expect("the window contains the blocked operation");
         let goal = problem.entries[blocked].level;
-        let known: Bits<W> = problem.slots_of(|position| self.done.binary_search(&position).is_ok());
+        let known: Bits<W> =
+            problem.slots_of(|position| self.done.binary_search(&position).is_ok());
         let mut compiled = Compiled::new(&model, &problem.calls);
         let state = compiled.intern(self.state.clone());
         let counted = vec![true; problem.groups.len()];
-        let mut search =
-            Breadth::<W>::resumed(&model, problem, &counted, goal, compiled, meter).with_width(WIDTH);
+        let mut search = Breadth::<W>::resumed(&model, problem, &counted, goal, compiled, meter)
+            .with_width(WIDTH);
         let available = [0; W];
         let used = CrashSets::EMPTY;
         let path = Paths::ROOT;
@@ -225,8 +238,8 @@ impl<'i> Window<'i> {
         }
     }
 
-    /// Replays an order of the window and describes the result. Returns `None` if the order is illegal, which can happen only if
-    /// the search has a bug.
+    /// Replays an order of the window and describes the result. Returns `None` if the order is
+    /// illegal, which can happen only if the search has a bug.
     fn configuration(
         &self,
         problem: &Problem,
@@ -237,7 +250,8 @@ impl<'i> Window<'i> {
         let placed = problem.order(order);
         let mut state = self.state.clone();
         for &position in &placed {
-            let Some(next) = explainer.model.step(&state, &self.intervals[position as usize].call) else {
+            let Some(next) = explainer.model.step(&state, &self.intervals[position as usize].call)
+            else {
                 return Ok(None);
             };
             pace.step()?;
@@ -245,7 +259,8 @@ impl<'i> Window<'i> {
         }
         let done = placed.iter().chain(&self.done).copied();
         let pending = explainer.ending.pending(explainer.model, &self.intervals, done);
-        let pending: Vec<_> = pending.iter().map(|&position| &self.intervals[position as usize]).collect();
+        let pending: Vec<_> =
+            pending.iter().map(|&position| &self.intervals[position as usize]).collect();
         let placed = placed.iter().map(|&position| &self.intervals[position as usize]);
         let placed = self.carried.iter().copied().chain(placed);
         configuration(explainer, &state, placed, &pending, pace).map(Some)

@@ -3,9 +3,11 @@
 //! An imported history is *unknown* if
 //!
 //! - it has no client operation that completed `ok`;
-//! - a function was attempted and never completed `ok`. This does not apply to functions whose failure is a valid response (`cas`,
-//!   `revoke`), nor to Jepsen operations that access no data (`crash`, which replaces a client);
-//! - a client has lost results, e.g. with the error `["client-bug", …]`: they could show a violation.
+//! - a function was attempted and never completed `ok`. This does not apply to functions whose
+//!   failure is a valid response (`cas`, `revoke`), nor to Jepsen operations that access no data
+//!   (`crash`, which replaces a client);
+//! - a client has lost results, e.g. with the error `["client-bug", …]`: they could show a
+//!   violation.
 //!
 //! A run of Labrys is held to the stricter conditions of [`crate::coverage`] instead.
 //! This checker never reports *invalid*. O(n log n).
@@ -55,8 +57,9 @@ pub(super) fn error_of<'h>(operation: &Operation<'h>) -> Option<&'h Value> {
     }
 }
 
-/// Returns the reason why the run is vacuous, if it has no operations or some function never succeeded. The reason lists each
-/// function that never succeeded, with that function's most frequent error.
+/// Returns the reason why the run is vacuous, if it has no operations or some function never
+/// succeeded. The reason lists each function that never succeeded, with that function's most
+/// frequent error.
 fn vacuity(functions: &BTreeMap<&str, Counts>, operations: &[Operation<'_>]) -> Option<String> {
     if functions.is_empty() {
         return Some("the history has no client operations".to_owned());
@@ -86,13 +89,19 @@ fn client_bug(operations: &[Operation<'_>]) -> Option<String> {
     let has_bug = |operation: &&Operation<'_>| error_of(operation).is_some_and(is_lost_result);
     let lost: Vec<Operation<'_>> = operations.iter().filter(has_bug).copied().collect();
     (!lost.is_empty()).then(|| {
-        format!("a bug in the client lost {} of the results{}", lost.len(), most_frequent_error(&lost))
+        format!(
+            "a bug in the client lost {} of the results{}",
+            lost.len(),
+            most_frequent_error(&lost)
+        )
     })
 }
 
-/// Formats the most frequent error of `operations` as a suffix for a reason; empty if they have no errors.
+/// Formats the most frequent error of `operations` as a suffix for a reason; empty if they have no
+/// errors.
 fn most_frequent_error(operations: &[Operation<'_>]) -> String {
-    let mut errors: Vec<String> = operations.iter().filter_map(error_of).map(Value::to_string).collect();
+    let mut errors: Vec<String> =
+        operations.iter().filter_map(error_of).map(Value::to_string).collect();
     errors.sort_unstable();
     match errors.chunk_by(|a, b| a == b).max_by_key(|equal| equal.len()) {
         Some(most) => format!("; the most frequent error, {} times: {}", most.len(), most[0]),
@@ -130,6 +139,9 @@ impl Checker for Statistics {
         statistics.insert("total".to_owned(), json!(total));
         let validity = if vacuity.is_some() { Validity::Unknown } else { Validity::Valid };
         let reason = vacuity.unwrap_or_default();
-        Ok(CheckVerdict { statistics, ..CheckVerdict::new(self.name(), validity, reason, Vec::new()) })
+        Ok(CheckVerdict {
+            statistics,
+            ..CheckVerdict::new(self.name(), validity, reason, Vec::new())
+        })
     }
 }

@@ -1,11 +1,12 @@
-//! Delta debugging: *ddmin* from Zeller and Hildebrandt, "Simplifying and isolating failure-inducing input", TSE 2002,
-//! section 3.
+//! Delta debugging: *ddmin* from Zeller and Hildebrandt, "Simplifying and isolating
+//! failure-inducing input", TSE 2002, section 3.
 
-/// Returns a subsequence of `items` that satisfies `predicate`, which is assumed to be true of `items` itself.
+/// Returns a subsequence of `items` that satisfies `predicate`, which is assumed to be true of
+/// `items` itself.
 ///
-/// If `predicate` is deterministic, the result is 1-minimal: no single item can be removed. If `predicate` returns `None`, the
-/// search stops with the smallest subsequence so far. Calls `predicate` O(n²) times at worst, and O(log n) times if one
-/// item suffices.
+/// If `predicate` is deterministic, the result is 1-minimal: no single item can be removed. If
+/// `predicate` returns `None`, the search stops with the smallest subsequence so far. Calls
+/// `predicate` O(n²) times at worst, and O(log n) times if one item suffices.
 pub fn minimise<T: Clone>(items: &[T], predicate: &mut dyn FnMut(&[T]) -> Option<bool>) -> Vec<T> {
     let mut best = items.to_vec();
     match predicate(&[]) {
@@ -17,7 +18,8 @@ pub fn minimise<T: Clone>(items: &[T], predicate: &mut dyn FnMut(&[T]) -> Option
     while best.len() >= 2 {
         let length = best.len().div_ceil(parts);
         let starts: Vec<usize> = (0..best.len()).step_by(length).collect();
-        let subsets = starts.iter().map(|start| best[*start..best.len().min(start + length)].to_vec());
+        let subsets =
+            starts.iter().map(|start| best[*start..best.len().min(start + length)].to_vec());
         let complements = starts.iter().map(|start| {
             let end = best.len().min(start + length);
             [&best[..*start], &best[end..]].concat()
@@ -55,7 +57,9 @@ mod tests {
     #[test]
     fn only_the_needed_items_remain_wherever_they_are() {
         let items: Vec<u32> = (0..40).collect();
-        for needed in [vec![], vec![0], vec![39], vec![3, 30], vec![7, 8, 21, 39], (0..40).collect()] {
+        for needed in
+            [vec![], vec![0], vec![39], vec![3, 30], vec![7, 8, 21, 39], (0..40).collect()]
+        {
             let mut calls = 0;
             let found = minimise(&items, &mut |subset| {
                 calls += 1;
@@ -69,8 +73,9 @@ mod tests {
     #[test]
     fn any_sufficient_subset_is_accepted() {
         let items: Vec<u32> = (0..20).collect();
-        let found =
-            minimise(&items, &mut |subset| Some(subset.contains(&5) || subset.iter().sum::<u32>() > 100));
+        let found = minimise(&items, &mut |subset| {
+            Some(subset.contains(&5) || subset.iter().sum::<u32>() > 100)
+        });
         assert_eq!(found, [5]);
     }
 

@@ -2,7 +2,8 @@
 
 use labrys_history::{Notation, Value};
 
-/// Converts `value` to JSON. Types that JSON lacks become strings of EDN, so the result cannot be converted back.
+/// Converts `value` to JSON. Types that JSON lacks become strings of EDN, so the result cannot be
+/// converted back.
 pub(crate) fn to_json(value: &Value) -> serde_json::Value {
     match value {
         Value::Nil => serde_json::Value::Null,
@@ -12,7 +13,10 @@ pub(crate) fn to_json(value: &Value) -> serde_json::Value {
         Value::Vector(elements) => elements.iter().map(to_json).collect(),
         Value::Float(number) if number.is_finite() => (*number).into(),
         Value::Map(entries) if entries.iter().all(|(key, _)| matches!(key, Value::String(_))) => {
-            entries.iter().map(|(key, value)| (key.as_text().unwrap_or_default(), to_json(value))).collect()
+            entries
+                .iter()
+                .map(|(key, value)| (key.as_text().unwrap_or_default(), to_json(value)))
+                .collect()
         }
         other => {
             let _notation = Notation::Edn.enter();

@@ -3,11 +3,14 @@
 /// A slug becomes part of a file's name.
 const MAX_BYTES: usize = 80;
 
-const DATES: &str = "jan feb mar apr may jun jul aug sep oct nov dec mon tue wed thu fri sat sun am pm";
+const DATES: &str =
+    "jan feb mar apr may jun jul aug sep oct nov dec mon tue wed thu fri sat sun am pm";
 
-/// Returns the words of a message, such as `fatal-wal-checksum-wrong`, without its numbers, IDs, dates and directories.
+/// Returns the words of a message, such as `fatal-wal-checksum-wrong`, without its numbers, IDs,
+/// dates and directories.
 ///
-/// A long slug is cut, and ends with a checksum of the whole. So messages that differ only in their last word stay apart.
+/// A long slug is cut, and ends with a checksum of the whole. So messages that differ only in their
+/// last word stay apart.
 #[must_use]
 pub fn slug(message: &str) -> String {
     let message = message.to_lowercase();
@@ -58,7 +61,8 @@ mod tests {
 
     #[test]
     fn long_messages_that_differ_at_the_end_stay_apart() {
-        let [one, other] = ["lost", "torn"].map(|end| slug(&format!("{} {end}", "größer ".repeat(99))));
+        let [one, other] =
+            ["lost", "torn"].map(|end| slug(&format!("{} {end}", "größer ".repeat(99))));
         assert!(one != other && one.len() < 100, "{one} {other}");
     }
 }

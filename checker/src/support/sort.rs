@@ -1,7 +1,7 @@
 //! A shared sort by numeric keys, to limit compile time.
 //!
-//! Each instantiation of `sort_by_key` is about 2,000 lines of LLVM IR. This function sorts keys of one fixed type and
-//! then permutes the items.
+//! Each instantiation of `sort_by_key` is about 2,000 lines of LLVM IR. This function sorts keys of
+//! one fixed type and then permutes the items.
 
 /// Sorts `items` by a pair of numbers. Stable, O(n log n).
 pub(crate) fn sort_by_numbers<T>(items: &mut [T], numbers: impl Fn(&T) -> (u64, u64)) {

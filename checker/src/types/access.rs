@@ -4,7 +4,8 @@ use labrys_history::Value;
 
 /// One thing that a call found in a key, or did to it. A key that is absent holds nil.
 ///
-/// Accesses let an explanation say which write a read missed, whatever else the model keeps track of. They never affect a verdict.
+/// Accesses let an explanation say which write a read missed, whatever else the model keeps track
+/// of. They never affect a verdict.
 pub struct Access<'c> {
     /// The keys. A model with a single value uses the key nil.
     pub keys: Keys<'c>,
@@ -20,7 +21,8 @@ pub enum Keys<'c> {
     Matching(Box<dyn Fn(&Value) -> bool + 'c>),
 }
 
-/// The effect of an [`Access`]. Observations refer to the state before the call, and changes to the state after it.
+/// The effect of an [`Access`]. Observations refer to the state before the call, and changes to the
+/// state after it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Effect<'c> {
     /// The key held this value.
@@ -68,14 +70,16 @@ impl Effect<'_> {
     }
 }
 
-/// Combines the accesses of the steps of one atomic call. Drops what later steps found in keys that earlier ones had changed, and
-/// changes of single keys that later steps overwrote. O(n × changes).
+/// Combines the accesses of the steps of one atomic call. Drops what later steps found in keys that
+/// earlier ones had changed, and changes of single keys that later steps overwrote. O(n × changes).
 pub(crate) fn in_sequence<'c>(steps: impl Iterator<Item = Access<'c>>) -> Vec<Access<'c>> {
     let mut observations: Vec<Access<'c>> = Vec::new();
     let mut changes: Vec<Access<'c>> = Vec::new();
     for access in steps {
         if access.effect.is_change() {
-            changes.retain(|earlier| !matches!(earlier.keys, Keys::One(key) if access.keys.contains(key)));
+            changes.retain(
+                |earlier| !matches!(earlier.keys, Keys::One(key) if access.keys.contains(key)),
+            );
             changes.push(access);
             continue;
         }

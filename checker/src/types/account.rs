@@ -1,4 +1,5 @@
-//! [`Coverage`] and [`Gap`]: the part of `verdict.json` that says what a run tested. [`crate::coverage`] computes it.
+//! [`Coverage`] and [`Gap`]: the part of `verdict.json` that says what a run tested.
+//! [`crate::coverage`] computes it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -9,20 +10,23 @@ use serde::{Deserialize, Serialize};
 /// What a run tested, and what it did not.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Coverage {
-    /// The operations, by function. Transactions without a write count as the function `read-only txn`.
+    /// The operations, by function. Transactions without a write count as the function
+    /// `read-only txn`.
     pub functions: BTreeMap<String, FunctionCoverage>,
     /// The faults, by family.
     pub faults: BTreeMap<String, FaultCoverage>,
-    /// Milliseconds from the end of the last fault to the next successful operation. Null if there was no fault, or if some function
-    /// did not work again.
+    /// Milliseconds from the end of the last fault to the next successful operation. Null if there
+    /// was no fault, or if some function did not work again.
     pub recovery_ms: Option<u64>,
     /// How often a replication group got another leader. Null if the nodes report no leader.
     pub leader_changes: Option<u64>,
     /// Number of operations whose outcome is unknown.
     pub unknown_outcomes: u64,
-    /// Number of writes that clients retried after an attempt with an unknown outcome. Null if the clients do not count them.
+    /// Number of writes that clients retried after an attempt with an unknown outcome. Null if the
+    /// clients do not count them.
     pub retried_writes: Option<u64>,
-    /// The distinct errors of commands that count as unknown outcomes, because `--finally` judges instead.
+    /// The distinct errors of commands that count as unknown outcomes, because `--finally` judges
+    /// instead.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub excused_errors: Vec<ExcusedError>,
     /// What the run did not test. The gaps that keep it from being valid come first.
@@ -81,7 +85,8 @@ pub struct FaultCoverage {
     pub applied: u64,
     /// Number of those that took effect.
     pub took_effect: u64,
-    /// Number of planned faults that were skipped: a trigger did not occur, the nemesis was late, or the outage budget was spent.
+    /// Number of planned faults that were skipped: a trigger did not occur, the nemesis was late,
+    /// or the outage budget was spent.
     pub skipped: u64,
     /// The nodes on which the faults that took effect were applied.
     pub nodes: BTreeSet<String>,
@@ -124,13 +129,14 @@ pub enum Gap {
     NeverSucceeded { function: String, attempts: Attempts },
     /// This function had worked, but did not succeed again in the final phase.
     StoppedWorking { function: String, attempts: Attempts },
-    /// This function did not succeed after the last fault, and the final phase did not try it. `is_common` says whether it made up
-    /// at least 5 % of the operations during the faults.
+    /// This function did not succeed after the last fault, and the final phase did not try it.
+    /// `is_common` says whether it made up at least 5 % of the operations during the faults.
     NotTriedAgain { function: String, is_common: bool },
     /// After the last fault this function failed on these nodes, and succeeded only on others.
     FailsOnNodes { function: String, nodes: Vec<String> },
-    /// While no fault was active, this function failed on this key from some point on. `is_certain` says that the final phase
-    /// retried it in vain, or that the same node meanwhile served both the function and the key.
+    /// While no fault was active, this function failed on this key from some point on. `is_certain`
+    /// says that the final phase retried it in vain, or that the same node meanwhile served both
+    /// the function and the key.
     FailsOnKey { function: String, key: String, is_certain: bool, attempts: Attempts },
     /// The run ended before the system had recovered.
     NoFinalPhase,
@@ -140,11 +146,19 @@ pub enum Gap {
     NoFinalReads,
     /// `unread` of all `keys` have no successful final read. `examples` are the first of them.
     KeysNotRead { unread: u64, keys: u64, examples: Vec<String>, attempts: Attempts },
-    /// While no fault was active, nothing succeeded for longer than `limit_ms`. If `function` is set, only that function failed.
-    Down { function: Option<String>, from_ms: u64, duration_ms: u64, limit_ms: u64, attempts: Attempts },
+    /// While no fault was active, nothing succeeded for longer than `limit_ms`. If `function` is
+    /// set, only that function failed.
+    Down {
+        function: Option<String>,
+        from_ms: u64,
+        duration_ms: u64,
+        limit_ms: u64,
+        attempts: Attempts,
+    },
     /// Repeated outages took `down_ms` of the `fault_free_ms` in which no fault was active.
     OftenDown { down_ms: u64, fault_free_ms: u64 },
-    /// A requested fault, or kind of fault, had no effect. `is_required` says whether the user named it.
+    /// A requested fault, or kind of fault, had no effect. `is_required` says whether the user
+    /// named it.
     Fault { name: String, is_required: bool, why: Missed },
     /// Faults were requested, but none took effect while an operation was in flight.
     NoFaultDuringOperations { applied: u64, took_effect: u64 },
@@ -211,7 +225,9 @@ impl fmt::Display for Attempts {
         match (self.count, &self.error) {
             (1, Some(error)) => write!(formatter, "1 attempt, with the error {error}"),
             (1, None) => formatter.write_str("1 attempt"),
-            (count, Some(error)) => write!(formatter, "{count} attempts, most often with the error {error}"),
+            (count, Some(error)) => {
+                write!(formatter, "{count} attempts, most often with the error {error}")
+            }
             (count, None) => write!(formatter, "{count} attempts"),
         }
     }
@@ -220,11 +236,15 @@ impl fmt::Display for Attempts {
 impl fmt::Display for Missed {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Missed::NotPlanned { reason } => write!(formatter, "did not fit into the run: {reason}"),
+            Missed::NotPlanned { reason } => {
+                write!(formatter, "did not fit into the run: {reason}")
+            }
             Missed::NotInjected { waited_for } => {
                 write!(formatter, "was never injected (it waited for: {waited_for})")
             }
-            Missed::NoEffect { applied: 1, evidence } => write!(formatter, "had no effect ({evidence})"),
+            Missed::NoEffect { applied: 1, evidence } => {
+                write!(formatter, "had no effect ({evidence})")
+            }
             Missed::NoEffect { applied, evidence } => {
                 write!(formatter, "had no effect in {applied} attempts (the first: {evidence})")
             }
@@ -242,18 +262,21 @@ impl fmt::Display for Gap {
             Gap::NoOperations => out.write_str("the history has no client operations"),
             Gap::LostResults { attempts } => write!(
                 out,
-                "results were lost to unreadable replies or a failing client, which can hide a violation: {attempts}"
+                "results were lost to unreadable replies or a failing client, which can hide a \
+                 violation: {attempts}"
             ),
             Gap::NeverSucceeded { function, attempts } => {
                 write!(out, "`{function}` never succeeded: {attempts}")
             }
             Gap::StoppedWorking { function, attempts } => write!(
                 out,
-                "`{function}` stopped working: it did not succeed in the final phase, after {attempts}"
+                "`{function}` stopped working: it did not succeed in the final phase, after \
+                 {attempts}"
             ),
             Gap::NotTriedAgain { function, .. } => write!(
                 out,
-                "`{function}` was not seen to work after the last fault: the workload no longer generated it"
+                "`{function}` was not seen to work after the last fault: the workload no longer \
+                 generated it"
             ),
             Gap::FailsOnNodes { function, nodes } => write!(
                 out,
@@ -261,16 +284,21 @@ impl fmt::Display for Gap {
                 nodes.join(" ")
             ),
             Gap::FailsOnKey { function, key, is_certain: true, attempts } => {
-                write!(out, "`{function}` stopped working on key {key}, though not on others: {attempts}")
+                write!(
+                    out,
+                    "`{function}` stopped working on key {key}, though not on others: {attempts}"
+                )
             }
             Gap::FailsOnKey { function, key, is_certain: false, attempts } => {
                 write!(
                     out,
-                    "`{function}` on key {key} after the last fault: it kept failing until the run ended, in {attempts}"
+                    "`{function}` on key {key} after the last fault: it kept failing until the \
+                     run ended, in {attempts}"
                 )
             }
-            Gap::NoFinalPhase => out
-                .write_str("the run has no final phase with all nodes, because the system had not recovered"),
+            Gap::NoFinalPhase => out.write_str(
+                "the run has no final phase with all nodes, because the system had not recovered",
+            ),
             Gap::FinalPhaseAbandoned { reason } => {
                 write!(out, "the workload's final phase is incomplete: {reason}")
             }
@@ -286,19 +314,22 @@ impl fmt::Display for Gap {
                 )
             }
             Gap::Down { function, from_ms, duration_ms, limit_ms, attempts } => {
-                let what =
-                    function.as_ref().map_or("operation".to_owned(), |function| format!("`{function}`"));
+                let what = function
+                    .as_ref()
+                    .map_or("operation".to_owned(), |function| format!("`{function}`"));
                 let [duration, from, limit] = [*duration_ms, *from_ms, *limit_ms].map(Seconds);
                 write!(
                     out,
-                    "no {what} succeeded for {duration}, from {from} on, though no fault was active: {attempts}. The limit is {limit}. {RAISE_FAILOVER_TIME}"
+                    "no {what} succeeded for {duration}, from {from} on, though no fault was \
+                     active: {attempts}. The limit is {limit}. {RAISE_FAILOVER_TIME}"
                 )
             }
             Gap::OftenDown { down_ms, fault_free_ms } => {
                 let [down, fault_free] = [*down_ms, *fault_free_ms].map(Seconds);
                 write!(
                     out,
-                    "no operation succeeded in {down} of the {fault_free} in which no fault was active. {RAISE_FAILOVER_TIME}"
+                    "no operation succeeded in {down} of the {fault_free} in which no fault was \
+                     active. {RAISE_FAILOVER_TIME}"
                 )
             }
             Gap::Fault { name, is_required: true, why } => {
@@ -316,16 +347,22 @@ impl fmt::Display for Gap {
             }
             Gap::BlindChecker { checker } => write!(
                 out,
-                "the checker `{checker}` looked at nothing: it also accepts this history with its results scrambled. Compare the functions that it looks for with those of the run"
+                "the checker `{checker}` looked at nothing: it also accepts this history with its \
+                 results scrambled. Compare the functions that it looks for with those of the run"
             ),
             Gap::IdleNodes { nodes } => {
                 write!(out, "operations on {}: none was answered there", nodes.join(" "))
             }
             Gap::NoLeaderChange => out.write_str(
-                "a change of leader (if the system has failover, try --nemesis partition:leader=10s)",
+                "a change of leader (if the system has failover, try --nemesis \
+                 partition:leader=10s)",
             ),
-            Gap::NoUnknownOutcome => write!(out, "operations with an unknown outcome ({DROP_REPLIES})"),
-            Gap::NoRetriedWrite => write!(out, "retries of writes with an unknown outcome ({DROP_REPLIES})"),
+            Gap::NoUnknownOutcome => {
+                write!(out, "operations with an unknown outcome ({DROP_REPLIES})")
+            }
+            Gap::NoRetriedWrite => {
+                write!(out, "retries of writes with an unknown outcome ({DROP_REPLIES})")
+            }
             Gap::StatesNotReached { states } => {
                 write!(out, "states that no node reached: {}", states.join(", "))
             }

@@ -8,8 +8,9 @@ use serde::{Deserialize, Serialize};
 /// Defines [`Anomaly`] from a table with one row per variant: its name, its title, and its meaning.
 macro_rules! anomalies {
     ($($variant:ident $name:literal $title:literal $meaning:literal,)*) => {
-        /// The kind of a violation. It describes the symptom, and contains no keys, values or times, so it stays the same when a
-        /// violation recurs. Transactional anomalies have Elle's names.
+        /// The kind of a violation. It describes the symptom, and contains no keys, values or
+        /// times, so it stays the same when a violation recurs. Transactional anomalies have Elle's
+        /// names.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema)]
         pub enum Anomaly {
             $(#[doc = $meaning] #[serde(rename = $name)] $variant,)*
@@ -130,8 +131,10 @@ anomalies! {
     Unavailable "unavailable" "Unavailable" "The cluster was unavailable for longer, or more often, than the run allows.",
 
     // Reported by a node, or by a user's command or checker.
-    FailedCommand "failed-command" "Failed command" "A command of the workload exited with an error after a fault, and reported no failed test.",
-    FailsWithoutFaults "fails-without-faults" "Command failed" "A command of the workload exited with an error before any fault had taken effect, and reported no failed test.",
+    FailedCommand "failed-command" "Failed command" "A command of the workload exited with an \
+        error after a fault, and reported no failed test.",
+    FailsWithoutFaults "fails-without-faults" "Command failed" "A command of the workload exited \
+        with an error before any fault had taken effect, and reported no failed test.",
     FailedTest "failed-test" "Failed test" "A command of the workload reported a failed test after a fault.",
     TestFailsWithoutFaults "test-fails-without-faults" "Test failed" "A command of the workload reported a failed test before any fault had taken effect.",
     BrokenInvariant "broken-invariant" "Broken invariant" "A node, or a checker of your own, reported that an invariant does not hold.",

@@ -32,19 +32,22 @@ pub trait Checker: Send + Sync {
 pub struct Context<'a> {
     /// The time and memory limits.
     pub budget: Budget<'a>,
-    /// Whether to keep checking after the first violation, both in its partition and in the others. A *partition* is a part of the history that is checked independently,
-    /// usually the operations on one key.
+    /// Whether to keep checking after the first violation, both in its partition and in the others.
+    /// A *partition* is a part of the history that is checked independently, usually the operations
+    /// on one key.
     pub all: bool,
     /// The algorithm for linearizability. It affects only time and memory.
     pub algorithm: Algorithm,
     /// Whether to include a linearization of each valid partition
     /// ([`crate::verdict::PartitionVerdict::linearization`]).
     pub linearization: bool,
-    /// Whether the test ran to its end, if something besides the history says so. [`crate::CheckSpec::finished`] overrides it.
+    /// Whether the test ran to its end, if something besides the history says so.
+    /// [`crate::CheckSpec::finished`] overrides it.
     pub finished: Option<bool>,
 }
 
-/// The history cannot be checked as requested. This is a usage error (exit code 254), not a violation.
+/// The history cannot be checked as requested. This is a usage error (exit code 254), not a
+/// violation.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum CheckError {
     /// The model cannot interpret an operation.

@@ -1,12 +1,14 @@
 //! Lets a model declare that it is a well-known data type, which enables specialized algorithms.
 //!
-//! For some types, linearizability is decidable in polynomial time if inserted or written values are unique. For some types it is
-//! also known which operations can be dropped from a counterexample ([`crate::Removal`]). A model declares its type with
-//! [`crate::Model::class`] and the meaning of each call with [`crate::Model::role`]. Each algorithm tests its own preconditions
+//! For some types, linearizability is decidable in polynomial time if inserted or written values
+//! are unique. For some types it is also known which operations can be dropped from a
+//! counterexample ([`crate::Removal`]). A model declares its type with [`crate::Model::class`] and
+//! the meaning of each call with [`crate::Model::role`]. Each algorithm tests its own preconditions
 //! on the history.
 //!
-//! A wrong declaration can cause a false `invalid`, so test such a model against brute force. It cannot cause a false `valid`, because
-//! every linearization is verified by replaying it with [`crate::Model::step`].
+//! A wrong declaration can cause a false `invalid`, so test such a model against brute force. It
+//! cannot cause a false `valid`, because every linearization is verified by replaying it with
+//! [`crate::Model::step`].
 
 use labrys_history::Value;
 
@@ -24,7 +26,8 @@ pub enum Class {
     Stack,
     /// A multiset from which a removal returns any element; initially empty.
     Bag,
-    /// A queue from which a removal returns the least element in the order of [`Value`]; initially empty.
+    /// A queue from which a removal returns the least element in the order of [`Value`]; initially
+    /// empty.
     PriorityQueue,
     /// A set, initially empty.
     Set,
@@ -59,10 +62,11 @@ pub enum Role<'c> {
     Append(&'c Value),
     /// Queue, stack, bag, priority queue or set: inserts this value.
     Insert(&'c Value),
-    /// Queue, stack, bag or priority queue: a removal that returned this value. Set: removes it if present.
+    /// Queue, stack, bag or priority queue: a removal that returned this value. Set: removes it if
+    /// present.
     Remove(&'c Value),
-    /// Queue, stack, bag or priority queue: a crashed removal with an unknown result. It has no effect on an empty
-    /// container.
+    /// Queue, stack, bag or priority queue: a crashed removal with an unknown result. It has no
+    /// effect on an empty container.
     RemoveAny,
     /// Queue, stack, bag or priority queue: found the container empty.
     Empty,
@@ -78,10 +82,12 @@ pub enum Role<'c> {
     AddAndTotal(i64, i64),
     /// Log: appends this record, at this offset if it is known.
     Send(&'c Value, Option<u64>),
-    /// Log: a read from an offset, the records it returned with their offsets, and whether it reached the end of the
-    /// log. A read that returned no records always counts as having reached the end.
+    /// Log: a read from an offset, the records it returned with their offsets, and whether it
+    /// reached the end of the log. A read that returned no records always counts as having reached
+    /// the end.
     Poll(u64, &'c [(u64, Value)], bool),
-    /// Lock: acquires this many permits, which are later released together. If an owner is given, only that owner can release them.
+    /// Lock: acquires this many permits, which are later released together. If an owner is given,
+    /// only that owner can release them.
     Acquire(u64, Option<&'c Value>),
     /// Lock: releases this many permits, on behalf of the owner if one is given.
     Release(u64, Option<&'c Value>),
@@ -98,7 +104,11 @@ impl Role<'_> {
         match self {
             Role::CompareAndSet { expected, new } => expected == new,
             Role::Add(amount) | Role::AddAndTotal(amount, _) => amount == 0,
-            Role::Write(_) | Role::Append(_) | Role::Insert(_) | Role::Remove(_) | Role::RemoveAny => false,
+            Role::Write(_)
+            | Role::Append(_)
+            | Role::Insert(_)
+            | Role::Remove(_)
+            | Role::RemoveAny => false,
             Role::Send(..) | Role::Acquire(..) | Role::Release(..) => false,
             _ => true,
         }

@@ -26,7 +26,9 @@ impl Initial {
     pub(crate) fn of(&self, key: Option<&Value>) -> Value {
         match self {
             Initial::Value(value) => value.clone(),
-            Initial::ByKey(by_key) => key.and_then(|key| by_key.get(key)).cloned().unwrap_or_default(),
+            Initial::ByKey(by_key) => {
+                key.and_then(|key| by_key.get(key)).cloned().unwrap_or_default()
+            }
             Initial::Unknown => Value::Nil,
         }
     }
@@ -52,7 +54,8 @@ impl Initial {
 /// Initial values that may explain the operations of one partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Candidates {
-    /// The values, as `--initial` takes them, with the most likely one first. Nil is always tried, and is not among them.
+    /// The values, as `--initial` takes them, with the most likely one first. Nil is always tried,
+    /// and is not among them.
     pub values: Vec<Value>,
     /// Whether nil or one of the values explains the operations if any initial state does.
     pub is_complete: bool,

@@ -17,11 +17,15 @@ pub fn interval_of<M: Model>(
     Ok(call.map(|(is_completed, call)| without_call(operation, is_completed).with(call)))
 }
 
-/// Returns the interval of `operation`. `is_completed` is whether the model says that the operation took effect; an `info`
-/// completion counts as crashed regardless.
+/// Returns the interval of `operation`. `is_completed` is whether the model says that the operation
+/// took effect; an `info` completion counts as crashed regardless.
 fn without_call(operation: &Operation, is_completed: bool) -> Interval<()> {
     let is_completed = is_completed && !matches!(operation.completion(), Completion::Info { .. });
-    let end = if is_completed { operation.completed_at().zip(operation.completion().index()) } else { None };
+    let end = if is_completed {
+        operation.completed_at().zip(operation.completion().index())
+    } else {
+        None
+    };
     Interval {
         call: (),
         operation: operation.invoke_index(),

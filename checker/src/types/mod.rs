@@ -1,4 +1,5 @@
-//! The second layer: what a check takes and returns, and the traits that models and checkers implement.
+//! The second layer: what a check takes and returns, and the traits that models and checkers
+//! implement.
 
 pub mod access;
 pub(crate) mod account;

@@ -1,29 +1,33 @@
 //! [`Model`]: a sequential specification, and its interpretation of a history's operations.
 //!
-//! A history is linearizable if its operations have a total order that respects real time and that the model allows
-//! (Herlihy and Wing, "Linearizability: a correctness condition for concurrent objects", TOPLAS 1990).
+//! A history is linearizable if its operations have a total order that respects real time and that
+//! the model allows (Herlihy and Wing, "Linearizability: a correctness condition for concurrent
+//! objects", TOPLAS 1990).
 //!
 //! # Intervals are closed
 //!
 //! An operation takes effect at one instant of `[invocation, completion]`, both ends included.
 //!
-//! - One operation precedes another only if it completed *strictly before* the other was invoked, by event order or by
-//!   timestamp ([`labrys_history::OrderBy`]). Operations of different clients whose timestamps tie are concurrent,
-//!   because assuming an order could fail a correct system. Operations of one client keep their order.
-//! - A crashed operation has the interval `[invocation, ∞)` and may also never take effect. An operation that failed without
-//!   observing anything has no interval.
-//! - The prefix that ends at a completion contains all operations invoked before it. Those still pending at that point are
-//!   treated like crashed operations, except that their result is known: it is the one that they returned later.
+//! - One operation precedes another only if it completed *strictly before* the other was invoked,
+//!   by event order or by timestamp ([`labrys_history::OrderBy`]). Operations of different clients
+//!   whose timestamps tie are concurrent, because assuming an order could fail a correct system.
+//!   Operations of one client keep their order.
+//! - A crashed operation has the interval `[invocation, ∞)` and may also never take effect. An
+//!   operation that failed without observing anything has no interval.
+//! - The prefix that ends at a completion contains all operations invoked before it. Those still
+//!   pending at that point are treated like crashed operations, except that their result is known:
+//!   it is the one that they returned later.
 //!
 //! # Writing a model
 //!
-//! Outside Labrys, use the simpler trait of `labrys-linearizability` (`sdk/rust`). To implement `Model` itself, define a state, a
-//! call with its result, [`Model::step`], and [`Model::meaning`], which turns an operation into a call. Then check histories with
-//! [`crate::Linearizable::new`], or bare intervals with [`crate::linearizable::decide`]. For a nondeterministic object, use the
-//! set of possible states as the state.
+//! Outside Labrys, use the simpler trait of `labrys-linearizability` (`sdk/rust`). To implement
+//! `Model` itself, define a state, a call with its result, [`Model::step`], and [`Model::meaning`],
+//! which turns an operation into a call. Then check histories with [`crate::Linearizable::new`], or
+//! bare intervals with [`crate::linearizable::decide`]. For a nondeterministic object, use the set
+//! of possible states as the state.
 //!
-//! The optional methods declare properties that the search relies on. A wrong declaration can cause a wrong verdict, so test your
-//! model against a brute-force check.
+//! The optional methods declare properties that the search relies on. A wrong declaration can cause
+//! a wrong verdict, so test your model against a brute-force check.
 
 use std::fmt;
 use std::hash::Hash;
@@ -40,14 +44,16 @@ use crate::types::class::{Class, Role};
 pub enum Meaning<C> {
     /// The call took effect exactly once, between its invocation and its completion.
     Completed(C),
-    /// The outcome is unknown: the call takes effect at most once, at any time after its invocation.
+    /// The outcome is unknown: the call takes effect at most once, at any time after its
+    /// invocation.
     Crashed(C),
     /// The operation constrains nothing, e.g. a read without a response or a failed write.
     Nothing,
 }
 
 impl<C> Meaning<C> {
-    /// Returns whether the call certainly took effect, together with the call. Returns `None` for `Nothing`.
+    /// Returns whether the call certainly took effect, together with the call. Returns `None` for
+    /// `Nothing`.
     pub(crate) fn call(self) -> Option<(bool, C)> {
         match self {
             Meaning::Completed(call) => Some((true, call)),
@@ -59,7 +65,8 @@ impl<C> Meaning<C> {
 
 /// A sequential specification.
 pub trait Model: Send + Sync {
-    /// The object's state. Equal states must behave identically. Large states are dropped on a background thread.
+    /// The object's state. Equal states must behave identically. Large states are dropped on a
+    /// background thread.
     type State: Clone + Eq + Hash + fmt::Debug + Send + Sync + 'static;
     /// A call with its arguments and its result.
     type Call: Clone + Eq + Hash + fmt::Debug + Sync;
@@ -70,8 +77,9 @@ pub trait Model: Send + Sync {
     /// Returns the initial state.
     fn init(&self) -> Self::State;
 
-    /// Returns a copy of the model that is specialized for this history, e.g. with its partitions, or `None` if the model needs
-    /// no preparation. Called once per history, before [`Model::meaning`].
+    /// Returns a copy of the model that is specialized for this history, e.g. with its partitions,
+    /// or `None` if the model needs no preparation. Called once per history, before
+    /// [`Model::meaning`].
     fn prepared(&self, operations: &[Operation]) -> Option<Self>
     where
         Self: Sized,
@@ -89,50 +97,53 @@ pub trait Model: Send + Sync {
     /// Returns the state after `call`, or `None` if the call is illegal in `state`.
     fn step(&self, state: &Self::State, call: &Self::Call) -> Option<Self::State>;
 
-    /// Explains why `call` is illegal in `state`, e.g. `read 3, but the register holds 1`. Called only if
-    /// [`Model::step`] returned `None`.
+    /// Explains why `call` is illegal in `state`, e.g. `read 3, but the register holds 1`. Called
+    /// only if [`Model::step`] returned `None`.
     fn refusal(&self, state: &Self::State, call: &Self::Call) -> String;
 
-    /// Returns whether `call` changes *no* state in which it is legal, like a read or a failed compare-and-set. A write
-    /// of the current value is not pure, because it changes other states. By default, the call's [`Role`] decides.
+    /// Returns whether `call` changes *no* state in which it is legal, like a read or a failed
+    /// compare-and-set. A write of the current value is not pure, because it changes other states.
+    /// By default, the call's [`Role`] decides.
     fn is_pure(&self, call: &Self::Call) -> bool {
         self.role(call).is_some_and(Role::is_pure)
     }
 
-    /// Returns whether `call`, which is illegal in `state`, is also illegal in every state that can be reached from `state` by
-    /// applying calls of this history, each any number of times. For example, a grow-only counter never returns to a lower value.
-    /// The search uses this to prune.
+    /// Returns whether `call`, which is illegal in `state`, is also illegal in every state that can
+    /// be reached from `state` by applying calls of this history, each any number of times. For
+    /// example, a grow-only counter never returns to a lower value. The search uses this to prune.
     fn is_unreachable(&self, state: &Self::State, call: &Self::Call) -> bool {
         let _ = (state, call);
         false
     }
 
-    /// Returns what the `crashed` call can mean to a `later` one, or `None` if that is not known. The search tries a crashed call only
-    /// where it can matter, and never if nothing observes it.
+    /// Returns what the `crashed` call can mean to a `later` one, or `None` if that is not known.
+    /// The search tries a crashed call only where it can matter, and never if nothing observes it.
     fn influence(&self, crashed: &Self::Call, later: &Self::Call) -> Option<Influence> {
         let _ = (crashed, later);
         None
     }
 
-    /// Returns whether repeating a finite set of calls reaches only finitely many states: true for a register, false
-    /// for a counter or a queue.
+    /// Returns whether repeating a finite set of calls reaches only finitely many states: true for
+    /// a register, false for a counter or a queue.
     fn is_finite(&self) -> bool {
         false
     }
 
-    /// Returns the well-known data type that the model implements, which enables specialized algorithms.
+    /// Returns the well-known data type that the model implements, which enables specialized
+    /// algorithms.
     fn class(&self) -> Option<Class> {
         None
     }
 
-    /// Returns the meaning of `call` for the model's [`Class`], or `None` if the class has no such operation.
+    /// Returns the meaning of `call` for the model's [`Class`], or `None` if the class has no such
+    /// operation.
     fn role<'c>(&'c self, call: &'c Self::Call) -> Option<Role<'c>> {
         let _ = call;
         None
     }
 
-    /// Returns what `call` found in single keys, and what it did to them. Used only for explanations. A model that declares any access
-    /// must declare every change of every call.
+    /// Returns what `call` found in single keys, and what it did to them. Used only for
+    /// explanations. A model that declares any access must declare every change of every call.
     fn accesses<'c>(&'c self, call: &'c Self::Call) -> Vec<Access<'c>> {
         let _ = call;
         Vec::new()
@@ -144,15 +155,15 @@ pub trait Model: Send + Sync {
         &Value::Nil
     }
 
-    /// Estimates the heap memory of `state`, excluding memory shared with other states. The memory limit is only as
-    /// accurate as this estimate.
+    /// Estimates the heap memory of `state`, excluding memory shared with other states. The memory
+    /// limit is only as accurate as this estimate.
     fn heap_bytes(&self, state: &Self::State) -> usize {
         let _ = state;
         0
     }
 
-    /// Returns the partition of `operation`. Partitions must be independent, and are checked separately (locality:
-    /// Herlihy and Wing 1990, theorem 1).
+    /// Returns the partition of `operation`. Partitions must be independent, and are checked
+    /// separately (locality: Herlihy and Wing 1990, theorem 1).
     fn partition(&self, operation: &Operation) -> Option<Value> {
         operation.key().cloned()
     }
@@ -164,7 +175,8 @@ pub trait Model: Send + Sync {
     fn describe_state(&self, state: &Self::State) -> String;
 }
 
-/// An operation that the model cannot interpret. It indicates the wrong model or a malformed history, not a violation.
+/// An operation that the model cannot interpret. It indicates the wrong model or a malformed
+/// history, not a violation.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum ModelError {
     /// The model does not support the function.
@@ -221,7 +233,8 @@ pub enum ModelChoiceError {
     NoneMatches {
         /// The functions of the history.
         functions: Vec<String>,
-        /// The error of a model that supports all these functions but rejects an argument or result.
+        /// The error of a model that supports all these functions but rejects an argument or
+        /// result.
         nearly: Option<Box<ModelError>>,
     },
     /// Several models fit the history.

@@ -1,12 +1,13 @@
-//! The events of a history that are not client operations: [`Observation`]s, and faults. The harness and the simulator write them;
-//! the checkers and the reports read them.
+//! The events of a history that are not client operations: [`Observation`]s, and faults. The
+//! harness and the simulator write them; the checkers and the reports read them.
 //!
 //! Nemesis events come in pairs that bracket the step of applying or undoing a fault:
-//! `{"fault": 3, "action": "apply" | "undo", "phase": "invoke" | "complete", "took_effect": true, …}`. `fault` identifies the
-//! fault within the run. On completion, `took_effect` says whether an effect has been observed so far: a pause is confirmed as
-//! soon as it is applied, but a partition only when it is undone and its counters of dropped packets are read. An event without a
-//! phase counts as both phases. An event with an error is ignored. An applied partition lists the links that drop packets as
-//! `"cut": [[sender, receiver], …]`.
+//! `{"fault": 3, "action": "apply" | "undo", "phase": "invoke" | "complete", "took_effect": true,
+//! …}`. `fault` identifies the fault within the run. On completion, `took_effect` says whether an
+//! effect has been observed so far: a pause is confirmed as soon as it is applied, but a partition
+//! only when it is undone and its counters of dropped packets are read. An event without a phase
+//! counts as both phases. An event with an error is ignored. An applied partition lists the links
+//! that drop packets as `"cut": [[sender, receiver], …]`.
 
 use std::collections::BTreeMap;
 
@@ -20,35 +21,43 @@ use serde_json::{Value as Json, json};
 use crate::types::checker::CheckError;
 use crate::types::verdict::Validity;
 
-/// The index of an [`Observation::Digest`] that was taken at the end of a run, after the replicas had had time to converge.
+/// The index of an [`Observation::Digest`] that was taken at the end of a run, after the replicas
+/// had had time to converge.
 pub const AT_REST: u64 = 0;
 
-/// The field of a nemesis event that gives [`AppliedFault::idle_ns`], as two numbers of milliseconds.
+/// The field of a nemesis event that gives [`AppliedFault::idle_ns`], as two numbers of
+/// milliseconds.
 pub const IDLE_MS: &str = "idle_ms";
 
 /// A fact about a node or about the run.
 ///
-/// In a history it is an event of the process `observer` and the kind `info`. The event's `f` is the variant's name, and its value
-/// has the variant's fields, both in kebab case: `"f": "leader", "value": {"node": "n1", "term": 5}`.
+/// In a history it is an event of the process `observer` and the kind `info`. The event's `f` is
+/// the variant's name, and its value has the variant's fields, both in kebab case:
+/// `"f": "leader", "value": {"node": "n1", "term": 5}`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(tag = "f", content = "value", rename_all = "kebab-case", rename_all_fields = "kebab-case")]
 #[allow(missing_docs, reason = "the variants document their fields")]
 pub enum Observation {
-    /// The first event of a real run, with the wall-clock time and the system's version. A simulated run begins with `Leader`.
+    /// The first event of a real run, with the wall-clock time and the system's version. A
+    /// simulated run begins with `Leader`.
     RunStarted { unix_us: i64, version: Option<String> },
-    /// A replication group. Terms and digests are compared only within one. Nodes in no group form one together.
+    /// A replication group. Terms and digests are compared only within one. Nodes in no group form
+    /// one together.
     Group { name: String, nodes: Vec<String> },
     /// The node reports that it is or was the leader of a term.
     Leader { node: String, term: u64 },
     /// In a system without terms, the node has started to report that it is the leader.
     Primary { node: String },
-    /// The node has started or stopped considering itself the leader. `term` is 0 in a system without terms.
+    /// The node has started or stopped considering itself the leader. `term` is 0 in a system
+    /// without terms.
     Role { node: String, leads: bool, term: u64 },
     /// The digest of the node's state after applying this log index.
     Digest { node: String, applied: u64, digest: String },
-    /// The node's process exited. `status` is e.g. `exit code 101` or `signal 6`. `expected` says whether the harness or the nemesis
-    /// caused it. `environment` is the reason, if the environment is to blame. `log` is the tail of `log_file`, a path in the run
-    /// directory. `is_restarted` says that the node's restart policy covers the exit, which a fault can then explain.
+    /// The node's process exited. `status` is e.g. `exit code 101` or `signal 6`. `expected` says
+    /// whether the harness or the nemesis caused it. `environment` is the reason, if the
+    /// environment is to blame. `log` is the tail of `log_file`, a path in the run directory.
+    /// `is_restarted` says that the node's restart policy covers the exit, which a fault can then
+    /// explain.
     Exit {
         node: String,
         status: String,
@@ -62,7 +71,8 @@ pub enum Observation {
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         is_restarted: bool,
     },
-    /// A command of the workload has ended, after `took_ms`. Its output is in `log_file`. It has passed if it has no `problems`.
+    /// A command of the workload has ended, after `took_ms`. Its output is in `log_file`. It has
+    /// passed if it has no `problems`.
     Command {
         name: String,
         phase: CommandPhase,
@@ -70,20 +80,24 @@ pub enum Observation {
         took_ms: u64,
         log_file: String,
     },
-    /// What the outcomes of the commands rest on, and what they leave out, in the words of a verdict.
+    /// What the outcomes of the commands rest on, and what they leave out, in the words of a
+    /// verdict.
     CommandScope { assumptions: Vec<String>, not_checked: Vec<String> },
-    /// What has become of an assertion of an Antithesis SDK in one process. `kind` is e.g. `always`.
+    /// What has become of an assertion of an Antithesis SDK in one process. `kind` is e.g.
+    /// `always`.
     Assertion { name: String, kind: String, outcome: AssertionOutcome },
     /// How far the node's clock is ahead of its machine's. Negative if it is behind.
     Clock { node: String, offset_us: i64 },
-    /// The clock faults of this run change only wall clocks, so the nodes can still measure durations.
+    /// The clock faults of this run change only wall clocks, so the nodes can still measure
+    /// durations.
     MonotonicClocksSpared,
     /// Programs have used these features of Linux, which the simulator lacks.
     NotSimulated(Vec<String>),
     /// How often the node reached a state that the description or an assertion names; may be 0.
     State { node: String, name: String, count: u64 },
-    /// The node's log reports a violation of one of its own invariants, in the line with the number `line`. `age_ms` says how long ago that
-    /// was written, if it could be judged only at the end of the run.
+    /// The node's log reports a violation of one of its own invariants, in the line with the number
+    /// `line`. `age_ms` says how long ago that was written, if it could be judged only at the end
+    /// of the run.
     Invariant {
         node: String,
         what: String,
@@ -97,7 +111,8 @@ pub enum Observation {
     },
     /// What the run is meant to test. It precedes the first operation.
     Planned(Planned),
-    /// A fault was skipped: its trigger did not occur, the nemesis was busy, or the outage budget was spent.
+    /// A fault was skipped: its trigger did not occur, the nemesis was busy, or the outage budget
+    /// was spent.
     FaultNotInjected { fault: u64, kind: String, waited_for: String },
     /// The number of writes that were retried after an attempt with an unknown outcome.
     RetriedWrites(u64),
@@ -107,7 +122,8 @@ pub enum Observation {
     InboundCut(String),
     /// The result of a liveness check after recovery.
     Liveness { passed: bool, what: String },
-    /// The end of the wait for recovery, which took `after_ms`. If the system has not recovered, `what` says what is missing.
+    /// The end of the wait for recovery, which took `after_ms`. If the system has not recovered,
+    /// `what` says what is missing.
     Recovery {
         recovered: bool,
         #[serde(default)]
@@ -115,23 +131,27 @@ pub enum Observation {
         #[serde(rename = "after_ms", skip_serializing_if = "Option::is_none")]
         after_ms: Option<u64>,
     },
-    /// The start of the final reads. `is_custom` says that the user's workload chooses them; otherwise they read every key.
+    /// The start of the final reads. `is_custom` says that the user's workload chooses them;
+    /// otherwise they read every key.
     FinalReads {
         #[serde(default)]
         is_custom: bool,
     },
     /// The final operations of the user's workload were abandoned, for this reason.
     FinalPhaseAbandoned(String),
-    /// The result of a check that is possible only during the run, e.g. by an oracle of the simulator.
-    /// [`RecordedCheck`](crate::invariants::RecordedCheck) puts it into the verdict.
-    // Unknown events are ignored, so without the alias an older invalid history could be called valid.
+    /// The result of a check that is possible only during the run, e.g. by an oracle of the
+    /// simulator. [`RecordedCheck`](crate::invariants::RecordedCheck) puts it into the verdict.
+    // Unknown events are ignored, so without the alias an older invalid history could be called
+    // valid.
     #[serde(alias = "finding")]
     CheckResult { check: String, validity: Validity, reason: String },
     /// A signal or `--fail-fast` stopped the run before its time limit.
     StoppedEarly { what: String },
-    /// A node's machine has been out of reach or out of order for `age_ms`, which no fault had asked for. If that `is_final`, it ends the run.
+    /// A node's machine has been out of reach or out of order for `age_ms`, which no fault had
+    /// asked for. If that `is_final`, it ends the run.
     HostLost { node: String, what: String, age_ms: u64, is_final: bool },
-    /// The nodes were running already, so the run has no `Exit` of theirs. If it `watches_processes`, it ends with a `CheckResult` about them.
+    /// The nodes were running already, so the run has no `Exit` of theirs. If it
+    /// `watches_processes`, it ends with a `CheckResult` about them.
     Attached { watches_processes: bool },
     /// The last event of every run. Without it, the history is truncated.
     RunEnded,
@@ -150,7 +170,8 @@ pub enum CommandPhase {
     Repeated,
     /// During the faults, which it must withstand.
     Main,
-    /// During the faults, under which its tests may fail, because another command judges the outcome.
+    /// During the faults, under which its tests may fail, because another command judges the
+    /// outcome.
     Driving,
     /// While the system was still catching up, so it was run again.
     Retried,
@@ -203,7 +224,8 @@ pub enum CommandFailure {
 }
 
 impl CommandFailure {
-    /// Returns whether it may only mean that a request has an unknown outcome. A history records that itself.
+    /// Returns whether it may only mean that a request has an unknown outcome. A history records
+    /// that itself.
     #[must_use]
     pub fn may_be_transient(&self) -> bool {
         match self {
@@ -239,12 +261,14 @@ pub struct Planned {
     pub client_nodes: Vec<String>,
     /// The requested faults.
     pub faults: Vec<RequestedFaults>,
-    /// The ids of the faults that stop a node at a time that the seed has chosen. A listed fault may be aimed at the start-up instead.
+    /// The ids of the faults that stop a node at a time that the seed has chosen. A listed fault
+    /// may be aimed at the start-up instead.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub random_crashes: Vec<u64>,
 }
 
-/// A fault of a list, or a kind of fault such as `kill:leader`. It is covered if one of its faults takes effect.
+/// A fault of a list, or a kind of fault such as `kill:leader`. It is covered if one of its faults
+/// takes effect.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub struct RequestedFaults {
@@ -266,7 +290,8 @@ impl Observation {
         Observation::CheckResult { check: check.to_owned(), validity, reason: reason.to_owned() }
     }
 
-    /// Creates a [`Recovery`](Observation::Recovery). `failure` says why the system did not recover, if it did not.
+    /// Creates a [`Recovery`](Observation::Recovery). `failure` says why the system did not
+    /// recover, if it did not.
     #[must_use]
     pub fn recovery(after_ms: u64, failure: Option<String>) -> Observation {
         match failure {
@@ -296,9 +321,13 @@ impl Observation {
         if let Ok(Observation::Other) = serde_json::from_value(json!({ "f": &*event.f })) {
             return Ok(Observation::Other);
         }
-        serde_json::from_value(json!({ "f": &*event.f, "value": to_json(&event.value) })).map_err(|error| {
-            CheckError::Convention { event: event.index, f: event.f.to_string(), problem: error.to_string() }
-        })
+        serde_json::from_value(json!({ "f": &*event.f, "value": to_json(&event.value) })).map_err(
+            |error| CheckError::Convention {
+                event: event.index,
+                f: event.f.to_string(),
+                problem: error.to_string(),
+            },
+        )
     }
 }
 
@@ -329,7 +358,8 @@ fn to_json(value: &Value) -> Json {
     }
 }
 
-/// Returns the observations of a history, with their events. A malformed one becomes [`Observation::Other`]. O(n).
+/// Returns the observations of a history, with their events. A malformed one becomes
+/// [`Observation::Other`]. O(n).
 pub fn observations(history: &History) -> impl Iterator<Item = (&Event, Observation)> {
     history
         .named(Process::OBSERVER)
@@ -361,7 +391,8 @@ pub(crate) fn recovery(history: &History) -> Option<(&Event, Option<u64>)> {
     })
 }
 
-/// Returns from when some machine was missing, and why. The system is not to blame for being down from then on.
+/// Returns from when some machine was missing, and why. The system is not to blame for being down
+/// from then on.
 pub(crate) fn first_host_lost(history: &History, only_final: bool) -> Option<(u64, String)> {
     let losses = observations(history).filter_map(|(event, seen)| {
         let Observation::HostLost { what, age_ms, is_final, .. } = seen else { return None };
@@ -401,13 +432,16 @@ impl AppliedFault {
     pub(crate) fn active_ns(&self, end_ns: u64) -> Vec<(u64, u64)> {
         let end_ns = end_ns.max(self.began_ns);
         match self.idle_ns {
-            Some((from_ns, until_ns)) => vec![(self.began_ns, from_ns), (until_ns.min(end_ns), end_ns)],
+            Some((from_ns, until_ns)) => {
+                vec![(self.began_ns, from_ns), (until_ns.min(end_ns), end_ns)]
+            }
             None => vec![(self.began_ns, end_ns)],
         }
     }
 }
 
-/// Returns the applied faults in order of application. Ignores other nemesis events, unknown phases and failed steps.
+/// Returns the applied faults in order of application. Ignores other nemesis events, unknown phases
+/// and failed steps.
 #[must_use]
 pub fn applied_faults(history: &History) -> Vec<AppliedFault> {
     let mut faults: Vec<AppliedFault> = Vec::new();
@@ -430,7 +464,8 @@ pub fn applied_faults(history: &History) -> Vec<AppliedFault> {
         };
         if !is_undoing {
             open.entry(name).or_insert_with(|| {
-                let nodes = event.value.get("nodes").and_then(Value::as_sequence).unwrap_or_default();
+                let nodes =
+                    event.value.get("nodes").and_then(Value::as_sequence).unwrap_or_default();
                 faults.push(AppliedFault {
                     id: name.as_int().and_then(|id| id.try_into().ok()),
                     kind: event.f.to_string(),
@@ -504,7 +539,12 @@ mod tests {
     #[test]
     fn an_unknown_event_is_ignored_and_a_malformed_one_is_an_error() {
         let of = |f: &str| {
-            Observation::of(&event(Draft::new(Process::observer(), EventKind::Info, f, Value::Int(1))))
+            Observation::of(&event(Draft::new(
+                Process::observer(),
+                EventKind::Info,
+                f,
+                Value::Int(1),
+            )))
         };
         assert_eq!(of("weather"), Ok(Observation::Other));
         assert!(matches!(of("leader"), Err(CheckError::Convention { .. })));

@@ -4,24 +4,29 @@ use labrys_history::{Notation, ReadOptions, Value, argument, read_value};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// The specification of a check. A run stores it as `check.json`, and a verdict contains the specification that produced it.
+/// The specification of a check. A run stores it as `check.json`, and a verdict contains the
+/// specification that produced it.
 ///
-/// The fields are the options of `labrys check`. A field that is `None` is left open: an open model is detected from the history,
-/// and the verdict must hold under every plausible value of any other open field (see [`crate::check()`]).
+/// The fields are the options of `labrys check`. A field that is `None` is left open: an open model
+/// is detected from the history, and the verdict must hold under every plausible value of any other
+/// open field (see [`crate::check()`]).
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct CheckSpec {
-    /// The name of a model, of a transactional data model, or of a workload checker; or the path of a program, which only
-    /// [`check_with`](crate::check_with) accepts. `None` for a run without clients.
+    /// The name of a model, of a transactional data model, or of a workload checker; or the path of
+    /// a program, which only [`check_with`](crate::check_with) accepts. `None` for a run without
+    /// clients.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub model: Option<String>,
     /// The state before the first operation: a value in EDN, or [`CheckSpec::UNKNOWN`].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub initial: Option<String>,
-    /// An isolation level or a session guarantee. The default is linearizability, or strict serializability for transactions.
+    /// An isolation level or a session guarantee. The default is linearizability, or strict
+    /// serializability for transactions.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub consistency: Option<String>,
-    /// For `rw-register`: a per-key guarantee that is assumed in order to infer each key's version order.
+    /// For `rw-register`: a per-key guarantee that is assumed in order to infer each key's version
+    /// order.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub assume: Option<String>,
     /// The meaning of a read that returned nil.
@@ -30,7 +35,8 @@ pub struct CheckSpec {
     /// How keys and values are compared.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub compare: Option<Compare>,
-    /// Whether the test ran to its end, so that its last reads are final even without the field `final`.
+    /// Whether the test ran to its end, so that its last reads are final even without the field
+    /// `final`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub finished: Option<bool>,
     /// How the file is read.
@@ -45,11 +51,12 @@ pub struct CheckSpec {
     /// The settings of the run that recorded the history.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub run: Option<RunSpec>,
-    /// The time limit for reading and checking the history. The caller enforces it through its [`Budget`](crate::Budget), which
-    /// has the clock.
+    /// The time limit for reading and checking the history. The caller enforces it through its
+    /// [`Budget`](crate::Budget), which has the clock.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub time_limit_ms: Option<u64>,
-    /// The memory limit for reading and checking the history. The caller enforces it through its budget too.
+    /// The memory limit for reading and checking the history. The caller enforces it through its
+    /// budget too.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub memory_limit_mib: Option<u64>,
 }
@@ -70,7 +77,8 @@ pub enum NilRead {
 pub enum Compare {
     /// A string never equals a number, a keyword or nil.
     Exact,
-    /// `"82"` equals `82`, `"x"` equals `:x`, `""` equals nil, and a decimal of at most 17 digits equals the nearest float.
+    /// `"82"` equals `82`, `"x"` equals `:x`, `""` equals nil, and a decimal of at most 17 digits
+    /// equals the nearest float.
     Loose,
 }
 
@@ -105,20 +113,27 @@ fn is_default<T: Default + PartialEq>(value: &T) -> bool {
 }
 
 impl CheckSpec {
-    /// The value of [`CheckSpec::initial`] that accepts any initial state that explains the history.
+    /// The value of [`CheckSpec::initial`] that accepts any initial state that explains the
+    /// history.
     pub const UNKNOWN: &str = "unknown";
 
     /// Returns the specification for `model`, starting from an empty state.
     #[must_use]
     pub fn of_model(model: &str) -> CheckSpec {
-        CheckSpec { model: Some(model.to_owned()), initial: Some("nil".to_owned()), ..CheckSpec::default() }
+        CheckSpec {
+            model: Some(model.to_owned()),
+            initial: Some("nil".to_owned()),
+            ..CheckSpec::default()
+        }
     }
 
     /// Returns the options of `labrys check` that can change a decided verdict, quoted for a shell.
     #[must_use]
     pub fn arguments(&self) -> Vec<String> {
-        let nil_read = self.nil_read.map(|meaning| if meaning == NilRead::Any { "any" } else { "absent" });
-        let compare = self.compare.map(|compare| if compare == Compare::Loose { "loose" } else { "exact" });
+        let nil_read =
+            self.nil_read.map(|meaning| if meaning == NilRead::Any { "any" } else { "absent" });
+        let compare =
+            self.compare.map(|compare| if compare == Compare::Loose { "loose" } else { "exact" });
         let limits = self.availability;
         let duration = |limit_ms: Option<u64>| limit_ms.map(|limit_ms| format!("{limit_ms}ms"));
         let percent = |limit: Option<u8>| limit.map(|limit| limit.to_string());
@@ -134,7 +149,8 @@ impl CheckSpec {
             ("max-recovery", duration(limits.max_recovery_ms)),
             ("min-success-percent", percent(limits.min_success_percent)),
         ];
-        let options = options.into_iter().filter_map(|(option, value)| Some(argument(option, &value?)));
+        let options =
+            options.into_iter().filter_map(|(option, value)| Some(argument(option, &value?)));
         options
             .chain(self.allow_vacuous.then(|| "--allow-vacuous".to_owned()))
             .chain(self.finished.map(|finished| format!("--finished={finished}")))
@@ -143,7 +159,8 @@ impl CheckSpec {
     }
 }
 
-/// Rewrites the EDN text of an initial value as JSON, if that is the current notation. `--initial` accepts both.
+/// Rewrites the EDN text of an initial value as JSON, if that is the current notation. `--initial`
+/// accepts both.
 fn in_current_notation(initial: &str) -> String {
     match (Notation::current(), read_value(initial)) {
         (Notation::Json, Ok(value @ (Value::Nil | Value::Map(_) | Value::Vector(_)))) => {

@@ -1,8 +1,8 @@
 //! Three-valued verdicts with structured evidence: the types of `verdict.json`.
 //!
-//! Events are identified by their index in the history, and operations by the index of their invocation. Fields may be
-//! added within a schema version; a change of meaning increments [`Verdict::SCHEMA`]. `docs/verdict.schema.json` is
-//! derived from these types and their comments.
+//! Events are identified by their index in the history, and operations by the index of their
+//! invocation. Fields may be added within a schema version; a change of meaning increments
+//! [`Verdict::SCHEMA`]. `docs/verdict.schema.json` is derived from these types and their comments.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -17,7 +17,9 @@ use crate::types::spec::CheckSpec;
 /// The result of a check. `unknown` is not a pass.
 ///
 /// Values are ordered by severity, and several checks combine to their maximum.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema)]
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema,
+)]
 #[serde(rename_all = "lowercase")]
 pub enum Validity {
     /// The check was complete and found no violation.
@@ -40,7 +42,8 @@ pub struct Verdict {
     pub validity: Validity,
     /// One verdict per checker, in the order in which they ran.
     pub checks: Vec<CheckVerdict>,
-    /// The specification that this verdict answers, including the model that was detected and the reading that was used.
+    /// The specification that this verdict answers, including the model that was detected and the
+    /// reading that was used.
     #[serde(default)]
     pub spec: CheckSpec,
     /// What the verdict assumes, one sentence each.
@@ -52,7 +55,8 @@ pub struct Verdict {
     /// What was not checked, one sentence each. A run has these among the gaps of its `coverage`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub not_checked: Vec<String>,
-    /// The plausible readings of the history, if they disagree. The verdict is then at best unknown.
+    /// The plausible readings of the history, if they disagree. The verdict is then at best
+    /// unknown.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub readings: Vec<Reading>,
 }
@@ -72,7 +76,8 @@ pub struct Reading {
 }
 
 impl Reading {
-    /// The name of the check that is added to a verdict if the plausible readings of a history give different results.
+    /// The name of the check that is added to a verdict if the plausible readings of a history give
+    /// different results.
     pub const CHECKER: &str = "unambiguous";
 }
 
@@ -97,11 +102,12 @@ impl Verdict {
         }
     }
 
-    /// Fills in, for each of the `readings`, the command that checks that reading alone. `files` is the history's path, quoted for
-    /// a shell.
+    /// Fills in, for each of the `readings`, the command that checks that reading alone. `files` is
+    /// the history's path, quoted for a shell.
     pub fn set_files(&mut self, files: &str) {
         for reading in &mut self.readings {
-            reading.command = format!("labrys check {files} {}", reading.spec.arguments().join(" "));
+            reading.command =
+                format!("labrys check {files} {}", reading.spec.arguments().join(" "));
         }
     }
 }
@@ -116,7 +122,8 @@ pub struct CheckVerdict {
     /// Why the result is invalid or unknown, in one sentence. Usually empty if it is valid.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub reason: String,
-    /// The verdicts on independent partitions, usually keys, sorted by key. Empty if the checker does not partition.
+    /// The verdicts on independent partitions, usually keys, sorted by key. Empty if the checker
+    /// does not partition.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub partitions: Vec<PartitionVerdict>,
     /// Evidence that belongs to no partition.
@@ -163,7 +170,8 @@ impl CheckVerdict {
         self.evidence.iter().chain(self.partitions.iter().flat_map(|partition| &partition.evidence))
     }
 
-    /// Returns the evidence that counts against the history: all of it, except the anomalies that the requested level allows.
+    /// Returns the evidence that counts against the history: all of it, except the anomalies that
+    /// the requested level allows.
     pub fn violations(&self) -> impl Iterator<Item = &Evidence> {
         self.all_evidence().filter(|evidence| !evidence.is_allowed())
     }
@@ -178,7 +186,8 @@ pub struct LevelsVerdict {
     pub violated: Vec<String>,
     /// The strongest levels that are known to hold. Only session guarantees are listed.
     pub satisfied: Vec<String>,
-    /// The number of written values whose place in the version order is unknown, so that anomalies may be missing.
+    /// The number of written values whose place in the version order is unknown, so that anomalies
+    /// may be missing.
     pub unordered_values: u64,
 }
 
@@ -199,8 +208,8 @@ pub struct PartitionVerdict {
     /// The evidence of a violation.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub evidence: Vec<Evidence>,
-    /// A linearization, if one was requested: all completed operations and those crashed ones that took effect, by
-    /// invocation index. It has been replayed through the model.
+    /// A linearization, if one was requested: all completed operations and those crashed ones that
+    /// took effect, by invocation index. It has been replayed through the model.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub linearization: Option<Vec<u64>>,
     /// Named statistics.
@@ -209,7 +218,9 @@ pub struct PartitionVerdict {
 }
 
 /// Collects named statistics.
-pub(crate) fn statistics(named: Vec<(&str, serde_json::Value)>) -> BTreeMap<String, serde_json::Value> {
+pub(crate) fn statistics(
+    named: Vec<(&str, serde_json::Value)>,
+) -> BTreeMap<String, serde_json::Value> {
     named.into_iter().map(|(name, value)| (name.to_owned(), value)).collect()
 }
 
@@ -237,7 +248,12 @@ impl Evidence {
     }
 
     /// Like [`Evidence::broken`], with the `name` that tells the violation from others of its kind.
-    pub(crate) fn named(anomaly: Anomaly, name: Option<String>, what: String, events: Vec<u64>) -> Evidence {
+    pub(crate) fn named(
+        anomaly: Anomaly,
+        name: Option<String>,
+        what: String,
+        events: Vec<u64>,
+    ) -> Evidence {
         Evidence::Broken(Broken {
             anomaly,
             name,
@@ -285,8 +301,8 @@ impl Evidence {
         }
     }
 
-    /// Returns the description and the indexes of the events involved; `None` for [`NonLinearizable`], which has no
-    /// one-sentence form.
+    /// Returns the description and the indexes of the events involved; `None` for
+    /// [`NonLinearizable`], which has no one-sentence form.
     #[must_use]
     pub fn statement(&self) -> Option<(&str, Vec<u64>)> {
         match self {
@@ -307,7 +323,8 @@ impl Evidence {
 pub struct Broken {
     /// The kind of the violation.
     pub anomaly: Anomaly,
-    /// The name of this kind of violation: the one that a user's checker gave it, or the slug of a node's message.
+    /// The name of this kind of violation: the one that a user's checker gave it, or the slug of a
+    /// node's message.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub name: Option<String>,
     /// Whether a user's checker gave the name.
@@ -321,10 +338,12 @@ pub struct Broken {
     /// The indexes of the events involved; may be empty.
     #[serde(default)]
     pub events: Vec<u64>,
-    /// The operations that `what` names although they are not part of the violation, e.g. the last correct read.
+    /// The operations that `what` names although they are not part of the violation, e.g. the last
+    /// correct read.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub context: Vec<u64>,
-    /// The texts by which a user's checker says that logs, files and messages refer to the data of the violation.
+    /// The texts by which a user's checker says that logs, files and messages refer to the data of
+    /// the violation.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub follow: Vec<String>,
 }
@@ -354,18 +373,20 @@ pub struct IsolationAnomaly {
     pub is_allowed: bool,
     /// A description that calls the transactions T1, T2 and so on.
     pub what: String,
-    /// The transactions, at most 1,000. In a cycle, each precedes the next, and the last precedes the first.
+    /// The transactions, at most 1,000. In a cycle, each precedes the next, and the last precedes
+    /// the first.
     pub transactions: Vec<InvolvedTransaction>,
     /// For a cycle, the dependency from each transaction to the next.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub dependencies: Vec<TransactionDependency>,
-    /// Whether this is a shortest cycle of its kind in its strongly connected component. False if the search hit its
-    /// limit.
+    /// Whether this is a shortest cycle of its kind in its strongly connected component. False if
+    /// the search hit its limit.
     pub is_shortest: bool,
 }
 
 impl IsolationAnomaly {
-    /// Returns a sentence for each dependency: `T1 did not see T2's append of 8 to key 255, so T1 comes before T2`.
+    /// Returns a sentence for each dependency: `T1 did not see T2's append of 8 to key 255, so T1
+    /// comes before T2`.
     pub fn sentences(&self) -> impl Iterator<Item = String> {
         (1..).zip(&self.dependencies).map(|(earlier, dependency)| {
             let later = earlier % self.transactions.len().max(1) + 1;
@@ -382,7 +403,8 @@ pub struct InvolvedTransaction {
     /// Index of the completion, if there is one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub completion: Option<u64>,
-    /// Its micro-operations as text, e.g. `append x 1` and `read y → [2 3]`. Of a long transaction, only the first ones.
+    /// Its micro-operations as text, e.g. `append x 1` and `read y → [2 3]`. Of a long transaction,
+    /// only the first ones.
     pub steps: Vec<String>,
 }
 
@@ -402,10 +424,12 @@ pub struct TransactionDependency {
     /// The key that both accessed; null for process and real-time order.
     #[serde(default, skip_serializing_if = "serde_json::Value::is_null")]
     pub key: serde_json::Value,
-    /// The written value that the later transaction read (`wr`), or that it wrote (`ww`, `rw`); null for process and real-time order.
+    /// The written value that the later transaction read (`wr`), or that it wrote (`ww`, `rw`);
+    /// null for process and real-time order.
     #[serde(default, skip_serializing_if = "serde_json::Value::is_null")]
     pub value: serde_json::Value,
-    /// The position of the micro-operation that causes the dependency in the `steps` of the earlier transaction, if it is listed.
+    /// The position of the micro-operation that causes the dependency in the `steps` of the earlier
+    /// transaction, if it is listed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub from_step: Option<usize>,
     /// The same for the later transaction.
@@ -473,22 +497,25 @@ impl DependencyKind {
 pub struct NonLinearizable {
     /// The kind of the violation.
     pub anomaly: Anomaly,
-    /// Index of the completion that ends the shortest non-linearizable prefix. Operations that are still pending at
-    /// that point keep their later results.
+    /// Index of the completion that ends the shortest non-linearizable prefix. Operations that are
+    /// still pending at that point keep their later results.
     pub prefix_end: u64,
     /// Invocation index of the operation that completes at `prefix_end`.
     pub operation: u64,
     /// A short description, e.g. `#1258 read 4 instead of 1`.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub headline: String,
-    /// The violation in a few sentences, e.g. `Stale read on key 3: #1258 read 4 after write 1 (#1229) had completed. …`.
+    /// The violation in a few sentences, e.g. `Stale read on key 3: #1258 read 4 after write 1
+    /// (#1229) had completed. …`.
     pub what: String,
-    /// The operations that `headline` and `what` name. All of them are in `minimal`, if there is one.
+    /// The operations that `headline` and `what` name. All of them are in `minimal`, if there is
+    /// one.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub named: Vec<u64>,
-    /// A longest legal order that includes every operation completed before `prefix_end`; only its last steps if it is
-    /// long. Crashed operations appear only where needed, and do not count towards the length. After a truncated search
-    /// or a polynomial algorithm, it is the longest order found, extended greedily.
+    /// A longest legal order that includes every operation completed before `prefix_end`; only its
+    /// last steps if it is long. Crashed operations appear only where needed, and do not count
+    /// towards the length. After a truncated search or a polynomial algorithm, it is the longest
+    /// order found, extended greedily.
     pub longest_linearization: Vec<LinearizedOperation>,
     /// The number of steps omitted from the start of `longest_linearization`.
     #[serde(default, skip_serializing_if = "is_zero")]
@@ -497,10 +524,12 @@ pub struct NonLinearizable {
     pub state: String,
     /// The operations that could come next, each with the reason why it fails.
     pub candidates: Vec<Candidate>,
-    /// A sample of the configurations just before `prefix_end`. None of them survives that completion.
+    /// A sample of the configurations just before `prefix_end`. None of them survives that
+    /// completion.
     #[serde(default, skip_serializing_if = "Surviving::is_empty")]
     pub surviving: Surviving,
-    /// A small non-linearizable subhistory whose violation implies one of the whole history, if one was found.
+    /// A small non-linearizable subhistory whose violation implies one of the whole history, if one
+    /// was found.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub minimal: Option<MinimalHistory>,
     /// The parts of this explanation that are missing or incomplete. The verdict itself is certain.
@@ -534,14 +563,15 @@ pub enum ExplanationPart {
 /// The configurations just before the completion that none of them survives.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Surviving {
-    /// A sample: first the configuration of the longest linearization, then those with the most linearized operations.
+    /// A sample: first the configuration of the longest linearization, then those with the most
+    /// linearized operations.
     pub configurations: Vec<Configuration>,
     /// The number of further configurations that were found.
     #[serde(default)]
     pub omitted: u64,
-    /// Whether the search was exhaustive, apart from configurations that are reachable from or dominated by those
-    /// found. If false, the search was bounded, or started from the longest linearization shortly before the end of the
-    /// prefix.
+    /// Whether the search was exhaustive, apart from configurations that are reachable from or
+    /// dominated by those found. If false, the search was bounded, or started from the longest
+    /// linearization shortly before the end of the prefix.
     #[serde(default)]
     pub is_all: bool,
 }
@@ -571,16 +601,18 @@ pub struct Configuration {
     pub candidates: Vec<Candidate>,
 }
 
-/// A minimal counterexample: a few operations that are not linearizable, for the same reason as the whole partition.
+/// A minimal counterexample: a few operations that are not linearizable, for the same reason as the
+/// whole partition.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct MinimalHistory {
-    /// The state that the counterexample starts from, if it was inferred, or if earlier operations that are left out led to it.
+    /// The state that the counterexample starts from, if it was inferred, or if earlier operations
+    /// that are left out led to it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub start: Option<String>,
     /// The operations, in order of invocation.
     pub operations: Vec<MinimalOperation>,
-    /// A legal order of these operations, except the one that cannot be linearized, with the states that they alone lead to. Empty if
-    /// none is known.
+    /// A legal order of these operations, except the one that cannot be linearized, with the states
+    /// that they alone lead to. Empty if none is known.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub linearization: Vec<LinearizedOperation>,
     /// Whether the removal of every operation was tried. False if the budget ran out.
@@ -594,10 +626,11 @@ pub struct MinimalOperation {
     pub operation: u64,
     /// The operation as text.
     pub description: String,
-    /// The time of its invocation: a timestamp or a position, depending on how the history is ordered.
+    /// The time of its invocation: a timestamp or a position, depending on how the history is
+    /// ordered.
     pub invoked_at: u64,
-    /// Index of the completion. Absent if the operation crashed or completed after `prefix_end`; the counterexample
-    /// holds even though such operations are optional.
+    /// Index of the completion. Absent if the operation crashed or completed after `prefix_end`;
+    /// the counterexample holds even though such operations are optional.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub completion: Option<u64>,
     /// The time of its completion.

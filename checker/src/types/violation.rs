@@ -1,4 +1,5 @@
-//! [`ViolationId`]: what makes the violations of two runs the same. Gates, shrinking and the index of runs all compare violations by it.
+//! [`ViolationId`]: what makes the violations of two runs the same. Gates, shrinking and the index
+//! of runs all compare violations by it.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -8,7 +9,8 @@ use serde::{Deserialize, Serialize};
 use super::verdict::{Anomaly, CheckVerdict, Evidence, Validity, Verdict};
 pub use crate::support::slug::slug;
 
-/// The identity of a violation. It has no keys, values, nodes or times, so it stays the same when the violation recurs with another seed.
+/// The identity of a violation. It has no keys, values, nodes or times, so it stays the same when
+/// the violation recurs with another seed.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct ViolationId {
     /// The checker that objects, e.g. `linearizable`.
@@ -38,20 +40,23 @@ impl ViolationId {
         }
     }
 
-    /// Returns whether a user who writes `text` can mean this violation: by its checker, by that and its anomaly, or in full.
+    /// Returns whether a user who writes `text` can mean this violation: by its checker, by that
+    /// and its anomaly, or in full.
     #[must_use]
     pub fn is_called(&self, text: &str) -> bool {
         let without_name = ViolationId { name: None, ..self.clone() };
         text == self.checker || text == without_name.to_string() || text == self.to_string()
     }
 
-    /// Returns whether only the exit code of a command is known. The same identity may then stand for quite different errors.
+    /// Returns whether only the exit code of a command is known. The same identity may then stand
+    /// for quite different errors.
     #[must_use]
     pub fn is_bare_exit_code(&self) -> bool {
         matches!(self.anomaly, Some(Anomaly::FailedCommand | Anomaly::FailsWithoutFaults))
     }
 
-    /// Returns the checker of consistency that objects, if one does. One bug can show to it in many ways.
+    /// Returns the checker of consistency that objects, if one does. One bug can show to it in many
+    /// ways.
     #[must_use]
     pub fn consistency_checker(&self) -> Option<&str> {
         let others = [
@@ -65,12 +70,14 @@ impl ViolationId {
         if self.is_bare_exit_code() || others.contains(&self.anomaly?) {
             return None;
         }
-        // A violation in a history that a command has recorded is named after the checker of that history.
+        // A violation in a history that a command has recorded is named after the checker of that
+        // history.
         Some(self.name.as_deref().unwrap_or(&self.checker))
     }
 
-    /// Returns whether two violations can be taken for symptoms of one cause. Which anomaly the clients see depends on what they happen to
-    /// do next, so that may differ. But a crash or a broken invariant must be the same one.
+    /// Returns whether two violations can be taken for symptoms of one cause. Which anomaly the
+    /// clients see depends on what they happen to do next, so that may differ. But a crash or a
+    /// broken invariant must be the same one.
     #[must_use]
     pub fn is_alike(&self, other: &ViolationId) -> bool {
         self.checker == other.checker && self.name == other.name
@@ -99,7 +106,8 @@ pub struct Violation {
 }
 
 impl Violation {
-    /// Returns the distinct violations of a verdict, in the order of its checks. Empty unless it is invalid.
+    /// Returns the distinct violations of a verdict, in the order of its checks. Empty unless it is
+    /// invalid.
     #[must_use]
     pub fn all(verdict: &Verdict) -> Vec<Violation> {
         let mut violations = Vec::new();
@@ -126,7 +134,8 @@ impl From<&CheckVerdict> for Violation {
     }
 }
 
-/// Formats it as `CHECKER/ANOMALY: MESSAGE`. The name is left out, because the message says the same.
+/// Formats it as `CHECKER/ANOMALY: MESSAGE`. The name is left out, because the message says the
+/// same.
 impl fmt::Display for Violation {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         if !self.message.starts_with(&self.id.checker) {

@@ -1,4 +1,5 @@
-//! Compares the verdicts and evidence of the searches with a brute-force oracle, on many small histories.
+//! Compares the verdicts and evidence of the searches with a brute-force oracle, on many small
+//! histories.
 
 use labrys_checker::CheckConfig;
 use labrys_checker::CheckSpec;
@@ -65,7 +66,9 @@ fn assert_correct(ops: &[Op], algorithms: &[Algorithm], context: &str) -> Validi
         for (partition, evidence) in proofs(&verdict) {
             assert_proves(ops, partition, evidence, &context);
             for further in &partition.evidence[1..] {
-                let Evidence::NonLinearizable(further) = further else { panic!("{context}: {further:?}") };
+                let Evidence::NonLinearizable(further) = further else {
+                    panic!("{context}: {further:?}")
+                };
                 assert!(further.prefix_end >= evidence.prefix_end, "{context}: {ops:#?}");
                 assert_stands_alone(ops, further, &context);
             }
@@ -74,35 +77,48 @@ fn assert_correct(ops: &[Op], algorithms: &[Algorithm], context: &str) -> Validi
     expected
 }
 
-/// Asserts that the counterexample of a further anomaly is not linearizable, even if all other operations may have happened or not.
+/// Asserts that the counterexample of a further anomaly is not linearizable, even if all other
+/// operations may have happened or not.
 fn assert_stands_alone(ops: &[Op], evidence: &NonLinearizable, context: &str) {
     let (_, indices) = history_of(ops);
     let shown = &evidence.minimal.as_ref().expect("a counterexample").operations;
     let is_shown = |position: usize| shown.iter().any(|op| op.operation == indices[position].0);
-    let culprit = (0..ops.len()).find(|&position| indices[position].0 == evidence.operation).unwrap();
+    let culprit =
+        (0..ops.len()).find(|&position| indices[position].0 == evidence.operation).unwrap();
     let of_key = (0..ops.len()).filter(|&position| ops[position].key == ops[culprit].key);
     let timed = |position: usize| {
         let op = Timed::of(&ops[position]);
         Timed { optional: op.optional || !is_shown(position), ..op }
     };
-    assert!(!brute_force::is_linearizable(&of_key.map(timed).collect::<Vec<_>>(), 0), "{context}: {ops:#?}");
+    assert!(
+        !brute_force::is_linearizable(&of_key.map(timed).collect::<Vec<_>>(), 0),
+        "{context}: {ops:#?}"
+    );
 }
 
-/// An event's sort key: (time, whether it is a completion, index). At equal times invocations come first, so an operation that
-/// starts just as another ends is concurrent with it.
+/// An event's sort key: (time, whether it is a completion, index). At equal times invocations come
+/// first, so an operation that starts just as another ends is concurrent with it.
 type Moment = (u64, bool, u64);
 
-/// Asserts three things about the evidence. Its prefix is the shortest non-linearizable one. Its order is a legal order of the
-/// operations before that prefix's last completion, and a longest one if a search found it. And it gives the correct reason why
-/// each remaining operation does not help.
-fn assert_proves(ops: &[Op], partition: &PartitionVerdict, evidence: &NonLinearizable, context: &str) {
+/// Asserts three things about the evidence. Its prefix is the shortest non-linearizable one. Its
+/// order is a legal order of the operations before that prefix's last completion, and a longest one
+/// if a search found it. And it gives the correct reason why each remaining operation does not
+/// help.
+fn assert_proves(
+    ops: &[Op],
+    partition: &PartitionVerdict,
+    evidence: &NonLinearizable,
+    context: &str,
+) {
     let key = partition.key.as_i64().unwrap();
     let is_searched = partition.algorithm != "register";
     let (_, indices) = history_of(ops);
     let of_key: Vec<usize> = (0..ops.len()).filter(|&position| ops[position].key == key).collect();
     let invoked = |p: usize| -> Moment { (ops[p].invoked, false, indices[p].0) };
-    let completed = |p: usize| ops[p].completed.map(|time| -> Moment { (time, true, indices[p].1.unwrap()) });
-    let last = *of_key.iter().find(|&&p| indices[p].1 == Some(evidence.prefix_end)).expect("a completion");
+    let completed =
+        |p: usize| ops[p].completed.map(|time| -> Moment { (time, true, indices[p].1.unwrap()) });
+    let last =
+        *of_key.iter().find(|&&p| indices[p].1 == Some(evidence.prefix_end)).expect("a completion");
     assert_eq!(evidence.operation, indices[last].0, "{context}");
     let end = completed(last).unwrap();
 
@@ -117,7 +133,10 @@ fn assert_proves(ops: &[Op], partition: &PartitionVerdict, evidence: &NonLineari
     };
     let with_end = prefix(&|moment| moment <= end);
     let before_end = prefix(&|moment| moment < end);
-    assert!(!brute_force::is_linearizable(&with_end, 0), "{context}: the prefix is linearizable: {ops:#?}");
+    assert!(
+        !brute_force::is_linearizable(&with_end, 0),
+        "{context}: the prefix is linearizable: {ops:#?}"
+    );
     assert!(
         brute_force::is_linearizable(&before_end, 0),
         "{context}: a shorter prefix is already non-linearizable: {ops:#?}"
@@ -132,9 +151,16 @@ fn assert_proves(ops: &[Op], partition: &PartitionVerdict, evidence: &NonLineari
     let mut state = 0;
     for (at, &position) in order.iter().enumerate() {
         state = brute_force::step(state, before_end[position].call).expect("legal");
-        assert_eq!(evidence.longest_linearization[at].state, format!("register = {state}"), "{context}");
+        assert_eq!(
+            evidence.longest_linearization[at].state,
+            format!("register = {state}"),
+            "{context}"
+        );
         for &later in &order[at + 1..] {
-            assert!(before_end[later].completed >= before_end[position].invoked, "{context}: {ops:#?}");
+            assert!(
+                before_end[later].completed >= before_end[position].invoked,
+                "{context}: {ops:#?}"
+            );
             assert_ne!(later, position, "{context}: an operation appears twice");
         }
     }
@@ -155,10 +181,21 @@ fn assert_proves(ops: &[Op], partition: &PartitionVerdict, evidence: &NonLineari
     assert_eq!(configurations[0].state, evidence.state, "{context}");
     for (number, configuration) in configurations.iter().enumerate() {
         let mut placed = required.clone();
-        placed
-            .extend(configuration.linearized.iter().chain(&configuration.crashed).map(|&op| position_of(op)));
-        assert!(configuration.linearized.iter().all(|&op| counts(position_of(op))), "{context}: {ops:#?}");
-        assert!(!configuration.crashed.iter().any(|&op| counts(position_of(op))), "{context}: {ops:#?}");
+        placed.extend(
+            configuration
+                .linearized
+                .iter()
+                .chain(&configuration.crashed)
+                .map(|&op| position_of(op)),
+        );
+        assert!(
+            configuration.linearized.iter().all(|&op| counts(position_of(op))),
+            "{context}: {ops:#?}"
+        );
+        assert!(
+            !configuration.crashed.iter().any(|&op| counts(position_of(op))),
+            "{context}: {ops:#?}"
+        );
         let state: i64 = configuration.state.strip_prefix("register = ").unwrap().parse().unwrap();
         let is_reached = brute_force::leads_to(&before_end, 0, &placed, state);
         assert!(is_reached, "{context}: nothing leads to {configuration:#?}: {ops:#?}");
@@ -171,21 +208,29 @@ fn assert_proves(ops: &[Op], partition: &PartitionVerdict, evidence: &NonLineari
             let position = position_of(candidate.operation);
             assert!(!placed.contains(&position), "{context}: {candidate:?}: {ops:#?}");
             let is_legal = brute_force::step(state, before_end[position].call).is_some();
-            assert_eq!(is_legal, candidate.reason.starts_with("possible"), "{context}: {candidate:?}");
+            assert_eq!(
+                is_legal,
+                candidate.reason.starts_with("possible"),
+                "{context}: {candidate:?}"
+            );
         }
     }
 
-    // Every operation outside the order is listed as a candidate for the next step, and is either illegal or legal but of no help.
-    // Of several identical crashed operations, only one is listed.
+    // Every operation outside the order is listed as a candidate for the next step, and is either
+    // illegal or legal but of no help. Of several identical crashed operations, only one is listed.
     for (position, op) in before_end.iter().enumerate() {
         let operation = indices[inside[position]].0;
-        let candidate = evidence.candidates.iter().find(|candidate| candidate.operation == operation);
+        let candidate =
+            evidence.candidates.iter().find(|candidate| candidate.operation == operation);
         let is_legal = brute_force::step(state, op.call).is_some();
         match candidate {
             Some(candidate) => {
                 assert!(!order.contains(&position), "{context}: {operation} is done: {ops:#?}");
                 let does_not_help = candidate.reason.starts_with("possible");
-                assert_eq!(is_legal, does_not_help, "{context}: {candidate:?} in {state}: {ops:#?}");
+                assert_eq!(
+                    is_legal, does_not_help,
+                    "{context}: {candidate:?} in {state}: {ops:#?}"
+                );
                 assert!(
                     !(is_legal && counts(position)),
                     "{context}: a legal candidate would extend the longest order"
@@ -196,10 +241,13 @@ fn assert_proves(ops: &[Op], partition: &PartitionVerdict, evidence: &NonLineari
                 let has_equal_crashed = before_end.iter().enumerate().any(|(other, twin)| {
                     other != position && twin.call == op.call && twin.completed == u64::MAX
                 });
-                let is_pure =
-                    matches!(op.call, Call::Read(_)) || matches!(op.call, Call::Cas(a, b) if a == b);
+                let is_pure = matches!(op.call, Call::Read(_))
+                    || matches!(op.call, Call::Cas(a, b) if a == b);
                 let is_left_out = !counts(position) && (has_equal_crashed || is_pure);
-                assert!(is_done || is_left_out, "{context}: {operation} is missing: {evidence:#?} {ops:#?}");
+                assert!(
+                    is_done || is_left_out,
+                    "{context}: {operation} is missing: {evidence:#?} {ops:#?}"
+                );
             }
         }
     }
@@ -269,8 +317,9 @@ fn an_unknown_initial_value_is_any_that_explains_the_history() {
                 allow_vacuous: true,
                 ..CheckSpec::of_model("cas-register")
             };
-            let validity =
-                labrys_checker::check(&history_of(&ops).0, &spec, &Default::default()).unwrap().validity;
+            let validity = labrys_checker::check(&history_of(&ops).0, &spec, &Default::default())
+                .unwrap()
+                .validity;
             let is_correct = match validity {
                 Validity::Valid => is_explained,
                 Validity::Invalid => !is_explained,
@@ -302,11 +351,14 @@ fn any_op() -> impl Strategy<Value = Op> {
         (0..3_i64, 0..3_i64).prop_map(|(a, b)| Call::Cas(a, b)),
         (0..3_i64, 0..3_i64).prop_map(|(a, b)| Call::CasUnequal(a, b)),
     ];
-    (call, 0..12_u64, proptest::option::weighted(0.8, 0..8_u64)).prop_map(|(call, invoked, length)| {
-        // A failed compare-and-set has a completion.
-        let length = if matches!(call, Call::CasUnequal(..)) { length.or(Some(3)) } else { length };
-        Op { key: 0, call, invoked, completed: length.map(|length| invoked + length) }
-    })
+    (call, 0..12_u64, proptest::option::weighted(0.8, 0..8_u64)).prop_map(
+        |(call, invoked, length)| {
+            // A failed compare-and-set has a completion.
+            let length =
+                if matches!(call, Call::CasUnequal(..)) { length.or(Some(3)) } else { length };
+            Op { key: 0, call, invoked, completed: length.map(|length| invoked + length) }
+        },
+    )
 }
 
 proptest! {

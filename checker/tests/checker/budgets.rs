@@ -16,11 +16,15 @@ use labrys_synthetic::histories;
 use crate::support::watched::{ModelCall, Watched};
 use crate::support::{Call, Op, history_of, mini, proofs};
 
-/// Returns a hard history: many concurrent compare-and-sets on repeated values, and a concurrent read of an unwritten
-/// value.
+/// Returns a hard history: many concurrent compare-and-sets on repeated values, and a concurrent
+/// read of an unwritten value.
 fn hard() -> History {
-    let writes =
-        (0..130).map(|n| Op { key: 0, call: Call::Write(n + 1), invoked: 0, completed: Some(1_000) });
+    let writes = (0..130).map(|n| Op {
+        key: 0,
+        call: Call::Write(n + 1),
+        invoked: 0,
+        completed: Some(1_000),
+    });
     let cas = (0..130).map(|n| Op {
         key: 0,
         call: Call::Cas(1 + n * 7 % 130, 1 + n * 11 % 130),
@@ -32,7 +36,8 @@ fn hard() -> History {
 }
 
 fn linearizable_within(budget: Budget<'_>) -> CheckVerdict {
-    let config = CheckConfig::linearizable("cas-register", Some(Value::Int(0))).unwrap().within(budget);
+    let config =
+        CheckConfig::linearizable("cas-register", Some(Value::Int(0))).unwrap().within(budget);
     let verdict = config.check(&hard()).unwrap();
     verdict.checks.into_iter().next().unwrap()
 }
@@ -42,11 +47,16 @@ fn the_time_limit_is_measured_by_the_injected_clock() {
     // The clock advances by a millisecond on each read.
     let readings = AtomicU64::new(0);
     let clock = || Duration::from_millis(readings.fetch_add(1, Ordering::Relaxed));
-    let verdict = linearizable_within(Budget::unlimited().with_time_limit(&clock, Duration::from_millis(50)));
+    let verdict =
+        linearizable_within(Budget::unlimited().with_time_limit(&clock, Duration::from_millis(50)));
     assert_eq!(verdict.validity, Validity::Unknown);
     let begin = "Key 0: the time limit of 50ms ran out after linearizing ";
     let end = " of 261 completed operations; up to 261 were concurrent and 0 crashed";
-    assert!(verdict.reason.starts_with(begin) && verdict.reason.ends_with(end), "{}", verdict.reason);
+    assert!(
+        verdict.reason.starts_with(begin) && verdict.reason.ends_with(end),
+        "{}",
+        verdict.reason
+    );
     assert_eq!(readings.into_inner(), 51, "the clock is not read again once it reaches 50 ms");
 }
 
@@ -55,13 +65,18 @@ fn the_memory_limit_is_enforced() {
     let limit = 8 << 20;
     let verdict = linearizable_within(Budget::unlimited().with_memory_limit_bytes(limit));
     assert_eq!(verdict.validity, Validity::Unknown);
-    assert!(verdict.reason.starts_with("Key 0: the memory limit of 8 MiB was reached"), "{}", verdict.reason);
+    assert!(
+        verdict.reason.starts_with("Key 0: the memory limit of 8 MiB was reached"),
+        "{}",
+        verdict.reason
+    );
     let peak = verdict.partitions[0].statistics["peak-bytes"].as_u64().unwrap() as usize;
     assert!(peak <= limit + limit / 5, "{peak}");
     assert!(peak > limit / 4, "{peak}: the search gave up long before the limit");
 }
 
-/// Seven concurrent appends of 1 KiB to one key, followed by a read that shows none: 13,700 states, 82 MiB.
+/// Seven concurrent appends of 1 KiB to one key, followed by a read that shows none: 13,700 states,
+/// 82 MiB.
 #[test]
 fn heap_memory_of_states_counts_towards_the_limit() {
     let pair = |value| Value::vector([Value::Int(0), value]);
@@ -72,14 +87,18 @@ fn heap_memory_of_states_counts_towards_the_limit() {
         config.context.algorithm = Algorithm::General;
         config.check(&history).unwrap().validity
     };
-    assert_eq!(verdict_within(Budget::unlimited().with_memory_limit_bytes(8 << 20)), Validity::Unknown);
+    assert_eq!(
+        verdict_within(Budget::unlimited().with_memory_limit_bytes(8 << 20)),
+        Validity::Unknown
+    );
     assert_eq!(verdict_within(Budget::unlimited()), Validity::Invalid);
 }
 
 #[test]
 fn a_cancelled_check_is_unknown() {
     let cancelled = AtomicBool::new(true);
-    let verdict = linearizable_within(Budget { cancelled: Some(&cancelled), ..Budget::unlimited() });
+    let verdict =
+        linearizable_within(Budget { cancelled: Some(&cancelled), ..Budget::unlimited() });
     assert_eq!(verdict.validity, Validity::Unknown);
     assert!(verdict.reason.contains("the check was cancelled"), "{}", verdict.reason);
 }
@@ -92,7 +111,8 @@ fn a_violation_that_another_initial_value_may_explain_is_unknown() {
         let readings = AtomicU64::new(0);
         let clock = || Duration::from_millis(readings.fetch_add(1, Ordering::Relaxed));
         let budget = Budget::unlimited().with_time_limit(&clock, Duration::from_millis(limit_ms));
-        let mut config = CheckConfig::linearizable("register", Initial::Unknown).unwrap().within(budget);
+        let mut config =
+            CheckConfig::linearizable("register", Initial::Unknown).unwrap().within(budget);
         config.context.algorithm = Algorithm::General;
         config.check(&history).unwrap().validity
     };
@@ -111,16 +131,18 @@ fn an_invalid_partition_outweighs_an_undecided_one() {
         event.index = index as u64;
     }
     let budget = Budget::unlimited().with_memory_limit_bytes(1 << 20);
-    let config = CheckConfig::linearizable("cas-register", Some(Value::Int(0))).unwrap().within(budget);
+    let config =
+        CheckConfig::linearizable("cas-register", Some(Value::Int(0))).unwrap().within(budget);
     let verdict = config.check(&History::from_validated(events)).unwrap();
     assert_eq!(verdict.validity, Validity::Invalid);
     let validities: Vec<_> = verdict.checks[0].partitions.iter().map(|p| p.validity).collect();
-    // The other partition does not affect the verdict, whether its search hit the memory limit or used up its turn (partitions take
-    // turns).
+    // The other partition does not affect the verdict, whether its search hit the memory limit or
+    // used up its turn (partitions take turns).
     assert_eq!(validities.last(), Some(&Validity::Invalid));
 }
 
-/// Returns the verdict under a work limit, and the work done. A step costs one, plus one per 128 bytes of state.
+/// Returns the verdict under a work limit, and the work done. A step costs one, plus one per 128
+/// bytes of state.
 fn checked_within<M: Model + 'static>(
     model: M,
     history: &History,
@@ -144,21 +166,32 @@ fn checked_within<M: Model + 'static>(
 }
 
 /// Returns many concurrent operations of one kind, followed by an impossible one.
-fn concurrent(number: u64, f: &str, value: impl Fn(u64) -> Value, last: (&str, Value, Value)) -> History {
+fn concurrent(
+    number: u64,
+    f: &str,
+    value: impl Fn(u64) -> Value,
+    last: (&str, Value, Value),
+) -> History {
     let event = |index, process, kind, f: &str, value| {
         Event::new(index, index, Process::Client(process), kind, f, value)
     };
-    let mut events: Vec<Event> = (0..number).map(|n| event(n, n, EventKind::Invoke, f, value(n))).collect();
+    let mut events: Vec<Event> =
+        (0..number).map(|n| event(n, n, EventKind::Invoke, f, value(n))).collect();
     events.extend((0..number).map(|n| event(number + n, n, EventKind::Ok, f, value(n))));
     events.push(event(2 * number, 0, EventKind::Invoke, last.0, last.1));
     events.push(event(2 * number + 1, 0, EventKind::Ok, last.0, last.2));
     History::from_validated(events)
 }
 
-/// How far the work may exceed a limit: the work done between two budget checks, with states as large as those in these histories.
+/// How far the work may exceed a limit: the work done between two budget checks, with states as
+/// large as those in these histories.
 const SLACK: u64 = 30_000;
 
-fn assert_time_limit_holds<M: Model + 'static>(make: impl Fn() -> M, history: &History, name: &str) {
+fn assert_time_limit_holds<M: Model + 'static>(
+    make: impl Fn() -> M,
+    history: &History,
+    name: &str,
+) {
     for algorithm in [Algorithm::Auto, Algorithm::DepthFirst, Algorithm::BreadthFirst] {
         for limit in [0, 20_000, 200_000, 500_000] {
             let (verdict, work) = checked_within(make(), history, limit, algorithm);
@@ -178,22 +211,29 @@ fn assert_time_limit_holds<M: Model + 'static>(make: impl Fn() -> M, history: &H
 fn the_time_limit_holds_where_states_are_large_and_many() {
     let texts = |n: u64| Value::string(char::from(b'a' + n as u8 % 26).to_string().repeat(1 << 10));
     let pair = |value: Value| Value::vector([Value::Int(0), value]);
-    let kv =
-        concurrent(20, "append", |n| pair(texts(n)), ("get", pair(Value::Nil), pair(Value::string("none"))));
+    let kv = concurrent(
+        20,
+        "append",
+        |n| pair(texts(n)),
+        ("get", pair(Value::Nil), pair(Value::string("none"))),
+    );
     assert_time_limit_holds(|| Map::new(&Value::Nil), &kv, "kv");
     let number = |n: u64| Value::Int(n as i64 % 40);
-    let list = concurrent(60, "append", number, ("read", Value::Nil, Value::vector([Value::Int(-1)])));
+    let list =
+        concurrent(60, "append", number, ("read", Value::Nil, Value::vector([Value::Int(-1)])));
     assert_time_limit_holds(List::default, &list, "list");
     let queue = concurrent(60, "enqueue", number, ("dequeue", Value::Nil, Value::Int(-1)));
     assert_time_limit_holds(Queue::default, &queue, "queue");
 }
 
-/// The history appends long strings one after another, and ends with a wrong read. Explaining it costs as much as the search.
+/// The history appends long strings one after another, and ends with a wrong read. Explaining it
+/// costs as much as the search.
 #[test]
 #[ignore = "slow: needs a long history"]
 fn a_timeout_in_the_explanation_is_reported_and_keeps_the_verdict() {
     let pair = |value: Value| Value::vector([Value::Int(0), value]);
-    let event = |index, kind, f: &str, value| Event::new(index, index, Process::Client(0), kind, f, value);
+    let event =
+        |index, kind, f: &str, value| Event::new(index, index, Process::Client(0), kind, f, value);
     let mut events = Vec::new();
     for n in 0..400 {
         let text = pair(Value::string("x".repeat(1 << 10)));
@@ -226,11 +266,16 @@ fn a_timeout_in_the_explanation_is_reported_and_keeps_the_verdict() {
     assert!(cut_short.contains("LongestLinearization"), "{cut_short:?}");
 }
 
-/// The register's writes are unique, so the polynomial algorithm decides it, and finds the shortest invalid prefix by bisection.
+/// The register's writes are unique, so the polynomial algorithm decides it, and finds the shortest
+/// invalid prefix by bisection.
 #[test]
 fn an_interrupted_bisection_still_reports_a_non_linearizable_prefix() {
-    let write =
-        |n: u64| Op { key: 0, call: Call::Write(n as i64 + 1), invoked: 10 * n, completed: Some(10 * n + 5) };
+    let write = |n: u64| Op {
+        key: 0,
+        call: Call::Write(n as i64 + 1),
+        invoked: 10 * n,
+        completed: Some(10 * n + 5),
+    };
     let mut ops: Vec<Op> = (0..3_000).map(write).collect();
     ops.push(Op { key: 0, call: Call::Read(7), invoked: 10_001, completed: Some(10_003) });
     let (history, indices) = history_of(&ops);
@@ -242,7 +287,8 @@ fn an_interrupted_bisection_still_reports_a_non_linearizable_prefix() {
         let readings = AtomicU64::new(0);
         let clock = || Duration::from_millis(readings.fetch_add(1, Ordering::Relaxed));
         let budget = Budget::unlimited().with_time_limit(&clock, Duration::from_millis(limit));
-        let config = CheckConfig::linearizable("register", Some(Value::Int(0))).unwrap().within(budget);
+        let config =
+            CheckConfig::linearizable("register", Some(Value::Int(0))).unwrap().within(budget);
         let verdict = config.check(&history).unwrap();
         let evidence = proofs(&verdict)[0].1;
         assert!(evidence.prefix_end >= shortest, "{limit}: {}", evidence.prefix_end);

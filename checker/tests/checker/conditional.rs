@@ -4,9 +4,10 @@ use labrys_checker::verdict::Validity;
 use labrys_checker::{Checker as _, Context, catalog};
 use labrys_history::{Details, Event, EventKind, History, Process, Value, read_value};
 
-/// Parses sequential operations, separated by `;`, each as `f key value {fields} -> result {fields}` in EDN. Trailing parts are
-/// optional. The result `?` means that the outcome is unknown. A keyword as the result means that the operation failed with that
-/// error.
+/// Parses sequential operations, separated by `;`, each as
+/// `f key value {fields} -> result {fields}` in EDN. Trailing parts are optional. The result `?`
+/// means that the outcome is unknown. A keyword as the result means that the operation failed with
+/// that error.
 pub fn history(text: &str) -> History {
     let mut events = Vec::new();
     for (process, operation) in (0..).zip(text.split(';')) {
@@ -17,9 +18,10 @@ pub fn history(text: &str) -> History {
         let call = parts(call);
         let result = parts(result);
         let fields = |map: &Value| match map {
-            Value::Map(entries) => {
-                entries.iter().map(|(name, value)| (name.as_text().unwrap().into(), value.clone())).collect()
-            }
+            Value::Map(entries) => entries
+                .iter()
+                .map(|(name, value)| (name.as_text().unwrap().into(), value.clone()))
+                .collect(),
             _ => Vec::new(),
         };
         let (kind, value, error) = match &result[0] {
@@ -33,9 +35,19 @@ pub fn history(text: &str) -> History {
         ];
         for (kind, value, details) in ends {
             let index = events.len() as u64;
-            let event =
-                Event::new(index, index, Process::Client(process), kind, call[0].as_text().unwrap(), value);
-            events.push(Event { key: Some(call[1].clone()).filter(|key| !key.is_nil()), details, ..event });
+            let event = Event::new(
+                index,
+                index,
+                Process::Client(process),
+                kind,
+                call[0].as_text().unwrap(),
+                value,
+            );
+            events.push(Event {
+                key: Some(call[1].clone()).filter(|key| !key.is_nil()),
+                details,
+                ..event
+            });
         }
     }
     History::from_validated(events)
@@ -46,7 +58,8 @@ fn assert_cases(model: &str, cases: &[(&str, &str, &str)]) {
     for (prefix, valid, invalid) in cases {
         for (last, expected) in [(valid, Validity::Valid), (invalid, Validity::Invalid)] {
             let history = history(&format!("{prefix}; {last}"));
-            let verdict = catalog::find(model, None).unwrap().check(&history, &Context::default()).unwrap();
+            let verdict =
+                catalog::find(model, None).unwrap().check(&history, &Context::default()).unwrap();
             assert_eq!(verdict.validity, expected, "{prefix}; {last}: {}", verdict.reason);
         }
     }
@@ -60,7 +73,11 @@ fn versions_count_the_writes_since_a_key_was_created() {
         &[
             (two, "put 0 9 {:version 2}", "put 0 9 {:version 1}"),
             (two, "get 0 -> 8 {:version 2}", "get 0 -> 8 {:version 1}"),
-            (two, "put 0 9 {:version 2} -> nil {:version 3}", "put 0 9 {:version 2} -> nil {:version 1}"),
+            (
+                two,
+                "put 0 9 {:version 2} -> nil {:version 3}",
+                "put 0 9 {:version 2} -> nil {:version 1}",
+            ),
             (two, "put 0 9 -> nil {:new_version 3}", "put 0 9 -> nil {:new_version 2}"),
             (
                 two,
@@ -105,7 +122,11 @@ fn revisions_never_go_back() {
             (one, "put 0 8 {:if_revision 5}", "put 0 8 {:if_revision 0}"),
             (one, "get 0 -> 7 {:revision 5}", "get 0 -> 7 {:revision 6}"),
             (&format!("{one}; delete 0"), "put 0 8 {:if_revision 0}", "put 0 8 {:if_revision 5}"),
-            (&format!("{one}; put 0 8 -> ?"), "get 0 -> 8 {:revision 6}", "get 0 -> 8 {:revision 5}"),
+            (
+                &format!("{one}; put 0 8 -> ?"),
+                "get 0 -> 8 {:revision 6}",
+                "get 0 -> 8 {:revision 5}",
+            ),
         ],
     );
 }
@@ -143,7 +164,11 @@ fn ranges_and_batches_are_atomic() {
                 r#"get "a/2" nil {:range_end "b"} -> [["a/2" 2]]"#,
                 r#"get "a/2" nil {:range_end "b"} -> [["a/2" 2] ["b" 3]]"#,
             ),
-            (three, r#"delete "a/" nil {:prefix true} -> 2"#, r#"delete "a/" nil {:prefix true} -> 3"#),
+            (
+                three,
+                r#"delete "a/" nil {:prefix true} -> 2"#,
+                r#"delete "a/" nil {:prefix true} -> 3"#,
+            ),
             (
                 &format!(r#"{three}; delete "a/" nil {{:prefix true}}"#),
                 r#"get "b" -> 3"#,

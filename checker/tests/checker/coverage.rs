@@ -1,4 +1,5 @@
-//! Tests the account of a run on hand-made histories. `harness/run/src/workload/broken.rs` tests it with the real workloads.
+//! Tests the account of a run on hand-made histories. `harness/run/src/workload/broken.rs` tests it
+//! with the real workloads.
 
 use std::sync::Arc;
 
@@ -26,9 +27,17 @@ impl Run {
         self
     }
 
-    fn operation(self, f: &str, (from, until): (u64, u64), kind: EventKind, error: Option<Value>) -> Run {
+    fn operation(
+        self,
+        f: &str,
+        (from, until): (u64, u64),
+        kind: EventKind,
+        error: Option<Value>,
+    ) -> Run {
         let process = Process::Client(self.events.len() as u64);
-        let draft = |kind| Draft::new(process.clone(), kind, f, Value::Int(7)).with_key(Some(Value::Int(1)));
+        let draft = |kind| {
+            Draft::new(process.clone(), kind, f, Value::Int(7)).with_key(Some(Value::Int(1)))
+        };
         self.add(from, draft(EventKind::Invoke)).add(until, draft(kind).with_error(error))
     }
 
@@ -42,11 +51,11 @@ impl Run {
 
     /// Adds a write and a read every 20 ms of the main phase.
     fn load(self, is_refused: impl Fn(&str, u64) -> bool) -> Run {
-        let operations = (10..END - 20).step_by(20).flat_map(|ms| [("write", ms), ("read", ms + 5)]);
-        operations.fold(
-            self,
-            |run, (f, ms)| if is_refused(f, ms) { run.refused(f, ms) } else { run.ok(f, (ms, ms + 1)) },
-        )
+        let operations =
+            (10..END - 20).step_by(20).flat_map(|ms| [("write", ms), ("read", ms + 5)]);
+        operations.fold(self, |run, (f, ms)| {
+            if is_refused(f, ms) { run.refused(f, ms) } else { run.ok(f, (ms, ms + 1)) }
+        })
     }
 
     fn requested(mut self, id: u64, is_required: bool) -> Run {
@@ -66,7 +75,8 @@ impl Run {
             ("took_effect", took_effect.into()),
             ("evidence", "nothing was dropped".into()),
         ];
-        let draft = Draft::new(Process::nemesis(), EventKind::Info, "partition", Value::fields(fields));
+        let draft =
+            Draft::new(Process::nemesis(), EventKind::Info, "partition", Value::fields(fields));
         self.add(ms, draft.with_error(error))
     }
 
@@ -116,20 +126,28 @@ fn operations_are_counted_before_during_and_after_the_faults() {
     let run = Run::default().load(|_, ms| (2000..3500).contains(&ms)).requested(1, true);
     let account = run.fault(1, (2000, 3000), [true; 2]).ended().account();
     let write = &account.functions["write"];
-    let counts = [&write.before, &write.during, &write.after].map(|tally| (tally.succeeded, tally.attempts));
+    let counts =
+        [&write.before, &write.during, &write.after].map(|tally| (tally.succeeded, tally.attempts));
     assert_eq!(counts, [(100, 100), (0, 50), (2825, 2850)]);
     let partition = &account.faults["partition"];
-    assert_eq!((partition.applied, partition.took_effect, partition.operations.attempts), (1, 1, 100));
+    assert_eq!(
+        (partition.applied, partition.took_effect, partition.operations.attempts),
+        (1, 1, 100)
+    );
     assert_eq!(account.recovery_ms, Some(511));
     assert!(!account.gaps.iter().any(Gap::is_decisive), "{:?}", account.gaps);
 }
 
 #[test]
 fn a_crash_must_come_when_there_is_something_to_lose() {
-    for (read, write) in [("read", "write"), ("lookup", "write"), ("lookup", "save"), ("read", "save")] {
+    for (read, write) in
+        [("read", "write"), ("lookup", "write"), ("lookup", "save"), ("read", "save")]
+    {
         let reasons = |from, random_crashes| {
-            let run = Run { random_crashes, ..Run::default() }.load(|_, ms| (from..500).contains(&ms));
-            let mut run = run.requested(1, true).ok("read", (1, 2)).fault(1, (from, 500), [true; 2]).ended();
+            let run =
+                Run { random_crashes, ..Run::default() }.load(|_, ms| (from..500).contains(&ms));
+            let mut run =
+                run.requested(1, true).ok("read", (1, 2)).fault(1, (from, 500), [true; 2]).ended();
             for event in run.events.iter_mut().filter(|event| event.process.is_client()) {
                 event.f = if event.f == "read" { read } else { write }.into();
             }
@@ -162,7 +180,9 @@ fn a_function_must_not_stop_working_on_one_key() {
             .starts_with("`write` stopped working on key 2")
     );
     assert_eq!(reasons_beside(one_key_at_a_time(), |_, _| false), "");
-    assert!(reasons(|f, ms| f == "write" && ms > 1500).starts_with("`write` stopped working on key 2"));
+    assert!(
+        reasons(|f, ms| f == "write" && ms > 1500).starts_with("`write` stopped working on key 2")
+    );
     // It recovers.
     assert_eq!(reasons(|f, ms| f == "write" && ms < 1500), "");
     // The key's shard may still be failing over.
@@ -193,16 +213,20 @@ fn some_fault_must_take_effect_while_an_operation_is_in_flight() {
 
 #[test]
 fn a_named_fault_must_take_effect_and_another_is_only_listed() {
-    let run =
-        |is_required| healthy().requested(1, true).requested(2, is_required).fault(1, (10, 90), [true; 2]);
+    let run = |is_required| {
+        healthy().requested(1, true).requested(2, is_required).fault(1, (10, 90), [true; 2])
+    };
     let ineffective = |is_required| run(is_required).fault(2, (100, 190), [false; 2]).ended();
-    assert!(ineffective(true).reasons().starts_with("fault 2 had no effect (nothing was dropped). "));
+    assert!(
+        ineffective(true).reasons().starts_with("fault 2 had no effect (nothing was dropped). ")
+    );
     assert_eq!(ineffective(false).reasons(), "");
     assert_eq!(
         ineffective(false).account().gaps[0].to_string(),
         "fault 2 had no effect (nothing was dropped)"
     );
-    let skipped = Observation::FaultNotInjected { fault: 2, kind: "kill".into(), waited_for: "snow".into() };
+    let skipped =
+        Observation::FaultNotInjected { fault: 2, kind: "kill".into(), waited_for: "snow".into() };
     let reason = run(true).add(100, skipped.draft()).ended().reasons();
     assert!(reason.starts_with("fault 2 was never injected (it waited for: snow). "), "{reason}");
 }
@@ -211,13 +235,19 @@ fn a_named_fault_must_take_effect_and_another_is_only_listed() {
 fn every_function_must_work_again_and_every_key_must_be_read() {
     assert_eq!(healthy().ended().reasons(), "");
     assert_eq!(
-        healthy().recovered().refused("write", END + 10).ok("read", (END + 110, END + 111)).reasons(),
-        "`write` stopped working: it did not succeed in the final phase, after 1 attempt, with the error \"refused\""
+        healthy()
+            .recovered()
+            .refused("write", END + 10)
+            .ok("read", (END + 110, END + 111))
+            .reasons(),
+        "`write` stopped working: it did not succeed in the final phase, after 1 attempt, with \
+         the error \"refused\""
     );
     let run = healthy().recovered().ok("read", (END + 10, END + 11));
     assert_eq!(
         run.refused("read", END + 110).refused("read", END + 120).reasons(),
-        "1 of 1 keys have no successful final read (1): 2 attempts, most often with the error \"refused\""
+        "1 of 1 keys have no successful final read (1): 2 attempts, most often with the error \
+         \"refused\""
     );
     assert!(healthy().reasons().starts_with("the run has no final phase"));
 }
@@ -227,7 +257,8 @@ fn a_function_that_is_only_rejected_or_a_garbled_reply_is_a_gap() {
     let reason = healthy().refused("cas", 500).ended().reasons();
     assert_eq!(reason, "`cas` never succeeded: 1 attempt, with the error \"refused\"");
     let garbled = Value::from(vec![Value::from("unreadable-reply"), Value::from("<html>")]);
-    let reason = healthy().operation("read", (500, 501), EventKind::Fail, Some(garbled)).ended().reasons();
+    let reason =
+        healthy().operation("read", (500, 501), EventKind::Fail, Some(garbled)).ended().reasons();
     assert!(reason.starts_with("results were lost") && reason.contains("<html>"), "{reason}");
 }
 
@@ -243,8 +274,10 @@ fn an_outage_without_a_fault_may_last_five_failover_times() {
     let reason = down(36_000).fault(1, (10_000, 20_000), [true; 2]).ended().reasons();
     assert!(reason.starts_with("no operation succeeded for 16.0 s, from 20.0 s on"), "{reason}");
 
-    let reason =
-        Run::default().load(|f, ms| f == "write" && (10_000..20_000).contains(&ms)).ended().reasons();
+    let reason = Run::default()
+        .load(|f, ms| f == "write" && (10_000..20_000).contains(&ms))
+        .ended()
+        .reasons();
     assert!(reason.starts_with("no `write` succeeded for 10.0 s"), "{reason}");
     let reason = Run::default().load(|_, ms| ms % 4000 > 500).ended().reasons();
     assert!(reason.contains("of the 60.1 s in which no fault was active"), "{reason}");
@@ -265,14 +298,16 @@ fn the_wait_for_recovery_prolongs_only_an_outage_that_no_fault_has_caused() {
 
 #[test]
 fn slow_answers_and_idle_clients_are_no_outage() {
-    let slow = Run::default().ok("write", (10, 20_000)).refused("read", 21_000).refused("read", 40_000);
+    let slow =
+        Run::default().ok("write", (10, 20_000)).refused("read", 21_000).refused("read", 40_000);
     assert_eq!(slow.ok("read", (41_000, 59_000)).ended().reasons(), "");
 }
 
 #[test]
 fn an_imported_history_is_not_held_to_the_conditions_of_a_run() {
     let run = || Run::default().load(|_, ms| ms > 10_000);
-    let checked = |history: &History| check(history, &CheckSpec::default(), &Context::default()).unwrap();
+    let checked =
+        |history: &History| check(history, &CheckSpec::default(), &Context::default()).unwrap();
     let imported = checked(&in_order(run().events));
     assert_eq!((imported.validity, imported.coverage), (Validity::Valid, None));
     assert_eq!(checked(&run().ended().history()).validity, Validity::Unknown);
@@ -298,12 +333,17 @@ impl Checker for ReturnsSeven {
 fn a_checker_of_the_users_must_object_to_scrambled_results() {
     let spec = CheckSpec { model: Some("./mine.py".to_owned()), ..CheckSpec::default() };
     let checked = |history: &History, function| {
-        check_with(history, &spec, &[Arc::new(ReturnsSeven(function))], &Context::default()).unwrap()
+        check_with(history, &spec, &[Arc::new(ReturnsSeven(function))], &Context::default())
+            .unwrap()
     };
     let history = healthy().ended().history();
     assert_eq!(checked(&history, "read").validity, Validity::Valid);
     let blind = checked(&history, "get");
     assert_eq!(blind.validity, Validity::Unknown);
     assert_eq!(blind.coverage.unwrap().gaps[0], Gap::BlindChecker { checker: "mine".to_owned() });
-    assert_eq!(checked(&in_order(healthy().events), "get").validity, Validity::Valid, "an imported history");
+    assert_eq!(
+        checked(&in_order(healthy().events), "get").validity,
+        Validity::Valid,
+        "an imported history"
+    );
 }

@@ -24,14 +24,16 @@ fn evidence_on(text: &str) -> NonLinearizable {
 
 /// Returns one line for each candidate.
 fn refused(candidates: &[Candidate]) -> String {
-    let line = |one: &Candidate| format!("? {} {}: {}\n", one.operation, one.description, one.reason);
+    let line =
+        |one: &Candidate| format!("? {} {}: {}\n", one.operation, one.description, one.reason);
     candidates.iter().map(line).collect()
 }
 
 /// Formats the evidence, with one line for each step and candidate.
 fn explained(evidence: &NonLinearizable) -> String {
     let steps = evidence.longest_linearization.iter();
-    let steps = steps.map(|step| format!("{} {} | {}\n", step.operation, step.description, step.state));
+    let steps =
+        steps.map(|step| format!("{} {} | {}\n", step.operation, step.description, step.state));
     format!(
         "{}{}{} to {} does not fit\n",
         steps.collect::<String>(),
@@ -67,7 +69,8 @@ fn each_refusal_of_the_model_has_its_own_explanation() {
 
 #[test]
 fn crashed_operations_are_in_the_linearization_only_where_they_are_needed() {
-    let evidence = evidence_on("0 inv w1; 0 info; 1 inv w2; 1 info; 2 inv r; 2 ok 1; 2 inv r; 2 ok 5");
+    let evidence =
+        evidence_on("0 inv w1; 0 info; 1 inv w2; 1 info; 2 inv r; 2 ok 1; 2 inv r; 2 ok 5");
     assert_eq!(
         explained(&evidence),
         "0 write 1 | register = 1\n\
@@ -85,8 +88,8 @@ fn the_reason_names_the_key_and_counts_the_keys_that_were_not_checked() {
     let verdict = verdict_on(text);
     assert_eq!(
         verdict.checks[0].reason,
-        "Read of an unwritten value on key \"a\": #2 read 2 after write 1 (#0) had completed. Only 1 was possible. The value 2 was never written. Another \
-         key is not checked."
+        "Read of an unwritten value on key \"a\": #2 read 2 after write 1 (#0) had completed. \
+         Only 1 was possible. The value 2 was never written. Another key is not checked."
     );
     assert_eq!(verdict.checks[0].partitions.len(), 1);
 }
@@ -106,11 +109,13 @@ fn the_reason_of_a_stale_read_names_first_the_write_that_it_missed() {
     for (text, reason) in [
         (
             format!("{during}; 3 inv w4; 3 ok; 3 inv r; 3 ok 0; 0 ok; 1 ok; 2 ok"),
-            "Stale read: #5 read 0 after write 4 (#3) had completed. The value 0 is the initial value.",
+            "Stale read: #5 read 0 after write 4 (#3) had completed. The value 0 is the initial \
+             value.",
         ),
         (
             "0 inv w7; 0 ok; 0 inv c7>8; 0 ok; 1 inv r; 1 ok 7".to_owned(),
-            "Stale read: #4 read 7 after cas 7 → 8 (#2) had completed. Only 8 was possible. The value 7 was written by #0.",
+            "Stale read: #4 read 7 after cas 7 → 8 (#2) had completed. Only 8 was possible. The \
+             value 7 was written by #0.",
         ),
         (
             format!("{during}; 3 inv w4; 4 inv w5; 5 inv r; 5 ok 9; 0 ok; 1 ok; 2 ok; 3 ok; 4 ok"),
@@ -127,8 +132,8 @@ fn the_reason_names_the_read_that_had_seen_a_newer_value_if_real_time_allows_the
     let verdict = verdict_on("0 inv w1; 0 ok; 1 inv w2; 2 inv r; 2 ok 2; 2 inv r; 2 ok 1; 1 ok");
     assert_eq!(
         verdict.checks[0].reason,
-        "Stale read: #5 (read → 1) missed #2 (write 2), which #3 (read → 2) had already seen. Its result needs register = 1, but the \
-         others lead to register = 2."
+        "Stale read: #5 (read → 1) missed #2 (write 2), which #3 (read → 2) had already seen. Its \
+         result needs register = 1, but the others lead to register = 2."
     );
 }
 
@@ -166,7 +171,8 @@ fn only_the_smallest_violation_is_reported_unless_all_are_requested() {
     let text = "0 inv a:r; 0 ok 9; 0 inv b:w1; 0 ok; 0 inv b:r; 0 ok 9; \
                 0 inv c:w1; 0 ok; 0 inv c:w1; 0 ok; 0 inv c:w1; 0 ok";
     let keys = |all: bool| {
-        let config = CheckConfig::linearizable("register", Some(Value::Int(0))).unwrap().checking_all(all);
+        let config =
+            CheckConfig::linearizable("register", Some(Value::Int(0))).unwrap().checking_all(all);
         let verdict = config.check(&mini::history(text)).unwrap();
         assert_eq!(verdict.validity, Validity::Invalid);
         let partitions = verdict.checks[0].partitions.iter();
@@ -206,8 +212,10 @@ fn a_linearization_is_given_as_a_witness() {
     let history = mini::history(text);
     let operations = history.operations();
     let model = Register::new(Value::Nil);
-    let intervals: Vec<Interval<RegisterCall>> =
-        operations.iter().map(|operation| interval_of(&model, operation).unwrap().unwrap()).collect();
+    let intervals: Vec<Interval<RegisterCall>> = operations
+        .iter()
+        .map(|operation| interval_of(&model, operation).unwrap().unwrap())
+        .collect();
     let decision = decide(&model, &intervals, &Context::default());
     assert_eq!(decision, Decision::Linearizable(vec![0, 2, 1, 4]));
 }
@@ -216,38 +224,43 @@ fn a_linearization_is_given_as_a_witness() {
 fn surviving(evidence: &NonLinearizable) -> String {
     let configurations = evidence.surviving.configurations.iter().map(|one| {
         let candidates = refused(&one.candidates);
-        format!("{} with {:?} and crashed {:?}\n{candidates}", one.state, one.linearized, one.crashed)
+        format!(
+            "{} with {:?} and crashed {:?}\n{candidates}",
+            one.state, one.linearized, one.crashed
+        )
     });
     configurations.collect()
 }
 
 #[test]
 fn the_surviving_configurations_are_shown_with_the_reasons_of_the_model() {
-    // The first write may precede or follow the second. Configurations in which it is not yet linearized are dominated by those
-    // shown, and are omitted.
+    // The first write may precede or follow the second. Configurations in which it is not yet
+    // linearized are dominated by those shown, and are omitted.
     let evidence = evidence_on("0 inv w1; 1 inv w2; 2 inv c2>7; 1 ok; 3 inv r; 3 ok 5; 0 ok; 2 ok");
     assert_eq!(
         surviving(&evidence),
         "register = 1 with [0] and crashed []\n? 4 read → 5: read 5, but the register holds 1\n\
          ? 2 cas 2 → 7: compared equal to 2, but the register holds 1\n\
          register = 2 with [0] and crashed []\n? 4 read → 5: read 5, but the register holds 2\n\
-         ? 2 cas 2 → 7: possible, but does not help: then register = 7, and #4 (read → 5) is still not possible\n"
+         ? 2 cas 2 → 7: possible, but does not help: then register = 7, and #4 (read → 5) is \
+         still not possible\n"
     );
     assert!(evidence.surviving.is_all && evidence.cut_short.is_empty(), "{evidence:?}");
 }
 
 #[test]
 fn every_algorithm_reports_the_same_surviving_configurations() {
-    let text =
-        "0 inv w1; 0 info; 1 inv w2; 2 inv w3; 3 inv r; 3 ok 3; 2 ok; 3 inv r; 3 ok 1; 3 inv r; 3 ok 3; 1 ok";
-    let explained = [Algorithm::Auto, Algorithm::DepthFirst, Algorithm::BreadthFirst].map(|algorithm| {
-        let mut config = CheckConfig::linearizable("register", Some(Value::Int(0))).unwrap();
-        config.context.algorithm = algorithm;
-        let verdict = config.check(&mini::history(text)).unwrap();
-        let mut configurations = proofs(&verdict)[0].1.surviving.configurations.clone();
-        configurations.sort_by_key(|one| (one.state.clone(), one.linearized.clone()));
-        configurations
-    });
+    let text = "0 inv w1; 0 info; 1 inv w2; 2 inv w3; 3 inv r; 3 ok 3; 2 ok; 3 inv r; 3 ok 1; 3 \
+                inv r; 3 ok 3; 1 ok";
+    let explained =
+        [Algorithm::Auto, Algorithm::DepthFirst, Algorithm::BreadthFirst].map(|algorithm| {
+            let mut config = CheckConfig::linearizable("register", Some(Value::Int(0))).unwrap();
+            config.context.algorithm = algorithm;
+            let verdict = config.check(&mini::history(text)).unwrap();
+            let mut configurations = proofs(&verdict)[0].1.surviving.configurations.clone();
+            configurations.sort_by_key(|one| (one.state.clone(), one.linearized.clone()));
+            configurations
+        });
     assert!(explained[0].iter().any(|one| one.crashed == [0]), "{explained:#?}");
     assert!(
         explained[1] == explained[2] && explained[1].iter().all(|one| explained[0].contains(one)),
@@ -257,7 +270,8 @@ fn every_algorithm_reports_the_same_surviving_configurations() {
 
 #[test]
 fn a_valid_partition_includes_its_linearization_on_request() {
-    let history = mini::history("0 inv a:w1; 1 inv a:r; 0 ok; 1 ok 0; 0 inv b:w1; 0 info; 1 inv b:r; 1 ok 1");
+    let history =
+        mini::history("0 inv a:w1; 1 inv a:r; 0 ok; 1 ok 0; 0 inv b:w1; 0 info; 1 inv b:r; 1 ok 1");
     let linearizations = |linearization: bool| {
         let config = CheckConfig::linearizable("register", Some(Value::Int(0))).unwrap();
         let verdict = config.with_linearization(linearization).check(&history).unwrap();
@@ -272,7 +286,8 @@ fn a_valid_partition_includes_its_linearization_on_request() {
 fn a_failed_explanation_is_reported_and_does_not_change_the_verdict() {
     let history = mini::history("0 inv w1; 0 ok; 1 inv r; 1 ok 5");
     for panics_on_description in [false, true] {
-        // The model panics when it is asked for a call's role and, if `panics_on_description`, for a call's description.
+        // The model panics when it is asked for a call's role and, if `panics_on_description`, for
+        // a call's description.
         let watch = move |call: ModelCall| {
             assert!(
                 call != ModelCall::Role && !(panics_on_description && call == ModelCall::Call),
@@ -288,7 +303,10 @@ fn a_failed_explanation_is_reported_and_does_not_change_the_verdict() {
         let parts: Vec<ExplanationPart> = evidence.cut_short.iter().map(|cut| cut.part).collect();
         let missing = [ExplanationPart::MinimalHistory, ExplanationPart::LongestLinearization];
         assert_eq!(parts, if panics_on_description { &missing[..] } else { &[] });
-        assert!(evidence.cut_short.iter().all(|cut| cut.reason.contains("on purpose")), "{evidence:?}");
+        assert!(
+            evidence.cut_short.iter().all(|cut| cut.reason.contains("on purpose")),
+            "{evidence:?}"
+        );
         assert_eq!(evidence.longest_linearization.is_empty(), panics_on_description);
     }
 }

@@ -54,17 +54,21 @@ impl Op {
             (End::Ok(_), "grant") => {
                 (EventKind::Ok, Value::vector(vec![self.lease.into(), self.value()]), None)
             }
-            (End::Ok(exists), "read") => (EventKind::Ok, if exists { 1.into() } else { Value::Nil }, None),
+            (End::Ok(exists), "read") => {
+                (EventKind::Ok, if exists { 1.into() } else { Value::Nil }, None)
+            }
             (End::Ok(_), _) => (EventKind::Ok, self.value(), None),
-            (End::Unknown, _) => (EventKind::Fail, self.value(), Some(Value::keyword("lease-unknown"))),
+            (End::Unknown, _) => {
+                (EventKind::Fail, self.value(), Some(Value::keyword("lease-unknown")))
+            }
             (End::Fail, _) => (EventKind::Fail, self.value(), Some(Value::keyword("not-leader"))),
             (End::Info, _) => (EventKind::Info, self.value(), Some(Value::keyword("timeout"))),
         }
     }
 }
 
-/// Builds a history with one process per operation, plus `others`: events of other processes, with times in
-/// milliseconds.
+/// Builds a history with one process per operation, plus `others`: events of other processes, with
+/// times in milliseconds.
 fn history(ops: &[Op], others: &[(u64, Process, &str)]) -> History {
     let mut events: Vec<(u64, u8, Event)> = Vec::new();
     for (process, op) in (0..).zip(ops) {
@@ -77,8 +81,11 @@ fn history(ops: &[Op], others: &[(u64, Process, &str)]) -> History {
         events.push((*ms, 0, Event::new(0, 0, process.clone(), EventKind::Info, *f, Value::Nil)));
     }
     events.sort_by_key(|(ms, rank, _)| (*ms, *rank));
-    let numbered =
-        (0..).zip(events).map(|(index, (ms, _, event))| Event { index, time_ns: ms * 1_000_000, ..event });
+    let numbered = (0..).zip(events).map(|(index, (ms, _, event))| Event {
+        index,
+        time_ns: ms * 1_000_000,
+        ..event
+    });
     History::from_validated(numbered.collect())
 }
 
@@ -105,9 +112,12 @@ fn a_key_missing_before_its_lease_ends_is_a_violation_and_one_missing_later_is_n
 
 #[test]
 fn the_evidence_names_the_lease_and_the_read() {
-    let verdict = verdict(&history(&with(&[op("keep-alive", 500, 600, OK), op("read", 900, 910, NIL)]), &[]));
+    let verdict =
+        verdict(&history(&with(&[op("keep-alive", 500, 600, OK), op("read", 900, 910, NIL)]), &[]));
     assert_eq!(verdict.reason, "lease 7 had lost its key 410 ms into its TTL of 1000 ms");
-    let [Evidence::Broken(Broken { events, .. })] = &verdict.evidence[..] else { panic!("{verdict:?}") };
+    let [Evidence::Broken(Broken { events, .. })] = &verdict.evidence[..] else {
+        panic!("{verdict:?}")
+    };
     assert_eq!(events, &[4, 5, 6, 7]);
     assert_eq!(verdict.statistics["promises"], 2);
 }
@@ -119,7 +129,8 @@ fn an_acknowledged_keep_alive_extends_the_lease_from_its_invocation_on() {
     // An indeterminate keep-alive guarantees nothing.
     assert_eq!(checked(&kept(End::Info)), Valid);
     assert_eq!(checked(&kept(End::Fail)), Valid);
-    // The read precedes the keep-alive, but the original grant still guarantees the lease at that time.
+    // The read precedes the keep-alive, but the original grant still guarantees the lease at that
+    // time.
     let early = [op("keep-alive", 900, 910, OK), op("read", 800, 890, NIL)];
     assert_eq!(checked(&with(&early)), Invalid);
 }
@@ -132,12 +143,16 @@ fn a_lease_unknown_error_counts_as_an_observed_expiry() {
         assert_eq!(checked(&with(&[op(f, 400, 500, End::Fail)])), Valid, "{f}");
     }
     // The guarantee does not extend to other leases.
-    assert_eq!(checked(&with(&[Op { lease: 8, ..op("keep-alive", 400, 500, End::Unknown) }])), Valid);
+    assert_eq!(
+        checked(&with(&[Op { lease: 8, ..op("keep-alive", 400, 500, End::Unknown) }])),
+        Valid
+    );
 }
 
 #[test]
 fn a_key_whose_lease_may_have_been_revoked_may_be_missing() {
-    let revoked = |from_ms, end| with(&[op("revoke", from_ms, 900, end), op("read", 400, 500, NIL)]);
+    let revoked =
+        |from_ms, end| with(&[op("revoke", from_ms, 900, end), op("read", 400, 500, NIL)]);
     assert_eq!(checked(&revoked(500, OK)), Valid);
     assert_eq!(checked(&revoked(300, End::Info)), Valid);
     assert_eq!(checked(&revoked(501, OK)), Invalid);
@@ -148,7 +163,11 @@ fn a_key_whose_lease_may_have_been_revoked_may_be_missing() {
 fn a_key_that_may_have_been_put_without_the_lease_may_be_missing() {
     let granted = op("grant", 0, 10, OK);
     let read = op("read", 30, 40, NIL);
-    assert_eq!(checked(&[granted, op("put", 20, 30, OK), read]), Valid, "touching operations are concurrent");
+    assert_eq!(
+        checked(&[granted, op("put", 20, 30, OK), read]),
+        Valid,
+        "touching operations are concurrent"
+    );
     assert_eq!(checked(&[granted, op("put", 20, 29, End::Info), read]), Valid);
     assert_eq!(checked(&[granted, op("put", 20, 29, OK), read]), Invalid);
     for end in [OK, End::Info] {
@@ -167,20 +186,24 @@ fn a_clock_fault_without_a_recorded_end_excuses_all_later_leases() {
     assert_eq!(nemesis(450, "pause"), Invalid);
 }
 
-/// Checks the operations ten seconds after the beginning of a run that has one fault, from and to these times since its beginning.
+/// Checks the operations ten seconds after the beginning of a run that has one fault, from and to
+/// these times since its beginning.
 fn with_fault(
     ops: &[Op],
     kind: &str,
     [from_ms, to_ms]: [u64; 2],
     others: &[(u64, Process, &str)],
 ) -> Validity {
-    let later: Vec<Op> =
-        ops.iter().map(|op| Op { from_ms: op.from_ms + 10_000, to_ms: op.to_ms + 10_000, ..*op }).collect();
+    let later: Vec<Op> = ops
+        .iter()
+        .map(|op| Op { from_ms: op.from_ms + 10_000, to_ms: op.to_ms + 10_000, ..*op })
+        .collect();
     let steps = [(from_ms, Process::nemesis(), kind), (to_ms, Process::nemesis(), kind)];
     let mut events = history(&later, &[&steps, others].concat()).events().to_vec();
     let steps = events.iter_mut().filter(|event| event.process == Process::nemesis());
     for (event, action) in steps.zip(["apply", "undo"]) {
-        event.value = serde_json::from_value(serde_json::json!({ "fault": 0, "action": action })).unwrap();
+        event.value =
+            serde_json::from_value(serde_json::json!({ "fault": 0, "action": action })).unwrap();
     }
     verdict(&History::from_validated(events)).validity
 }
@@ -189,7 +212,11 @@ fn with_fault(
 fn a_clock_fault_excuses_only_the_leases_that_it_can_have_shortened() {
     let early = with(&[op("read", 400, 500, NIL)]);
     assert_eq!(with_fault(&early, "clock", [10_100, 10_200], &[]), Valid);
-    assert_eq!(with_fault(&early, "clock", [5_000, 9_500], &[]), Valid, "a node may notice the end late");
+    assert_eq!(
+        with_fault(&early, "clock", [5_000, 9_500], &[]),
+        Valid,
+        "a node may notice the end late"
+    );
     assert_eq!(with_fault(&early, "clock", [5_000, 8_000], &[]), Invalid);
     let spared = [(0, Process::observer(), "monotonic-clocks-spared")];
     assert_eq!(with_fault(&early, "clock", [10_100, 10_200], &spared), Invalid);
@@ -199,8 +226,12 @@ fn a_clock_fault_excuses_only_the_leases_that_it_can_have_shortened() {
 fn a_lease_must_end_after_the_system_has_recovered_from_a_fault() {
     let seen_after_recovery_at = |ms| {
         let updates = [ms, ms + 2_000].map(|ms| Op { lease: 8, ..op("grant", ms, ms + 10, OK) });
-        let ops =
-            with(&[updates[0], updates[1], op("read", 16_000, 16_010, OK), op("read", 19_000, 19_010, OK)]);
+        let ops = with(&[
+            updates[0],
+            updates[1],
+            op("read", 16_000, 16_010, OK),
+            op("read", 19_000, 19_010, OK),
+        ]);
         with_fault(&ops, "kill", [10_100, 10_200], &[])
     };
     assert_eq!([2_000, 12_000].map(seen_after_recovery_at), [Invalid, Valid]);
@@ -209,17 +240,30 @@ fn a_lease_must_end_after_the_system_has_recovered_from_a_fault() {
 #[test]
 fn a_lease_that_never_ends_in_a_run_without_faults_is_a_violation() {
     let late_with = |update: Op, first_ms, second_ms| {
-        with(&[update, op("read", first_ms, first_ms + 10, OK), op("read", second_ms, second_ms + 10, OK)])
+        with(&[
+            update,
+            op("read", first_ms, first_ms + 10, OK),
+            op("read", second_ms, second_ms + 10, OK),
+        ])
     };
     let update = |from_ms, to_ms, end| Op { lease: 8, ..op("grant", from_ms, to_ms, end) };
     let late = |first_ms, second_ms| late_with(update(1_011, 11_010, OK), first_ms, second_ms);
-    // The grant completed at 10 ms, and the lease was not renewed. It may last for its TTL of one second, plus ten seconds of grace.
+    // The grant completed at 10 ms, and the lease was not renewed. It may last for its TTL of one
+    // second, plus ten seconds of grace.
     assert_eq!(checked(&late(11_011, 13_022)), Invalid);
     assert_eq!(checked(&late(11_010, 13_022)), Valid, "the first read is within the grace period");
     assert_eq!(checked(&late(11_011, 13_021)), Valid, "the two reads are too close together");
     let changed = |update| checked(&late_with(update, 11_011, 13_022));
-    assert_eq!(changed(update(1_011, 11_010, End::Info)), Valid, "no update is known to have committed");
-    assert_eq!(changed(update(1_010, 11_010, OK)), Valid, "the update may precede the lease's due time");
+    assert_eq!(
+        changed(update(1_011, 11_010, End::Info)),
+        Valid,
+        "no update is known to have committed"
+    );
+    assert_eq!(
+        changed(update(1_010, 11_010, OK)),
+        Valid,
+        "the update may precede the lease's due time"
+    );
     assert_eq!(changed(update(1_011, 11_011, OK)), Valid, "the update may follow the first read");
     let disturbed = |ms, process: Process, f: &str| {
         verdict(&history(&late(11_011, 13_022), &[(ms, process, f)])).validity
@@ -261,11 +305,16 @@ fn a_lease_may_come_from_a_grant_that_timed_out_but_not_from_another_key() {
     let verdict = config.check(&put_after(End::Info)).unwrap();
     assert_eq!((verdict.validity, verdict.checks[1].not_checked.len()), (Valid, 1));
     for (at_ms, validity) in [(400, Validity::Unknown), (TTL_MS, Valid)] {
-        let lost = [op("grant", 0, 10, End::Info), op("put", 20, 30, OK), op("read", at_ms, at_ms + 10, NIL)];
+        let lost = [
+            op("grant", 0, 10, End::Info),
+            op("put", 20, 30, OK),
+            op("read", at_ms, at_ms + 10, NIL),
+        ];
         assert_eq!(config.check(&history(&lost, &[])).unwrap().validity, validity);
     }
 
-    // The second key has the ID of the first, which is its own only if its grant has returned it too.
+    // The second key has the ID of the first, which is its own only if its grant has returned it
+    // too.
     for (first, grant, is_own) in [
         ("grant", OK, true),
         ("grant", End::Info, false),
@@ -286,10 +335,11 @@ fn a_lease_may_come_from_a_grant_that_timed_out_but_not_from_another_key() {
     }
 }
 
-/// Simulates a linearizable store with one lease and one key. A lease lasts `lifetime_per_mille` thousandths of its TTL, plus a random time
-/// of up to `longer_ms`.
+/// Simulates a linearizable store with one lease and one key. A lease lasts `lifetime_per_mille`
+/// thousandths of its TTL, plus a random time of up to `longer_ms`.
 fn random_history(rng: &mut Rng, lifetime_per_mille: u64, longer_ms: u64) -> Vec<Op> {
-    let mut moments: Vec<u64> = (0..rng.random_range(3..20)).map(|_| rng.random_range(5..4000)).collect();
+    let mut moments: Vec<u64> =
+        (0..rng.random_range(3..20)).map(|_| rng.random_range(5..4000)).collect();
     moments.sort_unstable();
     let mut expires_ms = 0;
     let mut is_put = false;
@@ -314,7 +364,9 @@ fn random_history(rng: &mut Rng, lifetime_per_mille: u64, longer_ms: u64) -> Vec
         if has_effect && end == OK {
             match f {
                 "grant" | "keep-alive" => {
-                    expires_ms = at_ms + TTL_MS * lifetime_per_mille / 1000 + rng.random_range(0..=longer_ms);
+                    expires_ms = at_ms
+                        + TTL_MS * lifetime_per_mille / 1000
+                        + rng.random_range(0..=longer_ms);
                 }
                 "put" => is_put = true,
                 "revoke" => (expires_ms, is_put) = (0, false),
@@ -329,22 +381,26 @@ fn random_history(rng: &mut Rng, lifetime_per_mille: u64, longer_ms: u64) -> Vec
     ops
 }
 
-/// Returns whether the lease was seen to be gone while a grant or keep-alive still guaranteed it. This implements the checker's definition
-/// of an early expiry directly, for one lease and one key.
+/// Returns whether the lease was seen to be gone while a grant or keep-alive still guaranteed it.
+/// This implements the checker's definition of an early expiry directly, for one lease and one key.
 fn is_too_early(ops: &[Op]) -> bool {
     let is = |op: &Op, f: &[&str]| f.contains(&op.f);
     let may_be_revoked_by = |ms| {
-        ops.iter()
-            .any(|op| is(op, &["revoke"]) && matches!(op.end, End::Ok(_) | End::Info) && op.from_ms <= ms)
+        ops.iter().any(|op| {
+            is(op, &["revoke"]) && matches!(op.end, End::Ok(_) | End::Info) && op.from_ms <= ms
+        })
     };
     let shows_end = |seen: &Op| {
-        let was_put = ops.iter().any(|op| is(op, &["put"]) && op.end == OK && op.to_ms < seen.from_ms);
+        let was_put =
+            ops.iter().any(|op| is(op, &["put"]) && op.end == OK && op.to_ms < seen.from_ms);
         seen.end == End::Unknown || (is(seen, &["read"]) && seen.end == NIL && was_put)
     };
     ops.iter().filter(|seen| shows_end(seen) && !may_be_revoked_by(seen.to_ms)).any(|seen| {
         ops.iter().any(|promise| {
             let is_promise = is(promise, &["grant", "keep-alive"]) && promise.end == OK;
-            is_promise && promise.from_ms <= seen.to_ms && seen.to_ms < promise.from_ms + TTL_MS * 99 / 100
+            is_promise
+                && promise.from_ms <= seen.to_ms
+                && seen.to_ms < promise.from_ms + TTL_MS * 99 / 100
         })
     })
 }
@@ -356,14 +412,21 @@ fn verdicts_on_random_histories_agree_with_the_definition_and_a_correct_store_is
     for number in 0..3000 {
         let mut rng = Seed(0x1ea5e).fork_index(number).rng();
         let is_correct = number % 3 == 0;
-        // A correct store's clock is exact, or fast within the allowed drift. A broken store may expire leases much earlier.
-        let lifetime_per_mille =
-            if is_correct { [1000, 991][rng.random_range(0..2)] } else { rng.random_range(300..=1000) };
+        // A correct store's clock is exact, or fast within the allowed drift. A broken store may
+        // expire leases much earlier.
+        let lifetime_per_mille = if is_correct {
+            [1000, 991][rng.random_range(0..2)]
+        } else {
+            rng.random_range(300..=1000)
+        };
         let longer_ms = [0, 500][rng.random_range(0..2)];
         let ops = random_history(&mut rng, lifetime_per_mille, longer_ms);
         let found = checked(&ops);
         assert_eq!(found == Invalid, is_too_early(&ops), "{number}: {ops:#?}");
-        assert!(!is_correct || found == Valid, "history {number} comes from a correct store: {ops:#?}");
+        assert!(
+            !is_correct || found == Valid,
+            "history {number} comes from a correct store: {ops:#?}"
+        );
         *if found == Valid { &mut valid } else { &mut invalid } += 1;
     }
     assert!(valid > 1000 && invalid > 300, "{valid} valid, {invalid} invalid");

@@ -34,7 +34,8 @@ fn history(ops: &[Op], clock_ms: Option<u64>) -> History {
     let mut events: Vec<(u64, Event)> = Vec::new();
     for op in ops {
         let token = Value::Int(op.token);
-        let argument = if op.f == "acquire" { Value::Int(TTL_MS.cast_signed()) } else { token.clone() };
+        let argument =
+            if op.f == "acquire" { Value::Int(TTL_MS.cast_signed()) } else { token.clone() };
         let event = |kind, value| Event::new(0, 0, Process::Client(op.process), kind, op.f, value);
         events.push((op.from_ms, event(EventKind::Invoke, argument)));
         events.push((op.to_ms, event(op.end, token)));
@@ -42,8 +43,11 @@ fn history(ops: &[Op], clock_ms: Option<u64>) -> History {
     let clock = Event::new(0, 0, Process::nemesis(), EventKind::Info, "clock", Value::Nil);
     events.extend(clock_ms.map(|ms| (ms, clock)));
     events.sort_by_key(|(ms, _)| *ms);
-    let numbered =
-        (0..).zip(events).map(|(index, (ms, event))| Event { index, time_ns: ms * 1_000_000, ..event });
+    let numbered = (0..).zip(events).map(|(index, (ms, event))| Event {
+        index,
+        time_ns: ms * 1_000_000,
+        ..event
+    });
     History::from_validated(numbered.collect())
 }
 
@@ -73,10 +77,16 @@ fn a_second_acquisition_within_the_ttl_is_a_violation() {
 #[test]
 fn a_release_that_may_have_taken_effect_frees_the_lock() {
     let with = |release: Op| checked(&[acquire(0, 0, 10, 1), release, acquire(1, 60, 70, 2)]);
-    for (end, expected) in [(EventKind::Ok, Valid), (EventKind::Info, Valid), (EventKind::Fail, Invalid)] {
+    for (end, expected) in
+        [(EventKind::Ok, Valid), (EventKind::Info, Valid), (EventKind::Fail, Invalid)]
+    {
         assert_eq!(with(release(20, 50, 1, end)), expected, "{end:?}");
     }
-    assert_eq!(with(release(20, 50, 3, EventKind::Ok)), Invalid, "the release has a different token");
+    assert_eq!(
+        with(release(20, 50, 3, EventKind::Ok)),
+        Invalid,
+        "the release has a different token"
+    );
     assert_eq!(
         with(release(75, 80, 1, EventKind::Ok)),
         Invalid,
@@ -88,9 +98,12 @@ fn a_release_that_may_have_taken_effect_frees_the_lock() {
 fn the_evidence_names_both_acquisitions_and_fenced_register_adds_the_checker() {
     let twice = history(&[acquire(0, 0, 10, 5), acquire(1, 200, 212, 6)], None);
     let verdict = verdict(&twice);
-    let what = "the lock was granted to two clients: with token 5 for 1000 ms, and with token 6 at most 212 ms later";
+    let what = "the lock was granted to two clients: with token 5 for 1000 ms, and with token 6 \
+                at most 212 ms later";
     assert_eq!(verdict.reason, what);
-    let [Evidence::Broken(Broken { events, .. })] = &verdict.evidence[..] else { panic!("{verdict:?}") };
+    let [Evidence::Broken(Broken { events, .. })] = &verdict.evidence[..] else {
+        panic!("{verdict:?}")
+    };
     assert_eq!(events, &[0, 1, 2, 3]);
     let spec = labrys_checker::CheckSpec::of_model("fenced-register");
     assert_eq!(labrys_checker::checker_names(&spec).unwrap(), ["linearizable", "locks-exclude"]);
@@ -98,7 +111,8 @@ fn the_evidence_names_both_acquisitions_and_fenced_register_adds_the_checker() {
 
 /// Simulates a linearizable lock that expires after `lifetime_per_mille` thousandths of its TTL.
 fn random_history(rng: &mut Rng, lifetime_per_mille: u64) -> Vec<Op> {
-    let mut moments: Vec<u64> = (0..rng.random_range(2..20)).map(|_| rng.random_range(5..4000)).collect();
+    let mut moments: Vec<u64> =
+        (0..rng.random_range(2..20)).map(|_| rng.random_range(5..4000)).collect();
     moments.sort_unstable();
     let mut free_ms = 0_u64;
     let mut token = 0_i64;
@@ -144,7 +158,10 @@ fn verdicts_on_random_histories_agree_with_the_definition_and_a_correct_lock_is_
         let ops = random_history(&mut rng, lifetime_per_mille);
         let found = checked(&ops);
         assert_eq!(found == Invalid, is_held_twice(&ops), "{number}: {ops:#?}");
-        assert!(!is_correct || found == Valid, "history {number} comes from a correct lock: {ops:#?}");
+        assert!(
+            !is_correct || found == Valid,
+            "history {number} comes from a correct lock: {ops:#?}"
+        );
         *if found == Valid { &mut valid } else { &mut invalid } += 1;
     }
     assert!(valid > 1000 && invalid > 300, "{valid} valid, {invalid} invalid");

@@ -1,7 +1,8 @@
-//! Checks the external corpus, `../shared/histories/MANIFEST.tsv`, which is not part of this repository.
+//! Checks the external corpus, `../shared/histories/MANIFEST.tsv`, which is not part of this
+//! repository.
 //!
-//! Its verdicts come from other checkers. If Labrys disagrees with one of them, assume that Labrys is wrong until the history has
-//! been checked by hand.
+//! Its verdicts come from other checkers. If Labrys disagrees with one of them, assume that Labrys
+//! is wrong until the history has been checked by hand.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -28,7 +29,8 @@ fn directory() -> PathBuf {
 
 #[expect(clippy::disallowed_methods, reason = "the test reads files so that the checker need not")]
 fn rows(directory: &Path) -> Vec<Row> {
-    let manifest = std::fs::read_to_string(directory.join("MANIFEST.tsv")).expect("the manifest can be read");
+    let manifest =
+        std::fs::read_to_string(directory.join("MANIFEST.tsv")).expect("the manifest can be read");
     let rows = manifest.lines().skip(1).filter_map(|line| {
         let columns: Vec<&str> = line.split('\t').collect();
         let [file, _, model, initial, checked_against, verdict, ..] = columns[..] else {
@@ -56,8 +58,9 @@ fn unquoted(field: &str) -> String {
 }
 
 fn verdict(row: &Row) -> Verdict {
-    let history =
-        read_history(&row.file, &ReadOptions::default()).unwrap_or_else(|error| panic!("{error}")).history;
+    let history = read_history(&row.file, &ReadOptions::default())
+        .unwrap_or_else(|error| panic!("{error}"))
+        .history;
     // Knossos's recorded histories start from 0, and use nil for a read without a result.
     let nil_read = (row.initial == Value::Int(0)).then_some(NilRead::Any);
     let spec = CheckSpec {
@@ -77,7 +80,9 @@ fn external_corpus_has_its_linearizability_verdicts() {
     assert!(rows.len() > 90, "the manifest has {} rows about linearizability", rows.len());
     let models: BTreeSet<&str> = rows.iter().map(|row| row.model.as_str()).collect();
     assert!(
-        ["cas-register", "kv", "multi-register", "mutex"].iter().all(|model| models.contains(model)),
+        ["cas-register", "kv", "multi-register", "mutex"]
+            .iter()
+            .all(|model| models.contains(model)),
         "{models:?}"
     );
     let mut wrong = Vec::new();
@@ -90,14 +95,18 @@ fn external_corpus_has_its_linearizability_verdicts() {
         };
         if word != row.verdict {
             let reason = &verdict.checks[0].reason;
-            wrong.push(format!("{}: {word}, and not {}: {reason}", row.file.display(), row.verdict));
+            wrong.push(format!(
+                "{}: {word}, and not {}: {reason}",
+                row.file.display(),
+                row.verdict
+            ));
         }
     }
     assert!(wrong.is_empty(), "{} of {} rows: {}", wrong.len(), rows.len(), wrong.join("\n"));
 }
 
-/// Returns the state after a call, if the call is legal. It parses the call's description in the evidence, and shares no code with
-/// the models. States are strings.
+/// Returns the state after a call, if the call is legal. It parses the call's description in the
+/// evidence, and shares no code with the models. States are strings.
 fn step(state: String, call: &str) -> Option<String> {
     let unchanged_if = |is_legal: bool| is_legal.then(|| state.clone());
     let words: Vec<&str> = call.split(' ').collect();
@@ -149,13 +158,18 @@ fn external_corpus_counterexamples_are_confirmed_by_brute_force() {
         let name = row.file.display();
         let verdict = verdict(row);
         let proof = proofs(&verdict)[0].1;
-        let minimal =
-            proof.minimal.as_ref().unwrap_or_else(|| panic!("{name} has no minimal counterexample"));
+        let minimal = proof
+            .minimal
+            .as_ref()
+            .unwrap_or_else(|| panic!("{name} has no minimal counterexample"));
         assert!(!is_linearizable(minimal, &row.initial), "{name}: {minimal:#?}");
         sizes.push(minimal.operations.len());
         models.insert(row.model.clone());
     }
-    assert!(["cas-register", "kv", "mutex"].iter().all(|&model| models.contains(model)), "{models:?}");
+    assert!(
+        ["cas-register", "kv", "mutex"].iter().all(|&model| models.contains(model)),
+        "{models:?}"
+    );
     assert!(sizes.len() > 40, "{sizes:?}");
     // The median counterexample must be small enough to read.
     sizes.sort_unstable();

@@ -1,4 +1,5 @@
-//! Minimal counterexamples are non-linearizable and minimal, and the removal rules never create a violation.
+//! Minimal counterexamples are non-linearizable and minimal, and the removal rules never create a
+//! violation.
 
 use labrys_checker::linearizable::Interval;
 use labrys_checker::models::{Register, RegisterCall};
@@ -62,7 +63,10 @@ fn operations_removed_by_the_rules_of_a_register_never_make_a_valid_history_inva
                 .filter(|position| !unit.contains(position))
                 .map(|position| ops[position])
                 .collect();
-            assert!(is_linearizable(&rest), "{number}: {first} is dropped together with {unit:?}: {ops:#?}");
+            assert!(
+                is_linearizable(&rest),
+                "{number}: {first} is dropped together with {unit:?}: {ops:#?}"
+            );
             removals += 1;
             writes += u64::from(!rest.is_empty() && unit.len() > 1);
         }
@@ -73,11 +77,12 @@ fn operations_removed_by_the_rules_of_a_register_never_make_a_valid_history_inva
     );
 }
 
-/// Returns the operations invoked up to `evidence.prefix_end`, each with the index of its invocation. Those that complete later are
-/// treated as crashed.
+/// Returns the operations invoked up to `evidence.prefix_end`, each with the index of its
+/// invocation. Those that complete later are treated as crashed.
 fn prefix(ops: &[Op], evidence: &NonLinearizable) -> Vec<(u64, Op)> {
     let (_, indices) = history_of(ops);
-    let last = (0..ops.len()).find(|&p| indices[p].1 == Some(evidence.prefix_end)).expect("a completion");
+    let last =
+        (0..ops.len()).find(|&p| indices[p].1 == Some(evidence.prefix_end)).expect("a completion");
     let end = (ops[last].completed.unwrap(), evidence.prefix_end);
     let mut prefix: Vec<(u64, Op)> = Vec::new();
     for (op, index) in ops.iter().zip(&indices) {
@@ -92,19 +97,26 @@ fn prefix(ops: &[Op], evidence: &NonLinearizable) -> Vec<(u64, Op)> {
 
 fn assert_minimal(ops: &[Op], evidence: &NonLinearizable, minimal: &MinimalHistory, context: &str) {
     assert!(minimal.is_minimal, "{context}");
-    // Drop the operations that cannot change the state and are still in flight at the end of the prefix.
+    // Drop the operations that cannot change the state and are still in flight at the end of the
+    // prefix.
     let mut prefix = prefix(ops, evidence);
     prefix.retain(|(_, op)| op.completed.is_some() || brute_force::is_write(op.call));
     let all: Vec<Op> = prefix.iter().map(|(_, op)| *op).collect();
-    // The write of a value that was read before it began is shown too, though it is not in the prefix.
+    // The write of a value that was read before it began is shown too, though it is not in the
+    // prefix.
     let is_future = |op: &&MinimalOperation| {
-        evidence.named.contains(&op.operation) && prefix.iter().all(|(index, _)| *index != op.operation)
+        evidence.named.contains(&op.operation)
+            && prefix.iter().all(|(index, _)| *index != op.operation)
     };
-    let shown: Vec<&MinimalOperation> = minimal.operations.iter().filter(|op| !is_future(op)).collect();
+    let shown: Vec<&MinimalOperation> =
+        minimal.operations.iter().filter(|op| !is_future(op)).collect();
     let kept: Vec<usize> = shown
         .iter()
         .map(|op| {
-            prefix.iter().position(|(index, _)| *index == op.operation).expect("an operation of the prefix")
+            prefix
+                .iter()
+                .position(|(index, _)| *index == op.operation)
+                .expect("an operation of the prefix")
         })
         .collect();
     for (op, &position) in shown.iter().zip(&kept) {
@@ -123,11 +135,16 @@ fn assert_minimal(ops: &[Op], evidence: &NonLinearizable, minimal: &MinimalHisto
     let removal = removal(&all);
     for &first in &kept {
         // What the explanation names stays, even if the rest is a violation without it.
-        let is_unnamed =
-            |unit: &Vec<usize>| unit.iter().all(|&position| !evidence.named.contains(&prefix[position].0));
+        let is_unnamed = |unit: &Vec<usize>| {
+            unit.iter().all(|&position| !evidence.named.contains(&prefix[position].0))
+        };
         if let Some(unit) = unit(&removal, first).filter(is_unnamed) {
-            let rest = of_positions(&mut kept.iter().copied().filter(|position| !unit.contains(position)));
-            assert!(is_linearizable(&rest), "{context}: {first} is not needed in {part:#?} of {ops:#?}");
+            let rest =
+                of_positions(&mut kept.iter().copied().filter(|position| !unit.contains(position)));
+            assert!(
+                is_linearizable(&rest),
+                "{context}: {first} is not needed in {part:#?} of {ops:#?}"
+            );
         }
     }
 }
@@ -144,16 +161,21 @@ fn minimal_counterexamples_are_confirmed_by_brute_force_and_nothing_can_be_left_
         found += 1;
         smaller += u64::from(minimal.operations.len() < ops.len());
     }
-    assert!(found > histories(HISTORIES) / 5 && smaller * 2 > found, "{found} found, {smaller} smaller");
+    assert!(
+        found > histories(HISTORIES) / 5 && smaller * 2 > found,
+        "{found} found, {smaller} smaller"
+    );
 }
 
-/// Returns correct consecutive operations on three values, some of which time out, and then a read of another value.
+/// Returns correct consecutive operations on three values, some of which time out, and then a read
+/// of another value.
 fn sequence_with_timeouts(rng: &mut labrys_seed::Rng) -> Vec<Op> {
     let mut ops = Vec::new();
     let mut state = 0;
     for step in 0..rng.random_range(8..40) {
         let value = rng.random_range(1..=3);
-        let call = [Call::Read(state), Call::Write(value), Call::Cas(state, value)][rng.random_range(0..3)];
+        let call = [Call::Read(state), Call::Write(value), Call::Cas(state, value)]
+            [rng.random_range(0..3)];
         state = brute_force::step(state, call).unwrap();
         ops.push(Op {
             key: 0,
@@ -172,13 +194,15 @@ fn violations_with_timeouts() -> impl Iterator<Item = (Vec<Op>, NonLinearizable)
         let mut rng = Seed(0x3e3).fork_index(number).rng();
         if number % 4 > 0 {
             // This model has no rules of removal, so it takes the way that works for any model.
-            let config = CheckConfig::linearizable("versioned-register", Some(Value::Int(0))).unwrap();
+            let config =
+                CheckConfig::linearizable("versioned-register", Some(Value::Int(0))).unwrap();
             let ops = sequence_with_timeouts(&mut rng);
             let verdict = config.check(&history_of(&ops).0).unwrap();
             return Some((ops, proofs(&verdict).first()?.1.clone()));
         }
         let shape = Shape::small(rng.random_range(10..50), &mut rng);
-        let shape = Shape { values: 4, crashed_per_mille: 300, with_cas: true, coarseness: 1, ..shape };
+        let shape =
+            Shape { values: 4, crashed_per_mille: 300, with_cas: true, coarseness: 1, ..shape };
         let mut ops = generate::linearizable(shape, &mut rng);
         (0..6).for_each(|_| generate::corrupt(&mut ops, 4, &mut rng));
         evidence_on(&ops).map(|evidence| (ops, evidence))
@@ -202,12 +226,15 @@ fn no_timeout_stands_in_for_the_acknowledged_write_right_before_a_result() {
             let (Call::Read(value) | Call::Cas(value, _)) = observer.call else { continue };
             // Anything in between could show that the write had been overwritten.
             let is_last = |write: &Op| {
-                let mut others =
-                    ops.iter().filter(|it| ![write, &observer].contains(it) && it.completed.is_some());
-                precedes(write, &observer) && others.all(|it| precedes(it, write) || precedes(&observer, it))
+                let mut others = ops
+                    .iter()
+                    .filter(|it| ![write, &observer].contains(it) && it.completed.is_some());
+                precedes(write, &observer)
+                    && others.all(|it| precedes(it, write) || precedes(&observer, it))
             };
             if source.completed.is_none()
-                && let Some(write) = ops.iter().find(|it| it.call == Call::Write(value) && is_last(it))
+                && let Some(write) =
+                    ops.iter().find(|it| it.call == Call::Write(value) && is_last(it))
                 && !shown.contains(write)
             {
                 missing.push(format!("{write:?} is missing from {shown:?}"));
@@ -220,23 +247,27 @@ fn no_timeout_stands_in_for_the_acknowledged_write_right_before_a_result() {
 
 #[test]
 fn an_acknowledged_write_is_shown_although_a_timeout_had_already_written_its_value() {
-    let text = "4 inv c4>1; 3 inv c4>3; 4 info; 3 info; 0 inv w4; 0 ok; 0 inv w4; 0 ok; 0 inv w4; 0 ok; 0 inv w3; 0 ok; \
-                9 inv c1>4; 0 inv w1; 0 ok; 0 inv w4; 0 ok; 1 inv r; 1 ok 3; 0 inv w3; 0 ok; 0 inv c3>1; 0 ok; 1 inv r; 1 ok 3";
+    let text = "4 inv c4>1; 3 inv c4>3; 4 info; 3 info; 0 inv w4; 0 ok; 0 inv w4; 0 ok; 0 inv w4; \
+                0 ok; 0 inv w3; 0 ok; 9 inv c1>4; 0 inv w1; 0 ok; 0 inv w4; 0 ok; 1 inv r; 1 ok \
+                3; 0 inv w3; 0 ok; 0 inv c3>1; 0 ok; 1 inv r; 1 ok 3";
     let config = CheckConfig::linearizable("cas-register", None).unwrap();
     let verdict = config.check(&mini::history(text)).unwrap();
     let minimal = proofs(&verdict)[0].1.minimal.as_ref().unwrap();
     assert_eq!(Vec::from_iter(minimal.operations.iter().map(|op| op.operation)), [19, 21, 23]);
 }
 
-/// Asserts that each number in the words of `evidence` is an operation or a value of its counterexample, or the initial 0.
+/// Asserts that each number in the words of `evidence` is an operation or a value of its
+/// counterexample, or the initial 0.
 fn assert_names_only_what_is_shown(evidence: &NonLinearizable) {
     let numbers = |text: &str| -> Vec<String> {
         let words = text.split(|it: char| it != '#' && !it.is_ascii_digit());
         words.filter(|word| !["", "#", "0"].contains(word)).map(str::to_owned).collect()
     };
     let minimal = evidence.minimal.as_ref().expect("a counterexample");
-    let labels = minimal.operations.iter().map(|op| format!("#{} {}", op.operation, op.description));
-    let shown: Vec<_> = labels.chain(minimal.start.clone()).flat_map(|label| numbers(&label)).collect();
+    let labels =
+        minimal.operations.iter().map(|op| format!("#{} {}", op.operation, op.description));
+    let shown: Vec<_> =
+        labels.chain(minimal.start.clone()).flat_map(|label| numbers(&label)).collect();
     let text = format!("{} {}", evidence.headline, evidence.what);
     assert!(numbers(&text).iter().all(|number| shown.contains(number)), "{text}: {minimal:#?}");
 }
@@ -249,7 +280,9 @@ fn a_sentence_names_only_values_of_its_counterexample() {
         found += 1;
     }
     assert!(found > histories(HISTORIES) / 5, "{found}");
-    for (model, object) in [("queue", Object::Queue), ("list", Object::List), ("set", Object::Set(12))] {
+    for (model, object) in
+        [("queue", Object::Queue), ("list", Object::List), ("set", Object::Set(12))]
+    {
         for seed in 0..50 {
             let violation_at_percent = Some(70);
             let recipe = Recipe {
@@ -277,7 +310,8 @@ fn a_stale_read_among_thousands_of_operations_is_explained_with_three() {
     let config = CheckConfig::linearizable("register", None).unwrap();
     let verdict = config.check(&mini::history(&text)).unwrap();
     let minimal = proofs(&verdict)[0].1.minimal.as_ref().unwrap();
-    let descriptions: Vec<&str> = minimal.operations.iter().map(|op| op.description.as_str()).collect();
+    let descriptions: Vec<&str> =
+        minimal.operations.iter().map(|op| op.description.as_str()).collect();
     assert_eq!(
         (descriptions.len(), descriptions[0], descriptions[2]),
         (3, "write 1", "read → 1"),
@@ -308,6 +342,8 @@ fn a_wrong_read_of_a_set_is_explained_without_most_changes_of_its_members() {
 #[test]
 fn evidence_without_a_minimal_history_is_still_read() {
     let text = r#"{"type":"non-linearizable","anomaly":"stale-read","what":"","prefix_end":1,"operation":0,"longest_linearization":[],"state":"","candidates":[]}"#;
-    let Evidence::NonLinearizable(evidence) = serde_json::from_str(text).unwrap() else { panic!("{text}") };
+    let Evidence::NonLinearizable(evidence) = serde_json::from_str(text).unwrap() else {
+        panic!("{text}")
+    };
     assert_eq!(evidence.minimal, None);
 }

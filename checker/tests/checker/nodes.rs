@@ -29,8 +29,12 @@ fn digest(node: &str, applied: i64, digest: &str) -> (&'static str, Value) {
 
 fn exit(node: &str, status: &str, expected: bool, log: &[&str]) -> (&'static str, Value) {
     let log = Value::Vector(log.iter().map(|&line| line.into()).collect());
-    let value =
-        map([("node", node.into()), ("status", status.into()), ("expected", expected.into()), ("log", log)]);
+    let value = map([
+        ("node", node.into()),
+        ("status", status.into()),
+        ("expected", expected.into()),
+        ("log", log),
+    ]);
     ("exit", value)
 }
 
@@ -51,7 +55,10 @@ fn assert_broken(history: &History, checker: impl Checker + 'static, reason: &st
 #[test]
 fn terms_and_digests_are_compared_only_within_a_group() {
     let group = |name: &str, nodes: [&str; 2]| {
-        ("group", map([("name", name.into()), ("nodes", Value::Vector(nodes.map(Value::from).into()))]))
+        (
+            "group",
+            map([("name", name.into()), ("nodes", Value::Vector(nodes.map(Value::from).into()))]),
+        )
     };
     let history = observed([
         group("a", ["n1", "n2"]),
@@ -64,7 +71,12 @@ fn terms_and_digests_are_compared_only_within_a_group() {
         digest("n2", 7, "z"),
     ]);
     assert_broken(&history, ONE_LEADER_PER_TERM, "term 1 had 2 leaders: n3, n4", &[3, 4]);
-    assert_broken(&history, REPLICAS_AGREE, "replicas differ at index 7: n1 has x, n2 has z", &[5, 7]);
+    assert_broken(
+        &history,
+        REPLICAS_AGREE,
+        "replicas differ at index 7: n1 has x, n2 has z",
+        &[5, 7],
+    );
 }
 
 #[test]
@@ -78,8 +90,11 @@ fn two_nodes_that_lead_one_term_are_found() {
 #[test]
 fn a_system_that_did_not_recover_makes_a_run_unknown() {
     let recovery = |recovered, what: &str| {
-        let fields =
-            [("recovered", Value::Bool(recovered)), ("what", what.into()), ("after_ms", Value::Int(7))];
+        let fields = [
+            ("recovered", Value::Bool(recovered)),
+            ("what", what.into()),
+            ("after_ms", Value::Int(7)),
+        ];
         observed([("recovery", map(fields))])
     };
     let back = checked(&recovery(true, "recovered after 7 ms"), RECOVERY);
@@ -94,20 +109,31 @@ fn replicas_that_differ_at_an_index_are_found() {
     let fine = [digest("n1", 5, "aa"), digest("n2", 6, "bb"), digest("n2", 5, "aa")];
     assert_eq!(checked(&observed(fine), REPLICAS_AGREE).validity, Validity::Valid);
     let history = observed([digest("n1", 5, "aa"), digest("n2", 5, "aa"), digest("n3", 5, "cc")]);
-    assert_broken(&history, REPLICAS_AGREE, "replicas differ at index 5: n1 has aa, n3 has cc", &[0, 2]);
+    assert_broken(
+        &history,
+        REPLICAS_AGREE,
+        "replicas differ at index 5: n1 has aa, n3 has cc",
+        &[0, 2],
+    );
 }
 
 #[test]
 fn a_replica_that_differs_from_itself_is_found() {
     let history = observed([digest("n1", 5, "aa"), digest("n1", 5, "bb")]);
-    assert_broken(&history, REPLICAS_AGREE, "replicas differ at index 5: n1 has aa, n1 has bb", &[0, 1]);
+    assert_broken(
+        &history,
+        REPLICAS_AGREE,
+        "replicas differ at index 5: n1 has aa, n1 has bb",
+        &[0, 1],
+    );
 }
 
 #[test]
 fn an_unexpected_exit_of_a_node_is_a_violation() {
     let fine = [exit("n1", "signal 9", true, &[])];
     assert_eq!(checked(&observed(fine), NO_CRASHES).validity, Validity::Valid);
-    let history = observed([exit("n2", "exit 101", false, &["starting", "panicked at wal.rs:10", "  "])]);
+    let history =
+        observed([exit("n2", "exit 101", false, &["starting", "panicked at wal.rs:10", "  "])]);
     let reason = "panicked at wal.rs:10. n2 exited unexpectedly (exit 101); see its log";
     assert_broken(&history, NO_CRASHES, reason, &[0]);
 }
@@ -121,7 +147,10 @@ fn a_frequent_crash_does_not_hide_a_rare_one() {
     let verdict = CheckConfig::default().with(NO_CRASHES).check(&history).unwrap();
     let names: Vec<String> =
         Violation::all(&verdict).iter().map(|violation| violation.id.to_string()).collect();
-    assert_eq!(names, ["no-crashes/node-crash/keyerror", "no-crashes/node-crash/oserror-bad-magic"]);
+    assert_eq!(
+        names,
+        ["no-crashes/node-crash/keyerror", "no-crashes/node-crash/oserror-bad-magic"]
+    );
 }
 
 #[test]
@@ -136,10 +165,14 @@ fn a_node_killed_by_its_environment_makes_a_run_unknown_and_a_crash_makes_it_inv
     assert_eq!(by_the_disk.validity, Validity::Unknown);
     assert_eq!(
         by_the_disk.reason,
-        "n1 exited because of its environment (exit code 6: its disk is full); its log says: no space left"
+        "n1 exited because of its environment (exit code 6: its disk is full); its log says: no \
+         space left"
     );
     assert_eq!(by_the_disk.evidence, []);
-    let both = checked(&observed([exited("n1", Some("its disk is full")), exited("n2", None)]), NO_CRASHES);
+    let both = checked(
+        &observed([exited("n1", Some("its disk is full")), exited("n2", None)]),
+        NO_CRASHES,
+    );
     assert_eq!((both.validity, both.evidence.len()), (Validity::Invalid, 1));
 }
 
@@ -169,8 +202,10 @@ fn invariants_pass_with_zero_events_if_nothing_was_observed() {
 
 #[test]
 fn an_event_that_breaks_the_convention_is_an_error_and_no_violation() {
-    let history =
-        observed([leader("n1", 1), ("leader", map([("node", "n2".into()), ("term", "two".into())]))]);
+    let history = observed([
+        leader("n1", 1),
+        ("leader", map([("node", "n2".into()), ("term", "two".into())])),
+    ]);
     let error = CheckConfig::default().with(ONE_LEADER_PER_TERM).check(&history).unwrap_err();
     assert_eq!(
         error.to_string(),
@@ -202,12 +237,16 @@ fn violations_in_logs_are_named_by_what_does_not_vary() {
         "invariant",
         map([("node", "n1 says: ".into()), ("what", what.into()), ("line", 3.into())]),
     )]);
-    assert_eq!(checked(&history, NODE_INVARIANTS).evidence[0].name(), Some("fatal-wal-checksum-wrong"));
+    assert_eq!(
+        checked(&history, NODE_INVARIANTS).evidence[0].name(),
+        Some("fatal-wal-checksum-wrong")
+    );
 }
 
 #[test]
 fn a_malformed_check_result_is_an_error() {
-    let value = map([("check", "oracles".into()), ("validity", "fine".into()), ("reason", "".into())]);
+    let value =
+        map([("check", "oracles".into()), ("validity", "fine".into()), ("reason", "".into())]);
     let history = observed([("check-result", value)]);
     let error = CheckConfig::default().with_run_checkers(&history).check(&history).unwrap_err();
     assert!(matches!(error, labrys_checker::CheckError::Convention { event: 0, .. }), "{error}");

@@ -1,4 +1,5 @@
-//! Anomalies that are planted in generated histories get their names and small counterexamples, and do not hide each other.
+//! Anomalies that are planted in generated histories get their names and small counterexamples, and
+//! do not hide each other.
 
 use labrys_checker::verdict::{Anomaly, Evidence, NonLinearizable};
 use labrys_checker::{Checker as _, Context, catalog};
@@ -53,7 +54,9 @@ impl Store {
             value.map(|value| format!("[{} {value}]", KEYS[other])).unwrap_or_default()
         };
         self.operations.push(match (self.style, value) {
-            (Style::Ranges, _) => format!("get \"\" nil {{:prefix true}} -> [{} {}]", entry(0), entry(1)),
+            (Style::Ranges, _) => {
+                format!("get \"\" nil {{:prefix true}} -> [{} {}]", entry(0), entry(1))
+            }
             (Style::Versions | Style::Etags, None) => format!("get {name} -> :not-found"),
             (Style::Register | Style::Cas, None) => format!("read {name} -> nil"),
             (_, Some(value)) => format!("read {name} -> {value}"),
@@ -108,18 +111,24 @@ fn vanished_objects_and_stale_reads_are_told_apart_on_any_key() {
             let violations = store.violations();
             let context = format!("{style:?} {number}: {violations:#?}");
             let [first, second] = &violations[..] else { panic!("{context}") };
-            for (found, anomaly, read, size) in
-                [(first, Anomaly::VanishedObject, vanished, 2), (second, Anomaly::StaleRead, stale, 3)]
-            {
+            for (found, anomaly, read, size) in [
+                (first, Anomaly::VanishedObject, vanished, 2),
+                (second, Anomaly::StaleRead, stale, 3),
+            ] {
                 assert_eq!((found.anomaly, found.operation), (anomaly, read), "{context}");
                 let shown = &found.minimal.as_ref().expect("a counterexample").operations;
                 assert_eq!(found.named.len(), size, "{context}");
                 assert!(
-                    found.named.iter().all(|named| shown.iter().any(|shown| shown.operation == *named)),
+                    found
+                        .named
+                        .iter()
+                        .all(|named| shown.iter().any(|shown| shown.operation == *named)),
                     "{context}"
                 );
-                // If it is the first violation on its key, a short chain of compare-and-sets is shown from its beginning.
-                let is_chain = matches!(style, Style::Cas) && anomaly == Anomaly::StaleRead && key == 1;
+                // If it is the first violation on its key, a short chain of compare-and-sets is
+                // shown from its beginning.
+                let is_chain =
+                    matches!(style, Style::Cas) && anomaly == Anomaly::StaleRead && key == 1;
                 assert!(shown.len() == size || (is_chain && shown.len() <= 12), "{context}");
             }
         }

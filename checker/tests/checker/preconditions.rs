@@ -1,14 +1,17 @@
-//! What a verdict presumes: that keys are independent, that an update was observed, and that the types fit the detected model.
+//! What a verdict presumes: that keys are independent, that an update was observed, and that the
+//! types fit the detected model.
 
 use labrys_checker::verdict::Validity::{self, Invalid, Unknown, Valid};
 use labrys_checker::{CheckSpec, Context};
 use labrys_history::{Event, EventKind, History, Process, Value, read_value};
 
-/// Checks consecutive operations, each written as `[process f key argument result]`. Without a result, it repeats its argument.
+/// Checks consecutive operations, each written as `[process f key argument result]`. Without a
+/// result, it repeats its argument.
 fn check(spec: &CheckSpec, text: &str) -> Result<Validity, String> {
     let mut events = Vec::new();
     for operation in read_value(&format!("[{text}]")).unwrap().as_sequence().unwrap() {
-        let Some([Value::Int(process), f, key, argument, result @ ..]) = operation.as_sequence() else {
+        let Some([Value::Int(process), f, key, argument, result @ ..]) = operation.as_sequence()
+        else {
             panic!("{operation}")
         };
         for (kind, value) in
@@ -16,7 +19,8 @@ fn check(spec: &CheckSpec, text: &str) -> Result<Validity, String> {
         {
             let index = events.len() as u64;
             let process = Process::Client(process.unsigned_abs());
-            let mut event = Event::new(index, index, process, kind, f.as_name().unwrap(), value.clone());
+            let mut event =
+                Event::new(index, index, process, kind, f.as_name().unwrap(), value.clone());
             event.key = (!key.is_nil()).then(|| key.clone());
             events.push(event);
         }
@@ -45,13 +49,15 @@ fn sessions_connect_the_databases_of_independent_keys() {
     ] {
         let history = |last: &str| {
             format!(
-                "[0 txn :a [[{write} :x 1]]] [0 txn :b [[{write} :x 1]]] [1 txn :b [[:r :x nil]] [[:r :x {new}]]] \
-             [1 txn :a [[:r :x nil]] [[:r :x {last}]]]"
+                "[0 txn :a [[{write} :x 1]]] [0 txn :b [[{write} :x 1]]] [1 txn :b [[:r :x nil]] \
+                 [[:r :x {new}]]] [1 txn :a [[:r :x nil]] [[:r :x {last}]]]"
             )
         };
-        for level in
-            ["strong-session-causal", "strong-session-snapshot-isolation", "strong-session-serializable"]
-        {
+        for level in [
+            "strong-session-causal",
+            "strong-session-snapshot-isolation",
+            "strong-session-serializable",
+        ] {
             assert_eq!(
                 check(&spec(model, level, initial), &history(old)),
                 Ok(Invalid),
@@ -77,7 +83,10 @@ fn sessions_connect_the_databases_of_independent_keys() {
 fn an_initial_map_does_not_separate_transactions_from_single_operations() {
     let spec = spec("kv", "linearizable", "{:x 1 :y 2}");
     assert_eq!(check(&spec, "[0 txn nil [[:w :x 3]]] [0 get :x nil 1]"), Ok(Invalid));
-    assert_eq!(check(&spec, "[0 txn nil [[:w :x 3]]] [0 get :x nil 3] [0 get :y nil 2]"), Ok(Valid));
+    assert_eq!(
+        check(&spec, "[0 txn nil [[:w :x 3]]] [0 get :x nil 3] [0 get :y nil 2]"),
+        Ok(Valid)
+    );
 }
 
 #[test]

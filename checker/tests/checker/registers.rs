@@ -53,12 +53,19 @@ fn the_error_precondition_failed_may_be_a_string_or_a_keyword() {
     for error in [Value::string(PRECONDITION_FAILED), Value::keyword(PRECONDITION_FAILED)] {
         let failed = |event: Event| Event { value: Value::Nil, ..event.with_error(Some(error)) };
         let history = with_completion("0 inv c1>2; 0 fail", failed);
-        assert_eq!(meaning(&history), Ok(Meaning::Completed(RegisterCall::CasUnequal(Value::Int(1)))));
+        assert_eq!(
+            meaning(&history),
+            Ok(Meaning::Completed(RegisterCall::CasUnequal(Value::Int(1))))
+        );
     }
 }
 
 fn error_of(history: &History, model: &str) -> String {
-    CheckConfig::linearizable(model, None).unwrap().check(history).expect_err("an error").to_string()
+    CheckConfig::linearizable(model, None)
+        .unwrap()
+        .check(history)
+        .expect_err("an error")
+        .to_string()
 }
 
 #[test]
@@ -99,8 +106,12 @@ fn without_initial(model: &str) -> CheckSpec {
 #[test]
 fn the_value_of_a_failed_write_is_not_taken_for_the_initial_value() {
     let verdict = |text: &str| {
-        labrys_checker::check(&mini::history(text), &without_initial("register"), &Default::default())
-            .expect("a verdict")
+        labrys_checker::check(
+            &mini::history(text),
+            &without_initial("register"),
+            &Default::default(),
+        )
+        .expect("a verdict")
     };
     let visible = verdict("0 inv w1; 0 fail timed-out; 1 inv r; 1 ok 1");
     assert_eq!(visible.validity, Validity::Invalid, "{visible:#?}");
@@ -123,15 +134,28 @@ fn the_element_of_a_failed_append_is_not_taken_for_an_initial_one() {
 #[test]
 fn a_history_that_needs_an_initial_value_is_valid_only_with_initial_unknown() {
     for (model, text, unknown, unspecified) in [
-        ("register", "0 inv r; 0 ok 0; 0 inv w3; 0 ok; 0 inv w0; 0 ok", Validity::Valid, Validity::Unknown),
+        (
+            "register",
+            "0 inv r; 0 ok 0; 0 inv w3; 0 ok; 0 inv w0; 0 ok",
+            Validity::Valid,
+            Validity::Unknown,
+        ),
         ("register", "0 inv w3; 0 ok; 0 inv r; 0 ok 0", Validity::Invalid, Validity::Invalid),
         ("cas-register", "0 inv c2>2; 0 ok", Validity::Valid, Validity::Unknown),
         ("cas-register", "0 inv c0>1; 0 info; 1 inv r; 1 ok 1", Validity::Valid, Validity::Unknown),
-        ("list", "0 inv append 1; 0 ok; 1 inv read; 1 ok [5 1]", Validity::Valid, Validity::Unknown),
+        (
+            "list",
+            "0 inv append 1; 0 ok; 1 inv read; 1 ok [5 1]",
+            Validity::Valid,
+            Validity::Unknown,
+        ),
     ] {
-        for (initial, expected) in [(Some(CheckSpec::UNKNOWN.to_owned()), unknown), (None, unspecified)] {
+        for (initial, expected) in
+            [(Some(CheckSpec::UNKNOWN.to_owned()), unknown), (None, unspecified)]
+        {
             let spec = CheckSpec { initial, allow_vacuous: true, ..CheckSpec::of_model(model) };
-            let verdict = labrys_checker::check(&mini::history(text), &spec, &Default::default()).unwrap();
+            let verdict =
+                labrys_checker::check(&mini::history(text), &spec, &Default::default()).unwrap();
             assert_eq!(verdict.validity, expected, "{text}, {spec:?}: {verdict:#?}");
         }
     }

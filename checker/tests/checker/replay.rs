@@ -1,5 +1,5 @@
-//! A model's optimization hints, such as `is_pure`, must not cause a false `valid` even if they are wrong: every linearization is
-//! replayed with `step` alone.
+//! A model's optimization hints, such as `is_pure`, must not cause a false `valid` even if they are
+//! wrong: every linearization is replayed with `step` alone.
 
 use labrys_checker::linearizable::{Algorithm, Decision, decide, interval_of};
 use labrys_checker::models::{Register, RegisterCall};

@@ -19,8 +19,9 @@ fn statistics_of(text: &str) -> CheckVerdict {
 
 #[test]
 fn completions_are_counted_by_function_and_an_open_operation_is_info() {
-    let verdict =
-        statistics_of("0 inv w1; 0 ok; 0 inv w1; 0 info; 1 inv r; 1 ok 1; 1 inv r; 1 fail; 2 inv r");
+    let verdict = statistics_of(
+        "0 inv w1; 0 ok; 0 inv w1; 0 info; 1 inv r; 1 ok 1; 1 inv r; 1 fail; 2 inv r",
+    );
     assert_eq!(verdict.validity, Validity::Valid);
     assert_eq!(verdict.statistics["f.write"], json!({"ok": 1, "fail": 0, "info": 1}));
     assert_eq!(verdict.statistics["f.read"], json!({"ok": 1, "fail": 1, "info": 1}));
@@ -36,10 +37,17 @@ fn a_run_that_exercised_nothing_is_unknown() {
             "no operation succeeded: read (attempts: 1), write (attempts: 1)",
         ),
         ("0 inv w1; 0 ok; 1 inv r; 1 fail", "never succeeded: read (attempts: 1)"),
-        ("0 inv w1; 0 info; 1 inv w1; 1 fail; 2 inv r; 2 ok nil", "never succeeded: write (attempts: 2)"),
+        (
+            "0 inv w1; 0 info; 1 inv w1; 1 fail; 2 inv r; 2 ok nil",
+            "never succeeded: write (attempts: 2)",
+        ),
     ] {
         let verdict = statistics_of(text);
-        assert_eq!((verdict.validity, verdict.reason.as_str()), (Validity::Unknown, reason), "{text}");
+        assert_eq!(
+            (verdict.validity, verdict.reason.as_str()),
+            (Validity::Unknown, reason),
+            "{text}"
+        );
     }
 }
 
@@ -48,7 +56,9 @@ fn a_function_that_never_succeeded_is_reported_with_its_own_error() {
     let mut events = Vec::new();
     let failures =
         [("cas", "conflict"); 3].into_iter().chain([("write", "read-only"), ("append", "no-auth")]);
-    for (f, error) in failures.map(|(f, error)| (f, Some(Value::from(error)))).chain([("read", None)]) {
+    for (f, error) in
+        failures.map(|(f, error)| (f, Some(Value::from(error)))).chain([("read", None)])
+    {
         let end = if error.is_some() { EventKind::Fail } else { EventKind::Ok };
         let event = |kind, at| Event::new(at, at, Process::Client(0), kind, f, Value::Nil);
         let at = events.len() as u64;

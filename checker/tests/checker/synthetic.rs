@@ -1,4 +1,5 @@
-//! The checker agrees with `labrys-synthetic`, whose histories are valid or invalid by construction.
+//! The checker agrees with `labrys-synthetic`, whose histories are valid or invalid by
+//! construction.
 
 use labrys_checker::ModelId;
 use labrys_checker::verdict::Validity;
@@ -38,10 +39,14 @@ fn assert_expected_verdicts(model: &str, recipes: &[Recipe]) {
     for recipe in recipes {
         let seeds = if option_env!("TEST_FULL_SIZE").is_some() { 3 } else { 1 };
         for seed in 0..seeds {
-            let history = recipe.history(Seed(seed)).unwrap_or_else(|error| panic!("{recipe:?}: {error}"));
+            let history =
+                recipe.history(Seed(seed)).unwrap_or_else(|error| panic!("{recipe:?}: {error}"));
             let verdict = checkers_of(model).check(&history).unwrap();
-            let expected =
-                if recipe.violation_at_percent.is_some() { Validity::Invalid } else { Validity::Valid };
+            let expected = if recipe.violation_at_percent.is_some() {
+                Validity::Invalid
+            } else {
+                Validity::Valid
+            };
             assert_eq!(verdict.validity, expected, "{recipe:?}, seed {seed}");
         }
     }

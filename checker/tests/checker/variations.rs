@@ -1,5 +1,5 @@
-//! Coarse or stepped clocks, named clients, concatenated logs and other formats must not change a verdict. The expected verdict is
-//! computed by brute force.
+//! Coarse or stepped clocks, named clients, concatenated logs and other formats must not change a
+//! verdict. The expected verdict is computed by brute force.
 
 use std::fmt::Write as _;
 
@@ -76,7 +76,8 @@ fn recorded(rng: &mut Rng) -> (Vec<Recorded>, bool) {
     let mut free_from: Vec<u64> = Vec::new();
     let mut client_of = vec![0; ops.len()];
     for (rank, &(_, _, position)) in ends.iter().enumerate().filter(|(_, (_, is_end, _))| !is_end) {
-        let client = free_from.iter().position(|&free| free < rank as u64).unwrap_or(free_from.len());
+        let client =
+            free_from.iter().position(|&free| free < rank as u64).unwrap_or(free_from.len());
         if client == free_from.len() {
             free_from.push(0);
         }
@@ -121,7 +122,9 @@ fn disturb(events: &mut [Recorded], rng: &mut Rng) {
     match rng.random_range(0..4) {
         0 => events.iter_mut().for_each(|event| event.time_ns = event.time_ns / tick * tick),
         1 => events[from].time_ns += 3_600_000 * MS,
-        2 => events[from..].iter_mut().for_each(|event| event.time_ns = event.time_ns.saturating_sub(tick)),
+        2 => events[from..]
+            .iter_mut()
+            .for_each(|event| event.time_ns = event.time_ns.saturating_sub(tick)),
         _ => events.iter_mut().for_each(|event| event.time_ns = 0),
     }
 }
@@ -156,8 +159,8 @@ fn a_disturbed_clock_named_clients_and_other_formats_change_no_verdict() {
             _ => client.to_string(),
         };
         let text = edn(&events, name);
-        // A stepped clock can look like concatenated logs, and then the user must choose the order. Here the order of the lines is
-        // the true one.
+        // A stepped clock can look like concatenated logs, and then the user must choose the order.
+        // Here the order of the lines is the true one.
         let order_by = Some(OrderBy::Record);
         let options = ReadOptions { order_by, ..ReadOptions::default() };
         let in_record_order = read_bytes(text.as_bytes(), "h.edn", &options).unwrap().history;
@@ -167,9 +170,13 @@ fn a_disturbed_clock_named_clients_and_other_formats_change_no_verdict() {
         for format in [Format::JsonLines, Format::Edn] {
             let mut bytes = Vec::new();
             write_history(&mut bytes, &in_record_order, format).unwrap();
+            let again = read_bytes(
+                &bytes,
+                "h",
+                &ReadOptions { format: Some(format), ..ReadOptions::default() },
+            );
             let again =
-                read_bytes(&bytes, "h", &ReadOptions { format: Some(format), ..ReadOptions::default() });
-            let again = again.unwrap_or_else(|error| panic!("seed {seed}: {format}: {error}")).history;
+                again.unwrap_or_else(|error| panic!("seed {seed}: {format}: {error}")).history;
             assert_eq!(verdict(&again), expected(is_valid), "seed {seed}: {format}:\n{text}");
         }
         invalid += u64::from(!is_valid);

@@ -1,8 +1,8 @@
-//! Tests of the workload checkers: one history for each anomaly, and random concurrent histories compared
-//! with the definitions.
+//! Tests of the workload checkers: one history for each anomaly, and random concurrent histories
+//! compared with the definitions.
 //!
-//! A history is written as sequential operations `PROCESS FUNCTION ARGUMENT → RESULT`. The result is a value,
-//! `ok`, `fail` or `info`.
+//! A history is written as sequential operations `PROCESS FUNCTION ARGUMENT → RESULT`. The result
+//! is a value, `ok`, `fail` or `info`.
 
 use std::path::Path;
 
@@ -10,7 +10,8 @@ use labrys_checker::CheckConfig;
 use labrys_checker::initial::Initial;
 use labrys_checker::verdict::{CheckVerdict, Validity};
 use labrys_history::{
-    Event, EventKind, History, OrderBy, Process, ReadOptions, Value, read_bytes, read_history, read_value,
+    Event, EventKind, History, OrderBy, Process, ReadOptions, Value, read_bytes, read_history,
+    read_value,
 };
 use labrys_seed::{Rng, Seed};
 use rand::Rng as _;
@@ -53,7 +54,8 @@ fn check_operations(name: &str, initial: impl Into<Initial>, ops: &[Op]) -> Chec
     ends.sort_unstable();
     let event = |(index, (time, has_ended, position)): (u64, (u64, bool, usize))| {
         let op = &ops[position];
-        let (kind, value) = if has_ended { (op.kind, &op.result) } else { (EventKind::Invoke, &op.argument) };
+        let (kind, value) =
+            if has_ended { (op.kind, &op.result) } else { (EventKind::Invoke, &op.argument) };
         Event::new(index, time, Process::Client(op.process), kind, op.f.as_str(), value.clone())
     };
     let events = (0..).zip(ends).map(event).collect();
@@ -63,8 +65,8 @@ fn check_operations(name: &str, initial: impl Into<Initial>, ops: &[Op]) -> Chec
     config.check(&history).unwrap_or_else(|error| panic!("{error}")).checks.remove(0)
 }
 
-/// Asserts that the checker reports exactly `violations`, e.g. `1 lost-write, 2 unexpected-element`. An empty string means
-/// valid.
+/// Asserts that the checker reports exactly `violations`, e.g.
+/// `1 lost-write, 2 unexpected-element`. An empty string means valid.
 fn assert_found(name: &str, text: &str, violations: &str) {
     let verdict = check_operations(name, None, &parse(text));
     assert_eq!(verdict.checker, name);
@@ -94,10 +96,15 @@ fn bank_total_is_constant() {
 fn a_wrong_total_names_the_recent_transfers_of_the_missing_amount() {
     let reason = |transfers: &str| {
         let before = "1 transfer {:from 0, :to 1, :amount 5} → ok\n 0 read → {0 95, 1 5}";
-        check_operations("bank", None, &parse(&format!("{before}\n {transfers}\n 0 read → {{0 90, 1 5}}")))
-            .reason
+        check_operations(
+            "bank",
+            None,
+            &parse(&format!("{before}\n {transfers}\n 0 read → {{0 90, 1 5}}")),
+        )
+        .reason
     };
-    let wrong = "Wrong total: the sum of all balances was 95 instead of 100. It was still correct in #2.";
+    let wrong =
+        "Wrong total: the sum of all balances was 95 instead of 100. It was still correct in #2.";
     let five = "1 transfer {:from 0, :to 1, :amount 5} → fail\n";
     let two = "1 transfer {:from 0, :to 1, :amount 2} → fail\n";
     assert_eq!(
@@ -121,19 +128,22 @@ fn the_reason_is_the_violation_that_completed_first() {
     let verdict = check_operations("bank", None, &ops);
     assert!(
         verdict.reason.starts_with(
-            "Wrong total: the sum of all balances was 99 instead of 100. It was still correct in #0."
+            "Wrong total: the sum of all balances was 99 instead of 100. It was still correct in \
+             #0."
         ),
         "{verdict:#?}"
     );
     assert_eq!(verdict.evidence.len(), 20);
-    let both = check_operations("bank", None, &parse("0 read → {0 50, 1 50}\n 0 read → {0 105, 1 -10}"));
+    let both =
+        check_operations("bank", None, &parse("0 read → {0 50, 1 50}\n 0 read → {0 105, 1 -10}"));
     assert!(both.reason.starts_with("Wrong total"), "{}", both.reason);
 }
 
 #[test]
 fn a_lost_transfer_is_named_if_its_amount_matches() {
-    let event =
-        |kind: &str, f: &str, value: &str| format!("{{:process 0 :type :{kind} :f :{f} :value {value}}}\n");
+    let event = |kind: &str, f: &str, value: &str| {
+        format!("{{:process 0 :type :{kind} :f :{f} :value {value}}}\n")
+    };
     let transfer = |amount: u64, outcome: &str| {
         ["invoke", outcome]
             .map(|kind| event(kind, "transfer", &format!("{{:from 0 :to 1 :amount {amount}}}")))
@@ -142,9 +152,16 @@ fn a_lost_transfer_is_named_if_its_amount_matches() {
     let reason = |balances: &str| {
         let recovery = "{:process :observer :type :info :f :recovery :value {:recovered true}}\n";
         let read = event("invoke", "read", "{0 50, 1 50}") + &event("ok", "read", balances);
-        let text = [&transfer(5, "ok"), &transfer(2, "ok"), &transfer(1, "fail"), recovery, &read].concat();
+        let text = [&transfer(5, "ok"), &transfer(2, "ok"), &transfer(1, "fail"), recovery, &read]
+            .concat();
         let history = read_bytes(text.as_bytes(), "h.edn", &Default::default()).unwrap().history;
-        CheckConfig::linearizable("bank", None).unwrap().check(&history).unwrap().checks.remove(0).reason
+        CheckConfig::linearizable("bank", None)
+            .unwrap()
+            .check(&history)
+            .unwrap()
+            .checks
+            .remove(0)
+            .reason
     };
     assert_eq!(reason("{0 43, 1 57}"), "");
     for (balances, end) in [
@@ -174,7 +191,11 @@ fn causal_reverse_requires_all_earlier_writes() {
 #[test]
 #[should_panic(expected = "written only once")]
 fn causal_reverse_rejects_duplicate_writes() {
-    check_operations("causal-reverse", None, &parse("0 write 1 → info\n 1 write 2 → ok\n 2 write 1 → ok"));
+    check_operations(
+        "causal-reverse",
+        None,
+        &parse("0 write 1 → info\n 1 write 2 → ok\n 2 write 1 → ok"),
+    );
 }
 
 #[test]
@@ -189,7 +210,10 @@ fn elements_stay_in_a_set() {
     let late = parse("0 add 1 → ok\n 1 read → []\n 1 read → [1]\n 0 add 3 → ok");
     let verdict = check_operations("set-full", None, &late);
     assert_eq!(verdict.validity, Validity::Valid);
-    assert_eq!(["stable", "stale", "never-read"].map(|name| verdict.statistics[name].as_u64()), [Some(1); 3]);
+    assert_eq!(
+        ["stable", "stale", "never-read"].map(|name| verdict.statistics[name].as_u64()),
+        [Some(1); 3]
+    );
 }
 
 #[test]
@@ -198,16 +222,31 @@ fn record_append_allows_duplicates_but_no_losses() {
     assert_found("record-append", &format!("{appends}\n 1 read → [1 nil 2 1]"), "");
     assert_found("record-append", &format!("{appends}\n 1 read → [1 nil 1]"), "1 lost-write");
     assert_found("record-append", &format!("{appends}\n 1 read → [1 2 7]"), "1 unexpected-element");
-    assert_found("record-append", "0 append 1 → ok\n 0 append 2 → info\n 1 read → [1 2]\n 2 read → [1]", "");
+    assert_found(
+        "record-append",
+        "0 append 1 → ok\n 0 append 2 → info\n 1 read → [1 2]\n 2 read → [1]",
+        "",
+    );
 }
 
 #[test]
 fn total_queue_requires_every_value_to_be_dequeued() {
     let values = "0 enqueue 1 → ok\n 0 enqueue 2 → ok\n 0 enqueue 3 → info";
-    assert_found("total-queue", &format!("{values}\n 1 dequeue → 2\n 1 dequeue → 1\n 1 dequeue → 1"), "");
-    assert_found("total-queue", &format!("{values}\n 1 dequeue → 2\n 1 dequeue → nil"), "1 lost-message");
+    assert_found(
+        "total-queue",
+        &format!("{values}\n 1 dequeue → 2\n 1 dequeue → 1\n 1 dequeue → 1"),
+        "",
+    );
+    assert_found(
+        "total-queue",
+        &format!("{values}\n 1 dequeue → 2\n 1 dequeue → nil"),
+        "1 lost-message",
+    );
     let undrained = format!("1 dequeue → nil\n {values}\n 1 dequeue → 2");
-    assert_eq!(check_operations("total-queue", None, &parse(&undrained)).validity, Validity::Unknown);
+    assert_eq!(
+        check_operations("total-queue", None, &parse(&undrained)).validity,
+        Validity::Unknown
+    );
     assert_found("total-queue", &format!("{values}\n 1 dequeue → 2\n 2 dequeue → info"), "");
     assert_found(
         "total-queue",
@@ -218,7 +257,10 @@ fn total_queue_requires_every_value_to_be_dequeued() {
         let initial = Value::vector([Value::Int(8), Value::Int(9)]);
         check_operations("total-queue", Some(initial), &parse(text)).validity
     };
-    assert_eq!(validity("0 enqueue 1 → ok\n 1 dequeue → 9\n 1 dequeue → 8\n 1 dequeue → 1"), Validity::Valid);
+    assert_eq!(
+        validity("0 enqueue 1 → ok\n 1 dequeue → 9\n 1 dequeue → 8\n 1 dequeue → 1"),
+        Validity::Valid
+    );
     assert_eq!(
         validity("0 enqueue 1 → ok\n 1 dequeue → 9\n 1 dequeue → 1\n 1 dequeue → nil"),
         Validity::Invalid,
@@ -231,7 +273,11 @@ fn ids_are_unique_or_monotonic() {
     let ids = "0 generate → 5\n 1 generate → 7\n 0 generate → 6";
     assert_found("unique-ids", ids, "");
     assert_found("unique-ids", &format!("{ids}\n 1 generate → 5"), "1 duplicate-id");
-    assert_found("unique-ids", &format!("{ids}\n 1 generate → nil\n 1 generate → nil"), "2 missing-id");
+    assert_found(
+        "unique-ids",
+        &format!("{ids}\n 1 generate → nil\n 1 generate → nil"),
+        "2 missing-id",
+    );
     assert_found("monotonic-ids", ids, "1 non-monotonic-id");
     assert_found("monotonic-ids", "0 generate → 5\n 1 generate → 7", "");
 }
@@ -240,7 +286,11 @@ fn ids_are_unique_or_monotonic() {
 fn reads_that_disagree_on_the_write_order_are_a_long_fork() {
     let first = "0 txn [[:r 0 nil] [:r 1 nil]] → [[:r 0 1] [:r 1 nil]]";
     assert_found("long-fork", &format!("{first}\n 1 txn [] → [[:r 1 1] [:r 0 1]]"), "");
-    assert_found("long-fork", &format!("{first}\n 1 txn [] → [[:r 1 1] [:r 0 nil]]"), "1 long-fork");
+    assert_found(
+        "long-fork",
+        &format!("{first}\n 1 txn [] → [[:r 1 1] [:r 0 nil]]"),
+        "1 long-fork",
+    );
 }
 
 #[test]
@@ -262,14 +312,19 @@ fn reads_of_different_keys_can_show_a_fork_too() {
 #[test]
 fn two_successful_inserts_on_one_key_are_write_skew() {
     assert_found("write-skew", "0 insert [9 [1 nil]] → ok\n 1 insert [9 [nil 2]] → fail", "");
-    assert_found("write-skew", "0 insert [9 [1 nil]] → ok\n 1 insert [9 [nil 2]] → ok", "1 write-skew");
+    assert_found(
+        "write-skew",
+        "0 insert [9 [1 nil]] → ok\n 1 insert [9 [nil 2]] → ok",
+        "1 write-skew",
+    );
     assert_found("write-skew", "0 insert [8 [1 nil]] → ok\n 1 insert [9 [nil 2]] → ok", "");
     assert_found("write-skew", "0 insert [1 nil] → ok\n 1 insert [nil 2] → ok", "1 write-skew");
 }
 
 #[test]
 fn records_of_a_log_are_neither_lost_nor_skipped_nor_reordered() {
-    let sent = "0 send [[:send 0 5]] → [[:send 0 [0 5]]]\n 0 send [[:send 0 6]] → [[:send 0 [2 6]]]\n 0 txn [[:send 0 7]] → [[:send 0 [3 7]]]";
+    let sent = "0 send [[:send 0 5]] → [[:send 0 [0 5]]]\n 0 send [[:send 0 6]] → [[:send 0 [2 \
+                6]]]\n 0 txn [[:send 0 7]] → [[:send 0 [3 7]]]";
     let polls = |polls: &str| format!("{sent}\n {polls}");
     let poll = |records: &str| format!("1 poll [[:poll]] → [[:poll {{0 {records}}}]]\n ");
     let all = poll("[[0 5] [2 6]]") + &poll("[[3 7]]");
@@ -277,7 +332,11 @@ fn records_of_a_log_are_neither_lost_nor_skipped_nor_reordered() {
     assert_found("kafka", &polls(&poll("[[3 7]]")), "2 lost-record");
     let other = poll("[[0 5] [2 6] [3 7]]").replace("1 poll", "2 poll");
     assert_found("kafka", &polls(&(poll("[[0 5] [3 7]]") + &other)), "1 skipped-record");
-    assert_found("kafka", &polls(&(poll("[[0 5] [2 6]]") + &poll("[[2 6] [3 7]]"))), "1 reordered-records");
+    assert_found(
+        "kafka",
+        &polls(&(poll("[[0 5] [2 6]]") + &poll("[[2 6] [3 7]]"))),
+        "1 reordered-records",
+    );
     let assigned = poll("[[0 5] [2 6]]") + "1 assign [0] → ok\n" + &poll("[[0 5] [2 6] [3 7]]");
     assert_found("kafka", &polls(&assigned), "");
     assert_found(
@@ -287,19 +346,22 @@ fn records_of_a_log_are_neither_lost_nor_skipped_nor_reordered() {
     );
     assert_found("kafka", &polls(&(all.clone() + &poll("[[4 9]]"))), "1 unexpected-record");
     assert_found("kafka", &polls(&all).replace("[[:send 0 [2 6]]]", "fail"), "1 G1a");
-    let backwards = "0 send [[:send 0 5]] → [[:send 0 [3 5]]]\n 0 send [[:send 0 6]] → [[:send 0 [1 6]]]";
+    let backwards =
+        "0 send [[:send 0 5]] → [[:send 0 [3 5]]]\n 0 send [[:send 0 6]] → [[:send 0 [1 6]]]";
     assert_found("kafka", &format!("{backwards}\n {}", poll("[[1 6] [3 5]]")), "1 reordered-sends");
     let retried = "0 send [[:send 0 5]] → info\n 2 send [[:send 0 5]] → fail";
     assert_found("kafka", &format!("{retried}\n {}", poll("[[0 5]]")), "");
     let tried_again = format!("{sent}\n 2 send [[:send 0 5]] → info");
     assert_found("kafka", &format!("{tried_again}\n {}", poll("[[2 6]]")), "1 lost-record");
-    let divided = "0 send [[:send 0 5]] → [[:send 0 [0 5]]]\n 2 send [[:send 0 6]] → [[:send 0 [0 6]]]";
+    let divided =
+        "0 send [[:send 0 5]] → [[:send 0 [0 5]]]\n 2 send [[:send 0 6]] → [[:send 0 [0 6]]]";
     assert_found("kafka", &format!("{divided}\n {}", poll("[[0 5]]")), "1 inconsistent-offset");
 }
 
 #[test]
 fn a_record_is_polled_after_it_was_sent() {
-    let early = "1 poll [[:poll]] → [[:poll {0 [[0 5]]}]]\n 0 send [[:send 0 5]] → [[:send 0 [0 5]]]";
+    let early =
+        "1 poll [[:poll]] → [[:poll {0 [[0 5]]}]]\n 0 send [[:send 0 5]] → [[:send 0 [0 5]]]";
     assert_found("kafka", early, "1 unexpected-record");
     let unknown = check_operations("kafka", Initial::Unknown, &parse(early));
     assert_eq!(
@@ -342,18 +404,23 @@ fn transactions_do_not_poll_uncommitted_records() {
 
 #[test]
 fn records_at_the_end_of_a_log_that_were_never_polled_may_be_lost() {
-    let sent = "0 send [[:send 0 5]] → [[:send 0 [0 5]]]\n 0 send [[:send 0 6]] → [[:send 0 [1 6]]]";
+    let sent =
+        "0 send [[:send 0 5]] → [[:send 0 [0 5]]]\n 0 send [[:send 0 6]] → [[:send 0 [1 6]]]";
     let poll = |records: &str| format!("{sent}\n 1 poll [[:poll]] → [[:poll {{0 {records}}}]]");
     assert_found("kafka", &poll("[[0 5] [1 6]]"), "");
     let verdict = check_operations("kafka", None, &parse(&poll("[[0 5]]")));
     assert_eq!(verdict.validity, Validity::Unknown, "{verdict:#?}");
-    assert!(verdict.reason.contains("nor later ones of their logs were polled: 1."), "{verdict:#?}");
+    assert!(
+        verdict.reason.contains("nor later ones of their logs were polled: 1."),
+        "{verdict:#?}"
+    );
 }
 
 #[test]
 fn the_checker_is_detected_from_the_arguments() {
-    let detected =
-        |history: &History| labrys_checker::detect(history).expect("a model").model.expect("its name");
+    let detected = |history: &History| {
+        labrys_checker::detect(history).expect("a model").model.expect("its name")
+    };
     for (operation, model) in [
         (":f :send, :value [[:send 0 5]]", "kafka"),
         (":f :insert, :value [9 [nil 2]]", "write-skew"),
@@ -362,8 +429,9 @@ fn the_checker_is_detected_from_the_arguments() {
         (":f :write, :value [1 2]", "register"),
         (":f :insert, :value 7", "priority-queue"),
     ] {
-        let text =
-            format!("{{:process 0, :type :invoke, {operation}}}\n{{:process 0, :type :ok, {operation}}}");
+        let text = format!(
+            "{{:process 0, :type :invoke, {operation}}}\n{{:process 0, :type :ok, {operation}}}"
+        );
         let report = read_bytes(text.as_bytes(), Path::new("history.edn"), &ReadOptions::default());
         assert_eq!(detected(&report.expect("a history").history), model, "{operation}");
     }
@@ -397,7 +465,8 @@ fn random(rng: &mut Rng, call: Call) -> Vec<Op> {
 
 /// Returns a random subset of `0..numbers`.
 fn random_subset(rng: &mut Rng, numbers: i64) -> Value {
-    let chosen: Vec<Value> = (0..numbers).filter(|_| rng.random_bool(0.6)).map(Value::Int).collect();
+    let chosen: Vec<Value> =
+        (0..numbers).filter(|_| rng.random_bool(0.6)).map(Value::Int).collect();
     Value::vector(chosen)
 }
 
@@ -412,7 +481,11 @@ fn compare(name: &str, initial: Option<&Value>, call: Call, is_violated: fn(&[Op
         let ops = random(&mut Seed(0x59ec).fork_index(number).rng(), call);
         let expected = is_violated(&ops);
         let verdict = check_operations(name, initial.cloned(), &ops);
-        assert_eq!(verdict.validity == Validity::Invalid, expected, "{name}, history {number}: {verdict:#?}");
+        assert_eq!(
+            verdict.validity == Validity::Invalid,
+            expected,
+            "{name}, history {number}: {verdict:#?}"
+        );
         counts[usize::from(expected)] += 1;
     }
     assert!(counts.iter().all(|count| *count * 20 > counts[0] + counts[1]), "{name}: {counts:?}");
@@ -432,7 +505,8 @@ fn set_full_matches_its_definition() {
         (0..3).map(Value::Int).any(|value| {
             let adds = ops.iter().filter(|op| op.f == "add" && op.argument == value);
             let reads = ops.iter().filter(|op| op.f == "read");
-            let (with, without): (Vec<&Op>, Vec<&Op>) = reads.partition(|read| contains(read, &value));
+            let (with, without): (Vec<&Op>, Vec<&Op>) =
+                reads.partition(|read| contains(read, &value));
             let (began, known) = if value == Value::Int(2) {
                 (Some(0), None)
             } else {
@@ -440,7 +514,8 @@ fn set_full_matches_its_definition() {
                 (adds.map(|add| add.invoked).min(), ends.min())
             };
             let Some(began) = began else { return !with.is_empty() };
-            let missed = without.iter().map(|read| read.invoked).filter(|invoked| Some(*invoked) > known);
+            let missed =
+                without.iter().map(|read| read.invoked).filter(|invoked| Some(*invoked) > known);
             with.iter().any(|read| read.completed < began)
                 || with.iter().map(|read| read.invoked).max() < missed.max()
         })
@@ -452,16 +527,23 @@ fn total_queue_matches_its_definition() {
     let call = |rng: &mut Rng, process: u64| {
         let value = Value::Int(rng.random_range(0..2));
         let dequeued = if rng.random_range(0..3) == 0 { Value::Nil } else { value.clone() };
-        if process % 2 == 1 { ("enqueue", value.clone(), value) } else { ("dequeue", Value::Nil, dequeued) }
+        if process % 2 == 1 {
+            ("enqueue", value.clone(), value)
+        } else {
+            ("dequeue", Value::Nil, dequeued)
+        }
     };
     compare("total-queue", None, call, |ops| {
         [Value::Int(0), Value::Int(1)].iter().any(|value| {
-            let with = |f: &'static str| ops.iter().filter(move |op| op.f == f && op.result == *value);
+            let with =
+                |f: &'static str| ops.iter().filter(move |op| op.f == f && op.result == *value);
             let put_in = with("enqueue").map(|op| op.invoked).min();
             let is_early = |out: &Op| put_in.is_none_or(|put_in| out.completed < put_in);
-            let is_last = |empty: &Op| ops.iter().all(|op| op.f != "enqueue" || op.completed < empty.invoked);
+            let is_last =
+                |empty: &Op| ops.iter().all(|op| op.f != "enqueue" || op.completed < empty.invoked);
             let is_drained = ops.iter().any(|op| op.result.is_nil() && is_last(op));
-            with("dequeue").any(is_early) || (is_drained && with("dequeue").count() < with("enqueue").count())
+            with("dequeue").any(is_early)
+                || (is_drained && with("dequeue").count() < with("enqueue").count())
         })
     });
 }
@@ -473,12 +555,15 @@ fn causal_reverse_matches_its_definition() {
         _ => ("read", Value::Nil, random_subset(rng, 3)),
     };
     compare("causal-reverse", None, call, |ops| {
-        let is_before = |write: &Op, later: &Op| write.f == "write" && write.completed < later.invoked;
+        let is_before =
+            |write: &Op, later: &Op| write.f == "write" && write.completed < later.invoked;
         ops.iter().filter(|op| op.f == "read").any(|read| {
             let mut shown = ops.iter().filter(|op| op.f == "write" && contains(read, &op.argument));
             shown.any(|later| {
                 read.completed < later.invoked
-                    || ops.iter().any(|write| is_before(write, later) && !contains(read, &write.argument))
+                    || ops
+                        .iter()
+                        .any(|write| is_before(write, later) && !contains(read, &write.argument))
             })
         })
     });
@@ -486,7 +571,8 @@ fn causal_reverse_matches_its_definition() {
 
 #[test]
 fn monotonic_ids_matches_its_definition() {
-    let call = |rng: &mut Rng, _: u64| ("generate", Value::Nil, Value::Int(rng.random_range(0..30)));
+    let call =
+        |rng: &mut Rng, _: u64| ("generate", Value::Nil, Value::Int(rng.random_range(0..30)));
     compare("monotonic-ids", None, call, |ops| {
         let is_wrong = |one: &Op, other: &Op| {
             if one.completed < other.invoked {
@@ -521,7 +607,10 @@ fn long_fork_matches_its_definition() {
         };
         // The keys with values must be a prefix of the order.
         let explains = |order: &[i64; 3], op: &Op| {
-            order.iter().filter_map(|key| has_value(op, *key)).is_sorted_by(|first, second| first >= second)
+            order
+                .iter()
+                .filter_map(|key| has_value(op, *key))
+                .is_sorted_by(|first, second| first >= second)
         };
         !orders.iter().any(|order| ops.iter().all(|op| explains(order, op)))
     });
@@ -530,7 +619,8 @@ fn long_fork_matches_its_definition() {
 #[test]
 #[ignore = "reads ../shared, which is not in the repository"]
 fn external_corpus_of_elle_cli_has_its_verdicts() {
-    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../shared/histories/elle-cli/jepsen");
+    let directory =
+        Path::new(env!("CARGO_MANIFEST_DIR")).join("../../shared/histories/elle-cli/jepsen");
     let expected = [
         ("bank.edn", "bank", Validity::Valid),
         ("bank.json", "bank", Validity::Valid),
@@ -544,7 +634,8 @@ fn external_corpus_of_elle_cli_has_its_verdicts() {
         ("set_full.json", "set-full", Validity::Valid),
     ];
     for (file, name, validity) in expected {
-        let history = read_history(directory.join(file), &ReadOptions::default()).expect("a history").history;
+        let history =
+            read_history(directory.join(file), &ReadOptions::default()).expect("a history").history;
         let config = CheckConfig::linearizable(name, None).expect("a specification");
         let verdict = config.check(&history).unwrap_or_else(|error| panic!("{file}: {error}"));
         assert_eq!(verdict.validity, validity, "{file}: {verdict:#?}");
@@ -562,7 +653,8 @@ fn an_element_added_between_the_final_reads_and_never_read_leaves_convergence_un
 {:process 3 :type :invoke :f :read :value nil :final? true}
 {:process 3 :type :ok :f :read :value [1] :final? true}";
     // The element may also be seen once, and then be missing from the last final read.
-    let seen = "{:process 1 :type :invoke :f :read :value nil}\n{:process 1 :type :ok :f :read :value [1 2]}\n{:process 3 :type :invoke";
+    let seen = "{:process 1 :type :invoke :f :read :value nil}\n\
+                {:process 1 :type :ok :f :read :value [1 2]}\n{:process 3 :type :invoke";
     for text in [text.to_owned(), text.replace("{:process 3 :type :invoke", seen)] {
         let history = read_bytes(text.as_bytes(), "h.edn", &Default::default()).unwrap().history;
         let config = CheckConfig::linearizable("set-full", None).unwrap();
@@ -585,8 +677,9 @@ fn final_reads_of_a_counter_must_agree_on_a_possible_total() {
             text += &format!("{{:process 0 :type :ok :f :read :value {total} :final? true}}\n");
         }
         let history = read_bytes(text.as_bytes(), "h.edn", &Default::default()).unwrap().history;
-        CheckConfig::linearizable("eventual-counter", None).unwrap().check(&history).unwrap().checks[0]
-            .validity
+        CheckConfig::linearizable("eventual-counter", None).unwrap().check(&history).unwrap().checks
+            [0]
+        .validity
     };
     for amounts in [vec![], vec![5], vec![4, 6], vec![-3, 5, 5], vec![1, 1, 2, -7]] {
         let sum_of = |subset: usize| {

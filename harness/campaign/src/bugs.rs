@@ -9,8 +9,8 @@ use serde::Serialize;
 
 use crate::{RunRequest, RunResult, Runner, Series};
 
-/// Returns the bugs of `system`, or only the one called `name`. By default, covers every built-in system
-/// except `textbook`.
+/// Returns the bugs of `system`, or only the one called `name`. By default, covers every built-in
+/// system except `textbook`.
 pub fn select(system: Option<&str>, name: Option<&str>) -> Result<Vec<Bug>> {
     let systems: Vec<String> = match system {
         Some(system) => vec![labrys_catalog::find(system)?.name],
@@ -58,7 +58,8 @@ impl Attempt {
         }
     }
 
-    /// Runs `series` for the bug and for its control, with these `overrides`. Skips it if a version is missing.
+    /// Runs `series` for the bug and for its control, with these `overrides`. Skips it if a version
+    /// is missing.
     pub fn make(bug: &Bug, overrides: &TestOptions, series: &Series, runner: &Runner) -> Attempt {
         if let Err(missing) = check_installed(bug) {
             (runner.log)(&format!("{} {}: skipped: {missing}", bug.system, bug.name));
@@ -69,7 +70,11 @@ impl Attempt {
             let log = |run: &RunResult| {
                 (runner.log)(&format!("{} {}{kind} seed {}: {run}", bug.system, bug.name, run.seed))
             };
-            runner.run_series(&RunRequest::new(overrides.clone().or(bug.options(is_control))), series, log)
+            runner.run_series(
+                &RunRequest::new(overrides.clone().or(bug.options(is_control))),
+                series,
+                log,
+            )
         };
         Attempt { runs: run(false), controls: run(true), ..Attempt::of(bug) }
     }

@@ -13,10 +13,11 @@ use labrys_reports::story::Story;
 use crate::run::{Listener, Message, Original, Purpose, Recording, RunRequest, Until};
 use crate::runs::{RecordedRun, read_json, read_optional};
 
-/// A campaign file. If it is in the directory of a simulated run, new simulated runs reuse that run's paths
-/// and environment variables.
+/// A campaign file. If it is in the directory of a simulated run, new simulated runs reuse that
+/// run's paths and environment variables.
 pub struct CampaignFile {
-    /// The options. Paths that do not exist here are resolved against the original run's working directory.
+    /// The options. Paths that do not exist here are resolved against the original run's working
+    /// directory.
     pub options: TestOptions,
     run: Option<RunDirectory>,
     recording: Option<Arc<Recording>>,
@@ -24,20 +25,26 @@ pub struct CampaignFile {
 }
 
 impl CampaignFile {
-    /// Reads a file, which may be a pipe, or lie below a link such as `latest` that is about to move.
+    /// Reads a file, which may be a pipe, or lie below a link such as `latest` that is about to
+    /// move.
     ///
     /// # Errors
     /// A usage error if the file or the run's recording is malformed.
     pub fn read(path: &Path, listener: Listener<'_>) -> Result<CampaignFile> {
         let mut options = TestOptions::read(path)?;
         let run = match path.canonicalize().ok().as_deref().and_then(Path::parent) {
-            Some(parent) if RunDirectory::is_at(parent) => Some(RunDirectory::open(parent).map_err(usage)?),
+            Some(parent) if RunDirectory::is_at(parent) => {
+                Some(RunDirectory::open(parent).map_err(usage)?)
+            }
             Some(_) | None => None,
         };
         // The user's own campaign may be called `test.toml` too.
         let run = run.filter(|run| run.spec().exists() || run.verdict().exists());
-        let recording =
-            run.as_ref().map(|run| read_optional::<Recording>(&run.recording())).transpose()?.flatten();
+        let recording = run
+            .as_ref()
+            .map(|run| read_optional::<Recording>(&run.recording()))
+            .transpose()?
+            .flatten();
         let system = options.system.clone();
         if let Some(recording) = &recording {
             relocate(&mut options, &recording.directory, listener);
@@ -50,7 +57,8 @@ impl CampaignFile {
         })
     }
 
-    /// Returns the request for runs that are not replays. `options` are merged from this file and the command line.
+    /// Returns the request for runs that are not replays. `options` are merged from this file and
+    /// the command line.
     pub fn request(&self, options: TestOptions) -> RunRequest {
         RunRequest {
             recording: self.recording.clone(),
@@ -58,8 +66,8 @@ impl CampaignFile {
         }
     }
 
-    /// Like [`CampaignFile::request`] for a single run, which is a replay if it keeps the seed and the testbed of a simulated run. `given` are
-    /// the options of the command line.
+    /// Like [`CampaignFile::request`] for a single run, which is a replay if it keeps the seed and
+    /// the testbed of a simulated run. `given` are the options of the command line.
     pub fn single_request(&self, options: TestOptions, given: &TestOptions) -> RunRequest {
         let is_replay = options.capabilities().replays
             && options.testbed == self.options.testbed
@@ -101,8 +109,11 @@ fn relocate(options: &mut TestOptions, origin: &Path, listener: Listener<'_>) {
     if std::env::current_dir().is_ok_and(|here| here != origin) {
         options.out.take_if(|out| out.is_absolute());
     }
-    let is_usable = |path: &Path| path.is_file() || path.join(labrys_catalog::DESCRIPTION).is_file();
-    for name in options.file_names().filter(|name| !name.is_empty() && !labrys_catalog::is_built_in(name)) {
+    let is_usable =
+        |path: &Path| path.is_file() || path.join(labrys_catalog::DESCRIPTION).is_file();
+    for name in
+        options.file_names().filter(|name| !name.is_empty() && !labrys_catalog::is_built_in(name))
+    {
         let there = origin.join(&name);
         if !is_usable(Path::new(name)) && is_usable(&there) {
             listener(Message::Warning(format!(

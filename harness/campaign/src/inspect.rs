@@ -1,5 +1,5 @@
-//! Replays a simulated run up to a given time, and runs a command in its sandbox while its processes are
-//! stopped.
+//! Replays a simulated run up to a given time, and runs a command in its sandbox while its
+//! processes are stopped.
 
 use std::ffi::OsString;
 use std::path::Path;
@@ -25,11 +25,11 @@ pub enum Place {
     Event(u64),
 }
 
-/// Replays `run` up to `place`, and runs `command` there. The defaults are the moment that `labrys shrink`
-/// found to cause the violation, and a shell.
+/// Replays `run` up to `place`, and runs `command` there. The defaults are the moment that
+/// `labrys shrink` found to cause the violation, and a shell.
 ///
-/// The command needs the terminal, so this process becomes the simulator's supervisor. It must have one
-/// thread.
+/// The command needs the terminal, so this process becomes the simulator's supervisor. It must have
+/// one thread.
 pub fn inspect(
     run: &RunDirectory,
     place: Option<Place>,
@@ -71,13 +71,19 @@ fn time_of(place: Option<Place>, run: &RunDirectory) -> Result<Duration> {
     let time_ns = match place {
         Some(Place::Time(time)) => u64::try_from(time.as_nanos()).unwrap_or(u64::MAX),
         Some(Place::Event(index)) => {
-            history.event(index).with_context(|| format!("--at: the history has no event #{index}"))?.time_ns
+            history
+                .event(index)
+                .with_context(|| format!("--at: the history has no event #{index}"))?
+                .time_ns
         }
         None => {
             let cause = crate::runs::read_optional::<Cause>(&run.cause())?;
             // If the cause links to another run's report, its times refer to that run.
-            let moment = cause.filter(|cause| cause.report.is_none()).and_then(|cause| cause.moment());
-            let Some([_, (time_ns, _)]) = moment else { bail!("say where to stop, e.g. with --at 3.2s") };
+            let moment =
+                cause.filter(|cause| cause.report.is_none()).and_then(|cause| cause.moment());
+            let Some([_, (time_ns, _)]) = moment else {
+                bail!("say where to stop, e.g. with --at 3.2s")
+            };
             time_ns
         }
     };
@@ -87,13 +93,19 @@ fn time_of(place: Option<Place>, run: &RunDirectory) -> Result<Duration> {
 }
 
 /// Runs `command` in the mount namespace `mounts`.
-fn run_in_namespace(mounts: &Path, command: &[OsString], listener: Listener<'_>) -> Result<ExitStatus> {
+fn run_in_namespace(
+    mounts: &Path,
+    command: &[OsString],
+    listener: Listener<'_>,
+) -> Result<ExitStatus> {
     let mut enter = Command::new("nsenter");
     enter.arg(format!("--mount={}", mounts.display()));
-    enter.args(["--preserve-credentials", "sh", "-c", r#"cd "$0" && exec "$@""#, DIRECTORY]).args(command);
+    enter
+        .args(["--preserve-credentials", "sh", "-c", r#"cd "$0" && exec "$@""#, DIRECTORY])
+        .args(command);
     if command.is_empty() {
-        let hint =
-            "stopped: the nodes' files are below nodes/, and `ps ax` lists the processes. Leave with `exit`";
+        let hint = "stopped: the nodes' files are below nodes/, and `ps ax` lists the processes. \
+                    Leave with `exit`";
         listener(Message::Note(hint.to_owned()));
         enter.arg(std::env::var_os("SHELL").unwrap_or_else(|| "sh".into()));
     }

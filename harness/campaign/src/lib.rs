@@ -1,12 +1,12 @@
 //! Performs runs: one, or many.
 //!
-//! [`Runner::run`] is the one way into a run. It takes a [`RunRequest`] and returns a [`RunResult`], on any
-//! testbed; [`run`] has what happens in between.
+//! [`Runner::run`] is the one way into a run. It takes a [`RunRequest`] and returns a
+//! [`RunResult`], on any testbed; [`run`] has what happens in between.
 //!
 //! A *campaign* is a file of test options; together with a seed, it determines one run.
-//! [`Runner::run_series`] runs a campaign with many [`Seeds`]. The [`gate`] runs several campaigns and
-//! tolerates known violations. [`shrink`] minimizes an invalid run, and [`inspect`] stops its replay.
-//! [`runs`] writes reports and the index of many runs, and [`server`] serves it.
+//! [`Runner::run_series`] runs a campaign with many [`Seeds`]. The [`gate`] runs several campaigns
+//! and tolerates known violations. [`shrink`] minimizes an invalid run, and [`inspect`] stops its
+//! replay. [`runs`] writes reports and the index of many runs, and [`server`] serves it.
 //!
 //! This crate prints nothing for people: see [`Message`] and [`Runner::log`].
 

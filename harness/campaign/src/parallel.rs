@@ -5,13 +5,15 @@ use std::sync::{Mutex, PoisonError};
 /// Each job is a thread, so an absurd `--jobs` must not be taken literally.
 const MAX_JOBS: u64 = 1024;
 
-/// Returns the number of threads for `tasks` tasks: `requested`, or one per core, but never more than there are tasks.
+/// Returns the number of threads for `tasks` tasks: `requested`, or one per core, but never more
+/// than there are tasks.
 pub fn job_count(requested: Option<u64>, tasks: u64) -> u64 {
     let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get) as u64;
     requested.unwrap_or(cores).min(tasks).min(MAX_JOBS)
 }
 
-/// Runs `tasks` on `jobs` threads. Tasks start in order, and the results are returned in the same order.
+/// Runs `tasks` on `jobs` threads. Tasks start in order, and the results are returned in the same
+/// order.
 pub fn in_parallel<T, R: Send>(
     tasks: impl Iterator<Item = T> + Send,
     jobs: u64,
@@ -46,7 +48,10 @@ mod tests {
     fn results_keep_the_order_of_the_tasks() {
         for jobs in [1, 7, 200] {
             let squares = in_parallel(0..100_u64, jobs, |task| task * task);
-            assert!(squares.iter().copied().eq((0..100_u64).map(|task| task * task)), "{squares:?}");
+            assert!(
+                squares.iter().copied().eq((0..100_u64).map(|task| task * task)),
+                "{squares:?}"
+            );
         }
     }
 

@@ -8,23 +8,28 @@ use labrys_nemesis::Family;
 
 use crate::configure;
 
-/// Returns the configuration for real nodes, unless the campaign needs the simulator or this machine lacks one of its faults.
+/// Returns the configuration for real nodes, unless the campaign needs the simulator or this
+/// machine lacks one of its faults.
 pub(crate) fn on_real_nodes(options: &TestOptions) -> Option<TestConfig> {
-    let is_slow = options.link_latency.max(options.sync_latency).is_some_and(|latency| !latency.is_zero());
+    let is_slow =
+        options.link_latency.max(options.sync_latency).is_some_and(|latency| !latency.is_zero());
     let needs_virtual_time = is_slow || options.date.as_ref().is_some_and(|date| !date.is_empty());
     if !options.capabilities().replays || options.violation.is_some() || needs_virtual_time {
         return None;
     }
     // This refuses faults at messages, for example.
-    let (mut config, system) =
-        configure(&TestOptions { testbed: Some(TestbedKind::Netns), ..options.clone() }, options.seed?)
-            .ok()?;
+    let (mut config, system) = configure(
+        &TestOptions { testbed: Some(TestbedKind::Netns), ..options.clone() },
+        options.seed?,
+    )
+    .ok()?;
     let wants_faults = !planned(&config).ok()?.schedule.faults.is_empty();
     // The sandbox has no control groups.
     config.unavailable.push(Family::Resource);
     let mut missing = missing_families(&system, TestbedKind::Netns);
     if config.clock_by == ClockControl::Libfaketime {
-        // On real nodes, a clock fault has no effect on many programs, and breaks the timers of others.
+        // On real nodes, a clock fault has no effect on many programs, and breaks the timers of
+        // others.
         missing.push(Family::Clock);
     }
     let faults = planned(&config).ok()?.schedule.faults;

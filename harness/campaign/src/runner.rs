@@ -68,16 +68,17 @@ impl Runner {
 
     /// Returns a runner whose series go through `ledger`.
     pub fn with_ledger(mut self, ledger: &Arc<Ledger>) -> Runner {
-        // With `--out .`, the ledger is among the user's files, and must be hidden from the programs under
-        // test.
+        // With `--out .`, the ledger is among the user's files, and must be hidden from the
+        // programs under test.
         if !ledger.path().parent().is_some_and(labrys_harness::output::is_output) {
             self.results.push(crate::files::from_here(ledger.path()).into());
         }
         Runner { ledger: Some(Arc::clone(ledger)), ..self }
     }
 
-    /// Performs a run, which writes a run directory. If the request names a violation and the run passes,
-    /// further runs decide whether that is fixed, and the result may be that of one of them.
+    /// Performs a run, which writes a run directory. If the request names a violation and the run
+    /// passes, further runs decide whether that is fixed, and the result may be that of one of
+    /// them.
     pub fn run(&self, request: &RunRequest, listener: Listener<'_>) -> RunResult {
         self.run_until(request, None, listener)
     }
@@ -107,7 +108,11 @@ impl Runner {
                 Some(violation) if config.capabilities().replays => {
                     // Verifying a fix needs a complete sweep, so ignore this runner's limits.
                     let whole = Runner {
-                        sweep: SweepLimits { shard: Shard::default(), deadline: None, ..self.sweep.clone() },
+                        sweep: SweepLimits {
+                            shard: Shard::default(),
+                            deadline: None,
+                            ..self.sweep.clone()
+                        },
                         ..self.clone()
                     };
                     let perform = |request: &RunRequest, listener: Listener<'_>| {
@@ -119,8 +124,9 @@ impl Runner {
                 Some(_) | None => Ok(result),
             }
         };
-        perform()
-            .unwrap_or_else(|error| RunResult::failed(request.options.seed.map_or(0, |seed| seed.0), &error))
+        perform().unwrap_or_else(|error| {
+            RunResult::failed(request.options.seed.map_or(0, |seed| seed.0), &error)
+        })
     }
 
     /// Returns `None` if this machine cannot set up the testbed.
@@ -131,7 +137,8 @@ impl Runner {
         deadline: Option<Instant>,
         listener: Listener<'_>,
     ) -> Option<RunResult> {
-        let request = RunRequest { options: config.to_options(), is_sandboxed: true, ..request.clone() };
+        let request =
+            RunRequest { options: config.to_options(), is_sandboxed: true, ..request.clone() };
         let directory = Mutex::new(None);
         let called = self.call(&request, config, deadline, &|message| {
             if let Message::Began(_, path) = &message {
@@ -142,7 +149,9 @@ impl Runner {
         let directory = lock(&directory).as_deref().and_then(|path| RunDirectory::open(path).ok());
         let result = match called {
             Ok(result) => result,
-            Err(error) if interrupt::received().is_some() => RunResult::failed(config.seed.0, &error),
+            Err(error) if interrupt::received().is_some() => {
+                RunResult::failed(config.seed.0, &error)
+            }
             Err(error) if directory.as_ref().is_some_and(has_begun) => RunResult::failed(
                 config.seed.0,
                 &error.context("on real nodes, which `real-every = 0` leaves out"),
@@ -164,7 +173,8 @@ impl Runner {
         deadline: Option<Instant>,
         listener: Listener<'_>,
     ) -> anyhow::Result<RunResult> {
-        // Shards start at consecutive seeds. Use the first shard's seed, so that all list the same points.
+        // Shards start at consecutive seeds. Use the first shard's seed, so that all list the same
+        // points.
         let request = &request.clone().with_seed(seed.saturating_sub(self.sweep.shard.number - 1));
         let perform = |request: &RunRequest, listener: Listener<'_>| {
             let call = || self.call(request, &request.configure()?.0, deadline, listener);
@@ -185,8 +195,8 @@ impl Runner {
         Ok(RunResult { seed, ..sweeper.sweep()? })
     }
 
-    /// Logs a sweep's progress periodically. A series otherwise reports only finished runs, and a sweep
-    /// counts as one long run.
+    /// Logs a sweep's progress periodically. A series otherwise reports only finished runs, and a
+    /// sweep counts as one long run.
     fn log_progress(&self, message: &Message, logged: &mut Instant) {
         /// Often enough to show that the sweep is alive, without flooding a CI log.
         const INTERVAL: Duration = Duration::from_secs(20);
@@ -206,8 +216,10 @@ impl Runner {
         deadline: Option<Instant>,
         listener: Listener<'_>,
     ) -> anyhow::Result<RunResult> {
-        // Random options depend on what the machine can do, which looks different from inside namespaces.
-        let options = TestOptions { violation: request.options.violation.clone(), ..config.to_options() };
+        // Random options depend on what the machine can do, which looks different from inside
+        // namespaces.
+        let options =
+            TestOptions { violation: request.options.violation.clone(), ..config.to_options() };
         let mut resolved = RunRequest { options, ..request.clone() };
         resolved.known.extend(self.known.iter().cloned());
         resolved.results.extend_from_slice(&self.results);
@@ -234,17 +246,20 @@ impl Runner {
         }
     }
 
-    /// Runs `request` with each seed of a series, and returns the results in seed order. Calls `on_result` after each run.
+    /// Runs `request` with each seed of a series, and returns the results in seed order. Calls
+    /// `on_result` after each run.
     pub fn run_series(
         &self,
         request: &RunRequest,
         series: &Series,
         on_result: impl Fn(&RunResult) + Sync,
     ) -> Vec<RunResult> {
-        // Only lower seeds count, so the first run with a violation has its story, whatever the number of jobs.
+        // Only lower seeds count, so the first run with a violation has its story, whatever the
+        // number of jobs.
         let seen: Mutex<Vec<(u64, ViolationSummary)>> = Mutex::default();
         series.execute(jobs_for(&request.options, series.jobs, series.seeds.remaining()), |seed| {
-            let mut request = RunRequest { is_one_of_many: true, ..request.clone().with_seed(seed) };
+            let mut request =
+                RunRequest { is_one_of_many: true, ..request.clone().with_seed(seed) };
             request.seen.extend(
                 lock(&seen)
                     .iter()
@@ -258,7 +273,8 @@ impl Runner {
             if !result.is(Validity::Valid)
                 && let Some(summary) = result.run_directory.as_deref().and_then(runs::recorded)
             {
-                let new = summary.violations.into_iter().filter(|violation| request.is_new(violation));
+                let new =
+                    summary.violations.into_iter().filter(|violation| request.is_new(violation));
                 lock(&seen).extend(new.map(|violation| (seed, violation)));
             }
             on_result(&result);
@@ -274,13 +290,14 @@ impl Runner {
 /// Returns whether a run has started a node or a command.
 fn has_begun(run: &RunDirectory) -> bool {
     let nodes = std::fs::read_dir(run.nodes()).into_iter().flatten().flatten();
-    let mut records =
-        nodes.map(|node| node.path().join(labrys_testbed::lifecycle::LIFECYCLE)).chain([run.history()]);
+    let mut records = nodes
+        .map(|node| node.path().join(labrys_testbed::lifecycle::LIFECYCLE))
+        .chain([run.history()]);
     records.any(|path| path.metadata().is_ok_and(|file| file.len() > 0))
 }
 
-/// Returns the number of concurrent runs. On real nodes the default is 1, because a cluster that is starved of CPU exposes fewer bugs.
-/// On remote machines it is always 1.
+/// Returns the number of concurrent runs. On real nodes the default is 1, because a cluster that is
+/// starved of CPU exposes fewer bugs. On remote machines it is always 1.
 pub(crate) fn jobs_for(options: &TestOptions, requested: Option<u64>, runs: u64) -> u64 {
     let has_machines = options.hosts.as_ref().is_some_and(|hosts| !hosts.machines.is_empty());
     match requested {

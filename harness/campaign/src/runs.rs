@@ -1,4 +1,5 @@
-//! The reports and the index of [`labrys_recorded::runs`], and the list of the runs that have left no directory.
+//! The reports and the index of [`labrys_recorded::runs`], and the list of the runs that have left
+//! no directory.
 
 use std::path::Path;
 
@@ -13,8 +14,8 @@ use labrys_seed::Seed;
 use crate::files::write_file;
 use crate::{RunResult, configure, violations};
 
-/// Writes `directory/runs.json`, which lists those of `runs` that have no run directory on this machine. `campaign` is the file that
-/// holds `options`.
+/// Writes `directory/runs.json`, which lists those of `runs` that have no run directory on this
+/// machine. `campaign` is the file that holds `options`.
 pub fn write_list(
     directory: &Path,
     options: &TestOptions,
@@ -24,25 +25,37 @@ pub fn write_list(
     let repeat = campaign.map(|file| repeat_command(options.testbed.unwrap_or_default(), file));
     let summary = |result: &RunResult| {
         let config = configure(options, Seed(result.seed)).ok().map(|(config, _)| config);
-        let length =
-            if result.error.is_none() { config.as_ref().map(|config| config.time_limit) } else { None };
+        let length = if result.error.is_none() {
+            config.as_ref().map(|config| config.time_limit)
+        } else {
+            None
+        };
         let summary = RunSummary {
             seed: Some(result.seed),
             violations: violations::summarize(&result.violates),
             duration_ms: length.map(|length| length.as_millis() as u64),
-            command: repeat.as_ref().map(|it| format!("{it} --seed {}", result.seed)).unwrap_or_default(),
+            command: repeat
+                .as_ref()
+                .map(|it| format!("{it} --seed {}", result.seed))
+                .unwrap_or_default(),
             ..RunSummary::of(config.as_ref().map(describe_config).unwrap_or_default())
         };
         with_result(summary, result)
     };
-    let unrecorded = runs.iter().filter(|run| !run.run_directory.as_ref().is_some_and(|path| path.is_dir()));
+    let unrecorded =
+        runs.iter().filter(|run| !run.run_directory.as_ref().is_some_and(|path| path.is_dir()));
     output::create(directory, Content::Runs).with_context(|| directory.display().to_string())?;
-    write_file(&directory.join(LIST), serde_json::to_vec(&unrecorded.map(summary).collect::<Vec<_>>())?)
+    write_file(
+        &directory.join(LIST),
+        serde_json::to_vec(&unrecorded.map(summary).collect::<Vec<_>>())?,
+    )
 }
 
-/// Moves a run from a temporary directory to the output directory of `config`, and writes its report. Returns its new path.
+/// Moves a run from a temporary directory to the output directory of `config`, and writes its
+/// report. Returns its new path.
 pub(crate) fn keep(config: &TestConfig, result: &RunResult) -> anyhow::Result<std::path::PathBuf> {
-    let kept = RunDirectory::create(&config.out, &config.name, std::time::SystemTime::now(), config.seed)?;
+    let kept =
+        RunDirectory::create(&config.out, &config.name, std::time::SystemTime::now(), config.seed)?;
     kept.replace_with(result.directory()?.path())
         .with_context(|| format!("keeping a run that is {result}"))?;
     let violation = result.violates.first().map(|first| RecordedViolation::of(&first.id));

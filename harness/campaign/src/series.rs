@@ -13,8 +13,8 @@ use crate::{RunResult, Shard, in_parallel};
 /// Runs record their seed as a TOML integer.
 const MAX_SEED: u64 = i64::MAX as u64;
 
-/// After this many consecutive runs without a verdict, the environment is considered broken. A single error
-/// may be transient.
+/// After this many consecutive runs without a verdict, the environment is considered broken. A
+/// single error may be transient.
 pub(crate) const MAX_CONSECUTIVE_ERRORS: u64 = 3;
 
 /// The seeds of a series: an arithmetic progression.
@@ -26,7 +26,8 @@ pub struct Seeds {
 }
 
 impl Seeds {
-    /// Returns the part of `first`, `first + 1`, … that belongs to `shard`. `count` is the total over all shards; `None` means unlimited.
+    /// Returns the part of `first`, `first + 1`, … that belongs to `shard`. `count` is the total
+    /// over all shards; `None` means unlimited.
     ///
     /// # Errors
     /// The shard would be empty, or a seed would be too large.
@@ -35,11 +36,16 @@ impl Seeds {
         let count = count.unwrap_or(available.max(1));
         if count > available {
             let problem = format!(
-                "{count} seeds starting at {first} exceed the largest seed, {MAX_SEED}. Use a smaller --seed"
+                "{count} seeds starting at {first} exceed the largest seed, {MAX_SEED}. Use a \
+                 smaller --seed"
             );
             return Err(invalid("--test-count", problem));
         }
-        Ok(Seeds { remaining: shard.share_of(count)?, next: first + shard.number - 1, step: shard.count })
+        Ok(Seeds {
+            remaining: shard.share_of(count)?,
+            next: first + shard.number - 1,
+            step: shard.count,
+        })
     }
 
     /// Returns the same seed `count` times.
@@ -74,11 +80,13 @@ impl Iterator for Seeds {
 pub struct Series {
     /// The seeds, in the order in which their runs start.
     pub seeds: Seeds,
-    /// Time after which no further run starts, measured from the start of the series. Runs in progress finish.
+    /// Time after which no further run starts, measured from the start of the series. Runs in
+    /// progress finish.
     pub budget: Option<Duration>,
     /// Number of concurrent runs. `None`: one per core in the simulator, otherwise 1.
     pub jobs: Option<u64>,
-    /// Whether to continue after a violation or a run without a verdict. An unknown verdict never stops a series.
+    /// Whether to continue after a violation or a run without a verdict. An unknown verdict never
+    /// stops a series.
     pub keep_going: bool,
 }
 
@@ -111,7 +119,8 @@ impl Series {
 
     /// Returns whether no further run starts after this one.
     pub fn stops_at(&self, result: &RunResult) -> bool {
-        result.is_usage_error || !self.keep_going && (result.is(Validity::Invalid) || result.error.is_some())
+        result.is_usage_error
+            || !self.keep_going && (result.is(Validity::Invalid) || result.error.is_some())
     }
 }
 
@@ -131,17 +140,26 @@ pub fn first_seed(options: &TestOptions, count: u64, is_sharded: bool) -> Seed {
     }
 }
 
-/// Rounds the first seed down to the start of a block of `SEEDS_PER_BLOCK` seeds, because the seeds within one block get options that
-/// differ as much as possible. A series that is shorter than a block is not aligned: some workloads occur only at certain positions in a
-/// block, and a short series that always began at the start would never reach them.
+/// Rounds the first seed down to the start of a block of `SEEDS_PER_BLOCK` seeds, because the seeds
+/// within one block get options that differ as much as possible. A series that is shorter than a
+/// block is not aligned: some workloads occur only at certain positions in a block, and a short
+/// series that always began at the start would never reach them.
 fn align(first: Seed, count: u64) -> Seed {
-    if count < swarm::SEEDS_PER_BLOCK { first } else { Seed(first.0 - first.0 % swarm::SEEDS_PER_BLOCK) }
+    if count < swarm::SEEDS_PER_BLOCK {
+        first
+    } else {
+        Seed(first.0 - first.0 % swarm::SEEDS_PER_BLOCK)
+    }
 }
 
-/// A series is valid only if it had at least one run, was not interrupted, and all its runs were valid.
+/// A series is valid only if it had at least one run, was not interrupted, and all its runs were
+/// valid.
 pub fn validity_of(runs: &[RunResult]) -> Validity {
-    let worst =
-        runs.iter().map(|run| run.validity.unwrap_or(Validity::Unknown)).max().unwrap_or(Validity::Unknown);
+    let worst = runs
+        .iter()
+        .map(|run| run.validity.unwrap_or(Validity::Unknown))
+        .max()
+        .unwrap_or(Validity::Unknown);
     if interrupt::received().is_some() { worst.max(Validity::Unknown) } else { worst }
 }
 
@@ -149,7 +167,8 @@ pub fn validity_of(runs: &[RunResult]) -> Validity {
 mod tests {
     use super::*;
 
-    /// Runs seeds 1 to 9 on one thread, and returns those that ran. Seeds in `errors` have no verdict.
+    /// Runs seeds 1 to 9 on one thread, and returns those that ran. Seeds in `errors` have no
+    /// verdict.
     fn seeds_run(series: impl Fn(Series) -> Series, invalid: u64, errors: &[u64]) -> Vec<u64> {
         let series = series(Series::of(Seeds::consecutive(1, Some(9), Shard::default()).unwrap()));
         let results = series.execute(1, |seed| match seed {
@@ -182,13 +201,17 @@ mod tests {
 
     #[test]
     fn no_run_starts_after_the_budget() {
-        assert_eq!(seeds_run(|series| Series { budget: Some(Duration::ZERO), ..series }, 0, &[]), [0; 0]);
+        assert_eq!(
+            seeds_run(|series| Series { budget: Some(Duration::ZERO), ..series }, 0, &[]),
+            [0; 0]
+        );
     }
 
     #[test]
     fn each_seed_is_in_exactly_one_shard() {
         for (runs, count) in [(10, 3), (3, 3), (7, 1), (5, 4)] {
-            let of_shard = |number| Seeds::consecutive(100, Some(runs), Shard { number, count }).unwrap();
+            let of_shard =
+                |number| Seeds::consecutive(100, Some(runs), Shard { number, count }).unwrap();
             let mut all: Vec<u64> = (1..=count).flat_map(of_shard).collect();
             all.sort_unstable();
             assert_eq!(all, (100..100 + runs).collect::<Vec<_>>(), "{runs} runs in {count} shards");
@@ -197,7 +220,9 @@ mod tests {
 
     #[test]
     fn seeds_never_exceed_the_largest_one() {
-        let from = |first, count| Seeds::consecutive(first, count, Shard::default()).map(Vec::from_iter).ok();
+        let from = |first, count| {
+            Seeds::consecutive(first, count, Shard::default()).map(Vec::from_iter).ok()
+        };
         assert_eq!(from(MAX_SEED - 1, None), Some(vec![MAX_SEED - 1, MAX_SEED]));
         assert_eq!((from(MAX_SEED, Some(2)), from(u64::MAX, None)), (None, None));
     }

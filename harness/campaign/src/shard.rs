@@ -7,7 +7,8 @@ use labrys_harness::config::{ConfigError, invalid};
 /// Merging the results of a gate lists every missing shard, so this bounds its time and memory.
 pub(crate) const MAX_SHARDS: u64 = 100_000;
 
-/// Every `count`-th run of a series. With runs numbered from 0, shard `3/10` executes runs 2, 12, 22 and so on.
+/// Every `count`-th run of a series. With runs numbered from 0, shard `3/10` executes runs 2, 12,
+/// 22 and so on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Shard {
     /// Which shard this is, starting at 1.
@@ -49,7 +50,8 @@ impl FromStr for Shard {
                 Ok(Shard { number, count })
             }
             _ => Err(format!(
-                "use NUMBER/COUNT, e.g. 3/10 for the third of ten shards, and at most {MAX_SHARDS} shards"
+                "use NUMBER/COUNT, e.g. 3/10 for the third of ten shards, and at most \
+                 {MAX_SHARDS} shards"
             )),
         }
     }

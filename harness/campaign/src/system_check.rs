@@ -37,10 +37,16 @@ pub struct SystemCheck {
 }
 
 impl SystemCheck {
-    /// Starts the system on real nodes and uses it. `listener` gets each step. If one fails, returns the directory with the logs.
-    pub fn on_real_nodes(&self, runner: &Runner, listener: Listener<'_>) -> Result<Option<PathBuf>> {
+    /// Starts the system on real nodes and uses it. `listener` gets each step. If one fails,
+    /// returns the directory with the logs.
+    pub fn on_real_nodes(
+        &self,
+        runner: &Runner,
+        listener: Listener<'_>,
+    ) -> Result<Option<PathBuf>> {
         let directory = tempfile::Builder::new().prefix("labrys-check-").tempdir()?;
-        let works: bool = child::call(&runner.program, COMMAND, &(self, directory.path()), None, listener)?;
+        let works: bool =
+            child::call(&runner.program, COMMAND, &(self, directory.path()), None, listener)?;
         interrupt::check()?;
         Ok((!works).then(|| directory.keep()))
     }
@@ -64,7 +70,8 @@ impl SystemCheck {
             swarm: Some(false),
             ..TestOptions::default()
         };
-        let request = RunRequest { purpose: Purpose::Determinism, ..RunRequest::new(options).with_seed(1) };
+        let request =
+            RunRequest { purpose: Purpose::Determinism, ..RunRequest::new(options).with_seed(1) };
         runner.run_quietly(&request).directory().map(drop)
     }
 
@@ -73,11 +80,18 @@ impl SystemCheck {
         let system = labrys_catalog::find(&self.system)?;
         for option in &self.option {
             let (name, value) = option.split_once('=').unwrap_or((option, ""));
-            system.description.check_option(name, value).map_err(|problem| invalid("--option", problem))?;
+            system
+                .description
+                .check_option(name, value)
+                .map_err(|problem| invalid("--option", problem))?;
         }
-        let first =
-            if system.description.supports_register() { None } else { system.description.workloads.first() };
-        let workload = self.workload.as_ref().or(first).map_or("register", String::as_str).to_owned();
+        let first = if system.description.supports_register() {
+            None
+        } else {
+            system.description.workloads.first()
+        };
+        let workload =
+            self.workload.as_ref().or(first).map_or("register", String::as_str).to_owned();
         system.check_workload(&workload).map_err(|problem| invalid("--workload", problem))?;
         Ok((system, workload))
     }
@@ -92,8 +106,11 @@ impl SystemCheck {
     ) -> Result<bool> {
         let program = find_programs(system).and_then(|_| find_program(system))?;
         let nodes = self.nodes.or(system.description.defaults.nodes).unwrap_or(3);
-        let testbed =
-            NetnsTestbed::build(namespaces, &system.description.node_names(nodes), &directory.join("nodes"))?;
+        let testbed = NetnsTestbed::build(
+            namespaces,
+            &system.description.node_names(nodes),
+            &directory.join("nodes"),
+        )?;
         let directories = testbed.config().nodes.iter().map(|node| node.directory.clone());
         let settings = ClusterSettings {
             options: self.option.clone(),
@@ -104,12 +121,14 @@ impl SystemCheck {
         };
         let hosts = testbed.hosts().into_iter().zip(directories).collect();
         let cluster = Cluster::new(system, hosts, &settings)?;
-        let trial = Trial::new(&cluster, self.recovery_timeout).with_workload(workload).run(|step| {
-            tell(Message::Step(step.what.to_owned(), step.status.clone()));
-        });
+        let trial =
+            Trial::new(&cluster, self.recovery_timeout).with_workload(workload).run(|step| {
+                tell(Message::Step(step.what.to_owned(), step.status.clone()));
+            });
         let runtime = tokio::runtime::Runtime::new()?;
         let works = runtime.block_on(
-            cluster.with_progress(trial, |step| tell(Message::Note(format!("labrys: note: {step}")))),
+            cluster
+                .with_progress(trial, |step| tell(Message::Note(format!("labrys: note: {step}")))),
         );
         // The nodes, and whatever waits for them, end with the namespaces.
         runtime.shutdown_background();
@@ -122,9 +141,17 @@ pub fn serve() -> Result<()> {
     child::serve(|(check, directory): (SystemCheck, PathBuf)| {
         let (system, workload) = check.find()?;
         child::in_namespaces(&system, |namespaces| {
-            let system = labrys_catalog::for_workload(system.unpacked(&directory.join("system"))?, &workload);
+            let system = labrys_catalog::for_workload(
+                system.unpacked(&directory.join("system"))?,
+                &workload,
+            );
             let workload = workload.replace("{system}", &system.directory.to_string_lossy());
-            check.try_steps(&system, &Source::load(&workload).map_err(usage)?, &namespaces, &directory)
+            check.try_steps(
+                &system,
+                &Source::load(&workload).map_err(usage)?,
+                &namespaces,
+                &directory,
+            )
         })
     })
 }

@@ -11,7 +11,8 @@ pub fn of(system: &str) -> Result<Vec<Bug>, ConfigError> {
     Ok(known(system)?.into_iter().filter(|bug| bug.test.is_some()).collect())
 }
 
-/// Like [`labrys_systems::bugs::known`], but fails if a system that is not built in cannot be loaded.
+/// Like [`labrys_systems::bugs::known`], but fails if a system that is not built in cannot be
+/// loaded.
 pub fn known(system: &str) -> Result<Vec<Bug>, ConfigError> {
     if !super::names().contains(&system.split('@').next().unwrap_or_default()) {
         super::find(system)?;
@@ -25,12 +26,13 @@ pub fn find(system: &str, name: &str) -> Result<Bug, ConfigError> {
     let known: Vec<String> = bugs.iter().map(|bug| bug.name.clone()).collect();
     bugs.into_iter().find(|bug| bug.name == name).ok_or_else(|| {
         let problem = if known.is_empty() {
-format!(
-                "`{system}` has no published bugs here. `labrys system bugs --list` shows those of other systems"
+            format!(
+                "`{system}` has no published bugs here. `labrys system bugs --list` shows those \
+                 of other systems"
             )
-} else {
-format!("`{system}` has no bug `{name}`. Use {}", known.join(", "))
-};
+        } else {
+            format!("`{system}` has no bug `{name}`. Use {}", known.join(", "))
+        };
         invalid("--bug", problem)
     })
 }
@@ -64,7 +66,8 @@ mod tests {
                 for options in [bug.options(false), bug.options(true)] {
                     // The version need not be installed here.
                     let options = TestOptions { system: Some(system.to_owned()), ..options };
-                    crate::resolve(options, Seed(1)).unwrap_or_else(|error| panic!("{}: {error}", bug.name));
+                    crate::resolve(options, Seed(1))
+                        .unwrap_or_else(|error| panic!("{}: {error}", bug.name));
                 }
             }
         }
@@ -87,7 +90,8 @@ mod tests {
     #[test]
     fn a_system_at_a_path_has_the_bugs_in_its_directory() {
         let path = format!("{}/../../systems/{TEXTBOOK}", env!("CARGO_MANIFEST_DIR"));
-        let names = |system: &str| of(system).unwrap().into_iter().map(|bug| bug.name).collect::<Vec<_>>();
+        let names =
+            |system: &str| of(system).unwrap().into_iter().map(|bug| bug.name).collect::<Vec<_>>();
         assert_eq!(names(&path), names(TEXTBOOK));
         assert_eq!(find(&path, "outbox").unwrap().options(true).system, Some(path));
     }

@@ -1,14 +1,16 @@
-//! Installs the Python packages that a system's client needs (`python-packages`) into a virtual environment in the user's cache.
+//! Installs the Python packages that a system's client needs (`python-packages`) into a virtual
+//! environment in the user's cache.
 //!
-//! The environment is named after a hash of the package list. Systems with the same list therefore share one environment, and a changed
-//! list gets a new environment.
+//! The environment is named after a hash of the package list. Systems with the same list therefore
+//! share one environment, and a changed list gets a new environment.
 
 use std::path::PathBuf;
 
 use labrys_harness::under_test::{ClientKind, Description};
 use labrys_seed::Seed;
 
-/// Name of the file that marks an environment as complete. It is written last, so an interrupted installation lacks it.
+/// Name of the file that marks an environment as complete. It is written last, so an interrupted
+/// installation lacks it.
 const MARKER: &str = "python-packages";
 
 fn environment(description: &Description) -> Option<PathBuf> {
@@ -16,8 +18,9 @@ fn environment(description: &Description) -> Option<PathBuf> {
     Some(super::cache().join(format!("python-{:016x}", Seed(0).fork(&packages.join(" ")).0)))
 }
 
-/// Changes the description so that `python3` resolves to the virtual environment's interpreter, and so that a run requires the environment
-/// to be installed. Does nothing unless the client is a program and the description lists packages.
+/// Changes the description so that `python3` resolves to the virtual environment's interpreter, and
+/// so that a run requires the environment to be installed. Does nothing unless the client is a
+/// program and the description lists packages.
 pub(crate) fn require(description: &mut Description, name: &str) {
     let is_program = matches!(description.client, ClientKind::Program(_));
     if !is_program {
@@ -41,5 +44,6 @@ pub(crate) fn install(description: &Description) -> Result<(), String> {
     super::run(&["python3", "-m", "venv", &directory].map(str::to_owned))?;
     let pip = [&format!("{directory}/bin/pip"), "install", "--quiet", "--"].map(str::to_owned);
     super::run(&[&pip[..], packages].concat())?;
-    std::fs::write(&marker, packages.join("\n")).map_err(|error| format!("{}: {error}", marker.display()))
+    std::fs::write(&marker, packages.join("\n"))
+        .map_err(|error| format!("{}: {error}", marker.display()))
 }

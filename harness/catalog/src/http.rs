@@ -27,8 +27,8 @@ use crate::registers::{MAX_REPLY_BYTES, RegisterProtocol, Response, decode, tcp}
 
 pub const NAME: &str = "http";
 
-/// Maximum length of a response body quoted in an error. Enough for a message, without copying a whole error
-/// page into the history.
+/// Maximum length of a response body quoted in an error. Enough for a message, without copying a
+/// whole error page into the history.
 const MAX_QUOTED_BYTES: usize = 200;
 
 /// Client settings. A request template is `METHOD PATH BODY`.
@@ -39,9 +39,11 @@ pub struct Http {
     read: String,
     /// The request that writes `{value}` to `{key}`.
     write: String,
-    /// The request that changes `{key}` from `{expected}` to `{new}`. If unset, runs contain no compare-and-set.
+    /// The request that changes `{key}` from `{expected}` to `{new}`. If unset, runs contain no
+    /// compare-and-set.
     cas: Option<String>,
-    /// JSON pointer (RFC 6901) to the value in a read's response, e.g. `/node/value`. Empty means the whole body.
+    /// JSON pointer (RFC 6901) to the value in a read's response, e.g. `/node/value`. Empty means
+    /// the whole body.
     #[serde(default)]
     value: String,
     /// Headers of every request.
@@ -60,7 +62,8 @@ enum Meaning {
     Ok,
     /// The key does not exist. A read returns nil; other operations count as rejected.
     Missing,
-    /// The key has a different value. For a compare-and-set this is a mismatch; other operations count as rejected.
+    /// The key has a different value. For a compare-and-set this is a mismatch; other operations
+    /// count as rejected.
     PreconditionFailed,
     /// The request should be sent to the node in the `Location` header.
     Redirect,
@@ -73,8 +76,8 @@ enum Meaning {
 /// Returns the meaning of `status` according to RFC 9110.
 fn default_meaning(status: StatusCode) -> Meaning {
     match status.as_u16() {
-        // 202 is accepted but not yet executed. 302 and 303 can follow a successful request. Many servers send 408 while they are
-        // still working.
+        // 202 is accepted but not yet executed. 302 and 303 can follow a successful request. Many
+        // servers send 408 while they are still working.
         202 | 302 | 303 | 408 => Meaning::Info,
         200..=299 => Meaning::Ok,
         301 | 307 | 308 => Meaning::Redirect,
@@ -95,7 +98,9 @@ impl RegisterProtocol for Http {
     type Connection = Connection;
 
     fn check(&self) -> Result<(), String> {
-        if let Some(wrong) = self.statuses.keys().find(|status| status.parse::<StatusCode>().is_err()) {
+        if let Some(wrong) =
+            self.statuses.keys().find(|status| status.parse::<StatusCode>().is_err())
+        {
             return Err(format!("`{wrong}` in `statuses` is not an HTTP status"));
         }
         let sample = || Value::Int(0);
@@ -112,8 +117,8 @@ impl RegisterProtocol for Http {
         let stream = TokioIo::new(tcp(address).await?);
         let opened = handshake::<_, Full<Bytes>>(stream).await;
         let (requests, connection) = opened.map_err(|error| error.to_string())?;
-        // The task ends when `requests` is dropped or the node closes the connection. Its result can be ignored, because a request in
-        // flight gets the error too.
+        // The task ends when `requests` is dropped or the node closes the connection. Its result
+        // can be ignored, because a request in flight gets the error too.
         tokio::spawn(connection);
         Ok(Connection { address: address.to_owned(), requests })
     }
@@ -136,7 +141,10 @@ impl RegisterProtocol for Http {
             response => response.map_err(|error| error.to_string())?,
         };
         let (head, body) = response.into_parts();
-        let body = Limited::new(body, MAX_REPLY_BYTES).collect().await.map_err(|error| error.to_string())?;
+        let body = Limited::new(body, MAX_REPLY_BYTES)
+            .collect()
+            .await
+            .map_err(|error| error.to_string())?;
         self.interpret(op, head.status, &head.headers, &body.to_bytes())
     }
 }
@@ -164,7 +172,9 @@ impl Http {
             request = request.header(name, variables.fill(value));
         }
         request.body(Full::new(Bytes::from(part()))).map(Some).map_err(|error| {
-            format!("`{template}`: {error}. Write METHOD PATH BODY, e.g. `PUT /kv/{{key}} {{value}}`")
+            format!(
+                "`{template}`: {error}. Write METHOD PATH BODY, e.g. `PUT /kv/{{key}} {{value}}`"
+            )
         })
     }
 
@@ -176,15 +186,19 @@ impl Http {
         headers: &HeaderMap,
         body: &[u8],
     ) -> Result<Response, String> {
-        let meaning = self.statuses.get(status.as_str()).copied().unwrap_or_else(|| default_meaning(status));
+        let meaning =
+            self.statuses.get(status.as_str()).copied().unwrap_or_else(|| default_meaning(status));
         let detail = format!(
             "{status}: {}",
             String::from_utf8_lossy(&body[..body.len().min(MAX_QUOTED_BYTES)]).trim()
         );
         match (meaning, op) {
-            (Meaning::Ok, RegisterOp::Read) if body.is_empty() && !is_delimited(status, headers) => {
+            (Meaning::Ok, RegisterOp::Read)
+                if body.is_empty() && !is_delimited(status, headers) =>
+            {
                 Err(format!(
-                    "{status} without a body and without `Content-Length`: the connection may have been cut"
+                    "{status} without a body and without `Content-Length`: the connection may \
+                     have been cut"
                 ))
             }
             (Meaning::Ok, RegisterOp::Read) => match self.value_in(body) {
@@ -193,8 +207,12 @@ impl Http {
                 Err(why) if serde_json::from_slice::<serde_json::Value>(body).is_ok() => Err(why),
                 Err(why) => Ok(Response::Unreadable(why)),
             },
-            (Meaning::Ok, _) | (Meaning::Missing, RegisterOp::Read) => Ok(Response::Done(Value::Nil)),
-            (Meaning::PreconditionFailed, RegisterOp::CompareAndSet { .. }) => Ok(Response::Mismatch),
+            (Meaning::Ok, _) | (Meaning::Missing, RegisterOp::Read) => {
+                Ok(Response::Done(Value::Nil))
+            }
+            (Meaning::PreconditionFailed, RegisterOp::CompareAndSet { .. }) => {
+                Ok(Response::Mismatch)
+            }
             (Meaning::Redirect, _) => {
                 Ok(location(headers).map_or(Response::Refused(detail), Response::Redirected))
             }
@@ -207,7 +225,8 @@ impl Http {
 
     fn value_in(&self, body: &[u8]) -> Result<Value, String> {
         let text = String::from_utf8_lossy(body).trim().to_owned();
-        let whole = serde_json::from_str(&text).unwrap_or_else(|_| serde_json::Value::String(text.clone()));
+        let whole =
+            serde_json::from_str(&text).unwrap_or_else(|_| serde_json::Value::String(text.clone()));
         match whole.pointer(&self.value) {
             Some(serde_json::Value::Null) => Ok(Value::Nil),
             Some(serde_json::Value::String(value)) if value.is_empty() => Ok(Value::Nil),
@@ -218,8 +237,8 @@ impl Http {
     }
 }
 
-/// Returns whether the status or the headers say where the body ends. If they do not, the body ends when the connection closes, and
-/// truncation cannot be detected.
+/// Returns whether the status or the headers say where the body ends. If they do not, the body ends
+/// when the connection closes, and truncation cannot be detected.
 fn is_delimited(status: StatusCode, headers: &HeaderMap) -> bool {
     status == StatusCode::NO_CONTENT
         || headers.contains_key(CONTENT_LENGTH)
@@ -259,13 +278,19 @@ mod tests {
             (response("404 Not Found", ""), ["ok nil", "fail [:refused", "fail [:refused"]),
             (response("408 Request Timeout", ""), UNKNOWN),
             (response("409 Conflict", ""), REFUSED),
-            (response("412 Precondition Failed", ""), ["fail [:r", "fail [:r", "fail :precondition-failed"]),
+            (
+                response("412 Precondition Failed", ""),
+                ["fail [:r", "fail [:r", "fail :precondition-failed"],
+            ),
             (response("500 Internal Server Error", ""), UNKNOWN),
             (response("503 Service Unavailable", ""), UNKNOWN),
             (replies_with("hello\r\n\r\n"), UNREADABLE),
             (replies_and_closes("HTTP/1.1 200 OK\r\ncontent-length: 9\r\n\r\n7"), UNKNOWN),
             (replies_and_closes("HTTP/1.0 200 OK\r\n\r\n7"), ["ok 7", "ok 1", "ok [1 2]"]),
-            (replies_and_closes("HTTP/1.0 200 OK\r\n\r\n"), ["fail [:no-answer", "ok 1", "ok [1 2]"]),
+            (
+                replies_and_closes("HTTP/1.0 200 OK\r\n\r\n"),
+                ["fail [:no-answer", "ok 1", "ok [1 2]"],
+            ),
             (replies_and_closes(""), UNKNOWN),
             (replies_with(""), TIMED_OUT),
         ] {
@@ -276,11 +301,15 @@ mod tests {
 
     #[tokio::test]
     async fn settings_override_statuses_and_the_value_pointer() {
-        let own = "\nvalue = '/node/value'\nstatuses = { 409 = 'precondition-failed', 503 = 'fail' }";
+        let own =
+            "\nvalue = '/node/value'\nstatuses = { 409 = 'precondition-failed', 503 = 'fail' }";
         let settings = format!("{SETTINGS}{own}");
         for (reaction, expected) in [
             (response("200 OK", r#"{"node": {"value": "7"}}"#), ["ok 7", "ok 1", "ok [1 2]"]),
-            (response("200 OK", r#"{"error": "no leader"}"#), ["fail [:no-answer", "ok 1", "ok [1 2]"]),
+            (
+                response("200 OK", r#"{"error": "no leader"}"#),
+                ["fail [:no-answer", "ok 1", "ok [1 2]"],
+            ),
             (response("200 OK", "}{"), ["fail [:unreadable-reply", "ok 1", "ok [1 2]"]),
             (response("409 Conflict", ""), ["fail [:r", "fail [:r", "fail :precondition-failed"]),
             (response("503 Service Unavailable", ""), REFUSED),
@@ -296,11 +325,15 @@ mod tests {
     async fn the_client_follows_a_bounded_number_of_redirects() {
         let redirect = |to: &str| {
             replies_with(format!(
-                "HTTP/1.1 307 Temporary Redirect\r\nlocation: http://{to}/3\r\ncontent-length: 0\r\n\r\n"
+                "HTTP/1.1 307 Temporary Redirect\r\nlocation: http://{to}/3\r\n\
+                 content-length: 0\r\n\r\n"
             ))
         };
         let other = node(vec![response("200 OK", "7")]).await;
-        assert_prefixes(&outcomes::<Http>(SETTINGS, &[redirect(&other)]).await, ["ok 7", "ok 1", "ok [1 2]"]);
+        assert_prefixes(
+            &outcomes::<Http>(SETTINGS, &[redirect(&other)]).await,
+            ["ok 7", "ok 1", "ok [1 2]"],
+        );
         let away = redirect(&unused_address().await);
         assert_prefixes(&outcomes::<Http>(SETTINGS, &[away]).await, UNSENT);
         // Each node redirects to the previous one.
@@ -309,7 +342,10 @@ mod tests {
             let next = node(vec![redirect(&nodes[number])]).await;
             nodes.push(next);
         }
-        assert_prefixes(&outcomes_at::<Http>(SETTINGS, &nodes[3]).await, ["ok 7", "ok 1", "ok [1 2]"]);
+        assert_prefixes(
+            &outcomes_at::<Http>(SETTINGS, &nodes[3]).await,
+            ["ok 7", "ok 1", "ok [1 2]"],
+        );
         assert_prefixes(&outcomes_at::<Http>(SETTINGS, &nodes[4]).await, REFUSED);
     }
 

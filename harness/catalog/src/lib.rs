@@ -1,13 +1,14 @@
 //! Systems that Labrys can test.
 //!
-//! Each system is a directory with a description (`system.toml`) and a `README.md`. The directories are embedded in the binary,
-//! so `labrys test --system NAME` needs no other files. Users describe their own systems the same way: `labrys test --system
-//! ./my-db.toml`.
+//! Each system is a directory with a description (`system.toml`) and a `README.md`. The directories
+//! are embedded in the binary, so `labrys test --system NAME` needs no other files. Users describe
+//! their own systems the same way: `labrys test --system ./my-db.toml`.
 //!
-//! The built-in clients are the modules `etcd`, `http`, `redis` and `reference_store`. All but `reference_store` are built
-//! on the module `registers`.
+//! The built-in clients are the modules `etcd`, `http`, `redis` and `reference_store`. All but
+//! `reference_store` are built on the module `registers`.
 //!
-//! The harness does not depend on this crate: it sees a system only as data and through the `Protocol` trait.
+//! The harness does not depend on this crate: it sees a system only as data and through the
+//! `Protocol` trait.
 
 #![cfg(target_os = "linux")]
 #![warn(missing_docs)]
@@ -48,10 +49,11 @@ use labrys_workloads::register;
 const ROLE: &str = "role.toml";
 
 /// The description of [`NO_SYSTEM`]: one idle node, on which a command runs.
-const IDLE_NODE: &str = "start = ['sleep', 'infinity']\ndefaults = { nodes = 1, nemesis = ['none'] }";
+const IDLE_NODE: &str =
+    "start = ['sleep', 'infinity']\ndefaults = { nodes = 1, nemesis = ['none'] }";
 
-/// Builds a protocol from a description's settings. The second argument holds a valid sample value for each variable that the settings may
-/// use.
+/// Builds a protocol from a description's settings. The second argument holds a valid sample value
+/// for each variable that the settings may use.
 type MakeProtocol = fn(&toml::Value, &Variables) -> Result<Arc<dyn Protocol>, String>;
 
 /// The built-in client protocols, by name.
@@ -64,7 +66,9 @@ const PROTOCOLS: &[(&str, MakeProtocol)] = &[
 ];
 
 /// Returns the JSON Schemas of the built-in protocols that have settings, by name.
-pub fn settings_schemas(generator: &mut schemars::SchemaGenerator) -> [(&'static str, schemars::Schema); 3] {
+pub fn settings_schemas(
+    generator: &mut schemars::SchemaGenerator,
+) -> [(&'static str, schemars::Schema); 3] {
     [
         (etcd::NAME, generator.subschema_for::<etcd::Etcd>()),
         (http::NAME, generator.subschema_for::<http::Http>()),
@@ -77,8 +81,8 @@ pub fn is_built_in(name: &str) -> bool {
     names().contains(&name) || labrys_workloads::entry(name).is_ok()
 }
 
-/// Loads a built-in system by name, or a description from a file or a directory with a `system.toml`. `NAME@VERSION` selects a
-/// version of a system that was installed with [`install`].
+/// Loads a built-in system by name, or a description from a file or a directory with a
+/// `system.toml`. `NAME@VERSION` selects a version of a system that was installed with [`install`].
 ///
 /// # Errors
 /// The system does not exist or its description is invalid.
@@ -88,13 +92,15 @@ pub fn find(name: &str) -> Result<System, ConfigError> {
     let (program, directory) = program_of(&system, version)?;
     if !program.exists() {
         let directory = directory.display();
-        let problem = format!("{name} is not installed in {directory}. Run `labrys system install {name}`");
+        let problem =
+            format!("{name} is not installed in {directory}. Run `labrys system install {name}`");
         return Err(invalid("--system", problem));
     }
     Ok(System { name: name.to_owned(), program: Some(program), ..system })
 }
 
-/// Returns the name by which the cache knows a system. Two descriptions in directories of the same name do not share their versions.
+/// Returns the name by which the cache knows a system. Two descriptions in directories of the same
+/// name do not share their versions.
 fn name_in_cache(system: &System) -> String {
     if names().contains(&system.name.as_str()) {
         return system.name.clone();
@@ -108,7 +114,8 @@ fn name_in_cache(system: &System) -> String {
 /// Returns the path of the node program in version `version`, and its installation directory.
 fn program_of(system: &System, version: &str) -> Result<(PathBuf, PathBuf), ConfigError> {
     let Some(versions) = &system.description.versions else {
-        let problem = format!("`{}` has no versions to choose from. Remove `@{version}`", system.name);
+        let problem =
+            format!("`{}` has no versions to choose from. Remove `@{version}`", system.name);
         return Err(invalid("--system", problem));
     };
     labrys_sanitize::fs::check_name(version).map_err(|problem| invalid("--system", problem))?;
@@ -131,8 +138,9 @@ fn version_variables(version: &str, directory: &Path) -> Variables {
     variables
 }
 
-/// Installs a system's Python packages and, for `NAME@VERSION`, that version, unless they are already installed. Returns the path of
-/// the node program, or an empty path if all nodes run from container images.
+/// Installs a system's Python packages and, for `NAME@VERSION`, that version, unless they are
+/// already installed. Returns the path of the node program, or an empty path if all nodes run from
+/// container images.
 ///
 /// # Errors
 /// An installer failed, or another program that the system needs is missing.
@@ -146,19 +154,25 @@ pub fn install(name: &str) -> Result<PathBuf, ConfigError> {
             && !program.exists()
         {
             let files = directory.with_file_name(format!("{}-installer", name_in_cache(&system)));
-            let unpacked =
-                system.unpacked(&files).map_err(|error| failed(format!("{}: {error}", files.display())))?;
+            let unpacked = system
+                .unpacked(&files)
+                .map_err(|error| failed(format!("{}: {error}", files.display())))?;
             let mut variables = version_variables(version, &directory);
             variables.set("system", unpacked.directory.to_string_lossy());
             run(&variables.fill_line(&versions.install)).map_err(failed)?;
         }
         if !program.exists() {
-            return Err(failed(format!("the installer of {name} did not create {}", program.display())));
+            return Err(failed(format!(
+                "the installer of {name} did not create {}",
+                program.display()
+            )));
         }
     }
     drivers::install(&system.description).map_err(failed)?;
     let system = find(name)?;
-    find_programs(&system).and_then(|_| find_program(&system)).map_err(|error| failed(error.to_string()))
+    find_programs(&system)
+        .and_then(|_| find_program(&system))
+        .map_err(|error| failed(error.to_string()))
 }
 
 /// Runs an installer, whose output goes to the terminal.
@@ -172,10 +186,16 @@ fn run(line: &[String]) -> Result<(), String> {
 
 fn find_unversioned(name: &str) -> Result<System, ConfigError> {
     if name == NO_SYSTEM {
-        return system(name, Description::parse(IDLE_NODE, Path::new(name))?, PathBuf::from("."), Vec::new());
+        return system(
+            name,
+            Description::parse(IDLE_NODE, Path::new(name))?,
+            PathBuf::from("."),
+            Vec::new(),
+        );
     }
-    let built_in =
-        DIRECTORIES.get_file(Path::new(name).join(DESCRIPTION)).and_then(|file| file.contents_utf8());
+    let built_in = DIRECTORIES
+        .get_file(Path::new(name).join(DESCRIPTION))
+        .and_then(|file| file.contents_utf8());
     if let Some(text) = built_in {
         let path = Path::new("systems").join(name).join(DESCRIPTION);
         let is_used = |name: &str| name != DESCRIPTION && !name.ends_with(".md");
@@ -189,7 +209,8 @@ fn find_unversioned(name: &str) -> Result<System, ConfigError> {
     let path = if given.is_dir() { given.join(DESCRIPTION) } else { given.to_owned() };
     let text = std::fs::read_to_string(&path)
         .map_err(|source| ConfigError::Unreadable { path: path.clone(), source })?;
-    let directory = path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    let directory =
+        path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
     let absolute = std::path::absolute(directory)
         .map_err(|source| ConfigError::Unreadable { path: directory.to_owned(), source })?;
     let description = Description::parse_with(&text, &path, &shipped_roles())?;
@@ -198,7 +219,8 @@ fn find_unversioned(name: &str) -> Result<System, ConfigError> {
 
 /// Returns the descriptions of the built-in systems that can be a role of another system, by name.
 fn shipped_roles() -> BTreeMap<&'static str, &'static str> {
-    let role = |name| Some((name, DIRECTORIES.get_file(Path::new(name).join(ROLE))?.contents_utf8()?));
+    let role =
+        |name| Some((name, DIRECTORIES.get_file(Path::new(name).join(ROLE))?.contents_utf8()?));
     DIRECTORIES.dirs().filter_map(|directory| directory.path().to_str()).filter_map(role).collect()
 }
 
@@ -218,7 +240,9 @@ fn unknown(name: &str) -> ConfigError {
     let known = names().join(", ");
     invalid(
         "--system",
-        format!("unknown system `{name}`. Use {known}, or the path of a description (docs/systems.md)"),
+        format!(
+            "unknown system `{name}`. Use {known}, or the path of a description (docs/systems.md)"
+        ),
     )
 }
 
@@ -228,7 +252,8 @@ fn system(
     directory: PathBuf,
     files: Vec<(&'static str, &'static [u8])>,
 ) -> Result<System, ConfigError> {
-    // A built-in system has no directory until a run unpacks it, so its paths start with the placeholder `{system}`.
+    // A built-in system has no directory until a run unpacks it, so its paths start with the
+    // placeholder `{system}`.
     description.anchor_paths(if files.is_empty() { &directory } else { Path::new("{system}") });
     drivers::require(&mut description, name);
     let protocol = match &description.client {
@@ -258,7 +283,9 @@ fn protocol_of(
     let Some((_, make)) = PROTOCOLS.iter().find(|(known, _)| *known == name) else {
         let names: Vec<&str> = PROTOCOLS.iter().map(|(name, _)| *name).collect();
         let names = names.join(", ");
-        return Err(format!("unknown protocol `{name}` in `client`. Use {names}, or a command in brackets"));
+        return Err(format!(
+            "unknown protocol `{name}` in `client`. Use {names}, or a command in brackets"
+        ));
     };
     let mut defaults = Variables::default();
     for (option, described) in &description.options {
@@ -267,10 +294,12 @@ fn protocol_of(
     make(settings, &defaults).map_err(|problem| format!("`client`: {problem}"))
 }
 
-/// Returns `system` with the client that `workload` needs. If the description has an `other-client`, that program replaces the built-in
-/// client for every workload that needs more than register operations.
+/// Returns `system` with the client that `workload` needs. If the description has an
+/// `other-client`, that program replaces the built-in client for every workload that needs more
+/// than register operations.
 pub fn for_workload(mut system: System, workload: &str) -> System {
-    let has_registers = labrys_workloads::entry(workload).is_ok_and(|entry| entry.clients == register::NAME);
+    let has_registers =
+        labrys_workloads::entry(workload).is_ok_and(|entry| entry.clients == register::NAME);
     let is_other = !has_registers && workload != NO_WORKLOAD;
     if let Some(command) = system.description.other_client.take_if(|_| is_other) {
         system.description.client = ClientKind::Program(command);
@@ -279,9 +308,11 @@ pub fn for_workload(mut system: System, workload: &str) -> System {
     system
 }
 
-/// Returns the default of `--require-effect` for the user's `--nemesis`: every kind, except those that only `all` selects.
+/// Returns the default of `--require-effect` for the user's `--nemesis`: every kind, except those
+/// that only `all` selects.
 fn named_kinds(nemesis: &[String]) -> Vec<String> {
-    let names = nemesis.iter().map(|entry| entry.split_once('=').map_or(entry.as_str(), |(name, _)| name));
+    let names =
+        nemesis.iter().map(|entry| entry.split_once('=').map_or(entry.as_str(), |(name, _)| name));
     if names.clone().any(|name| name == "all") {
         names.filter(|name| *name != "all").map(str::to_owned).collect()
     } else {
@@ -291,13 +322,14 @@ fn named_kinds(nemesis: &[String]) -> Vec<String> {
 
 /// Returns the system of a run, with the defaults that follow from its name and from a command.
 fn system_for(options: &mut TestOptions) -> Result<System, ConfigError> {
-    let has_command = |options: &TestOptions| options.command.as_ref().is_some_and(|words| !words.is_empty());
+    let has_command =
+        |options: &TestOptions| options.command.as_ref().is_some_and(|words| !words.is_empty());
     if has_command(options) {
         options.system.get_or_insert_with(|| NO_SYSTEM.to_owned());
     }
     let mut system = find(options.system.as_ref().unwrap_or(&TestConfig::defaults().system))?;
-    let is_directory =
-        Path::new(&system.name).is_dir() && !is_built_in(&system.name) || system.name.ends_with(DESCRIPTION);
+    let is_directory = Path::new(&system.name).is_dir() && !is_built_in(&system.name)
+        || system.name.ends_with(DESCRIPTION);
     let name = match options.command.iter().flatten().next() {
         Some(program) if system.name == NO_SYSTEM => PathBuf::from(program),
         _ if is_directory => real_path(&system.directory.canonicalize().unwrap_or_default()),
@@ -311,8 +343,8 @@ fn system_for(options: &mut TestOptions) -> Result<System, ConfigError> {
     defaults.name = defaults.name.take().or(name.map(str::to_owned));
     if has_command(options) || has_command(defaults) && options.workload.is_none() {
         let plain = TestConfig::defaults();
-        // Use a low rate, because starting a program costs far more than an operation. The options about keys
-        // do not apply to commands, so keep them from being randomized.
+        // Use a low rate, because starting a program costs far more than an operation. The options
+        // about keys do not apply to commands, so keep them from being randomized.
         *defaults = TestOptions {
             workload: Some(NO_WORKLOAD.to_owned()),
             rate: Some(if options.capabilities().has_virtual_time { 1.0 } else { 4.0 }),
@@ -332,9 +364,13 @@ fn system_for(options: &mut TestOptions) -> Result<System, ConfigError> {
     Ok(system)
 }
 
-/// Resolves `options` into a complete configuration and its system, applying the system's defaults. `fresh_seed` is used if no
-/// seed is given. With `swarm`, options that neither the user nor the system sets are randomized from the seed.
-pub fn resolve(options: TestOptions, fresh_seed: Seed) -> Result<(TestConfig, System), ConfigError> {
+/// Resolves `options` into a complete configuration and its system, applying the system's defaults.
+/// `fresh_seed` is used if no seed is given. With `swarm`, options that neither the user nor the
+/// system sets are randomized from the seed.
+pub fn resolve(
+    options: TestOptions,
+    fresh_seed: Seed,
+) -> Result<(TestConfig, System), ConfigError> {
     let mut options = options.with_secrets_revealed()?;
     let system = system_for(&mut options)?;
     if options.testbed == Some(TestbedKind::Attached) {
@@ -350,9 +386,11 @@ pub fn resolve(options: TestOptions, fresh_seed: Seed) -> Result<(TestConfig, Sy
     let mut options = options.or(system.description.defaults.clone());
     default_sweep(&mut options, &system)?;
     system.description.register_secrets(&options)?;
-    // With `swarm`, if the user chose no faults, the fault kinds are drawn or come from the system's defaults. Any of those kinds that
-    // does not fit into the fault plan is dropped at the end of this function.
-    let randomizes_faults = options.swarm == Some(true) && !has_own_kinds && options.faults.is_none();
+    // With `swarm`, if the user chose no faults, the fault kinds are drawn or come from the
+    // system's defaults. Any of those kinds that does not fit into the fault plan is dropped at the
+    // end of this function.
+    let randomizes_faults =
+        options.swarm == Some(true) && !has_own_kinds && options.faults.is_none();
     if options.swarm == Some(true) {
         let seed = options.seed.unwrap_or(fresh_seed);
         let missing = missing_families(&system, options.testbed.unwrap_or_default());
@@ -362,26 +400,34 @@ pub fn resolve(options: TestOptions, fresh_seed: Seed) -> Result<(TestConfig, Sy
         } else {
             std::thread::available_parallelism().map_or(1, usize::from)
         };
-        options =
-            swarm::randomize(options, seed, &system.description, swarm::Machine { missing: &missing, cores });
+        options = swarm::randomize(
+            options,
+            seed,
+            &system.description,
+            swarm::Machine { missing: &missing, cores },
+        );
     }
     if has_own_kinds && options.faults.as_ref().is_none_or(|faults| faults.0.is_empty()) {
         options
             .require_effect
             .get_or_insert_with(|| named_kinds(options.nemesis.as_deref().unwrap_or_default()));
     }
-    // Default to the journaled disk: few systems fsync their directories, because common file systems do not require it.
+    // Default to the journaled disk: few systems fsync their directories, because common file
+    // systems do not require it.
     let mut defaults = TestOptions { disk: Some(DiskKind::Journaled), ..TestOptions::default() };
-    // If the system does not read a clock file, clock faults need libfaketime on this machine; on remote machines they change the real
-    // clock. `--nemesis all` alone does not enable libfaketime, because the library has no effect on many programs and breaks the timers
-    // of others.
+    // If the system does not read a clock file, clock faults need libfaketime on this machine; on
+    // remote machines they change the real clock. `--nemesis all` alone does not enable
+    // libfaketime, because the library has no effect on many programs and breaks the timers of
+    // others.
     let has_own_clock = system.description.clock_arguments.is_some();
     let is_local = options.testbed.is_none_or(|testbed| testbed == TestbedKind::Netns);
     let names = options.nemesis.iter().flatten();
-    let has_clock_faults =
-        names.into_iter().any(|name| labrys_nemesis::FaultKind::name_in(name).starts_with("clock"))
-            || options.faults.as_ref().is_some_and(|faults| faults.families().contains(&Family::Clock));
-    defaults.clock_by = (has_clock_faults && !has_own_clock && is_local).then_some(ClockControl::Libfaketime);
+    let has_clock_faults = names
+        .into_iter()
+        .any(|name| labrys_nemesis::FaultKind::name_in(name).starts_with("clock"))
+        || options.faults.as_ref().is_some_and(|faults| faults.families().contains(&Family::Clock));
+    defaults.clock_by =
+        (has_clock_faults && !has_own_clock && is_local).then_some(ClockControl::Libfaketime);
     if !system.description.supports_register() {
         defaults.workload = system.description.workloads.first().cloned();
     }
@@ -395,15 +441,19 @@ pub fn resolve(options: TestOptions, fresh_seed: Seed) -> Result<(TestConfig, Sy
     }
     let config = options.resolve(fresh_seed)?;
     let system = for_workload(system, &config.workload);
-    let names =
-        if config.has_machines() { config.node_names() } else { system.description.node_names(config.nodes) };
+    let names = if config.has_machines() {
+        config.node_names()
+    } else {
+        system.description.node_names(config.nodes)
+    };
     let config = TestConfig { groups: system.description.groups(&names), ..config };
     let config = system.with_supported_faults(config)?;
     system.check(&config)?;
     Ok((if randomizes_faults { without_unplanned_faults(config)? } else { config }, system))
 }
 
-/// Returns whether a sweep is possible. A test template is not one execution that could be repeated for each point.
+/// Returns whether a sweep is possible. A test template is not one execution that could be repeated
+/// for each point.
 pub fn can_sweep(options: &TestOptions, system: &System) -> bool {
     let is_plain = match options.command.as_deref().unwrap_or_default() {
         [] => false,
@@ -427,7 +477,8 @@ fn default_sweep(options: &mut TestOptions, system: &System) -> Result<(), Confi
     if !is_possible {
         return Err(invalid(
             "sweep",
-            "it needs `labrys sim`, a system with roles, and a command that is not a template".to_owned(),
+            "it needs `labrys sim`, a system with roles, and a command that is not a template"
+                .to_owned(),
         ));
     }
     options.nemesis.get_or_insert_with(|| vec!["none".to_owned()]);
@@ -437,7 +488,8 @@ fn default_sweep(options: &mut TestOptions, system: &System) -> Result<(), Confi
 /// Gives `date` its default, unless it is set.
 fn default_date(options: &mut TestOptions) {
     if options.date.as_ref().is_none_or(String::is_empty) {
-        options.date = Some(humantime::format_rfc3339(labrys_simulator::next_midnight()).to_string());
+        options.date =
+            Some(humantime::format_rfc3339(labrys_simulator::next_midnight()).to_string());
     }
 }
 

@@ -13,7 +13,8 @@ use tokio::net::{TcpListener, TcpStream};
 
 use crate::registers::{RegisterProtocol, protocol};
 
-/// The bytes that a node sends in reply to the next request, and whether it then closes the connection.
+/// The bytes that a node sends in reply to the next request, and whether it then closes the
+/// connection.
 #[derive(Clone, Debug)]
 pub struct Reaction(Vec<u8>, bool);
 
@@ -39,8 +40,8 @@ pub const UNREADABLE: [&str; 3] =
 /// Outcomes when the node never replies.
 pub const TIMED_OUT: [&str; 3] = ["fail :timeout", "info :timeout", "info :timeout"];
 
-/// Starts a node and returns its address. On each connection, the node answers successive requests with `reactions`, in order. It then
-/// ignores further requests until the client disconnects.
+/// Starts a node and returns its address. On each connection, the node answers successive requests
+/// with `reactions`, in order. It then ignores further requests until the client disconnects.
 pub async fn node(reactions: Vec<Reaction>) -> String {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.expect("a free port");
     let address = listener.local_addr().expect("an address").to_string();
@@ -71,7 +72,8 @@ async fn react(mut stream: TcpStream, reactions: Vec<Reaction>) {
     while stream.read(&mut request).await.is_ok_and(|length| length > 0) {}
 }
 
-/// Returns the outcomes of a read, a write of 1 and a cas from 1 to 2 against a node that plays `reactions`.
+/// Returns the outcomes of a read, a write of 1 and a cas from 1 to 2 against a node that plays
+/// `reactions`.
 pub async fn outcomes<P: RegisterProtocol>(settings: &str, reactions: &[Reaction]) -> [String; 3] {
     outcomes_at::<P>(settings, &node(reactions.to_vec()).await).await
 }
@@ -92,7 +94,8 @@ async fn outcome<P: RegisterProtocol>(settings: &str, address: &str, op: Op) -> 
     let made = protocol::<P>(&settings, &Variables::default()).expect("settings");
     let clients = made.clients(&endpoints(address)).expect("clients");
     let mut client = clients.open(0, 0).await.expect("clients connect lazily");
-    // Long enough for any reply, but kept short, because tests that expect a timeout wait this long.
+    // Long enough for any reply, but kept short, because tests that expect a timeout wait this
+    // long.
     format_outcome(&mut *client, &op.on_key(Value::Int(3)), Duration::from_secs(2)).await
 }
 
@@ -119,6 +122,7 @@ pub async fn format_outcome(client: &mut dyn Client, op: &Op, timeout: Duration)
 
 /// Asserts that each outcome starts with the expected prefix.
 pub fn assert_prefixes(outcomes: &[String; 3], expected: [&str; 3]) {
-    let begin = outcomes.iter().zip(expected).all(|(outcome, expected)| outcome.starts_with(expected));
+    let begin =
+        outcomes.iter().zip(expected).all(|(outcome, expected)| outcome.starts_with(expected));
     assert!(begin, "{outcomes:?} instead of {expected:?}");
 }

@@ -6,8 +6,8 @@
 //! | `write` | `SET` | the argument | never |
 //! | `cas` | a script that compares and sets | the argument | the reply is 0 or nil |
 //!
-//! The commands are configurable. Clients connect to their own node, or to the primary named by a Sentinel. `classify_error`
-//! lists the errors that are `fail`.
+//! The commands are configurable. Clients connect to their own node, or to the primary named by a
+//! Sentinel. `classify_error` lists the errors that are `fail`.
 
 use async_trait::async_trait;
 use labrys_harness::under_test::Variables;
@@ -82,18 +82,23 @@ impl RegisterProtocol for Redis {
         self.sentinel.clone().unwrap_or_else(|| own.to_owned())
     }
 
-    /// Connects to `address`. If that is the Sentinel's address, asks the Sentinel for the primary and connects to the primary instead.
+    /// Connects to `address`. If that is the Sentinel's address, asks the Sentinel for the primary
+    /// and connects to the primary instead.
     async fn connect(&self, address: &str) -> Result<Connection, String> {
         let mut connection = BufReader::new(tcp(address).await?);
         if self.sentinel.as_deref() != Some(address) {
             return self.log_in(connection).await;
         }
-        let command = ["SENTINEL", "get-master-addr-by-name", &self.primary_name].map(str::to_owned);
+        let command =
+            ["SENTINEL", "get-master-addr-by-name", &self.primary_name].map(str::to_owned);
         match call(&mut connection, &command).await? {
             Reply::List(host_and_port) => {
                 self.log_in(BufReader::new(tcp(&host_and_port.join(":")).await?)).await
             }
-            other => Err(format!("Sentinel at {address} does not know `{}`: {other:?}", self.primary_name)),
+            other => Err(format!(
+                "Sentinel at {address} does not know `{}`: {other:?}",
+                self.primary_name
+            )),
         }
     }
 
@@ -111,7 +116,9 @@ impl RegisterProtocol for Redis {
         key: &str,
         op: &RegisterOp,
     ) -> Result<Response, String> {
-        let Some(variables) = Variables::of_operation(key, op) else { return Ok(Response::Unsupported) };
+        let Some(variables) = Variables::of_operation(key, op) else {
+            return Ok(Response::Unsupported);
+        };
         let (command, is_cas) = match op {
             RegisterOp::Read => (&self.read, false),
             RegisterOp::Write(_) => (&self.write, false),
@@ -123,17 +130,19 @@ impl RegisterProtocol for Redis {
             Reply::Text(text) if is_cas && text == "0" => Ok(Response::Mismatch),
             Reply::Nil => Ok(Response::Done(Value::Nil)),
             Reply::Text(text) => Ok(Response::Done(decode(&text))),
-            Reply::List(items) => {
-                Ok(Response::Unreadable(format!("unexpected array reply of {} elements", items.len())))
-            }
+            Reply::List(items) => Ok(Response::Unreadable(format!(
+                "unexpected array reply of {} elements",
+                items.len()
+            ))),
             Reply::Garbled(line) => Ok(Response::Unreadable(format!("`{line}` is not a reply"))),
         }
     }
 }
 
-/// Classifies an error reply by its code. Redis returns the listed codes before it changes anything (`processCommand` in
-/// `src/server.c` and `scriptCall` in `src/script.c`). After any other error, including the generic `ERR`, a write may have taken
-/// effect, because scripts and Redis-compatible systems can return errors of their own at any point.
+/// Classifies an error reply by its code. Redis returns the listed codes before it changes anything
+/// (`processCommand` in `src/server.c` and `scriptCall` in `src/script.c`). After any other error,
+/// including the generic `ERR`, a write may have taken effect, because scripts and Redis-compatible
+/// systems can return errors of their own at any point.
 fn classify_error(error: &str) -> Result<Response, String> {
     const DEFINITE_ERRORS: [&str; 11] = [
         "BUSY ",
@@ -217,15 +226,17 @@ async fn read_bulk_string(connection: &mut Connection, head: &str) -> Result<Str
 /// Parses the length in the header line of a bulk string or an array.
 fn length(head: &str) -> Result<usize, String> {
     let length = head.get(1..).and_then(|length| length.parse().ok());
-    length.filter(|length| *length <= MAX_REPLY_BYTES).ok_or_else(|| format!("`{head}` has no valid length"))
+    length
+        .filter(|length| *length <= MAX_REPLY_BYTES)
+        .ok_or_else(|| format!("`{head}` has no valid length"))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::loopback::{
-        REFUSED, TIMED_OUT, UNKNOWN, UNREADABLE, UNSENT, assert_prefixes, node, outcomes, outcomes_at,
-        replies_and_closes, replies_with, unused_address,
+        REFUSED, TIMED_OUT, UNKNOWN, UNREADABLE, UNSENT, assert_prefixes, node, outcomes,
+        outcomes_at, replies_and_closes, replies_with, unused_address,
     };
 
     #[tokio::test]
@@ -277,7 +288,10 @@ mod tests {
             (replies_with(""), ["fail :timeout"; 3]),
         ] {
             let settings = format!("sentinel = '{}'", node(vec![reaction]).await);
-            assert_prefixes(&outcomes_at::<Redis>(&settings, &unused_address().await).await, expected);
+            assert_prefixes(
+                &outcomes_at::<Redis>(&settings, &unused_address().await).await,
+                expected,
+            );
         }
     }
 }

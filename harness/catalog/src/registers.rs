@@ -1,5 +1,5 @@
-//! Shared logic of the register clients. A protocol implements [`RegisterProtocol`], and [`protocol`] turns it into a full
-//! client.
+//! Shared logic of the register clients. A protocol implements [`RegisterProtocol`], and
+//! [`protocol`] turns it into a full client.
 //!
 //! This module maps results to outcomes in the same way for all protocols:
 //!
@@ -29,16 +29,16 @@ use labrys_workloads::{Client, ClientFactory, Op, OpenError, Outcome};
 use serde::de::DeserializeOwned;
 use tokio::net::TcpStream;
 
-/// Half of the default operation timeout, so that an unreachable node is reported as such and not as a
-/// timeout.
+/// Half of the default operation timeout, so that an unreachable node is reported as such and not
+/// as a timeout.
 pub const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// Maximum number of redirects that one operation follows. One normally reaches the leader. The limit allows
-/// for a change of leader, and ends a loop.
+/// Maximum number of redirects that one operation follows. One normally reaches the leader. The
+/// limit allows for a change of leader, and ends a loop.
 const MAX_REDIRECTS: usize = 3;
 
-/// Maximum size of a reply that a client reads. Far more than a register needs, but a garbled length cannot
-/// exhaust the memory.
+/// Maximum size of a reply that a client reads. Far more than a register needs, but a garbled
+/// length cannot exhaust the memory.
 pub(crate) const MAX_REPLY_BYTES: usize = 1 << 20;
 
 /// The meaning of a node's reply.
@@ -58,7 +58,8 @@ pub enum Response {
     Unsupported,
 }
 
-/// A register protocol. Each node's clients share one instance, which is deserialized from the description's client settings.
+/// A register protocol. Each node's clients share one instance, which is deserialized from the
+/// description's client settings.
 #[async_trait]
 pub trait RegisterProtocol: DeserializeOwned + Send + Sync + 'static {
     /// A connection to a node.
@@ -82,7 +83,8 @@ pub trait RegisterProtocol: DeserializeOwned + Send + Sync + 'static {
     /// Connects to `address`. No operation is sent.
     async fn connect(&self, address: &str) -> Result<Self::Connection, String>;
 
-    /// Returns the remote address of a connection, if it can differ from the address that was passed to `connect`.
+    /// Returns the remote address of a connection, if it can differ from the address that was
+    /// passed to `connect`.
     fn peer(_connection: &Self::Connection) -> Option<String> {
         None
     }
@@ -109,7 +111,8 @@ pub trait RegisterProtocol: DeserializeOwned + Send + Sync + 'static {
     }
 }
 
-/// Builds the protocol `P` from a description's settings, validating them with the variables in `sample`.
+/// Builds the protocol `P` from a description's settings, validating them with the variables in
+/// `sample`.
 pub fn protocol<P: RegisterProtocol>(
     settings: &toml::Value,
     sample: &Variables,
@@ -119,8 +122,9 @@ pub fn protocol<P: RegisterProtocol>(
 }
 
 fn read<P: RegisterProtocol>(settings: &toml::Value, variables: &Variables) -> Result<P, String> {
-    let read: Result<P, toml::de::Error> =
-        variables.fill_all(settings.clone(), &labrys_harness::under_test::OPERATION_VARIABLES).try_into();
+    let read: Result<P, toml::de::Error> = variables
+        .fill_all(settings.clone(), &labrys_harness::under_test::OPERATION_VARIABLES)
+        .try_into();
     read.map_err(|error| error.to_string().trim_end().replace('\n', " "))
 }
 
@@ -133,7 +137,8 @@ struct Configured<P> {
 impl<P: RegisterProtocol> Protocol for Configured<P> {
     fn clients(&self, endpoints: &Endpoints) -> Result<Arc<dyn ClientFactory>, ConfigError> {
         let of_node = |(address, variables): (&String, &Variables)| {
-            read::<P>(&self.settings, variables).map(|protocol| (address.clone(), Arc::new(protocol)))
+            read::<P>(&self.settings, variables)
+                .map(|protocol| (address.clone(), Arc::new(protocol)))
         };
         let nodes = endpoints.addresses.iter().zip(&endpoints.variables).map(of_node);
         let nodes: Result<Vec<(String, Arc<P>)>, String> = nodes.collect();
@@ -167,7 +172,8 @@ struct RegisterClient<P: RegisterProtocol> {
     protocol: Arc<P>,
     /// The address of the client's node.
     own: String,
-    /// Idle connections by address. A connection is removed from this map while in use, so cancelling the operation drops and closes it.
+    /// Idle connections by address. A connection is removed from this map while in use, so
+    /// cancelling the operation drops and closes it.
     idle: BTreeMap<String, P::Connection>,
     last_address: Option<String>,
 }
@@ -182,7 +188,8 @@ impl<P: RegisterProtocol> Client for RegisterClient<P> {
         let key = op.key.as_ref().map_or_else(String::new, Value::to_string);
         let is_read = parsed == RegisterOp::Read;
         let mut is_sent = false;
-        let response = tokio::time::timeout(timeout, self.perform(&key, &parsed, &mut is_sent)).await;
+        let response =
+            tokio::time::timeout(timeout, self.perform(&key, &parsed, &mut is_sent)).await;
         let error = match response {
             Ok(Ok(Response::Done(value))) => {
                 return Outcome::Ok(if is_read { value } else { op.value.clone() });
@@ -206,7 +213,12 @@ impl<P: RegisterProtocol> Client for RegisterClient<P> {
 
 impl<P: RegisterProtocol> RegisterClient<P> {
     /// Sends an operation, following redirects. `is_sent` is true while a node may be executing it.
-    async fn perform(&mut self, key: &str, op: &RegisterOp, is_sent: &mut bool) -> Result<Response, String> {
+    async fn perform(
+        &mut self,
+        key: &str,
+        op: &RegisterOp,
+        is_sent: &mut bool,
+    ) -> Result<Response, String> {
         let mut address = self.protocol.address(&self.own);
         for _ in 0..=MAX_REDIRECTS {
             self.last_address = Some(address.clone());
@@ -247,8 +259,8 @@ pub(crate) async fn tcp(address: &str) -> Result<TcpStream, String> {
     Ok(stream)
 }
 
-/// Parses a value returned as text. Clients write only integers; anything else is kept as a string, so that the checker reports
-/// it.
+/// Parses a value returned as text. Clients write only integers; anything else is kept as a string,
+/// so that the checker reports it.
 pub(crate) fn decode(text: &str) -> Value {
     text.parse().map_or_else(|_| Value::from(text), Value::Int)
 }

@@ -14,7 +14,10 @@ fn every_built_in_system_has_a_valid_description_and_a_readme() {
     for name in names() {
         let system = find(name).unwrap_or_else(|error| panic!("{error}"));
         assert!(system.description.install.is_some(), "{name}");
-        assert!(DIRECTORIES.get_file(Path::new(name).join("README.md")).is_some(), "{name} has no README");
+        assert!(
+            DIRECTORIES.get_file(Path::new(name).join("README.md")).is_some(),
+            "{name} has no README"
+        );
     }
 }
 
@@ -26,7 +29,9 @@ fn faults_that_a_system_does_not_support_are_refused_before_anything_is_started(
              command = {{ failpoint = {{ at = '{at}', action = '{action}' }} }} }}]"
         )
     };
-    assert!(of("option = ['snapshot-entries=50', 'segment-bytes=4096', 'read-mode=lease']").is_ok());
+    assert!(
+        of("option = ['snapshot-entries=50', 'segment-bytes=4096', 'read-mode=lease']").is_ok()
+    );
     for (text, expected) in [
         ("system = 'oracle'", "--system: unknown system `oracle`. Use "),
         ("option = ['snapshot-entries=many']", "--option: invalid value 'many'"),
@@ -39,12 +44,18 @@ fn faults_that_a_system_does_not_support_are_refused_before_anything_is_started(
             "--defect: `sharded-late-prewrite` is a defect of the sharded",
         ),
         ("system = 'etcd'\ndefect = ['bad-luck']", "--defect: `etcd` has no defects to enable"),
-        ("system = 'etcd'\nworkload = 'kafka'", "--workload: `etcd` does not support `kafka`. Use register"),
+        (
+            "system = 'etcd'\nworkload = 'kafka'",
+            "--workload: `etcd` does not support `kafka`. Use register",
+        ),
         (
             &at_failpoint("lunch", "exit"),
             "--faults: at: unknown failpoint `lunch`; failpoints: before-intake, ",
         ),
-        (&at_failpoint("before-step", "sleep"), "--faults: action: `sleep` is not a failpoint action"),
+        (
+            &at_failpoint("before-step", "sleep"),
+            "--faults: action: `sleep` is not a failpoint action",
+        ),
     ] {
         let problem = of(text).err().map(|error| error.to_string()).unwrap_or_default();
         assert!(problem.starts_with(expected), "{text}: {problem}");
@@ -56,7 +67,9 @@ fn isolation_levels_that_a_client_does_not_implement_are_refused() {
     let resolved = |system: &str, workload: &str, level: &str| {
         let text = format!("system = '{system}'\nworkload = '{workload}'\nconsistency = '{level}'");
         let options = TestOptions::parse(&text, Path::new("campaign.toml")).expect(&text);
-        resolve(options, Seed(1)).map(|(config, _)| config.consistency).map_err(|error| error.to_string())
+        resolve(options, Seed(1))
+            .map(|(config, _)| config.consistency)
+            .map_err(|error| error.to_string())
     };
     for (system, workload, level) in [
         ("postgresql", "list-append", "read-committed"),
@@ -67,7 +80,8 @@ fn isolation_levels_that_a_client_does_not_implement_are_refused() {
     ] {
         let error = resolved(system, workload, level).expect_err(level);
         let expected = format!(
-            "--consistency: the client of `{system}` does not implement `{level}`. Use snapshot-isolation, "
+            "--consistency: the client of `{system}` does not implement `{level}`. Use \
+             snapshot-isolation, "
         );
         assert!(error.starts_with(&expected), "{error}");
     }
@@ -99,9 +113,11 @@ fn nemesis_all_expands_to_the_supported_faults() {
     assert!(of_etcd.contains(&"membership=3s".to_owned()), "{of_etcd:?}");
     assert!(!by_library.iter().any(|kind| kind.starts_with("membership")), "{by_library:?}");
     assert!(!by_library.iter().any(|kind| kind.starts_with("application")), "{by_library:?}");
-    let refused = of("system = 'redis'\nnemesis = ['membership']").err().map(|error| error.to_string());
+    let refused =
+        of("system = 'redis'\nnemesis = ['membership']").err().map(|error| error.to_string());
     assert!(refused.unwrap_or_default().starts_with("--nemesis: `redis` has no `commands`"));
-    let refused = of("system = 'zookeeper'\ninbound-cut = 'removed'").err().map(|error| error.to_string());
+    let refused =
+        of("system = 'zookeeper'\ninbound-cut = 'removed'").err().map(|error| error.to_string());
     assert!(refused.unwrap_or_default().starts_with("--inbound-cut: `zookeeper` has no commands"));
 }
 
@@ -110,12 +126,19 @@ fn the_files_of_an_image_are_never_copied_from_outside() {
     let directory = tempfile::tempdir().expect("a directory");
     let description = "summary = 'a'\nimage = 'db:1'\nport = 1\nclient = ['db-client']";
     std::fs::write(directory.path().join(DESCRIPTION), description).expect("written");
-    let with = |faults: &str| of(&format!("system = '{}'\n{faults}", directory.path().display())).map(drop);
+    let with = |faults: &str| {
+        of(&format!("system = '{}'\n{faults}", directory.path().display())).map(drop)
+    };
     with("nemesis = ['restart-empty']").expect("nothing is copied");
-    let listed =
-        "faults = [{ at-ms = 1, duration-ms = 1, kind = 'restart', target = 'one', data = 'stale' }]";
-    for faults in ["nemesis = ['restart-stale']", "nemesis = ['brief-restart-stale:leader']", listed] {
-        assert!(with(faults).expect_err(faults).to_string().contains("not safe for an image"), "{faults}");
+    let listed = "faults = [{ at-ms = 1, duration-ms = 1, kind = 'restart', target = 'one', data \
+        = 'stale' }]";
+    for faults in
+        ["nemesis = ['restart-stale']", "nemesis = ['brief-restart-stale:leader']", listed]
+    {
+        assert!(
+            with(faults).expect_err(faults).to_string().contains("not safe for an image"),
+            "{faults}"
+        );
     }
 }
 
@@ -128,7 +151,8 @@ fn randomized_options_are_valid_for_every_system() {
             swarm: Some(true),
             ..TestOptions::default()
         };
-        resolve(options, Seed(seed)).unwrap_or_else(|error| panic!("{system}, seed {seed}: {error}"))
+        resolve(options, Seed(seed))
+            .unwrap_or_else(|error| panic!("{system}, seed {seed}: {error}"))
     };
     for name in names() {
         let description = find(name).unwrap_or_else(|error| panic!("{error}")).description;
@@ -143,13 +167,15 @@ fn randomized_options_are_valid_for_every_system() {
                 TestbedKind::Ssh.name(),
                 TestbedKind::Sim.name(),
             ];
-            let is_known = others.contains(&ruled_out.as_str()) || ruled_out.parse::<FaultKind>().is_ok();
+            let is_known =
+                others.contains(&ruled_out.as_str()) || ruled_out.parse::<FaultKind>().is_ok();
             assert!(is_known, "{name}: {ruled_out}");
         }
         let seeds = if option_env!("TEST_FULL_SIZE").is_some() { 100 } else { 10 };
         for seed in 0..seeds {
             let (config, system) = run(name, TestbedKind::Netns, seed);
-            // Only what this machine lacks, such as FUSE or libfaketime, may keep a fault out of the plan.
+            // Only what this machine lacks, such as FUSE or libfaketime, may keep a fault out of
+            // the plan.
             let missing = missing_families(&system, TestbedKind::Netns);
             for family in &config.unavailable {
                 assert!(missing.contains(family), "{name}, seed {seed}: {family:?} is available");
@@ -167,7 +193,10 @@ fn only_workloads_beyond_registers_use_the_other_client_and_need_its_driver() {
     let of_redis = |workload: &str| {
         let system = of(&format!("system = 'redis'\nworkload = '{workload}'")).expect(workload);
         let Description { client, needs, .. } = system.description;
-        (matches!(client, ClientKind::Program(_)), needs.iter().any(|path| path.ends_with("python-packages")))
+        (
+            matches!(client, ClientKind::Program(_)),
+            needs.iter().any(|path| path.ends_with("python-packages")),
+        )
     };
     assert_eq!(
         ["register", "sessions", "lock"].map(of_redis),
@@ -193,10 +222,11 @@ fn the_workload_files_of_built_in_systems_are_among_their_files() {
 
 #[test]
 fn an_attached_cluster_gets_no_faults_by_default() {
-    let text =
-        "system = 'zookeeper'\ntestbed = 'attached'\nhosts = { faults = true, hosts = { n1 = 'localhost' } }";
+    let text = "system = 'zookeeper'\ntestbed = 'attached'\n\
+                hosts = { faults = true, hosts = { n1 = 'localhost' } }";
     let resolved = |extra: &str| {
-        let options = TestOptions::parse(&format!("{extra}{text}"), Path::new("campaign.toml")).expect(text);
+        let options =
+            TestOptions::parse(&format!("{extra}{text}"), Path::new("campaign.toml")).expect(text);
         resolve(options, Seed(1)).unwrap_or_else(|error| panic!("{error}")).0
     };
     let config = resolved("");
@@ -212,13 +242,16 @@ fn an_attached_cluster_gets_no_faults_by_default() {
 fn a_user_description_is_a_file_or_a_directory() {
     let directory = tempfile::tempdir().expect("a directory");
     let file = directory.path().join(DESCRIPTION);
-    std::fs::write(&file, "summary = 'x'\nport = 1\nclient = ['x']\nstart = ['x']").expect("written");
+    std::fs::write(&file, "summary = 'x'\nport = 1\nclient = ['x']\nstart = ['x']")
+        .expect("written");
     for path in [&*file, directory.path()] {
         let system = find(&path.to_string_lossy()).unwrap_or_else(|error| panic!("{error}"));
         assert_eq!((system.description.port, &*system.directory), (1, directory.path()));
     }
-    std::fs::write(&file, "summary = 'x'\nport = 1\nclient = 'ftp'\nstart = ['x']").expect("written");
-    let problem = find(&file.to_string_lossy()).err().map(|error| error.to_string()).unwrap_or_default();
+    std::fs::write(&file, "summary = 'x'\nport = 1\nclient = 'ftp'\nstart = ['x']")
+        .expect("written");
+    let problem =
+        find(&file.to_string_lossy()).err().map(|error| error.to_string()).unwrap_or_default();
     assert!(problem.contains("unknown protocol `ftp` in `client`. Use etcd, "), "{problem}");
 }
 
@@ -235,7 +268,8 @@ fn invalid_client_settings_are_refused_up_front() {
     ] {
         let text = format!("summary = 'x'\nport = 1\nclient = {client}\nstart = ['x']");
         std::fs::write(&file, text).expect("written");
-        let problem = find(&file.to_string_lossy()).err().map(|error| error.to_string()).unwrap_or_default();
+        let problem =
+            find(&file.to_string_lossy()).err().map(|error| error.to_string()).unwrap_or_default();
         assert!(problem.contains(expected), "{client}: {problem}");
     }
 }

@@ -1,6 +1,7 @@
 //! Run directories as tar archives.
 //!
-//! Archives are untrusted. Only regular files are extracted, into a new directory, so no link exists that a later entry could follow.
+//! Archives are untrusted. Only regular files are extracted, into a new directory, so no link
+//! exists that a later entry could follow.
 
 use std::fs::Permissions;
 use std::io::{self, Read, Write};
@@ -12,7 +13,8 @@ use flate2::Compression;
 use flate2::write::GzEncoder;
 use walkdir::{DirEntry, WalkDir};
 
-/// The disk space charged for each file or directory, beyond its content: one typical file system block.
+/// The disk space charged for each file or directory, beyond its content: one typical file system
+/// block.
 const ENTRY_BYTES: u64 = 4096;
 
 /// Writes the regular files below `directory` as a compressed archive, in a folder called `name`.
@@ -23,7 +25,8 @@ pub fn write(
     out: &mut dyn Write,
 ) -> io::Result<()> {
     let mut archive = tar::Builder::new(GzEncoder::new(out, Compression::fast()));
-    let entries = WalkDir::new(directory).sort_by_file_name().into_iter().filter_entry(is_wanted).flatten();
+    let entries =
+        WalkDir::new(directory).sort_by_file_name().into_iter().filter_entry(is_wanted).flatten();
     for entry in entries.filter(|entry| entry.file_type().is_file()) {
         let file = match std::fs::File::open(entry.path()) {
             // A run in progress deletes files.
@@ -33,7 +36,8 @@ pub fn write(
         let mut header = tar::Header::new_gnu();
         let metadata = file.metadata()?;
         header.set_metadata(&metadata);
-        // Pad or truncate the contents to the size in the header, in case the file changes while it is read.
+        // Pad or truncate the contents to the size in the header, in case the file changes while it
+        // is read.
         let contents = file.chain(io::repeat(0)).take(metadata.len());
         let relative = entry.path().strip_prefix(directory).unwrap_or(entry.path());
         archive.append_data(&mut header, Path::new(name).join(relative), contents)?;
@@ -52,9 +56,11 @@ pub struct Extractor<'a> {
 }
 
 impl Extractor<'_> {
-    /// Writes the regular files of an uncompressed tar archive. Of their modes, it keeps only whether they are executable.
+    /// Writes the regular files of an uncompressed tar archive. Of their modes, it keeps only
+    /// whether they are executable.
     pub fn write_tar(&mut self, bytes: &[u8]) -> anyhow::Result<()> {
-        // Without this check, an archive that is cut between two files would pass for a complete one.
+        // Without this check, an archive that is cut between two files would pass for a complete
+        // one.
         ensure!(bytes.ends_with(&[0; 1024]), "the archive is truncated");
         for entry in tar::Archive::new(bytes).entries()? {
             let entry = entry?;
@@ -71,18 +77,22 @@ impl Extractor<'_> {
         Ok(())
     }
 
-    /// Writes one file, and returns its path. Fails if `name` leads out of the directory, or the space is used up.
+    /// Writes one file, and returns its path. Fails if `name` leads out of the directory, or the
+    /// space is used up.
     pub fn write(&mut self, name: &Path, content: impl Read) -> anyhow::Result<PathBuf> {
         let mut path = self.directory.to_owned();
         for component in name.components() {
             match component {
                 Component::Normal(part) => path.push(part),
-                Component::ParentDir => bail!("the path {} leads out of the archive", name.display()),
+                Component::ParentDir => {
+                    bail!("the path {} leads out of the archive", name.display())
+                }
                 Component::Prefix(_) | Component::RootDir | Component::CurDir => {}
             }
         }
         let entries = path.ancestors().take_while(|ancestor| !ancestor.exists()).count() as u64;
-        self.left_bytes = self.left_bytes.checked_sub(entries * ENTRY_BYTES).context(self.too_large)?;
+        self.left_bytes =
+            self.left_bytes.checked_sub(entries * ENTRY_BYTES).context(self.too_large)?;
         let write = || {
             std::fs::create_dir_all(path.parent().unwrap_or(&path))?;
             std::io::copy(

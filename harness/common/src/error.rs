@@ -20,7 +20,8 @@ pub enum ErrorKind {
     Environment,
     /// Like `Environment`, but waiting may help.
     Unavailable(Obstacle),
-    /// A signal or a limit has stopped the command, or it needs an option to decide. The verdict is unknown.
+    /// A signal or a limit has stopped the command, or it needs an option to decide. The verdict is
+    /// unknown.
     Undecided,
 }
 
@@ -77,7 +78,8 @@ impl From<anyhow::Error> for Error {
     }
 }
 
-/// Formats an error as `error: cause: cause`, skipping causes that an outer message already includes.
+/// Formats an error as `error: cause: cause`, skipping causes that an outer message already
+/// includes.
 pub fn chain(error: &anyhow::Error) -> String {
     let mut message = String::new();
     for cause in error.chain().map(ToString::to_string) {
@@ -98,10 +100,12 @@ mod tests {
 
     #[test]
     fn a_repeated_cause_is_printed_once() {
-        let repeated =
-            anyhow!("Is a directory").context("/tmp: Is a directory").context("reading the history");
+        let repeated = anyhow!("Is a directory")
+            .context("/tmp: Is a directory")
+            .context("reading the history");
         assert_eq!(chain(&repeated), "reading the history: /tmp: Is a directory");
-        let distinct: anyhow::Error = Err::<(), _>(anyhow!("no space")).context("verdict.json").unwrap_err();
+        let distinct: anyhow::Error =
+            Err::<(), _>(anyhow!("no space")).context("verdict.json").unwrap_err();
         assert_eq!(chain(&distinct), "verdict.json: no space");
     }
 }

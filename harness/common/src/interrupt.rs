@@ -1,7 +1,8 @@
 //! Process-wide handling of SIGINT, SIGTERM and SIGHUP.
 //!
-//! After [`install`], a signal only sets a flag. Runs poll the flag, stop early and record the interruption in their history, so that their
-//! verdict cannot be valid. No thread is started, because the process must be single-threaded when it creates its namespaces.
+//! After [`install`], a signal only sets a flag. Runs poll the flag, stop early and record the
+//! interruption in their history, so that their verdict cannot be valid. No thread is started,
+//! because the process must be single-threaded when it creates its namespaces.
 
 use std::io;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -20,14 +21,17 @@ static RECEIVED: LazyLock<Arc<AtomicUsize>> = LazyLock::new(Arc::default);
 #[error("interrupted by {0}")]
 pub struct Interrupted(pub Signal);
 
-/// Installs the handlers. Call it once. A signal that the process inherited as ignored (`nohup`) stays ignored.
+/// Installs the handlers. Call it once. A signal that the process inherited as ignored (`nohup`)
+/// stays ignored.
 ///
-/// A second SIGINT exits at once. A second SIGTERM or SIGHUP does not, because `timeout` and shells deliver those signals twice.
+/// A second SIGINT exits at once. A second SIGTERM or SIGHUP does not, because `timeout` and shells
+/// deliver those signals twice.
 pub fn install() -> io::Result<()> {
     install_handlers(true)
 }
 
-/// Like [`install`], for a child process of Labrys. It may get any signal twice: from the sender and from its parent.
+/// Like [`install`], for a child process of Labrys. It may get any signal twice: from the sender
+/// and from its parent.
 pub fn install_in_child() -> io::Result<()> {
     install_handlers(false)
 }
@@ -45,7 +49,11 @@ fn install_handlers(can_be_forced: bool) -> io::Result<()> {
         }
         if signal == Signal::SIGINT && can_be_forced {
             let seen = Arc::new(AtomicBool::new(false));
-            signal_hook::flag::register_conditional_shutdown(number, FORCED_EXIT_CODE, Arc::clone(&seen))?;
+            signal_hook::flag::register_conditional_shutdown(
+                number,
+                FORCED_EXIT_CODE,
+                Arc::clone(&seen),
+            )?;
             signal_hook::flag::register(number, seen)?;
         }
         signal_hook::flag::register_usize(number, Arc::clone(&RECEIVED), signal as usize)?;

@@ -1,5 +1,6 @@
-//! The memory available to this process: the machine's, or less under a cgroup limit (a container, a CI job, a systemd unit). If the
-//! budget ignored cgroups, the OOM killer could end the process before it had used up its budget.
+//! The memory available to this process: the machine's, or less under a cgroup limit (a container,
+//! a CI job, a systemd unit). If the budget ignored cgroups, the OOM killer could end the process
+//! before it had used up its budget.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -11,8 +12,8 @@ static MACOS_BYTES: LazyLock<Option<u64>> = LazyLock::new(|| {
     String::from_utf8_lossy(&output.stdout).trim().parse().ok()
 });
 
-/// Returns half of the available memory, which is the minimum of `MemTotal` and all cgroup limits, or `hw.memsize` on macOS.
-/// Returns 1 GiB if none of these is known.
+/// Returns half of the available memory, which is the minimum of `MemTotal` and all cgroup limits,
+/// or `hw.memsize` on macOS. Returns 1 GiB if none of these is known.
 pub fn memory_budget_bytes() -> usize {
     let read = |path: &Path| std::fs::read_to_string(path).ok();
     let available = if cfg!(target_os = "macos") { *MACOS_BYTES } else { available_bytes(&read) };
@@ -32,11 +33,12 @@ fn total_bytes(read: &dyn Fn(&Path) -> Option<String>) -> Option<u64> {
     Some(total.trim().trim_end_matches("kB").trim().parse::<u64>().ok()? << 10)
 }
 
-/// Returns the memory limit files of this process's cgroups and all their ancestors, for both cgroup versions. If there is no limit, the
-/// file contains `max` in v2 and a huge number in v1.
+/// Returns the memory limit files of this process's cgroups and all their ancestors, for both
+/// cgroup versions. If there is no limit, the file contains `max` in v2 and a huge number in v1.
 ///
-/// In a container, the cgroup path may be the host's while only the container's subtree is mounted. The directories on that path then do
-/// not exist, and the root of the mount holds the container's limit.
+/// In a container, the cgroup path may be the host's while only the container's subtree is mounted.
+/// The directories on that path then do not exist, and the root of the mount holds the container's
+/// limit.
 fn limit_files(read: &dyn Fn(&Path) -> Option<String>) -> Vec<PathBuf> {
     let groups = read(Path::new("/proc/self/cgroup")).unwrap_or_default();
     let mounts = read(Path::new("/proc/self/mountinfo")).unwrap_or_default();
@@ -44,12 +46,15 @@ fn limit_files(read: &dyn Fn(&Path) -> Option<String>) -> Vec<PathBuf> {
     // The format is hierarchy:controllers:path. cgroup v2 has hierarchy 0 and no controllers.
     for line in groups.lines() {
         let mut parts = line.splitn(3, ':');
-        let (Some(_), Some(controllers), Some(path)) = (parts.next(), parts.next(), parts.next()) else {
+        let (Some(_), Some(controllers), Some(path)) = (parts.next(), parts.next(), parts.next())
+        else {
             continue;
         };
         let (kind, file) = match controllers {
             "" => ("cgroup2", "memory.max"),
-            named if named.split(',').any(|name| name == "memory") => ("cgroup", "memory.limit_in_bytes"),
+            named if named.split(',').any(|name| name == "memory") => {
+                ("cgroup", "memory.limit_in_bytes")
+            }
             _ => continue,
         };
         for mount in mounts.lines().filter_map(|line| mount_point(line, kind)) {
@@ -60,14 +65,16 @@ fn limit_files(read: &dyn Fn(&Path) -> Option<String>) -> Vec<PathBuf> {
     files
 }
 
-/// Returns the mount point from a line of `/proc/self/mountinfo` (proc(5)), if it is a `kind` hierarchy that can limit
-/// memory.
+/// Returns the mount point from a line of `/proc/self/mountinfo` (proc(5)), if it is a `kind`
+/// hierarchy that can limit memory.
 pub fn mount_point<'a>(line: &'a str, kind: &str) -> Option<&'a Path> {
     let (mount_fields, system) = line.split_once(" - ")?;
     let mut system = system.split_ascii_whitespace();
     let found = system.next()?;
-    let has_memory = kind == "cgroup2" || system.nth(1)?.split(',').any(|option| option == "memory");
-    (found == kind && has_memory).then(|| mount_fields.split_ascii_whitespace().nth(4).map(Path::new))?
+    let has_memory =
+        kind == "cgroup2" || system.nth(1)?.split(',').any(|option| option == "memory");
+    (found == kind && has_memory)
+        .then(|| mount_fields.split_ascii_whitespace().nth(4).map(Path::new))?
 }
 
 #[cfg(test)]
@@ -79,10 +86,11 @@ mod tests {
     const VERSION_2: &str =
         "30 24 0:26 / /sys/fs/cgroup rw,nosuid shared:4 - cgroup2 cgroup2 rw,nsdelegate\n";
     const VERSION_1: &str = "33 29 0:30 / /sys/fs/cgroup/cpu rw shared:11 - cgroup cgroup rw,cpu\n\
-                             34 29 0:31 / /sys/fs/cgroup/memory rw shared:12 - cgroup cgroup rw,memory\n";
+        34 29 0:31 / /sys/fs/cgroup/memory rw shared:12 - cgroup cgroup rw,memory\n";
 
     fn available<const N: usize>(files: [(&str, &str); N]) -> Option<u64> {
-        let files = BTreeMap::from(files.map(|(path, text)| (PathBuf::from(path), text.to_owned())));
+        let files =
+            BTreeMap::from(files.map(|(path, text)| (PathBuf::from(path), text.to_owned())));
         available_bytes(&|path| files.get(path).cloned())
     }
 
@@ -111,9 +119,15 @@ mod tests {
         let mounts = ("/proc/self/mountinfo", VERSION_1);
         let file = "/sys/fs/cgroup/memory/docker/abc/memory.limit_in_bytes";
         assert_eq!(available([MEMINFO, groups, mounts, (file, "2097152\n")]), Some(2 << 20));
-        assert_eq!(available([MEMINFO, groups, mounts, (file, "9223372036854771712\n")]), Some(TOTAL));
+        assert_eq!(
+            available([MEMINFO, groups, mounts, (file, "9223372036854771712\n")]),
+            Some(TOTAL)
+        );
         let of_another_controller = "/sys/fs/cgroup/cpu/a/memory.limit_in_bytes";
-        assert_eq!(available([MEMINFO, groups, mounts, (of_another_controller, "1\n")]), Some(TOTAL));
+        assert_eq!(
+            available([MEMINFO, groups, mounts, (of_another_controller, "1\n")]),
+            Some(TOTAL)
+        );
     }
 
     #[test]

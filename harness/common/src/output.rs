@@ -1,8 +1,9 @@
 //! Keeps Labrys's output apart from the user's own files.
 //!
-//! Output usually lies in the user's project. Each directory that Labrys creates for it gets a *mark*: a `.gitignore` that excludes
-//! our files. Git, linters and search tools obey that file, and Labrys recognizes it, so that it neither uploads the directory nor shows
-//! it to the programs under test.
+//! Output usually lies in the user's project. Each directory that Labrys creates for it gets a
+//! *mark*: a `.gitignore` that excludes our files. Git, linters and search tools obey that file,
+//! and Labrys recognizes it, so that it neither uploads the directory nor shows it to the programs
+//! under test.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -12,7 +13,8 @@ use std::path::{Path, PathBuf};
 /// The default of `--out`.
 pub const DEFAULT: &str = "labrys-runs";
 
-/// The path under which the harness and the nodes access `--out` while its original path is hidden from them.
+/// The path under which the harness and the nodes access `--out` while its original path is hidden
+/// from them.
 pub const MOVED_OUT: &str = "/run/labrys-runs";
 
 /// The file in `--out` that collects the states of all runs.
@@ -37,7 +39,9 @@ pub enum Content {
 impl Content {
     fn mark(self) -> &'static str {
         match self {
-            Content::Tests => "# labrys: tests\n/.gitignore\n/.*.jsonl\n/latest\n/index.html\n/gate.json\n",
+            Content::Tests => {
+                "# labrys: tests\n/.gitignore\n/.*.jsonl\n/latest\n/index.html\n/gate.json\n"
+            }
             Content::Runs => "# labrys: runs\n*\n",
         }
     }
@@ -48,11 +52,14 @@ impl Content {
             return None;
         }
         let text = fs::read(file).ok()?;
-        [Content::Tests, Content::Runs].into_iter().find(|content| text == content.mark().as_bytes())
+        [Content::Tests, Content::Runs]
+            .into_iter()
+            .find(|content| text == content.mark().as_bytes())
     }
 }
 
-/// Creates and marks a directory, unless it exists. A directory that exists may be the user's, as with `--out .`.
+/// Creates and marks a directory, unless it exists. A directory that exists may be the user's, as
+/// with `--out .`.
 pub fn create(directory: &Path, content: Content) -> io::Result<()> {
     let is_new = !directory.exists();
     match content {
@@ -81,16 +88,21 @@ pub fn changing_files(out: &Path) -> [PathBuf; 4] {
     ["latest", "gate.json", REACHED, IO_POINTS].map(|name| out.join(name))
 }
 
-/// Keeps pytest, which does not obey the mark, out of a directory into which the system under test has copied Python files.
+/// Keeps pytest, which does not obey the mark, out of a directory into which the system under test
+/// has copied Python files.
 pub fn keep_pytest_out(directory: &Path) -> io::Result<()> {
-    let is_visible = |entry: &walkdir::DirEntry| !entry.file_name().as_encoded_bytes().starts_with(b".");
+    let is_visible =
+        |entry: &walkdir::DirEntry| !entry.file_name().as_encoded_bytes().starts_with(b".");
     let mut files = walkdir::WalkDir::new(directory)
         .same_file_system(true)
         .into_iter()
         .filter_entry(is_visible)
         .flatten();
     if files.any(|file| file.path().extension().is_some_and(|extension| extension == "py")) {
-        labrys_sanitize::fs::write(&directory.join("conftest.py"), "collect_ignore_glob = [\"*\"]\n")?;
+        labrys_sanitize::fs::write(
+            &directory.join("conftest.py"),
+            "collect_ignore_glob = [\"*\"]\n",
+        )?;
     }
     Ok(())
 }
@@ -114,10 +126,11 @@ fn has_only_output(out: &Path) -> bool {
     fs::read_dir(out).is_ok_and(|mut entries| entries.all(|entry| entry.is_ok_and(is_ours)))
 }
 
-/// Returns the outermost directories of output that contain `run`, lie beside it or its parent, or lie right in one of `projects`. All paths
-/// are canonical.
+/// Returns the outermost directories of output that contain `run`, lie beside it or its parent, or
+/// lie right in one of `projects`. All paths are canonical.
 pub fn near(run: &Path, projects: &[&Path]) -> Vec<PathBuf> {
-    let mut found: BTreeSet<_> = run.ancestors().filter(|it| is_output(it)).map(Path::to_owned).collect();
+    let mut found: BTreeSet<_> =
+        run.ancestors().filter(|it| is_output(it)).map(Path::to_owned).collect();
     for parent in run.ancestors().skip(1).take(2).chain(projects.iter().copied()) {
         if !found.iter().any(|outer| parent.starts_with(outer)) {
             for directory in subdirectories(parent) {
@@ -134,11 +147,13 @@ pub fn near(run: &Path, projects: &[&Path]) -> Vec<PathBuf> {
     found
 }
 
-/// Returns the subdirectories. Errors are ignored, because the programs under test could not list the
-/// directory either.
+/// Returns the subdirectories. Errors are ignored, because the programs under test could not list
+/// the directory either.
 fn subdirectories(directory: &Path) -> impl Iterator<Item = PathBuf> {
     let entries = fs::read_dir(directory).into_iter().flatten().flatten();
-    entries.filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir())).map(|entry| entry.path())
+    entries
+        .filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir()))
+        .map(|entry| entry.path())
 }
 
 #[cfg(test)]

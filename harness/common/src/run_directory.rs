@@ -1,7 +1,8 @@
 //! [`RunDirectory`]: the files of a run.
 //!
-//! A run lives in `OUT/NAME/YYYYMMDDTHHMMSSZ-SEED/`, and `OUT/latest` links to the newest one. Files that are written
-//! once are replaced atomically, so readers never see a partial one. `ARCHITECTURE.md` lists the contents.
+//! A run lives in `OUT/NAME/YYYYMMDDTHHMMSSZ-SEED/`, and `OUT/latest` links to the newest one.
+//! Files that are written once are replaced atomically, so readers never see a partial one.
+//! `ARCHITECTURE.md` lists the contents.
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -51,7 +52,8 @@ files! {
     nemesis_log: "internal/nemesis.log";
     /// The harness's log.
     log: "internal/labrys.log";
-    /// The files of a built-in system, if it has any besides its description. Test runners skip hidden directories.
+    /// The files of a built-in system, if it has any besides its description. Test runners skip
+    /// hidden directories.
     system: "internal/.system";
     /// The standard error of client programs.
     clients_log: "nodes/clients.log";
@@ -60,13 +62,14 @@ files! {
     cause: "internal/cause.json";
     /// The steps related to the violation of a simulated run.
     story: "internal/story.json";
-    /// The verdicts of the controls without clock steps, if a simulated run with clock steps was not valid.
+    /// The verdicts of the controls without clock steps, if a simulated run with clock steps was
+    /// not valid.
     steady_verdicts: "internal/verdicts-with-steady-clocks.json";
     /// What the nodes did before the violation, one step on each line.
     steps: "internal/steps.txt";
     report: "report";
-    /// The user's own programs, saved for replaying a violation. They are archived, so that no tool mistakes
-    /// them for a part of the project.
+    /// The user's own programs, saved for replaying a violation. They are archived, so that no tool
+    /// mistakes them for a part of the project.
     programs: "internal/programs.tar";
     /// What a replay of a simulated run restores, and is compared with.
     recording: "internal/replay.json";
@@ -84,13 +87,13 @@ files! {
     nodes: "nodes";
 }
 
-/// Maximum number of runs with the same seed that start in the same second. It only bounds the search for an
-/// unused name.
+/// Maximum number of runs with the same seed that start in the same second. It only bounds the
+/// search for an unused name.
 const MAX_RUNS_PER_SECOND: u32 = 1_000;
 
 impl RunDirectory {
-    /// Creates a run directory under `out`, and points `out/latest` to it. Runs that start in the same second get
-    /// distinct directories.
+    /// Creates a run directory under `out`, and points `out/latest` to it. Runs that start in the
+    /// same second get distinct directories.
     pub fn create(out: &Path, name: &str, started: SystemTime, seed: Seed) -> Result<RunDirectory> {
         let parent = out.join(name);
         labrys_sanitize::fs::check_name(name).map_err(anyhow::Error::msg)?;
@@ -108,7 +111,8 @@ impl RunDirectory {
         output::create(&parent, Content::Runs).with_context(|| parent.display().to_string())?;
         // Paths passed to the nemesis must not depend on the working directory.
         let out = std::fs::canonicalize(out).with_context(|| out.display().to_string())?;
-        let started = humantime::format_rfc3339_seconds(started).to_string().replace(['-', ':'], "");
+        let started =
+            humantime::format_rfc3339_seconds(started).to_string().replace(['-', ':'], "");
         let stem = format!("{started}-{seed}");
         for number in 1..=MAX_RUNS_PER_SECOND {
             let leaf = if number == 1 { stem.clone() } else { format!("{stem}-{number}") };
@@ -163,7 +167,8 @@ impl RunDirectory {
         Ok(())
     }
 
-    /// Returns the files with the messages of the two executions from which a sweep takes its points.
+    /// Returns the files with the messages of the two executions from which a sweep takes its
+    /// points.
     pub fn messages(&self) -> [PathBuf; 2] {
         ["messages-1.jsonl", "messages-2.jsonl"].map(|name| self.internal().join(name))
     }
@@ -182,7 +187,8 @@ impl RunDirectory {
     /// Opens an existing run directory.
     pub fn open(path: &Path) -> Result<RunDirectory> {
         let shown = path.display();
-        let canonical = std::fs::canonicalize(path).map_err(|error| anyhow!("{shown}: {error}. {HINT}"))?;
+        let canonical =
+            std::fs::canonicalize(path).map_err(|error| anyhow!("{shown}: {error}. {HINT}"))?;
         let directory = RunDirectory { path: canonical };
         let is_run = directory.config().is_file();
         ensure!(is_run, "{shown} is not a run directory: test.toml is missing. {HINT}");
@@ -198,12 +204,13 @@ impl RunDirectory {
         &self.path
     }
 
-    /// Returns the start time from the directory's name, such as `2026-11-21T03:33:56Z`. Empty if the directory was
-    /// renamed.
+    /// Returns the start time from the directory's name, such as `2026-11-21T03:33:56Z`. Empty if
+    /// the directory was renamed.
     pub fn started(&self) -> String {
         let name = self.path.file_name().unwrap_or_default().to_string_lossy().into_owned();
         let stamp = name.split('-').next().unwrap_or_default();
-        let Some((date, time)) = stamp.strip_suffix('Z').and_then(|stamp| stamp.split_once('T')) else {
+        let Some((date, time)) = stamp.strip_suffix('Z').and_then(|stamp| stamp.split_once('T'))
+        else {
             return String::new();
         };
         if date.len() != 8
@@ -217,7 +224,8 @@ impl RunDirectory {
         format!("{}-{}-{}T{}:{}:{}Z", &d[..4], &d[4..6], &d[6..], &t[..2], &t[2..4], &t[4..])
     }
 
-    /// Writes `test.toml` and `check.json`. With these, even a run that is killed can be checked later with the intended settings.
+    /// Writes `test.toml` and `check.json`. With these, even a run that is killed can be checked
+    /// later with the intended settings.
     pub fn write_config(&self, config: &TestConfig) -> Result<()> {
         self.write_spec(&spec_of(config)?)?;
         write_atomically(&self.config(), config.to_toml().as_bytes())
@@ -234,7 +242,8 @@ impl RunDirectory {
         let path = self.spec();
         ensure!(
             path.is_file(),
-            "{} is missing, so it is unknown what the run must satisfy. Copy the history elsewhere to check it by itself",
+            "{} is missing, so it is unknown what the run must satisfy. Copy the history \
+             elsewhere to check it by itself",
             path.display()
         );
         let read = || -> Result<CheckSpec> { Ok(serde_json::from_slice(&std::fs::read(&path)?)?) };
@@ -251,7 +260,8 @@ impl RunDirectory {
         Ok(TestOptions::read(&self.config())?.resolve(Seed(0))?)
     }
 
-    /// Writes `verdict.json`, and updates `check.json` with the check settings that produced the verdict.
+    /// Writes `verdict.json`, and updates `check.json` with the check settings that produced the
+    /// verdict.
     pub fn write_verdict(&self, verdict: &Verdict) -> Result<()> {
         if verdict.spec.run.is_some() {
             self.write_spec(&verdict.spec)?;
@@ -261,12 +271,14 @@ impl RunDirectory {
         write_atomically(&self.verdict(), &text)
     }
 
-    /// Overwrites secrets with asterisks in the files at or below `path`, except in the configuration files and the nemesis's journal,
-    /// which are written with placeholders for their secrets.
+    /// Overwrites secrets with asterisks in the files at or below `path`, except in the
+    /// configuration files and the nemesis's journal, which are written with placeholders for their
+    /// secrets.
     pub fn mask_secrets(&self, path: &Path) -> Result<()> {
         let concealed = [self.config(), self.campaign(), self.nemesis_journal()];
-        let masked =
-            labrys_sanitize::secrets::mask_files(path, |file| concealed.iter().any(|other| other == file));
+        let masked = labrys_sanitize::secrets::mask_files(path, |file| {
+            concealed.iter().any(|other| other == file)
+        });
         masked.context("secrets may remain in the run directory")
     }
 
@@ -287,13 +299,13 @@ fn write_atomically(path: &Path, content: &[u8]) -> Result<()> {
     labrys_sanitize::fs::write(path, content).with_context(|| path.display().to_string())
 }
 
-/// Points `out/latest` to `target`, a path relative to `out`. The link is replaced atomically, because runs may race
-/// here.
+/// Points `out/latest` to `target`, a path relative to `out`. The link is replaced atomically,
+/// because runs may race here.
 fn update_latest(out: &Path, target: &Path) -> Result<()> {
     let link = out.join("latest");
     let temporary = out.join(format!(".latest-{}", target.to_string_lossy().replace('/', "-")));
-    let pointed =
-        std::os::unix::fs::symlink(target, &temporary).and_then(|()| std::fs::rename(&temporary, &link));
+    let pointed = std::os::unix::fs::symlink(target, &temporary)
+        .and_then(|()| std::fs::rename(&temporary, &link));
     pointed.with_context(|| link.display().to_string())
 }
 
@@ -312,8 +324,10 @@ mod tests {
     #[test]
     fn simultaneous_runs_get_distinct_directories() {
         let out = tempfile::tempdir().expect("a directory");
-        let first = RunDirectory::create(out.path(), "register", moment(), Seed(7)).expect("the first");
-        let second = RunDirectory::create(out.path(), "register", moment(), Seed(7)).expect("the second");
+        let first =
+            RunDirectory::create(out.path(), "register", moment(), Seed(7)).expect("the first");
+        let second =
+            RunDirectory::create(out.path(), "register", moment(), Seed(7)).expect("the second");
         assert_ne!(first, second);
         assert!(first.path().ends_with("register/20261121T033356Z-7"), "{first:?}");
         assert_eq!(first.started(), "2026-11-21T03:33:56Z");
@@ -336,7 +350,9 @@ mod tests {
     #[test]
     fn a_directory_without_a_run_is_rejected() {
         let out = tempfile::tempdir().expect("a directory");
-        for (path, what) in [(out.path().to_owned(), "test.toml"), (out.path().join("nowhere"), "nowhere")] {
+        for (path, what) in
+            [(out.path().to_owned(), "test.toml"), (out.path().join("nowhere"), "nowhere")]
+        {
             let error = RunDirectory::open(&path).expect_err("no run").to_string();
             assert!(error.contains(what) && error.contains("labrys-runs/latest"), "{error}");
         }

@@ -1,4 +1,5 @@
-//! Derives from a run's configuration what its history must satisfy, and checks the history. Used for real nodes and for the simulator.
+//! Derives from a run's configuration what its history must satisfy, and checks the history. Used
+//! for real nodes and for the simulator.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -14,12 +15,18 @@ use labrys_history::History;
 use crate::config::{Checks, NO_WORKLOAD, TestConfig};
 use crate::memory::memory_budget_bytes;
 
-/// Checks the history of a run against the specification that [`spec_of`] derives from its configuration.
-pub fn check_run(config: &TestConfig, history: &History, budget: Budget<'_>) -> anyhow::Result<Verdict> {
+/// Checks the history of a run against the specification that [`spec_of`] derives from its
+/// configuration.
+pub fn check_run(
+    config: &TestConfig,
+    history: &History,
+    budget: Budget<'_>,
+) -> anyhow::Result<Verdict> {
     check_run_with(config, &[], history, budget)
 }
 
-/// Like [`check_run`], for a configuration whose model is a program. `own` holds the checkers that this program provides.
+/// Like [`check_run`], for a configuration whose model is a program. `own` holds the checkers that
+/// this program provides.
 pub fn check_run_with(
     config: &TestConfig,
     own: &[Arc<dyn Checker>],
@@ -52,15 +59,17 @@ pub fn spec_of(config: &TestConfig) -> anyhow::Result<CheckSpec> {
     })
 }
 
-/// Returns the specification for the model of a workload. `consistency` selects the isolation level for transactions, and the guarantee
-/// for sessions. The checks of other workloads ignore it: there, it only configures the clients.
+/// Returns the specification for the model of a workload. `consistency` selects the isolation level
+/// for transactions, and the guarantee for sessions. The checks of other workloads ignore it:
+/// there, it only configures the clients.
 #[must_use]
 pub fn spec_of_model(model: &str, consistency: &str) -> CheckSpec {
     let (model, level) = match model {
         NO_WORKLOAD => return CheckSpec::default(),
-        Sessions::NAME => {
-            (ModelId::Register.name(), Some(Guarantee::named(consistency).unwrap_or_default().name()))
-        }
+        Sessions::NAME => (
+            ModelId::Register.name(),
+            Some(Guarantee::named(consistency).unwrap_or_default().name()),
+        ),
         _ => (
             model,
             ModelId::named(model)

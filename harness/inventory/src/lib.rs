@@ -42,7 +42,8 @@ const DEFAULT_DIRECTORY: &str = "/var/tmp/labrys";
 #[serde(rename_all = "kebab-case", deny_unknown_fields, default, remote = "Self")]
 #[schemars(!remote, extend("type" = ["object", "string"]))]
 pub struct Inventory {
-    /// The file that a campaign names in place of a table, until it has been [read](Inventory::read_named).
+    /// The file that a campaign names in place of a table, until it has been
+    /// [read](Inventory::read_named).
     #[serde(skip)]
     pub file: Option<PathBuf>,
     /// The login user. By default, ssh chooses it.
@@ -53,25 +54,34 @@ pub struct Inventory {
     pub port: Option<u16>,
     /// Whether the agent is started with `sudo -n`.
     pub sudo: Option<bool>,
-    /// The known-hosts file; by default, the one that ssh uses. Machines that are not in it are rejected.
+    /// The known-hosts file; by default, the one that ssh uses. Machines that are not in it are
+    /// rejected.
     pub known_hosts: Option<PathBuf>,
     /// Labrys's working directory on the machines; by default, `/var/tmp/labrys`.
     pub directory: Option<PathBuf>,
-    /// Whether clock faults change the machines' clocks rather than only the clocks that the daemons see.
+    /// Whether clock faults change the machines' clocks rather than only the clocks that the
+    /// daemons see.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub real_clock: bool,
     /// Whether the fault `reboot` may restart the machines without syncing their disks.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub reboot: bool,
-    /// The unpacked release of Labrys for the machines that have another architecture than this one.
+    /// The unpacked release of Labrys for the machines that have another architecture than this
+    /// one.
     pub release: Option<PathBuf>,
     /// Whether faults may be injected into a cluster that Labrys did not start.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub faults: bool,
-    /// How to find the nodes' processes in a cluster that Labrys did not start. Required for pauses and kills, and to notice crashes.
+    /// How to find the nodes' processes in a cluster that Labrys did not start. Required for pauses
+    /// and kills, and to notice crashes.
     pub process: Option<RunningProcess>,
-    /// The machines in node order: `[[hosts]]` tables, or one `[hosts]` table of lines such as `n1 = "192.168.7.11"`.
-    #[serde(rename = "hosts", skip_serializing_if = "Vec::is_empty", deserialize_with = "machines")]
+    /// The machines in node order: `[[hosts]]` tables, or one `[hosts]` table of lines such as
+    /// `n1 = "192.168.7.11"`.
+    #[serde(
+        rename = "hosts",
+        skip_serializing_if = "Vec::is_empty",
+        deserialize_with = "machines"
+    )]
     #[schemars(schema_with = "machines_schema")]
     pub machines: Vec<Machine>,
 }
@@ -117,8 +127,8 @@ fn machines_schema(generator: &mut schemars::SchemaGenerator) -> schemars::Schem
 pub struct Machine {
     /// The node's name.
     pub name: String,
-    /// The IP address or host name at which peers and clients reach the node. In an attached cluster it may include the
-    /// client port.
+    /// The IP address or host name at which peers and clients reach the node. In an attached
+    /// cluster it may include the client port.
     pub address: String,
     /// The address or host alias for ssh, if it differs.
     pub ssh_address: Option<String>,
@@ -133,7 +143,8 @@ pub struct Machine {
 }
 
 impl Inventory {
-    /// Reads a `hosts.toml`. Relative paths are resolved against its directory, and `~` is expanded.
+    /// Reads a `hosts.toml`. Relative paths are resolved against its directory, and `~` is
+    /// expanded.
     pub fn read(path: &Path) -> Result<Inventory, String> {
         let named = |error: &dyn std::fmt::Display| format!("{}: {error}", path.display());
         let text = std::fs::read_to_string(path).map_err(|error| named(&error))?;
@@ -143,8 +154,9 @@ impl Inventory {
         let directory = path.parent().unwrap_or(Path::new("/"));
         let home = std::env::var_os("HOME").map(PathBuf::from);
         let keys = inventory.machines.iter_mut().map(|machine| &mut machine.key);
-        for file in
-            keys.chain([&mut inventory.key, &mut inventory.known_hosts, &mut inventory.release]).flatten()
+        for file in keys
+            .chain([&mut inventory.key, &mut inventory.known_hosts, &mut inventory.release])
+            .flatten()
         {
             *file = match (file.strip_prefix("~"), &home) {
                 (Ok(below), Some(home)) => home.join(below),
@@ -154,8 +166,8 @@ impl Inventory {
         Ok(inventory)
     }
 
-    /// If a campaign in `directory` names an inventory file, reads it. Looks beside the campaign first, and
-    /// then in the current directory.
+    /// If a campaign in `directory` names an inventory file, reads it. Looks beside the campaign
+    /// first, and then in the current directory.
     pub fn read_named(&mut self, directory: &Path) -> Result<(), String> {
         let Some(name) = &self.file else { return Ok(()) };
         let beside = directory.join(name);
@@ -178,9 +190,12 @@ impl Inventory {
     pub fn check(&self) -> Result<(), String> {
         let directory = self.directory();
         let text = directory.to_string_lossy();
-        if !(directory.is_absolute() && directory.components().count() > 2 && is_shell_safe(&text)) {
+        if !(directory.is_absolute() && directory.components().count() > 2 && is_shell_safe(&text))
+        {
             return Err(format!(
-                "directory: `{text}` is not allowed. Use an absolute path such as /var/tmp/labrys, with at least two components and only letters, digits and . _ - +"
+                "directory: `{text}` is not allowed. Use an absolute path such as \
+                 /var/tmp/labrys, with at least two components and only letters, digits and . _ - \
+                 +"
             ));
         }
         let mut names = BTreeSet::new();
@@ -202,13 +217,21 @@ impl Inventory {
             }
             // Link faults identify nodes by address alone.
             if !addresses.insert(if self.faults { machine.host() } else { address.as_str() }) {
-                return refuse(format!("`{address}` is already in use. Each node needs its own address"));
+                return refuse(format!(
+                    "`{address}` is already in use. Each node needs its own address"
+                ));
             }
-            let targets =
-                [Some(address), machine.ssh_address.as_ref(), machine.user.as_ref(), self.user.as_ref()];
+            let targets = [
+                Some(address),
+                machine.ssh_address.as_ref(),
+                machine.user.as_ref(),
+                self.user.as_ref(),
+            ];
             // ssh would parse a leading dash as an option.
-            if let Some(bad) =
-                targets.into_iter().flatten().find(|target| target.is_empty() || target.starts_with('-'))
+            if let Some(bad) = targets
+                .into_iter()
+                .flatten()
+                .find(|target| target.is_empty() || target.starts_with('-'))
             {
                 return refuse(format!("`{bad}` is not a valid address or user"));
             }
@@ -245,8 +268,8 @@ pub fn is_shell_safe(path: &str) -> bool {
     path.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"/._-+".contains(&byte))
 }
 
-/// Reads the file at the given path. Rejects a file that lists no machines, because the result would look as if no inventory had been
-/// given.
+/// Reads the file at the given path. Rejects a file that lists no machines, because the result
+/// would look as if no inventory had been given.
 impl FromStr for Inventory {
     type Err = String;
 
@@ -265,9 +288,13 @@ impl Machine {
         let host = self.host();
         // An IP address is parsed without a lookup.
         let found = (host, 0).to_socket_addrs().map_err(|error| error.to_string());
-        let first = found.and_then(|mut found| found.next().ok_or_else(|| "no address found".to_owned()));
+        let first =
+            found.and_then(|mut found| found.next().ok_or_else(|| "no address found".to_owned()));
         first.map(|address| address.ip()).map_err(|error| {
-            format!("{}: cannot resolve `{host}`: {error}. Set its IP address in hosts.toml", self.name)
+            format!(
+                "{}: cannot resolve `{host}`: {error}. Set its IP address in hosts.toml",
+                self.name
+            )
         })
     }
 
@@ -283,17 +310,21 @@ impl Machine {
 
     fn host_and_port(&self) -> (&str, Option<u16>) {
         // An IPv6 address also contains colons. It is bracketed if a port follows.
-        let parts =
-            self.address.rsplit_once(':').filter(|(host, _)| !host.contains(':') || host.ends_with(']'));
+        let parts = self
+            .address
+            .rsplit_once(':')
+            .filter(|(host, _)| !host.contains(':') || host.ends_with(']'));
         match parts.map(|(host, port)| (host, port.parse::<u16>())) {
-            Some((host, Ok(port))) => (host.trim_start_matches('[').trim_end_matches(']'), Some(port)),
+            Some((host, Ok(port))) => {
+                (host.trim_start_matches('[').trim_end_matches(']'), Some(port))
+            }
             _ => (self.address.as_str(), None),
         }
     }
 }
 
-/// Deserializes `[[hosts]]` tables, or a `[hosts]` table of `name = "address"` lines. Machines from a `[hosts]` table are sorted by
-/// name, with numbers in numeric order: `n2` before `n10`.
+/// Deserializes `[[hosts]]` tables, or a `[hosts]` table of `name = "address"` lines. Machines from
+/// a `[hosts]` table are sorted by name, with numbers in numeric order: `n2` before `n10`.
 fn machines<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<Machine>, D::Error> {
     struct Machines;
 
@@ -301,7 +332,10 @@ fn machines<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<Machine>, 
         type Value = Vec<Machine>;
 
         fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-            formatter.write_str("machines: [[hosts]] with `name` and `address`, or [hosts] with lines such as n1 = \"10.0.0.1\"")
+            formatter.write_str(
+                "machines: [[hosts]] with `name` and `address`, or [hosts] with lines such as n1 \
+                 = \"10.0.0.1\"",
+            )
         }
 
         fn visit_seq<A: SeqAccess<'de>>(self, tables: A) -> Result<Vec<Machine>, A::Error> {
@@ -309,7 +343,8 @@ fn machines<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<Machine>, 
         }
 
         fn visit_map<A: MapAccess<'de>>(self, lines: A) -> Result<Vec<Machine>, A::Error> {
-            let lines: BTreeMap<String, String> = BTreeMap::deserialize(MapAccessDeserializer::new(lines))?;
+            let lines: BTreeMap<String, String> =
+                BTreeMap::deserialize(MapAccessDeserializer::new(lines))?;
             let machine = |(name, address)| Machine { name, address, ..Machine::default() };
             let mut machines: Vec<Machine> = lines.into_iter().map(machine).collect();
             machines.sort_by_cached_key(|machine| {
@@ -344,8 +379,9 @@ pub struct Login {
 pub struct RunningProcess {
     /// Prints the PID, e.g. `pidof -s etcd` or `cat /run/etcd.pid`.
     pub pid: String,
-    /// Restarts the process after a kill. The command must exit instead of running the process in the foreground, e.g.
-    /// `systemctl reset-failed etcd; systemctl start --no-block etcd`. Required for kill faults.
+    /// Restarts the process after a kill. The command must exit instead of running the process in
+    /// the foreground, e.g. `systemctl reset-failed etcd; systemctl start --no-block
+    /// etcd`. Required for kill faults.
     pub restart: Option<String>,
 }
 
@@ -369,8 +405,10 @@ mod tests {
     #[test]
     fn machine_settings_override_the_defaults() {
         let inventory = read(
-            "user = \"all\"\nkey = \"/k\"\nsudo = true\n[[hosts]]\nname = \"n1\"\naddress = \"10.0.0.1\"\n\
-             [[hosts]]\nname = \"n2\"\naddress = \"10.0.0.2\"\nssh-address = \"second\"\nuser = \"one\"\nport = 2222\nsudo = false",
+            "user = \"all\"\nkey = \"/k\"\nsudo = true\n[[hosts]]\nname = \"n1\"\n\
+             address = \"10.0.0.1\"\n\
+             [[hosts]]\nname = \"n2\"\naddress = \"10.0.0.2\"\nssh-address = \"second\"\n\
+             user = \"one\"\nport = 2222\nsudo = false",
         )
         .expect("valid");
         let [first, second] = &inventory.machines[..] else { panic!("{inventory:?}") };
@@ -378,7 +416,10 @@ mod tests {
         let second = inventory.login(second);
         assert_eq!((first.user.as_deref(), first.port, first.sudo), (Some("all"), None, true));
         assert_eq!((first.target.as_str(), second.target.as_str()), ("10.0.0.1", "second"));
-        assert_eq!((second.user.as_deref(), second.port, second.sudo), (Some("one"), Some(2222), false));
+        assert_eq!(
+            (second.user.as_deref(), second.port, second.sudo),
+            (Some("one"), Some(2222), false)
+        );
         assert_eq!(second.key, Some("/k".into()));
         assert_eq!(inventory.directory(), Path::new("/var/tmp/labrys"));
         assert_eq!(inventory.first(1).machines.len(), 1);
@@ -387,12 +428,14 @@ mod tests {
     #[test]
     fn the_short_form_supports_ports_and_sorts_naturally() {
         let inventory = read(
-            "[hosts]\nn2 = \"db2:2380\"\nn1 = \"10.0.0.1:2379\"\nn3 = \"[fd00::3]:2379\"\nn4 = \"fd00::4\"",
+            "[hosts]\nn2 = \"db2:2380\"\nn1 = \"10.0.0.1:2379\"\nn3 = \"[fd00::3]:2379\"\n\
+             n4 = \"fd00::4\"",
         )
         .expect("valid");
         let machines = inventory.machines.iter();
-        let parts: Vec<_> =
-            machines.map(|machine| (&*machine.name, machine.host(), machine.client_port())).collect();
+        let parts: Vec<_> = machines
+            .map(|machine| (&*machine.name, machine.host(), machine.client_port()))
+            .collect();
         let expected = [
             ("n1", "10.0.0.1", Some(2379)),
             ("n2", "db2", Some(2380)),
@@ -400,16 +443,23 @@ mod tests {
             ("n4", "fd00::4", None),
         ];
         assert_eq!(parts, expected);
-        assert_eq!(inventory.machines[2].ip_address(), Ok("fd00::3".parse::<IpAddr>().expect("an address")));
-        assert_eq!(inventory.login(&inventory.machines[0]).target, "10.0.0.1", "ssh has a port of its own");
+        assert_eq!(
+            inventory.machines[2].ip_address(),
+            Ok("fd00::3".parse::<IpAddr>().expect("an address"))
+        );
+        assert_eq!(
+            inventory.login(&inventory.machines[0]).target,
+            "10.0.0.1",
+            "ssh has a port of its own"
+        );
         let many = "[hosts]\nn10 = \"a\"\nn2 = \"b\"\nn1 = \"c\"\ndb = \"d\"";
         let names: Vec<String> =
             read(many).expect("valid").machines.into_iter().map(|machine| machine.name).collect();
         assert_eq!(names, ["db", "n1", "n2", "n10"]);
         let on_one_machine = "[hosts]\nn1 = \"127.0.0.1:1\"\nn2 = \"127.0.0.1:2\"";
         assert_eq!(read(on_one_machine).expect("valid").machines.len(), 2);
-        let problem =
-            read(&format!("faults = true\n{on_one_machine}")).expect_err("links are between machines");
+        let problem = read(&format!("faults = true\n{on_one_machine}"))
+            .expect_err("links are between machines");
         assert!(problem.contains("machine 2: `127.0.0.1:2` is already in use"), "{problem}");
     }
 
@@ -437,7 +487,10 @@ mod tests {
             ("[[hosts]]\nname = \"a b\"\naddress = \"x\"", "machine 1: `a b` is not a valid name"),
             ("[[hosts]]\nname = \"n1\"\naddress = \"-oProxyCommand=x\"", "is not a valid address"),
             (&format!("{one}{one}"), "machine 2: duplicate name `n1`"),
-            (&format!("{one}{}", one.replace("n1", "n2")), "machine 2: `10.0.0.1` is already in use"),
+            (
+                &format!("{one}{}", one.replace("n1", "n2")),
+                "machine 2: `10.0.0.1` is already in use",
+            ),
         ] {
             let problem = read(text).expect_err(text);
             assert!(

@@ -6,8 +6,8 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Obstacle {
-    /// A machine refuses the login, or has a full disk, a port in use or the like. If it has never worked, it
-    /// is misconfigured.
+    /// A machine refuses the login, or has a full disk, a port in use or the like. If it has never
+    /// worked, it is misconfigured.
     Unready,
     /// A machine does not respond, or was lost during a run.
     Unreachable,

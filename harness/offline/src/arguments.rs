@@ -9,13 +9,17 @@ use labrys_sanitize::text;
 
 /// Returns the name of the history in `paths`, of which there must be at least one.
 pub fn name_of(paths: &[PathBuf]) -> String {
-    let others =
-        if paths.len() > 1 { format!(" joined with {} more", paths.len() - 1) } else { String::new() };
+    let others = if paths.len() > 1 {
+        format!(" joined with {} more", paths.len() - 1)
+    } else {
+        String::new()
+    };
     text::line(paths[0].display()) + &others
 }
 
 pub fn quoted(paths: &[PathBuf]) -> String {
-    let quote = |path: &PathBuf| shlex::try_quote(&path.to_string_lossy()).unwrap_or_default().into_owned();
+    let quote =
+        |path: &PathBuf| shlex::try_quote(&path.to_string_lossy()).unwrap_or_default().into_owned();
     paths.iter().map(quote).collect::<Vec<_>>().join(" ")
 }
 

@@ -17,8 +17,8 @@ use crate::files::{Extent, Found, FromRun, Origin};
 use crate::read::{budget, read};
 use crate::refusal;
 
-/// The limits for checking a history at other levels. They are small, because the result is only a note and
-/// should not delay the verdict.
+/// The limits for checking a history at other levels. They are small, because the result is only a
+/// note and should not delay the verdict.
 const NOTES_TIME_LIMIT: Duration = Duration::from_secs(1);
 const NOTES_MEMORY_LIMIT_BYTES: usize = 256 << 20;
 
@@ -26,7 +26,8 @@ const NOTES_MEMORY_LIMIT_BYTES: usize = 256 << 20;
 pub struct Check<'a> {
     /// The paths that the user has named.
     pub paths: &'a [PathBuf],
-    /// Adds the user's options to those that a run has stored, which are empty for any other history.
+    /// Adds the user's options to those that a run has stored, which are empty for any other
+    /// history.
     pub spec: &'a dyn Fn(CheckSpec) -> CheckSpec,
     /// The checkers of the user's own model.
     pub own_checkers: &'a [Arc<dyn Checker>],
@@ -42,8 +43,8 @@ pub struct Checked {
     pub read: ReadReport,
     /// Its verdict.
     pub verdict: Verdict,
-    /// The clients, indices and times that it covers. Set if other files are checked too, which could be
-    /// parts of the same history.
+    /// The clients, indices and times that it covers. Set if other files are checked too, which
+    /// could be parts of the same history.
     pub extent: Option<Extent>,
 }
 
@@ -51,7 +52,8 @@ impl Check<'_> {
     /// Reads and checks a history. `on_read` is called between the two.
     ///
     /// # Errors
-    /// A usage error if the history is refused, and an [undecided](ErrorKind::Undecided) one if it exceeds a limit.
+    /// A usage error if the history is refused, and an [undecided](ErrorKind::Undecided) one if it
+    /// exceeds a limit.
     pub fn history(&self, found: &Found, on_read: impl FnOnce(&ReadReport)) -> Result<Checked> {
         let spec = (self.spec)(found.stored_spec().map_err(usage)?);
         let started = Instant::now();
@@ -60,8 +62,8 @@ impl Check<'_> {
         self.judge(found, read, spec, started)
     }
 
-    /// Checks the joined files in `whole` as one history, although the user has not asked for that. Returns
-    /// `None` if they do not form one.
+    /// Checks the joined files in `whole` as one history, although the user has not asked for that.
+    /// Returns `None` if they do not form one.
     fn try_joined(&self, whole: &Found) -> Option<Checked> {
         let spec = (self.spec)(CheckSpec::default());
         let started = Instant::now();
@@ -91,11 +93,13 @@ impl Check<'_> {
             finished: from_run.finished,
             ..Context::default()
         };
-        let mut verdict = labrys_checker::check_with(&read.history, &spec, self.own_checkers, &context)
-            .map_err(|error| usage(anyhow!(refusal::of_checker(&error, found, &spec))))?;
+        let mut verdict =
+            labrys_checker::check_with(&read.history, &spec, self.own_checkers, &context)
+                .map_err(|error| usage(anyhow!(refusal::of_checker(&error, found, &spec))))?;
         if let (Some(levels), Validity::Invalid) = (from_run.unclear_levels, verdict.validity) {
             let error = anyhow!(
-                "{}: the transactions are not strictly serializable, but the test asked for {}, which is no single level of Labrys. Choose one with --consistency",
+                "{}: the transactions are not strictly serializable, but the test asked for {}, \
+                 which is no single level of Labrys. Choose one with --consistency",
                 name_of(paths),
                 text::line(levels)
             );
@@ -107,8 +111,13 @@ impl Check<'_> {
         Ok(Checked { read, verdict, extent })
     }
 
-    /// Returns the command that joins the files, if one of them cannot be checked by itself although all together can.
-    pub fn command_that_joins(&self, found: &[Found], extents: &[Option<Extent>]) -> Option<String> {
+    /// Returns the command that joins the files, if one of them cannot be checked by itself
+    /// although all together can.
+    pub fn command_that_joins(
+        &self,
+        found: &[Found],
+        extents: &[Option<Extent>],
+    ) -> Option<String> {
         let may_be_parts = found
             .iter()
             .all(|found| matches!(found.origin, Origin::Unknown) && found.files[0].path.is_file());
@@ -116,15 +125,23 @@ impl Check<'_> {
             return None;
         }
         self.try_joined(&Found::joined(found))?;
-        Some(command(&format!("{} --files joined", quoted(self.paths)), &(self.spec)(CheckSpec::default())))
+        Some(command(
+            &format!("{} --files joined", quoted(self.paths)),
+            &(self.spec)(CheckSpec::default()),
+        ))
     }
 
-    /// Checks several files as one history. If that disagrees with `separate`, their worst verdict, returns an unknown verdict with both.
+    /// Checks several files as one history. If that disagrees with `separate`, their worst verdict,
+    /// returns an unknown verdict with both.
     pub fn compare_with_joined(&self, whole: &Found, separate: Validity) -> Option<Checked> {
         let joined = self.try_joined(whole)?;
         let spec = (self.spec)(CheckSpec::default());
-        let verdict =
-            labrys_checker::joined_or_separate(&joined.verdict, separate, &spec, &quoted(&whole.names))?;
+        let verdict = labrys_checker::joined_or_separate(
+            &joined.verdict,
+            separate,
+            &spec,
+            &quoted(&whole.names),
+        )?;
         Some(Checked { verdict, ..joined })
     }
 }
@@ -140,8 +157,8 @@ impl Checked {
         labrys_checker::notes(&self.read.history, &self.verdict, budget)
     }
 
-    /// Returns this history's section of the `--counterexamples` page, or `None` if no subset of its operations was found that is invalid by
-    /// itself.
+    /// Returns this history's section of the `--counterexamples` page, or `None` if no subset of
+    /// its operations was found that is invalid by itself.
     pub fn counterexample_section(&self, file: &Path) -> Option<String> {
         let Checked { read: ReadReport { history, .. }, verdict, .. } = self;
         let title = file.file_name().unwrap_or_default().to_string_lossy();
@@ -164,7 +181,8 @@ pub fn possible_parts(found: &[Found], extents: &[Option<Extent>]) -> Vec<Vec<us
     let mut groups: Vec<Vec<(usize, &Extent)>> = Vec::new();
     for (position, extent) in extents.iter().enumerate() {
         let (Some(extent), Origin::Unknown) = (extent, &found[position].origin) else { continue };
-        match groups.iter_mut().find(|group| group.iter().all(|(_, other)| extent.can_join(other))) {
+        match groups.iter_mut().find(|group| group.iter().all(|(_, other)| extent.can_join(other)))
+        {
             Some(group) => group.push((position, extent)),
             None => groups.push(vec![(position, extent)]),
         }

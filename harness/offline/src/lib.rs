@@ -1,6 +1,7 @@
 //! Finds, reads and checks recorded histories, for `labrys check`.
 //!
-//! [`find`] returns the histories in files, directories and archives, and [`Check`] gives each its verdict. This crate prints nothing.
+//! [`find`] returns the histories in files, directories and archives, and [`Check`] gives each its
+//! verdict. This crate prints nothing.
 
 mod arguments;
 mod check;

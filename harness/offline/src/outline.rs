@@ -1,5 +1,5 @@
-//! [`Outline`]: the fields of a file in JSON or CSV, with examples. It is used in error messages, and does
-//! not interpret the fields.
+//! [`Outline`]: the fields of a file in JSON or CSV, with examples. It is used in error messages,
+//! and does not interpret the fields.
 
 use std::collections::BTreeMap;
 
@@ -52,8 +52,10 @@ fn longest_array<'j>(json: &'j Json, path: &str) -> Option<(&'j [Json], String)>
     if let Json::Array(records) = json {
         return records.first()?.is_object().then(|| (&records[..], path.to_owned()));
     }
-    let arrays =
-        json.as_object()?.iter().filter_map(|(name, inner)| longest_array(inner, &subscript(path, name)));
+    let arrays = json
+        .as_object()?
+        .iter()
+        .filter_map(|(name, inner)| longest_array(inner, &subscript(path, name)));
     arrays.max_by_key(|(records, _)| records.len())
 }
 
@@ -100,9 +102,10 @@ impl Outline {
                 Layout::Table(separator.into()),
                 rows.map(|row| Json::from_iter(header.iter().zip(&row))),
             ),
-            None => {
-                Outline::of_records(Layout::Rows(separator.into()), rows.map(|row| Json::from_iter(&row)))
-            }
+            None => Outline::of_records(
+                Layout::Rows(separator.into()),
+                rows.map(|row| Json::from_iter(&row)),
+            ),
         };
         outline.filter(|it| it.fields.len() > 2)
     }
@@ -126,9 +129,9 @@ impl Outline {
     fn add(&mut self, path: String, value: Json) {
         self.has_fractions |= has_fraction(&value);
         match value {
-            Json::Object(fields) if (1..MAX_FIELDS).contains(&fields.len()) => {
-                fields.into_iter().for_each(|(name, inner)| self.add(subscript(&path, &name), inner))
-            }
+            Json::Object(fields) if (1..MAX_FIELDS).contains(&fields.len()) => fields
+                .into_iter()
+                .for_each(|(name, inner)| self.add(subscript(&path, &name), inner)),
             Json::Array(cells) if path.is_empty() => {
                 for (column, cell) in cells.into_iter().enumerate() {
                     self.add(format!("[{column}]"), cell);
@@ -159,7 +162,8 @@ fn has_fraction(json: &Json) -> bool {
         || json.as_object().is_some_and(|it| it.values().any(has_fraction))
 }
 
-/// Returns whether two values have one type, and neither is among the usual ways to write "nothing".
+/// Returns whether two values have one type, and neither is among the usual ways to write
+/// "nothing".
 fn are_alike(a: &Json, b: &Json) -> bool {
     let is_special = |it: &Json| *it == "" || *it == 0 || *it == -1 || *it == "-1";
     let is_numeric = |it: &Json| it.as_str().is_some_and(|text| text.parse::<f64>().is_ok());

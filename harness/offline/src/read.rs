@@ -13,7 +13,8 @@ use crate::arguments::name_of;
 use crate::files::Found;
 use crate::refusal;
 
-/// Minimum time allowed for reading, so that a tiny time limit stops the checker rather than the reading of the file.
+/// Minimum time allowed for reading, so that a tiny time limit stops the checker rather than the
+/// reading of the file.
 const MIN_READING_TIME: Duration = Duration::from_secs(2);
 
 pub fn budget<'c>(spec: &CheckSpec, clock: &'c (dyn Fn() -> Duration + Sync)) -> Budget<'c> {
@@ -33,10 +34,11 @@ pub fn memory_limit_bytes(spec: &CheckSpec) -> usize {
     })
 }
 
-/// Reads a history within the limits of `spec`. Exceeding a limit gives the exit code of an unknown verdict,
-/// as it does when the checker exceeds one. Any other error in the file is a usage error.
+/// Reads a history within the limits of `spec`. Exceeding a limit gives the exit code of an unknown
+/// verdict, as it does when the checker exceeds one. Any other error in the file is a usage error.
 pub fn read(found: &Found, spec: &CheckSpec) -> Result<ReadReport> {
-    let options = ReadOptions { memory_limit_bytes: Some(memory_limit_bytes(spec)), ..spec.read.clone() };
+    let options =
+        ReadOptions { memory_limit_bytes: Some(memory_limit_bytes(spec)), ..spec.read.clone() };
     let (sender, receiver) = mpsc::channel();
     let paths = &found.names;
     let files = found.files.clone();
@@ -49,17 +51,18 @@ pub fn read(found: &Found, spec: &CheckSpec) -> Result<ReadReport> {
     })?;
     let unknown = |error: anyhow::Error| ErrorKind::Undecided.wrap(error);
     match receiver.recv_timeout(time_limit(spec).max(MIN_READING_TIME)) {
-        Ok(Ok(read)) => {
-            read.map_err(|(error, input)| usage(anyhow!(refusal::of_reader(&error, &input, found, spec))))
-        }
+        Ok(Ok(read)) => read.map_err(|(error, input)| {
+            usage(anyhow!(refusal::of_reader(&error, &input, found, spec)))
+        }),
         Ok(Err(error @ ReadError::TooLarge { .. })) => Err(unknown(error.into())),
         Ok(Err(error)) => Err(usage(error)),
         Err(mpsc::RecvTimeoutError::Timeout) => Err(unknown(anyhow!(
             "{}: the time limit ran out while reading it. Raise --check-time-limit",
             name_of(paths)
         ))),
-        Err(mpsc::RecvTimeoutError::Disconnected) => {
-            Err(anyhow!("{}: the reader failed. Please report this bug with the file", name_of(paths)))
-        }
+        Err(mpsc::RecvTimeoutError::Disconnected) => Err(anyhow!(
+            "{}: the reader failed. Please report this bug with the file",
+            name_of(paths)
+        )),
     }
 }

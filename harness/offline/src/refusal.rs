@@ -1,5 +1,5 @@
-//! The error message for a file that cannot be checked. It shows one of the file's records, the record that
-//! Labrys needs, and the skeleton of a Python filter that converts one to the other.
+//! The error message for a file that cannot be checked. It shows one of the file's records, the
+//! record that Labrys needs, and the skeleton of a Python filter that converts one to the other.
 
 use std::collections::BTreeSet;
 
@@ -12,11 +12,10 @@ use crate::arguments::{command, name_of, quoted};
 use crate::files::{Found, Origin};
 use crate::outline::{Layout, Outline, shortened};
 
-const NEEDED: &str =
-    r#"{"client": 0, "op": "get", "key": "x", "result": 7, "status": "ok", "start": 10, "end": 15}"#;
+const NEEDED: &str = r#"{"client": 0, "op": "get", "key": "x", "result": 7, "status": "ok", "start": 10, "end": 15}"#;
 
-/// The part of the filter that the user fills in. Each `?` is a syntax error, so none can be overlooked. The
-/// filter prints only at its end, so a crash cannot produce a partial history.
+/// The part of the filter that the user fills in. Each `?` is a syntax error, so none can be
+/// overlooked. The filter prints only at its end, so a crash cannot produce a partial history.
 const BLANKS: &str = r#"    history.append({
         "client": ?,  # has one operation in flight; None if that is not known
         "op": ?,      # get, put, delete, cas, append, add, txn, ...: see --help
@@ -35,7 +34,9 @@ pub fn of_reader(error: &ReadError, input: &Input<'_>, found: &Found, spec: &Che
         ReadError::Io { .. } | ReadError::TooLarge { .. } => return message,
         // The line is not a record at all, as opposed to a damaged record.
         ReadError::Malformed { location, .. }
-            if location.line > 1 && location.column == 1 && location.offset < input.text().len() =>
+            if location.line > 1
+                && location.column == 1
+                && location.offset < input.text().len() =>
         {
             Some(location.offset)
         }
@@ -51,7 +52,8 @@ pub fn of_reader(error: &ReadError, input: &Input<'_>, found: &Found, spec: &Che
             Some(location.offset)
         }
         ReadError::UnknownFields { location, fields } => {
-            message += "\nIf only a name differs, add e.g. --field t0=start, or --ignore-field trace. Other codes, nesting, or \"\" for null need a filter.";
+            message += "\nIf only a name differs, add e.g. --field t0=start, or --ignore-field \
+                        trace. Other codes, nesting, or \"\" for null need a filter.";
             let models: BTreeSet<_> = fields
                 .iter()
                 .filter_map(|path| path.rsplit('.').next())
@@ -70,7 +72,8 @@ pub fn of_reader(error: &ReadError, input: &Input<'_>, found: &Found, spec: &Che
     message + &advice
 }
 
-/// Returns the message for a history that cannot be checked. Its text was freed before the check, so this loads it again if it can.
+/// Returns the message for a history that cannot be checked. Its text was freed before the check,
+/// so this loads it again if it can.
 pub fn of_checker(error: &CheckError, found: &Found, spec: &CheckSpec) -> String {
     let message = format!("{}: {error}", name_of(&found.names));
     let (offset, event) = match error {
@@ -91,10 +94,13 @@ pub fn of_checker(error: &CheckError, found: &Found, spec: &CheckSpec) -> String
     offset.map_or(message, |offset| format!("{}: {error}", input.location(offset))) + &advice
 }
 
-/// Returns whether `message` spells out an option that renames what was refused. The skeleton of a filter would bury it.
+/// Returns whether `message` spells out an option that renames what was refused. The skeleton of a
+/// filter would bury it.
 fn proposes_renaming(message: &str) -> bool {
     let message = message.to_ascii_lowercase();
-    ["add --outcome ", "add --function ", "add --field "].into_iter().any(|option| message.contains(option))
+    ["add --outcome ", "add --function ", "add --field "]
+        .into_iter()
+        .any(|option| message.contains(option))
 }
 
 fn is_on_disk(found: &Found) -> bool {
@@ -108,7 +114,8 @@ fn advice(
     found: &Found,
     spec: &CheckSpec,
 ) -> String {
-    let (Origin::Unknown, Some(outline)) = (&found.origin, Outline::of(input.file_at(offset.unwrap_or(0))))
+    let (Origin::Unknown, Some(outline)) =
+        (&found.origin, Outline::of(input.file_at(offset.unwrap_or(0))))
     else {
         return String::new();
     };
@@ -117,7 +124,8 @@ fn advice(
     let record = shortened(&record.unwrap_or_else(|| outline.first.to_string()), 240);
     if proposes_renaming(message) {
         return format!(
-            "\n\n{label:12}  {}\nIf no option fits, convert the records with a filter (docs/formats.md#filters).",
+            "\n\n{label:12}  {}\n\
+             If no option fits, convert the records with a filter (docs/formats.md#filters).",
             text::line(record)
         );
     }
@@ -138,7 +146,9 @@ fn advice(
     };
     let check = command("-", &CheckSpec { read: ReadOptions::default(), ..spec.clone() });
     advice += &format!(
-        "\n\nTo convert your records, save this as filter.py, fill in each ?, and run: {filter} | {check}\n\n"
+        "\n\n\
+         To convert your records, save this as filter.py, fill in each ?, and run: {filter} | \
+         {check}\n\n"
     );
     text::lines(&(advice + &skeleton(&outline)))
 }
@@ -152,8 +162,10 @@ fn record_at(text: &[u8], outline: &Outline) -> Option<String> {
                 .to_owned(),
         );
     }
-    let record = serde_json::Deserializer::from_slice(text).into_iter::<&RawValue>().next()?.ok()?.get();
-    let is_wrapper = matches!(outline.layout, Layout::Array(_)) && record.len() == text.trim_ascii().len();
+    let record =
+        serde_json::Deserializer::from_slice(text).into_iter::<&RawValue>().next()?.ok()?.get();
+    let is_wrapper =
+        matches!(outline.layout, Layout::Array(_)) && record.len() == text.trim_ascii().len();
     (!is_wrapper).then(|| record.lines().map(str::trim).collect::<Vec<_>>().join(" "))
 }
 
@@ -174,10 +186,12 @@ fn skeleton(outline: &Outline) -> String {
         }
         Layout::Concatenated => (
             "json, re",
-            format!(r#"json.loads("[" + re.sub(r"}}\s*\n{{", "}},{{", sys.stdin.read()) + "]"{parse}):"#),
+            format!(
+                r#"json.loads("[" + re.sub(r"}}\s*\n{{", "}},{{", sys.stdin.read()) + "]"{parse}):"#
+            ),
         ),
-        // The path is the only text from the file that becomes Python code. Omit a long or unusual one,
-        // because truncating or displaying it could change what its escapes mean.
+        // The path is the only text from the file that becomes Python code. Omit a long or unusual
+        // one, because truncating or displaying it could change what its escapes mean.
         Layout::Array(path)
             if path.len() > 200
                 || !path.chars().all(|c| c.is_ascii_alphanumeric() || "[]\"_-".contains(c)) =>
@@ -187,14 +201,18 @@ fn skeleton(outline: &Outline) -> String {
         Layout::Array(path) => ("json", format!("json.load(sys.stdin{parse}){path}:")),
         Layout::Rows(separator) => (
             "csv, json",
-            format!("csv.reader(sys.stdin, delimiter={separator:?}):  # no header; each cell is a string"),
+            format!(
+                "csv.reader(sys.stdin, delimiter={separator:?}):  # no header; each cell is a \
+                 string"
+            ),
         ),
         Layout::Table(separator) => (
             "csv, json",
             format!("csv.DictReader(sys.stdin, delimiter={separator:?}):  # each cell is a string"),
         ),
     };
-    let mut lines = vec![format!("import {decimal}{modules}, sys\nhistory = []\nfor r in {records}")];
+    let mut lines =
+        vec![format!("import {decimal}{modules}, sys\nhistory = []\nfor r in {records}")];
     for (path, field) in &outline.fields {
         let share = if field.count < outline.count {
             format!(" (in {} of {})", field.count, outline.count)

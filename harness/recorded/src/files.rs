@@ -5,7 +5,8 @@ use std::path::Path;
 
 use anyhow::Context;
 
-/// Writes a file, creating its directory if necessary. A symbolic link at `file` is replaced, not followed. Errors name the file.
+/// Writes a file, creating its directory if necessary. A symbolic link at `file` is replaced, not
+/// followed. Errors name the file.
 pub fn write_file(file: &Path, content: impl AsRef<[u8]>) -> anyhow::Result<()> {
     let directory = file.parent().unwrap_or(Path::new(""));
     fs::create_dir_all(directory)

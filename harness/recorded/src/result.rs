@@ -16,13 +16,15 @@ use serde::{Deserialize, Serialize};
 
 use crate::files::from_here;
 
-/// The name of the check that decides whether a bug is fixed, once a replay no longer shows its violation.
+/// The name of the check that decides whether a bug is fixed, once a replay no longer shows its
+/// violation.
 pub const FIXED: &str = "fixed";
 
 /// The name of the check that a run gets if it has listed the points of a sweep.
 pub const SWEEP: &str = "sweep";
 
-/// The name of the check that an invalid run gets if another attempt at the same seed is unknown or has failed.
+/// The name of the check that an invalid run gets if another attempt at the same seed is unknown or
+/// has failed.
 pub const ANOTHER_ATTEMPT: &str = "another-attempt";
 
 /// The progress of a sweep, or of one shard's part of it.
@@ -49,7 +51,11 @@ impl fmt::Display for SweepProgress {
         if missed == 0 && left == 0 {
             return write!(formatter, "all {tried} points tried");
         }
-        write!(formatter, "{tried} of {} points tried", tried.saturating_add(missed).saturating_add(left))?;
+        write!(
+            formatter,
+            "{tried} of {} points tried",
+            tried.saturating_add(missed).saturating_add(left)
+        )?;
         if missed > 0 {
             write!(formatter, ", {missed} not reached")?;
         }
@@ -68,7 +74,8 @@ pub struct RunResult {
     /// The verdict; `None` if the run failed with an error.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub validity: Option<Validity>,
-    /// The checker that decided the verdict, and its reason. Empty for valid runs, unless they show a fix or stand for a sweep.
+    /// The checker that decided the verdict, and its reason. Empty for valid runs, unless they show
+    /// a fix or stand for a sweep.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub reason: String,
     /// The run's distinct violations: [`Violation::all`].
@@ -129,9 +136,14 @@ impl RunResult {
         let is_invalid = verdict.validity == Validity::Invalid;
         let undecided =
             verdict.checks.iter().filter(|check| is_invalid && check.validity == Validity::Unknown);
-        let gaps: Vec<_> =
-            verdict.coverage.iter().flat_map(|it| &it.gaps).filter(|gap| gap.is_decisive()).collect();
-        let objections = verdict.checks.iter().filter(|check| check.validity != Validity::Valid).count();
+        let gaps: Vec<_> = verdict
+            .coverage
+            .iter()
+            .flat_map(|it| &it.gaps)
+            .filter(|gap| gap.is_decisive())
+            .collect();
+        let objections =
+            verdict.checks.iter().filter(|check| check.validity != Validity::Valid).count();
         RunResult {
             has_missed_operations: objections == 1
                 && matches!(gaps[..], [Gap::NoFaultDuringOperations { .. }]),
@@ -146,7 +158,8 @@ impl RunResult {
         }
     }
 
-    /// Returns the result of a run that ended with `error` instead of a verdict. One that was interrupted is unknown.
+    /// Returns the result of a run that ended with `error` instead of a verdict. One that was
+    /// interrupted is unknown.
     pub fn failed(seed: u64, error: &anyhow::Error) -> RunResult {
         let result = RunResult { seed, ..RunResult::default() };
         match ErrorKind::of(error) {
@@ -156,13 +169,16 @@ impl RunResult {
             ErrorKind::Unavailable(obstacle) => {
                 RunResult { error: Some(chain(error)), obstacle: Some(obstacle), ..result }
             }
-            kind => {
-                RunResult { error: Some(chain(error)), is_usage_error: kind == ErrorKind::Usage, ..result }
-            }
+            kind => RunResult {
+                error: Some(chain(error)),
+                is_usage_error: kind == ErrorKind::Usage,
+                ..result
+            },
         }
     }
 
-    /// Opens the run's directory. Fails with the run's error, or with the reason why it has no directory.
+    /// Opens the run's directory. Fails with the run's error, or with the reason why it has no
+    /// directory.
     pub fn directory(&self) -> anyhow::Result<RunDirectory> {
         let (kind, message) = match (&self.run_directory, &self.error) {
             (Some(path), None) => return RunDirectory::open(path),
@@ -179,13 +195,16 @@ impl RunResult {
         own.map(|(_, path)| path.as_path()).or(self.run_directory.as_deref())
     }
 
-    /// Records a check that a violation has left undecided. This matters if the violation has a waiver.
+    /// Records a check that a violation has left undecided. This matters if the violation has a
+    /// waiver.
     pub fn add_undecided(&mut self, check: &str, reason: &str) {
-        self.undecided.push(Violation { id: ViolationId::of_checker(check), message: reason.to_owned() });
+        self.undecided
+            .push(Violation { id: ViolationId::of_checker(check), message: reason.to_owned() });
     }
 
-    /// Combines two results of one run. The worse verdict counts, with the checks of both, since only some may have a waiver.
-    /// A verdict replaces an error, so that a failed run can be retried.
+    /// Combines two results of one run. The worse verdict counts, with the checks of both, since
+    /// only some may have a waiver. A verdict replaces an error, so that a failed run can be
+    /// retried.
     pub fn merge(&mut self, mut other: RunResult) {
         if (other.validity, other.violates.len()) > (self.validity, self.violates.len()) {
             std::mem::swap(self, &mut other);
@@ -195,13 +214,16 @@ impl RunResult {
         }
     }
 
-    /// Adds the violations and undecided checks of `other`, another result of this run, that this one lacks. If this one is invalid and
-    /// `other` is unknown or has failed, that becomes an undecided check, so that a waiver does not hide it.
+    /// Adds the violations and undecided checks of `other`, another result of this run, that this
+    /// one lacks. If this one is invalid and `other` is unknown or has failed, that becomes an
+    /// undecided check, so that a waiver does not hide it.
     pub fn add_checks_of(&mut self, other: &RunResult) {
         let is_hidden =
             self.is(Validity::Invalid) && matches!(other.validity, None | Some(Validity::Unknown));
-        let doubt = is_hidden
-            .then(|| Violation { id: ViolationId::of_checker(ANOTHER_ATTEMPT), message: other.to_string() });
+        let doubt = is_hidden.then(|| Violation {
+            id: ViolationId::of_checker(ANOTHER_ATTEMPT),
+            message: other.to_string(),
+        });
         for check in other.undecided.iter().chain(&doubt) {
             if self.undecided.iter().all(|known| known.id != check.id) {
                 self.undecided.push(check.clone());
@@ -211,7 +233,9 @@ impl RunResult {
             if self.violates.iter().all(|known| known.id != violation.id) {
                 self.violates.push(violation.clone());
                 self.shown_in.extend(
-                    other.directory_of(&violation.id).map(|path| (violation.id.clone(), path.to_owned())),
+                    other
+                        .directory_of(&violation.id)
+                        .map(|path| (violation.id.clone(), path.to_owned())),
                 );
             }
         }
@@ -223,16 +247,19 @@ impl RunResult {
     }
 }
 
-/// Each state, node and fault gets a sentence that is the same in all runs, so that a gate can list what none has covered.
+/// Each state, node and fault gets a sentence that is the same in all runs, so that a gate can list
+/// what none has covered.
 fn not_covered(verdict: &Verdict) -> Vec<String> {
     let mut sentences = Vec::new();
     for gap in verdict.coverage.iter().flat_map(|coverage| &coverage.gaps) {
         if let Gap::StatesNotReached { states } = gap {
-            let alone = |state: &String| Gap::StatesNotReached { states: vec![state.clone()] }.to_string();
+            let alone =
+                |state: &String| Gap::StatesNotReached { states: vec![state.clone()] }.to_string();
             sentences.extend(states.iter().map(alone));
         } else if let Gap::IdleNodes { nodes } = gap {
-            sentences
-                .extend(nodes.iter().map(|node| Gap::IdleNodes { nodes: vec![node.clone()] }.to_string()));
+            sentences.extend(
+                nodes.iter().map(|node| Gap::IdleNodes { nodes: vec![node.clone()] }.to_string()),
+            );
         } else if let Gap::Fault { name, .. } = gap {
             sentences.push(format!("{name} had no effect"));
         } else if !gap.is_decisive() {
@@ -253,7 +280,12 @@ impl fmt::Display for RunResult {
             (None, Some(Validity::Invalid)) => {
                 let after = self.detected_after_s.map(|seconds| format!(" after {seconds:.1} s"));
                 let violation = self.violates.first().map(|violation| format!(": {violation}"));
-                write!(formatter, "invalid{}{}", after.unwrap_or_default(), violation.unwrap_or_default())?;
+                write!(
+                    formatter,
+                    "invalid{}{}",
+                    after.unwrap_or_default(),
+                    violation.unwrap_or_default()
+                )?;
                 if self.violates.len() > 1 {
                     write!(formatter, " (and {} more)", self.violates.len() - 1)?;
                 }
@@ -263,16 +295,16 @@ impl fmt::Display for RunResult {
     }
 }
 
-/// Changes a valid verdict to unknown, until other runs decide the check [`FIXED`] or [`SWEEP`]. Returns
-/// whether it changed the verdict.
+/// Changes a valid verdict to unknown, until other runs decide the check [`FIXED`] or [`SWEEP`].
+/// Returns whether it changed the verdict.
 pub fn await_other_runs(
     run: &RunDirectory,
     result: &RunResult,
     check: &str,
     reason: &str,
 ) -> anyhow::Result<bool> {
-    // In a shrunk run, often no fault overlaps an operation. That is acceptable here, because the other runs
-    // decide, and each of those needs such an overlap.
+    // In a shrunk run, often no fault overlaps an operation. That is acceptable here, because the
+    // other runs decide, and each of those needs such an overlap.
     if !result.is(Validity::Valid) && !result.has_missed_operations {
         return Ok(false);
     }
@@ -285,7 +317,8 @@ pub fn await_other_runs(
     run.write_verdict(&verdict).map(|()| true)
 }
 
-/// Returns the verdict that a run had before [`await_other_runs`], if it is still waiting for this `check`.
+/// Returns the verdict that a run had before [`await_other_runs`], if it is still waiting for this
+/// `check`.
 pub fn verdict_awaiting(run: &RunDirectory, check: &str) -> anyhow::Result<Option<Verdict>> {
     let mut verdict = run.read_verdict()?;
     let is_pending = verdict.checks.pop().is_some_and(|last| last.checker == check);
@@ -295,8 +328,9 @@ pub fn verdict_awaiting(run: &RunDirectory, check: &str) -> anyhow::Result<Optio
 
 /// Formats the time to detection of each run, e.g. `2.0 s, –`.
 pub fn detection_times(runs: &[RunResult]) -> String {
-    let time =
-        |run: &RunResult| run.detected_after_s.map_or("–".to_owned(), |after| format!("{after:.1} s"));
+    let time = |run: &RunResult| {
+        run.detected_after_s.map_or("–".to_owned(), |after| format!("{after:.1} s"))
+    };
     runs.iter().map(time).collect::<Vec<_>>().join(", ")
 }
 
@@ -309,10 +343,12 @@ pub fn completed_ns(evidence: &Evidence, history: &History) -> Option<u64> {
     Some(history.event(index)?.time_ns)
 }
 
-/// Returns the time, in nanoseconds, of the event that completes the earliest violation, and the checker that found it.
+/// Returns the time, in nanoseconds, of the event that completes the earliest violation, and the
+/// checker that found it.
 pub fn first_violation(history: &History, verdict: &Verdict) -> Option<(u64, String)> {
     let earliest_in_check = |check: &CheckVerdict| {
-        let time_ns = check.violations().filter_map(|evidence| completed_ns(evidence, history)).min()?;
+        let time_ns =
+            check.violations().filter_map(|evidence| completed_ns(evidence, history)).min()?;
         Some((time_ns, check.checker.clone()))
     };
     let invalid = verdict.checks.iter().filter(|check| check.validity == Validity::Invalid);
@@ -322,15 +358,19 @@ pub fn first_violation(history: &History, verdict: &Verdict) -> Option<(u64, Str
 /// Returns the evidence for all violations, each with its identity.
 pub fn violations(verdict: &Verdict) -> impl Iterator<Item = (ViolationId, &Evidence)> {
     let checks = verdict.checks.iter();
-    checks.flat_map(|check| check.violations().map(move |it| (ViolationId::of_evidence(check, it), it)))
+    checks.flat_map(|check| {
+        check.violations().map(move |it| (ViolationId::of_evidence(check, it), it))
+    })
 }
 
-/// Returns the counterexample for one of a run's violations as plain text, or `None` if the run is not on this machine.
+/// Returns the counterexample for one of a run's violations as plain text, or `None` if the run is
+/// not on this machine.
 pub fn evidence(run_directory: &Path, violation: &ViolationId) -> Option<String> {
     let directory = RunDirectory::open(run_directory).ok()?;
     let verdict = directory.read_verdict().ok()?;
     let history = read_history(directory.history(), &ReadOptions::default()).ok()?.history;
-    let run = RunDescription { history: from_here(directory.history()), ..RunDescription::default() };
+    let run =
+        RunDescription { history: from_here(directory.history()), ..RunDescription::default() };
     let (_, evidence) = violations(&verdict).find(|(id, _)| id == violation)?;
     Some(ci::evidence(evidence, &Inputs { history: &history, verdict: &verdict, run: &run }))
 }
@@ -360,7 +400,8 @@ mod tests {
 
     /// Returns the names of the violations of a run whose only checker has this evidence.
     fn names(evidence: Vec<Evidence>) -> Vec<String> {
-        let check = CheckVerdict::new("isolation", Validity::Invalid, "wrong".to_owned(), Vec::new());
+        let check =
+            CheckVerdict::new("isolation", Validity::Invalid, "wrong".to_owned(), Vec::new());
         let violations = Violation::all(&Verdict::of(vec![CheckVerdict { evidence, ..check }]));
         assert!(violations.iter().all(|violation| violation.id.checker == "isolation"));
         violations.into_iter().map(|violation| violation.id.to_string()).collect()
@@ -369,7 +410,8 @@ mod tests {
     #[test]
     fn violations_list_their_operations() {
         let out = tempfile::tempdir().expect("a directory");
-        let directory = RunDirectory::create(out.path(), "a", SystemTime::UNIX_EPOCH, Seed(1)).expect("made");
+        let directory =
+            RunDirectory::create(out.path(), "a", SystemTime::UNIX_EPOCH, Seed(1)).expect("made");
         directory.write_config(&TestConfig::defaults()).expect("written");
         let event = |index: u64, kind, f: &str, value| {
             Event::new(index, index * 1_000, Process::Client(0), kind, f, value)
@@ -386,7 +428,10 @@ mod tests {
         let mut lines = Vec::new();
         write_json_lines(&mut lines, history.events()).expect("written");
         std::fs::write(directory.history(), lines).expect("written");
-        let id = |anomaly| ViolationId { anomaly: Some(anomaly), ..ViolationId::of_checker("linearizable") };
+        let id = |anomaly| ViolationId {
+            anomaly: Some(anomaly),
+            ..ViolationId::of_checker("linearizable")
+        };
         let text = evidence(directory.path(), &id(Anomaly::StaleRead)).expect("evidence");
         assert!(text.contains("├─────┤") && text.ends_with("read → 0"), "{text}");
         assert_eq!(evidence(directory.path(), &id(Anomaly::VanishedObject)), None);
@@ -409,7 +454,11 @@ mod tests {
         };
         assert_eq!(
             names([Some("a"), Some("a"), None, Some("b")].map(named).into()),
-            ["isolation/broken-invariant/a", "isolation/broken-invariant", "isolation/broken-invariant/b"]
+            [
+                "isolation/broken-invariant/a",
+                "isolation/broken-invariant",
+                "isolation/broken-invariant/b"
+            ]
         );
     }
 
@@ -420,6 +469,9 @@ mod tests {
         assert_eq!(names(Vec::new()), ["isolation"]);
         let several = vec![anomaly(Anomaly::G0, false), lost(), lost(), anomaly(Anomaly::G2, true)];
         assert_eq!(names(several), ["isolation/G0", "isolation/lost-update"]);
-        assert_eq!(names(vec![other, lost()]), ["isolation/no-valid-order", "isolation/lost-update"]);
+        assert_eq!(
+            names(vec![other, lost()]),
+            ["isolation/no-valid-order", "isolation/lost-update"]
+        );
     }
 }

@@ -1,7 +1,8 @@
 //! Describes runs for their reports, and finds the runs in a directory for its index.
 //!
-//! Each report has a small `summary.json`, so that the index need not read verdicts. Runs that leave no directory, such as the valid
-//! ones of a gate, are listed in `OUT/NAME/runs.json`, which the next series of that name replaces.
+//! Each report has a small `summary.json`, so that the index need not read verdicts. Runs that
+//! leave no directory, such as the valid ones of a gate, are listed in `OUT/NAME/runs.json`, which
+//! the next series of that name replaces.
 
 use std::fs;
 use std::io::{Read, Seek, SeekFrom};
@@ -31,11 +32,11 @@ pub const SUMMARY: &str = "report/summary.json";
 pub const LIST: &str = "runs.json";
 /// Runs are at most this deep in a directory: `SHARD/NAME/RUN`.
 const MAX_DEPTH: usize = 3;
-/// Maximum number of bytes that a report reads from the end of a log. It bounds the memory that a verbose
-/// node costs.
+/// Maximum number of bytes that a report reads from the end of a log. It bounds the memory that a
+/// verbose node costs.
 const LOG_BYTES: u64 = 32 << 20;
-/// A run without a verdict is in progress if it has written to its directory within this time. A longer time
-/// tolerates quiet phases, but lists a killed run as running for longer.
+/// A run without a verdict is in progress if it has written to its directory within this time. A
+/// longer time tolerates quiet phases, but lists a killed run as running for longer.
 const IDLE_LIMIT: Duration = Duration::from_secs(60);
 
 /// A finished run, loaded from its directory.
@@ -51,7 +52,10 @@ pub struct RecordedRun<'a> {
 
 impl<'a> RecordedRun<'a> {
     /// Loads the run of `config`.
-    pub fn read(config: &'a TestConfig, directory: &'a RunDirectory) -> anyhow::Result<RecordedRun<'a>> {
+    pub fn read(
+        config: &'a TestConfig,
+        directory: &'a RunDirectory,
+    ) -> anyhow::Result<RecordedRun<'a>> {
         Ok(RecordedRun {
             config,
             directory,
@@ -93,7 +97,8 @@ impl<'a> RecordedRun<'a> {
     }
 }
 
-/// Adds a `check` that other runs have decided to the verdict and the report of a run that has `passed` all others.
+/// Adds a `check` that other runs have decided to the verdict and the report of a run that has
+/// `passed` all others.
 pub fn conclude(
     config: &TestConfig,
     directory: &RunDirectory,
@@ -111,9 +116,13 @@ pub fn conclude(
 /// Returns the description of a recorded run, without its logs.
 pub fn describe(config: &TestConfig, directory: &RunDirectory) -> RunDescription {
     let table: toml::Table = config.to_toml().parse().unwrap_or_default();
-    let plain = |value: &toml::Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
-    let kernel =
-        fs::read_to_string("/proc/sys/kernel/osrelease").as_deref().unwrap_or("unknown").trim().to_owned();
+    let plain =
+        |value: &toml::Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+    let kernel = fs::read_to_string("/proc/sys/kernel/osrelease")
+        .as_deref()
+        .unwrap_or("unknown")
+        .trim()
+        .to_owned();
     RunDescription {
         history: from_here(directory.history()),
         started: directory.started(),
@@ -153,7 +162,11 @@ pub fn describe_config(config: &TestConfig) -> RunDescription {
             config.workload.clone()
         },
         nodes: config.node_names(),
-        groups: config.groups.iter().map(|group| (group.name.clone(), group.nodes.clone())).collect(),
+        groups: config
+            .groups
+            .iter()
+            .map(|group| (group.name.clone(), group.nodes.clone()))
+            .collect(),
         seed: Some(config.seed.0),
         concurrency: Some(config.threads() as u64),
         testbed,
@@ -162,8 +175,8 @@ pub fn describe_config(config: &TestConfig) -> RunDescription {
     }
 }
 
-/// Returns the command that repeats a run. The path in it is relative, so that the command also works in the downloaded artifacts of a
-/// CI job.
+/// Returns the command that repeats a run. The path in it is relative, so that the command also
+/// works in the downloaded artifacts of a CI job.
 pub fn repeat_command(testbed: TestbedKind, file: &Path) -> String {
     format!("{} {}", testbed.command(), shlex::try_quote(&from_here(file)).unwrap_or_default())
 }
@@ -180,8 +193,8 @@ pub fn write_report(
         story: read_optional(&directory.story())?,
         ..inputs.run.clone()
     };
-    let page =
-        report::write(&directory.report(), &Inputs { run: &run, ..*inputs }).context("writing the report")?;
+    let page = report::write(&directory.report(), &Inputs { run: &run, ..*inputs })
+        .context("writing the report")?;
     let duration_ms = inputs.history.events().last().map(|event| event.time_ns / 1_000_000);
     let summary = RunSummary {
         duration_ms,
@@ -193,7 +206,8 @@ pub fn write_report(
     Ok(page)
 }
 
-/// Returns the results for CI of a run of the campaign `name`. If its report is missing, they have only its verdict.
+/// Returns the results for CI of a run of the campaign `name`. If its report is missing, they have
+/// only its verdict.
 pub fn suite(name: &str, run: &RunResult) -> Suite {
     run.directory().ok().and_then(|directory| read_json(&directory.suite())).unwrap_or_else(|| {
         let case = Case::new("the run", "", run.validity, &run.to_string(), "");
@@ -201,7 +215,8 @@ pub fn suite(name: &str, run: &RunResult) -> Suite {
     })
 }
 
-/// Reads `nodes/*/*.log`. The nodes under test can write anything into these directories, so links and special files are skipped.
+/// Reads `nodes/*/*.log`. The nodes under test can write anything into these directories, so links
+/// and special files are skipped.
 pub(crate) fn node_logs(directory: &RunDirectory) -> Vec<NodeLog> {
     let files = WalkDir::new(directory.nodes())
         .follow_root_links(false)
@@ -209,7 +224,10 @@ pub(crate) fn node_logs(directory: &RunDirectory) -> Vec<NodeLog> {
         .max_depth(2)
         .sort_by_file_name();
     let read = |entry: walkdir::DirEntry| {
-        entry.path().extension().filter(|extension| *extension == "log" && entry.file_type().is_file())?;
+        entry
+            .path()
+            .extension()
+            .filter(|extension| *extension == "log" && entry.file_type().is_file())?;
         let mut file = fs::File::open(entry.path()).ok()?;
         let mut bytes = Vec::new();
         file.seek(SeekFrom::Start(entry.metadata().ok()?.len().saturating_sub(LOG_BYTES))).ok()?;
@@ -239,17 +257,21 @@ pub fn find(root: &Path) -> Vec<RunSummary> {
     let mut runs: Vec<RunSummary> = Vec::new();
     let mut entries = WalkDir::new(root).max_depth(MAX_DEPTH).sort_by_file_name().into_iter();
     while let Some(entry) = entries.next() {
-        let Some(entry) = entry.ok().filter(|entry| entry.file_type().is_dir() || entry.depth() == 0) else {
+        let Some(entry) =
+            entry.ok().filter(|entry| entry.file_type().is_dir() || entry.depth() == 0)
+        else {
             continue;
         };
         let run = if entry.depth() > 0 { recorded(entry.path()) } else { None };
         match run {
             Some(run) => {
-                let path = entry.path().strip_prefix(root).unwrap_or(entry.path()).display().to_string();
+                let path =
+                    entry.path().strip_prefix(root).unwrap_or(entry.path()).display().to_string();
                 runs.push(RunSummary { path, ..run });
                 entries.skip_current_dir();
             }
-            None => runs.extend(read_json::<Vec<RunSummary>>(&entry.path().join(LIST)).unwrap_or_default()),
+            None => runs
+                .extend(read_json::<Vec<RunSummary>>(&entry.path().join(LIST)).unwrap_or_default()),
         }
     }
     runs.sort_by(|a, b| b.started.cmp(&a.started));
@@ -266,11 +288,15 @@ pub fn read_optional<T: DeserializeOwned>(file: &Path) -> anyhow::Result<Option<
         Ok(Some(serde_json::from_slice(&fs::read(file)?)?))
     };
     read().map_err(|error| {
-        usage(anyhow!("{}: {error}. Restore this file, or remove it to continue without it", file.display()))
+        usage(anyhow!(
+            "{}: {error}. Restore this file, or remove it to continue without it",
+            file.display()
+        ))
     })
 }
 
-/// Reads a JSON file for an index, which lists damaged runs too. Returns `None` for a link, a special file or a malformed one.
+/// Reads a JSON file for an index, which lists damaged runs too. Returns `None` for a link, a
+/// special file or a malformed one.
 pub fn read_json<T: DeserializeOwned>(file: &Path) -> Option<T> {
     serde_json::from_str(&read_text(file)?).ok()
 }
@@ -284,12 +310,17 @@ pub fn read_text(file: &Path) -> Option<String> {
 /// Returns the summary of the run in `path`, or `None` if it is not a run directory.
 pub fn recorded(path: &Path) -> Option<RunSummary> {
     if let Some(summary) = read_json(&path.join(SUMMARY)) {
-        return Some(RunSummary { has_report: path.join("report/index.html").is_file(), ..summary });
+        return Some(RunSummary {
+            has_report: path.join("report/index.html").is_file(),
+            ..summary
+        });
     }
     fs::symlink_metadata(path.join("test.toml")).ok().filter(fs::Metadata::is_file)?;
     let directory = RunDirectory::open(path).ok()?;
     let summary = match directory.read_config() {
-        Err(_) => RunSummary { reason: "test.toml cannot be read".to_owned(), ..RunSummary::default() },
+        Err(_) => {
+            RunSummary { reason: "test.toml cannot be read".to_owned(), ..RunSummary::default() }
+        }
         Ok(config) => {
             let summary = RunSummary::of(describe(&config, &directory));
             match read_json(&directory.verdict()) {
@@ -299,13 +330,21 @@ pub fn recorded(path: &Path) -> Option<RunSummary> {
         }
     };
     let is_running = summary.validity.is_none() && is_running(&directory);
-    Some(RunSummary { has_report: directory.report().join("index.html").is_file(), is_running, ..summary })
+    Some(RunSummary {
+        has_report: directory.report().join("index.html").is_file(),
+        is_running,
+        ..summary
+    })
 }
 
 /// Returns whether a run has written to its directory recently.
 pub fn is_running(directory: &RunDirectory) -> bool {
     let age = |file: &PathBuf| {
-        Some(SystemTime::now().duration_since(fs::metadata(file).ok()?.modified().ok()?).unwrap_or_default())
+        Some(
+            SystemTime::now()
+                .duration_since(fs::metadata(file).ok()?.modified().ok()?)
+                .unwrap_or_default(),
+        )
     };
     [directory.config(), directory.history(), directory.log()]
         .iter()

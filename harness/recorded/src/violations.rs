@@ -1,4 +1,5 @@
-//! Groups the violations of a run, with one [`ViolationSummary`] for each group. Nothing here changes a verdict.
+//! Groups the violations of a run, with one [`ViolationSummary`] for each group. Nothing here
+//! changes a verdict.
 
 use labrys_checker::Checker as _;
 use labrys_checker::invariants::{RECOVERY, RUN_COMPLETED};
@@ -14,9 +15,11 @@ use crate::runs::{node_logs, read_json, read_text};
 
 /// Returns the violations of a recorded run; none if it is valid or has no verdict.
 pub fn of_run(config: &TestConfig, directory: &RunDirectory) -> Vec<ViolationSummary> {
-    let verdict = read_json::<Verdict>(&directory.verdict()).filter(|it| it.validity != Validity::Valid);
+    let verdict =
+        read_json::<Verdict>(&directory.verdict()).filter(|it| it.validity != Validity::Valid);
     let Some(verdict) = verdict else { return Vec::new() };
-    // If the run was copied from another machine, the system's directory may be missing. No bug is known then.
+    // If the run was copied from another machine, the system's directory may be missing. No bug is
+    // known then.
     let bugs = bugs::known(&config.system).unwrap_or_default();
     // A known bug is recognized by patterns in the run's options, its faults and the nodes' logs.
     let mut searched_texts = vec![config.to_toml()];
@@ -26,7 +29,8 @@ pub fn of_run(config: &TestConfig, directory: &RunDirectory) -> Vec<ViolationSum
     }
     let violations_without_clock_steps = read_json::<Vec<Verdict>>(&directory.steady_verdicts())
         .map(|all| all.iter().flat_map(of_verdict).collect::<Vec<_>>());
-    let own_path = format!("{}/", std::path::absolute(directory.path()).unwrap_or_default().display());
+    let own_path =
+        format!("{}/", std::path::absolute(directory.path()).unwrap_or_default().display());
     let moved_path = format!(
         "{MOVED_OUT}/{}/{}/",
         config.name,
@@ -42,7 +46,9 @@ pub fn of_run(config: &TestConfig, directory: &RunDirectory) -> Vec<ViolationSum
             ..of_violation(violation)
         };
         match bugs.iter().find(|bug| bug.looks_like(&plain.message, &searched_texts)) {
-            Some(bug) => ViolationSummary { name: bug.name.clone(), known: Some(reference(bug)), ..plain },
+            Some(bug) => {
+                ViolationSummary { name: bug.name.clone(), known: Some(reference(bug)), ..plain }
+            }
             None => plain,
         }
     };
@@ -64,15 +70,17 @@ fn distinct(violations: impl Iterator<Item = ViolationSummary>) -> Vec<Violation
     violations.filter(|violation| names.insert(violation.name.clone())).collect()
 }
 
-/// Returns the violations, or else the first undecided check of a complete run. A crashed node that does not
-/// recover counts as one violation, not two.
+/// Returns the violations, or else the first undecided check of a complete run. A crashed node that
+/// does not recover counts as one violation, not two.
 fn of_verdict(verdict: &Verdict) -> Vec<Violation> {
     let mut violations = Violation::all(verdict);
     if violations.iter().any(|violation| violation.id.anomaly == Some(Anomaly::NodeCrash)) {
         violations.retain(|violation| violation.id.checker != RECOVERY.name());
     }
-    let was_cut_short =
-        verdict.checks.iter().any(|it| it.checker == RUN_COMPLETED.name() && it.validity != Validity::Valid);
+    let was_cut_short = verdict
+        .checks
+        .iter()
+        .any(|it| it.checker == RUN_COMPLETED.name() && it.validity != Validity::Valid);
     if violations.is_empty() && !was_cut_short {
         let undecided = verdict.checks.iter().find(|check| check.validity == Validity::Unknown);
         violations.extend(undecided.map(Violation::from));

@@ -1,5 +1,5 @@
-//! Measures the interpreter's throughput while it records to a file, with no-op clients and with client programs. A
-//! bare loop without the interpreter is the baseline.
+//! Measures the interpreter's throughput while it records to a file, with no-op clients and with
+//! client programs. A bare loop without the interpreter is the baseline.
 //!
 //! `cargo bench -p labrys-harness --bench interpreter [-- THREADS…]`
 
@@ -7,7 +7,9 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use labrys_harness::interpreter::{Components, EventSink, Interpreter, InterpreterConfig, NoNemesis, Stop};
+use labrys_harness::interpreter::{
+    Components, EventSink, Interpreter, InterpreterConfig, NoNemesis, Stop,
+};
 use labrys_history::{Draft, EventKind, MonotonicClock, Process, Recorder};
 use labrys_workloads::WorkloadOptions;
 use labrys_workloads::clients::no_op::NoOp;
@@ -39,7 +41,8 @@ fn recorder(directory: &Path, clock: MonotonicClock) -> Recorder {
 
 /// Client programs that respond immediately: the minimum cost of clients in other languages.
 fn programs(directory: &Path) -> Programs {
-    let script = "BEGIN { while ((getline line) > 0) { print \"{\\\"type\\\":\\\"ok\\\"}\"; fflush() } }";
+    let script =
+        "BEGIN { while ((getline line) > 0) { print \"{\\\"type\\\":\\\"ok\\\"}\"; fflush() } }";
     let command = ["awk", script].map(str::to_owned).to_vec();
     let nodes = InterpreterConfig::default().nodes.len();
     Programs::new(
@@ -59,7 +62,8 @@ fn interpreted(
     let clock = MonotonicClock::start();
     let recorder = Arc::new(recorder(directory, clock));
     let sink: Arc<dyn EventSink> = recorder.clone();
-    let components = Components { clients, nemesis: Arc::new(NoNemesis), sink, clock: Arc::new(clock) };
+    let components =
+        Components { clients, nemesis: Arc::new(NoNemesis), sink, clock: Arc::new(clock) };
     let config = InterpreterConfig { client_threads: threads, ..InterpreterConfig::default() };
     let begun = Instant::now();
     let run = async move {
@@ -88,10 +92,16 @@ fn bare(runtime: &tokio::runtime::Runtime, directory: &Path) -> f64 {
             let context = threads.context(0);
             generator.peek(&context);
             let op = generator.take(&context).op;
-            let draft = Draft::new(Process::Client(0), EventKind::Invoke, op.f.clone(), op.value.clone());
-            let event = recorder.record(draft.with_key(op.key.clone())).expect("it can be recorded");
-            let Outcome::Ok(value) = client.invoke(&op, Duration::from_secs(1)).await else { continue };
-            recorder.record(Draft::completion(&event, EventKind::Ok, value)).expect("it can be recorded");
+            let draft =
+                Draft::new(Process::Client(0), EventKind::Invoke, op.f.clone(), op.value.clone());
+            let event =
+                recorder.record(draft.with_key(op.key.clone())).expect("it can be recorded");
+            let Outcome::Ok(value) = client.invoke(&op, Duration::from_secs(1)).await else {
+                continue;
+            };
+            recorder
+                .record(Draft::completion(&event, EventKind::Ok, value))
+                .expect("it can be recorded");
         }
     });
     recorder.finish().expect("the disk has room");
@@ -107,19 +117,25 @@ fn main() {
         std::env::args().skip(1).filter_map(|argument| argument.parse().ok()).collect();
     let threads = if requested.is_empty() { vec![1, 10, 100, 1000] } else { requested };
     let directory = tempfile::tempdir().expect("a temporary directory");
-    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build();
+    let runtime =
+        tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build();
     let runtime = runtime.expect("a runtime starts");
     let baseline = best(|_| bare(&runtime, directory.path()));
     println!("bare loop (generator, client, recorder): {baseline:>9.0} operations/s");
     for threads in threads {
-        let rate = best(|_| interpreted(&runtime, directory.path(), threads, (Arc::new(NoOp), OPERATIONS)));
+        let rate = best(|_| {
+            interpreted(&runtime, directory.path(), threads, (Arc::new(NoOp), OPERATIONS))
+        });
         println!(
-            "interpreter, {threads:>4} threads:               {rate:>9.0} operations/s, {:.2} of the bare loop",
+            "interpreter, {threads:>4} threads:               {rate:>9.0} operations/s, {:.2} of \
+             the bare loop",
             rate / baseline
         );
     }
     let clients: Arc<dyn ClientFactory> = Arc::new(programs(directory.path()));
-    let rate = best(|_| interpreted(&runtime, directory.path(), 10, (Arc::clone(&clients), OPERATIONS / 10)));
+    let rate = best(|_| {
+        interpreted(&runtime, directory.path(), 10, (Arc::clone(&clients), OPERATIONS / 10))
+    });
     println!(
         "clients that are programs, 10 threads:   {rate:>9.0} operations/s, {:.2} of the bare loop",
         rate / baseline

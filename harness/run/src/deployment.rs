@@ -41,13 +41,17 @@ impl Deployment {
         namespaces: Option<&TestNamespaces>,
         directory: &RunDirectory,
     ) -> Result<Deployment> {
-        if config.disk == DiskKind::Ext4 && namespaces.is_some_and(TestNamespaces::has_user_namespace) {
+        if config.disk == DiskKind::Ext4
+            && namespaces.is_some_and(TestNamespaces::has_user_namespace)
+        {
             bail!(
-                "disk = 'ext4': only root can mount an ext4 file system. Run labrys as root, or omit `disk`"
+                "disk = 'ext4': only root can mount an ext4 file system. Run labrys as root, or \
+                 omit `disk`"
             );
         }
         let run_tag: RunTag = format!("{:x}", config.seed.0).parse()?;
-        // Also look up the programs of clients and commands, to report a missing one before anything starts.
+        // Also look up the programs of clients and commands, to report a missing one before
+        // anything starts.
         let program = match config.testbed {
             TestbedKind::Netns | TestbedKind::Sim => {
                 find_programs(system).and_then(|_| find_program(system))?
@@ -68,7 +72,9 @@ impl Deployment {
             TestbedKind::Ssh | TestbedKind::Attached => {
                 machines::build(config, system, schedule, directory, &run_tag, upload)?
             }
-            TestbedKind::Netns => Testbed::netns(namespaces, &config.node_names(), &directory.nodes())?,
+            TestbedKind::Netns => {
+                Testbed::netns(namespaces, &config.node_names(), &directory.nodes())?
+            }
             TestbedKind::Sim => Testbed::supervised(&config.node_names(), &directory.nodes())?,
         };
         let set_up = set_up(config, system, workload, schedule, &testbed, program, directory);
@@ -92,14 +98,19 @@ impl Deployment {
         Ok(())
     }
 
-    /// Stops the nodes and unmounts the disks. Returns any errors as warnings, because removing the testbed kills the nodes anyway.
+    /// Stops the nodes and unmounts the disks. Returns any errors as warnings, because removing the
+    /// testbed kills the nodes anyway.
     pub async fn tear_down(&mut self) -> Vec<String> {
         let mut warnings = Vec::new();
         self.cluster.begin_teardown();
         // Stop in reverse order: a node may crash when one that it depends on stops.
         for (node, name) in self.cluster.node_names().into_iter().enumerate().rev() {
             warnings.extend(
-                self.cluster.tear_down(node).await.err().map(|error| format!("stopping {name}: {error}")),
+                self.cluster
+                    .tear_down(node)
+                    .await
+                    .err()
+                    .map(|error| format!("stopping {name}: {error}")),
             );
         }
         for disks in &mut self.disks {
@@ -113,13 +124,14 @@ impl Deployment {
     }
 }
 
-/// If a machine was unreachable during the run, returns an error that names it as the cause. Otherwise
-/// returns `error`. Blocks until the state of every machine is known.
+/// If a machine was unreachable during the run, returns an error that names it as the cause.
+/// Otherwise returns `error`. Blocks until the state of every machine is known.
 pub(crate) fn blame_lost_host(testbed: &Testbed, error: anyhow::Error) -> anyhow::Error {
     let Some(machines) = &testbed.machines else { return error };
     machines.settle();
     let outages = machines.outages()();
-    let reasons = std::collections::BTreeSet::from_iter(outages.iter().map(|outage| outage.reason.as_str()));
+    let reasons =
+        std::collections::BTreeSet::from_iter(outages.iter().map(|outage| outage.reason.as_str()));
     let message = match outages.iter().max_by_key(|outage| outage.is_final) {
         Some(outage) if outage.is_final => format!("a machine was lost: {}", outage.reason),
         Some(_) => format!("{error:#}. Before that: {}", Vec::from_iter(reasons).join("; ")),
@@ -146,18 +158,26 @@ fn set_up(
     program: PathBuf,
     directory: &RunDirectory,
 ) -> Result<(Vec<Disks>, Arc<Cluster>)> {
-    let has =
-        |families: &[Family]| schedule.faults.iter().any(|fault| families.contains(&fault.fault.family()));
+    let has = |families: &[Family]| {
+        schedule.faults.iter().any(|fault| families.contains(&fault.fault.family()))
+    };
     let disk_faults = has(&[Family::Disk, Family::PowerCut]) || config.disk == DiskKind::Ext4;
     let reboots = has(&[Family::Reboot]);
     if reboots {
         testbed.machines.iter().try_for_each(|machines| machines.sync())?;
     }
-    // In an attached cluster, the agents on the machines only inject faults. They start no nodes, so no uploaded files are used.
-    let machines = if config.testbed == TestbedKind::Attached { None } else { testbed.machines.as_ref() };
+    // In an attached cluster, the agents on the machines only inject faults. They start no nodes,
+    // so no uploaded files are used.
+    let machines =
+        if config.testbed == TestbedKind::Attached { None } else { testbed.machines.as_ref() };
     let remote_programs = machines.map(|machines| machines.programs()).unwrap_or_default();
     let settings = ClusterSettings {
-        remote_programs: testbed.hosts.iter().map(|(_, node)| node.clone()).zip(remote_programs).collect(),
+        remote_programs: testbed
+            .hosts
+            .iter()
+            .map(|(_, node)| node.clone())
+            .zip(remote_programs)
+            .collect(),
         other_version: config.has_upgrades()?.then(|| find_other_version(system)).transpose()?,
         options: config.option.clone(),
         consistency: config.consistency.clone(),
@@ -173,11 +193,14 @@ fn set_up(
         scratch: Some(directory.internal()),
         has_uploaded_files: machines.is_some() && system.description.needs_description_directory(),
         running: (config.testbed == TestbedKind::Attached).then(|| running_cluster(config)),
-        ..ClusterSettings::new(program, config.seed.fork("store")).for_workload(workload, &system.description)
+        ..ClusterSettings::new(program, config.seed.fork("store"))
+            .for_workload(workload, &system.description)
     };
     let start_disk = |node: &(_, PathBuf)| {
         let program = match settings.remote_programs.get(&node.1) {
-            Some(remote) => vec![remote.labrys.to_string_lossy().into_owned(), DISK_PROCESS.to_owned()],
+            Some(remote) => {
+                vec![remote.labrys.to_string_lossy().into_owned(), DISK_PROCESS.to_owned()]
+            }
             None => disk_program(),
         };
         Disks::start(vec![node.clone()], &program, config.disk)
@@ -193,14 +216,16 @@ fn set_up(
 fn node_clock(by: ClockControl) -> Result<NodeClock> {
     match by {
         ClockControl::Own => Ok(NodeClock::File),
-        ClockControl::Libfaketime => find_libfaketime().map(NodeClock::Libfaketime).map_err(|places| {
-            not_found("libfaketime", &places, &format!("For clock faults {LIBFAKETIME_FIX}"))
-        }),
+        ClockControl::Libfaketime => {
+            find_libfaketime().map(NodeClock::Libfaketime).map_err(|places| {
+                not_found("libfaketime", &places, &format!("For clock faults {LIBFAKETIME_FIX}"))
+            })
+        }
     }
 }
 
-/// Returns whether clock faults act on the clocks of the simulator. A system that reads a clock file gets the same faults as on real nodes,
-/// unless they set a clock back.
+/// Returns whether clock faults act on the clocks of the simulator. A system that reads a clock
+/// file gets the same faults as on real nodes, unless they set a clock back.
 fn has_virtual_clocks(config: &TestConfig, system: &System, schedule: &Schedule) -> bool {
     let sets_back = |it: &Scheduled| it.fault.clock_step_ms().is_some_and(i64::is_negative);
     config.capabilities().has_virtual_time
@@ -209,7 +234,8 @@ fn has_virtual_clocks(config: &TestConfig, system: &System, schedule: &Schedule)
 
 /// Returns whether the simulator steps wall clocks in this run, and changes no other clocks.
 pub fn only_steps_wall_clocks(config: &TestConfig, system: &System, schedule: &Schedule) -> bool {
-    let mut faults = schedule.faults.iter().filter(|it| it.fault.family() == Family::Clock).peekable();
+    let mut faults =
+        schedule.faults.iter().filter(|it| it.fault.family() == Family::Clock).peekable();
     has_virtual_clocks(config, system, schedule)
         && faults.peek().is_some()
         && faults.all(|it| it.fault.clock_step_ms().is_some())

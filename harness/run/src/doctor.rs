@@ -1,7 +1,7 @@
 //! `labrys doctor`: checks whether this machine can run tests, and says how to fix what is missing.
 //!
-//! Each probe does what a run does, such as adding an iptables rule or mounting a disk, and then undoes it. The probes
-//! run inside test namespaces, so they leave nothing behind.
+//! Each probe does what a run does, such as adding an iptables rule or mounting a disk, and then
+//! undoes it. The probes run inside test namespaces, so they leave nothing behind.
 
 use std::fs::OpenOptions;
 use std::net::{IpAddr, Ipv4Addr};
@@ -25,14 +25,20 @@ use crate::config::TestbedKind;
 use crate::memory::mount_point;
 use crate::under_test::{System, find_programs};
 
-/// Runs all probes. `isolation` holds the namespaces in which the probes run, or the error from creating them. `out` is the directory for
-/// runs.
-pub fn examine(isolation: Result<&TestNamespaces, &anyhow::Error>, out: &Path, system: &System) -> Diagnosis {
-    let mut probes = vec![probe("namespaces", "nodes on this machine", true, namespaces(isolation))];
+/// Runs all probes. `isolation` holds the namespaces in which the probes run, or the error from
+/// creating them. `out` is the directory for runs.
+pub fn examine(
+    isolation: Result<&TestNamespaces, &anyhow::Error>,
+    out: &Path,
+    system: &System,
+) -> Diagnosis {
+    let mut probes =
+        vec![probe("namespaces", "nodes on this machine", true, namespaces(isolation))];
     for (name, purpose, needed, test) in REQUIREMENTS {
         let result = match isolation {
-            Ok(_) => test()
-                .map(|detail| if detail.is_empty() { format!("available for {purpose}") } else { detail }),
+            Ok(_) => test().map(|detail| {
+                if detail.is_empty() { format!("available for {purpose}") } else { detail }
+            }),
             Err(_) => Err(not_tested("needs namespaces, which are missing (see above)")),
         };
         probes.push(probe(name, purpose, *needed, result));
@@ -40,7 +46,12 @@ pub fn examine(isolation: Result<&TestNamespaces, &anyhow::Error>, out: &Path, s
     probes.extend([
         probe("ssh", "nodes on other machines (--testbed ssh)", false, ssh()),
         probe("images", "nodes that run container images", false, image_tools()),
-        probe("cgroups", "the fault `resource-memory`, which otherwise uses rlimits", false, cgroups()),
+        probe(
+            "cgroups",
+            "the fault `resource-memory`, which otherwise uses rlimits",
+            false,
+            cgroups(),
+        ),
         probe("disk-space", "logs, histories and the nodes' data", true, disk_space(out)),
         probe("open-files", "connections of clients and nodes", true, open_files()),
         probe(&system.name, "runs of this system", false, programs(system)),
@@ -48,8 +59,9 @@ pub fn examine(isolation: Result<&TestNamespaces, &anyhow::Error>, out: &Path, s
     Diagnosis { probes }
 }
 
-/// A probe that runs inside the namespaces: name, purpose, whether every run needs it, and the function that performs it. If that
-/// function succeeds with an empty string, the output shows the purpose instead.
+/// A probe that runs inside the namespaces: name, purpose, whether every run needs it, and the
+/// function that performs it. If that function succeeds with an empty string, the output shows the
+/// purpose instead.
 type Requirement = (&'static str, &'static str, bool, fn() -> ProbeResult);
 
 const REQUIREMENTS: &[Requirement] = &[
@@ -75,7 +87,9 @@ const REQUIREMENTS: &[Requirement] = &[
 
 fn namespaces(isolation: Result<&TestNamespaces, &anyhow::Error>) -> ProbeResult {
     match isolation {
-        Ok(namespaces) if namespaces.has_user_namespace() => Ok("created as an ordinary user".to_owned()),
+        Ok(namespaces) if namespaces.has_user_namespace() => {
+            Ok("created as an ordinary user".to_owned())
+        }
         Ok(_) => Ok("created as root".to_owned()),
         Err(error) => Err(match error.downcast_ref() {
             Some(NoNamespaces { errno, why, fix }) => missing(format!("{errno}: {why}"), fix),
@@ -88,8 +102,11 @@ fn network_namespaces() -> ProbeResult {
     const INSTALL: &str = "sudo apt-get install iproute2";
     let name = "labrys-doctor";
     attempt("ip", &["netns", "add", name], INSTALL)?;
-    let linked =
-        attempt("ip", &["link", "add", name, "type", "veth", "peer", "name", "eth0", "netns", name], INSTALL);
+    let linked = attempt(
+        "ip",
+        &["link", "add", name, "type", "veth", "peer", "name", "eth0", "netns", name],
+        INSTALL,
+    );
     let bridged = attempt("ip", &["link", "add", "labrys-bridge", "type", "bridge"], INSTALL);
     // Clean up, so that a second examination can use the same names.
     let removed = attempt("ip", &["netns", "delete", name], INSTALL)
@@ -123,13 +140,15 @@ fn rules(kind: RuleKind, fix: &str) -> ProbeResult {
 }
 
 fn fuse() -> ProbeResult {
-    const FIX: &str = "sudo modprobe fuse. In a container, add `--device /dev/fuse`. Linux 5.5 or newer is needed, and without root `sudo chmod 666 /dev/fuse`";
+    const FIX: &str = "sudo modprobe fuse. In a container, add `--device /dev/fuse`. Linux 5.5 or \
+        newer is needed, and without root `sudo chmod 666 /dev/fuse`";
     disk(DiskKind::Fuse).map_err(|detail| missing(detail, FIX))?;
     Ok("mounted a fault-injecting disk and wrote a file to it".to_owned())
 }
 
 fn ext4() -> ProbeResult {
-    const FIX: &str = "sudo apt-get install e2fsprogs; sudo modprobe loop. Run labrys as root, outside of user namespaces. In a container, add the loop devices";
+    const FIX: &str = "sudo apt-get install e2fsprogs; sudo modprobe loop. Run labrys as root, \
+        outside of user namespaces. In a container, add the loop devices";
     disk(DiskKind::Ext4).map_err(|detail| missing(detail, FIX))?;
     Ok("mounted ext4 on a loop device and wrote a file to it".to_owned())
 }
@@ -139,9 +158,11 @@ fn disk(kind: DiskKind) -> Result<(), String> {
     let directory = Path::new(SCRATCH).join(kind.to_string());
     let host: Arc<dyn Host> = Arc::new(local_host(&directory)?);
     let node = vec![(host, directory.clone())];
-    let mut disks = Disks::start(node, &disks::disk_program(), kind).map_err(|error| error.to_string())?;
+    let mut disks =
+        Disks::start(node, &disks::disk_program(), kind).map_err(|error| error.to_string())?;
     let write = || std::fs::write(disks::mount_point(&directory).join("probe"), "x");
-    let written = labrys_nemesis::with_syncs_reported(&disks::command_file(&directory), write).flatten();
+    let written =
+        labrys_nemesis::with_syncs_reported(&disks::command_file(&directory), write).flatten();
     let stopped = disks.stop();
     written.map_err(|error| error.to_string())?;
     stopped.first().map_or(Ok(()), |error| Err(error.to_string()))
@@ -155,11 +176,16 @@ fn libfaketime() -> ProbeResult {
         missing(format!("not found: {}", places.join(", ")), INSTALL)
     })?;
     let preload = format!("LD_PRELOAD={}", library.display());
-    let ahead =
-        attempt("env", &[&preload, "FAKETIME=@4102444800", "FAKETIME_FMT=%s", "date", "-u", "+%Y"], INSTALL)?;
+    let ahead = attempt(
+        "env",
+        &[&preload, "FAKETIME=@4102444800", "FAKETIME_FMT=%s", "date", "-u", "+%Y"],
+        INSTALL,
+    )?;
     match ahead.trim() {
         "2100" => Ok(library.display().to_string()),
-        year => Err(missing(format!("with it, `date` prints the year {year} instead of 2100"), INSTALL)),
+        year => {
+            Err(missing(format!("with it, `date` prints the year {year} instead of 2100"), INSTALL))
+        }
     }
 }
 
@@ -198,10 +224,12 @@ fn overlay() -> ProbeResult {
 /// Finds the memory controller, in either version of cgroups.
 fn cgroups() -> ProbeResult {
     let read = |path: &Path| std::fs::read_to_string(path).unwrap_or_default();
-    let lists_memory =
-        |root: &Path| read(&root.join("cgroup.controllers")).split_whitespace().any(|name| name == "memory");
+    let lists_memory = |root: &Path| {
+        read(&root.join("cgroup.controllers")).split_whitespace().any(|name| name == "memory")
+    };
     let has_memory = |line: &str| {
-        mount_point(line, "cgroup").is_some() || mount_point(line, "cgroup2").is_some_and(lists_memory)
+        mount_point(line, "cgroup").is_some()
+            || mount_point(line, "cgroup2").is_some_and(lists_memory)
     };
     if read(Path::new("/proc/self/mountinfo")).lines().any(has_memory) {
         Ok("the memory controller is mounted".to_owned())
@@ -213,7 +241,8 @@ fn cgroups() -> ProbeResult {
 fn disk_space(out: &Path) -> ProbeResult {
     let absolute = std::path::absolute(out).unwrap_or_else(|_| out.to_owned());
     // The first run creates the directory.
-    let existing = absolute.ancestors().find(|directory| directory.is_dir()).unwrap_or(Path::new("/"));
+    let existing =
+        absolute.ancestors().find(|directory| directory.is_dir()).unwrap_or(Path::new("/"));
     let free_mib = free_mib(existing).map_err(|errno| {
         missing(format!("{}: {errno}", existing.display()), "choose another directory with --out")
     })?;
@@ -223,17 +252,21 @@ fn disk_space(out: &Path) -> ProbeResult {
 }
 
 fn open_files() -> ProbeResult {
-    let (soft, hard) = getrlimit(Resource::RLIMIT_NOFILE).map_err(|errno| missing(errno.to_string(), ""))?;
+    let (soft, hard) =
+        getrlimit(Resource::RLIMIT_NOFILE).map_err(|errno| missing(errno.to_string(), ""))?;
     let detail = format!("the limit is {soft}, and can be raised to {hard}");
     enough(soft, (128, 1024), detail, "ulimit -n 4096")
 }
 
 fn programs(system: &System) -> ProbeResult {
     match find_programs(system) {
-        Ok(found) => Ok(found.iter().map(|path| path.display().to_string()).collect::<Vec<_>>().join(", ")),
-        Err(error) => {
-            Err(missing(error.to_string(), system.description.install.as_deref().unwrap_or("install it")))
+        Ok(found) => {
+            Ok(found.iter().map(|path| path.display().to_string()).collect::<Vec<_>>().join(", "))
         }
+        Err(error) => Err(missing(
+            error.to_string(),
+            system.description.install.as_deref().unwrap_or("install it"),
+        )),
     }
 }
 
@@ -258,8 +291,8 @@ fn attempt(program: &str, args: &[&str], fix: &str) -> ProbeResult {
     Err(failed(first.trim().to_owned()))
 }
 
-/// Returns the fault families for which a testbed lacks a device or kernel module. Remote machines are not probed, so
-/// they are assumed to lack all of them.
+/// Returns the fault families for which a testbed lacks a device or kernel module. Remote machines
+/// are not probed, so they are assumed to lack all of them.
 fn missing_on_testbed(testbed: TestbedKind) -> Vec<Family> {
     let mut missing = Vec::new();
     let is_local = testbed.capabilities().is_local;
@@ -268,7 +301,9 @@ fn missing_on_testbed(testbed: TestbedKind) -> Vec<Family> {
     }
     if testbed.capabilities().has_virtual_time {
         missing.extend(
-            Family::ALL.into_iter().filter(|family| !family.can_be_simulated() && *family != Family::Reboot),
+            Family::ALL
+                .into_iter()
+                .filter(|family| !family.can_be_simulated() && *family != Family::Reboot),
         );
     } else if !is_local || !*SUPPORTS_PACKET_RULES {
         missing.push(Family::Network);
@@ -276,7 +311,8 @@ fn missing_on_testbed(testbed: TestbedKind) -> Vec<Family> {
     missing
 }
 
-/// Returns the fault families that `testbed` cannot inject into `system`. Clock faults need libfaketime, unless the system has a clock file.
+/// Returns the fault families that `testbed` cannot inject into `system`. Clock faults need
+/// libfaketime, unless the system has a clock file.
 pub fn missing_families(system: &System, testbed: TestbedKind) -> Vec<Family> {
     let mut missing = missing_on_testbed(testbed);
     match testbed {
@@ -297,16 +333,19 @@ pub fn missing_families(system: &System, testbed: TestbedKind) -> Vec<Family> {
 
 /// Whether the kernel accepts the iptables rules of network faults and data-only partitions.
 ///
-/// They are tried in a throwaway namespace, which takes a few milliseconds. Reading a file would not be reliable: a container has no
-/// module list, and built-in modules may be absent from `/sys/module`.
+/// They are tried in a throwaway namespace, which takes a few milliseconds. Reading a file would
+/// not be reliable: a container has no module list, and built-in modules may be absent from
+/// `/sys/module`.
 static SUPPORTS_PACKET_RULES: LazyLock<bool> = LazyLock::new(|| {
-    let rule =
-        "iptables -w -t mangle -A OUTPUT -m length --length 1 -m statistic --mode random --probability 0.5";
+    let rule = "iptables -w -t mangle -A OUTPUT -m length --length 1 -m statistic --mode random \
+                --probability 0.5";
     // Mount a private `/run`, as runs do: only root can take the host's iptables-legacy lock.
-    let script =
-        format!("mount -t tmpfs tmpfs /run; {rule} -j NFQUEUE && {rule} -j TEE --gateway {UNUSED_ADDRESS}");
+    let script = format!(
+        "mount -t tmpfs tmpfs /run; {rule} -j NFQUEUE && {rule} -j TEE --gateway {UNUSED_ADDRESS}"
+    );
     let succeeds = |namespaces| {
-        run("unshare", &[namespaces, "sh", "-c", &script]).is_ok_and(|output| output.status.success())
+        run("unshare", &[namespaces, "sh", "-c", &script])
+            .is_ok_and(|output| output.status.success())
     };
     // The first attempt works only for root. The second adds a user namespace.
     succeeds("-mn") || succeeds("-rmn")
@@ -356,7 +395,8 @@ mod tests {
 
     #[test]
     fn only_a_missing_requirement_of_the_defaults_prevents_tests() {
-        let diagnosis = |needed, problem| Diagnosis { probes: vec![probe("x", "y", needed, Err(problem))] };
+        let diagnosis =
+            |needed, problem| Diagnosis { probes: vec![probe("x", "y", needed, Err(problem))] };
         assert_eq!(diagnosis(false, missing("gone", "fix")).exit_code(), 0);
         assert!(diagnosis(false, missing("gone", "fix")).missing().is_empty());
         assert_eq!(diagnosis(true, missing("gone", "fix")).exit_code(), 255);
@@ -366,7 +406,8 @@ mod tests {
 
     #[test]
     fn a_missing_program_is_reported_with_the_command_that_installs_it() {
-        let problem = attempt("no-such-program", &["a"], "apt-get install it").expect_err("missing");
+        let problem =
+            attempt("no-such-program", &["a"], "apt-get install it").expect_err("missing");
         assert!(problem.detail.starts_with("`no-such-program a`: "), "{}", problem.detail);
         assert_eq!(problem.fix, "apt-get install it");
     }
@@ -374,6 +415,9 @@ mod tests {
     #[test]
     fn resources_are_missing_in_the_simulator_and_probed_families_are_missing_over_ssh() {
         assert!(missing_on_testbed(TestbedKind::Sim).contains(&Family::Resource));
-        assert_eq!(missing_on_testbed(TestbedKind::Ssh), [Family::Disk, Family::PowerCut, Family::Network]);
+        assert_eq!(
+            missing_on_testbed(TestbedKind::Ssh),
+            [Family::Disk, Family::PowerCut, Family::Network]
+        );
     }
 }

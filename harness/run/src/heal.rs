@@ -9,8 +9,8 @@ use labrys_testbed::{Liveness, NetnsTestbedConfig, SshTestbedConfig};
 
 use crate::run_directory::RunDirectory;
 
-/// How long the kernel may take to tear down the namespaces after their init is killed. Generous, because the
-/// wait ends as soon as they are gone.
+/// How long the kernel may take to tear down the namespaces after their init is killed. Generous,
+/// because the wait ends as soon as they are gone.
 const TEARDOWN_TIMEOUT: Duration = Duration::from_secs(10);
 /// Short, because the user is waiting and a check is cheap.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
@@ -23,7 +23,8 @@ pub enum Leftovers {
     Remote {
         /// The machines.
         machines: Box<SshTestbedConfig>,
-        /// Whether this user has written the journal, on this machine. Otherwise it could name any host.
+        /// Whether this user has written the journal, on this machine. Otherwise it could name any
+        /// host.
         is_trusted: bool,
     },
     /// In namespaces.
@@ -69,7 +70,8 @@ impl LocalRun {
         Ok(self.testbed.identity.liveness()?)
     }
 
-    /// Returns the number of faults that its journal lists as applied. They end with the namespaces.
+    /// Returns the number of faults that its journal lists as applied. They end with the
+    /// namespaces.
     pub fn open_faults(&self) -> usize {
         self.journal.outstanding.len()
     }
@@ -89,9 +91,11 @@ impl LocalRun {
         Ok(())
     }
 
-    /// Removes and returns its control groups, which outlive the namespaces if root has started the run and it was killed.
+    /// Removes and returns its control groups, which outlive the namespaces if root has started the
+    /// run and it was killed.
     pub fn remove_control_groups(&self) -> Result<Vec<PathBuf>> {
-        // They do not survive a reboot, and a journal from another machine must not make us remove directories here.
+        // They do not survive a reboot, and a journal from another machine must not make us remove
+        // directories here.
         if !self.testbed.identity.is_of_this_boot() {
             return Ok(Vec::new());
         }

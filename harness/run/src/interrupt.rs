@@ -16,7 +16,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Waits until this process has received a signal.
 pub async fn wait() -> Interrupted {
     // In the simulator every poll costs real time, while waiting costs none.
-    let interval = if labrys_simulator::control::is_inside() { 10 * POLL_INTERVAL } else { POLL_INTERVAL };
+    let interval =
+        if labrys_simulator::control::is_inside() { 10 * POLL_INTERVAL } else { POLL_INTERVAL };
     loop {
         if let Some(interrupted) = received() {
             return interrupted;
@@ -27,8 +28,9 @@ pub async fn wait() -> Interrupted {
 
 /// Runs `command` in a process group of its own, and passes its standard output to `read`.
 ///
-/// The child gets the first signal that interrupts this process, or else SIGTERM at `deadline`. It gets SIGKILL when this process dies,
-/// and so does the rest of its group when it has ended. Ctrl-Z does not reach it, because a suspended run would see false timeouts.
+/// The child gets the first signal that interrupts this process, or else SIGTERM at `deadline`. It
+/// gets SIGKILL when this process dies, and so does the rest of its group when it has ended. Ctrl-Z
+/// does not reach it, because a suspended run would see false timeouts.
 pub fn run_child<T>(
     command: &mut Command,
     deadline: Option<Instant>,
@@ -50,14 +52,18 @@ pub fn run_child<T>(
                     received().or(is_late.then_some(Interrupted(Signal::SIGTERM)))
                 {
                     // Signals to our own child fail only if it has exited.
-                    let _ = nix::sys::signal::kill(nix::unistd::Pid::from_raw(pid.as_raw_pid()), signal);
+                    let _ = nix::sys::signal::kill(
+                        nix::unistd::Pid::from_raw(pid.as_raw_pid()),
+                        signal,
+                    );
                     return;
                 }
             }
         });
         scope.spawn(move || {
             let _running = running;
-            let wait = || process::waitid(WaitId::Pid(pid), WaitIdOptions::EXITED | WaitIdOptions::NOWAIT);
+            let wait =
+                || process::waitid(WaitId::Pid(pid), WaitIdOptions::EXITED | WaitIdOptions::NOWAIT);
             if rustix::io::retry_on_intr(wait).is_ok() {
                 let _ = process::kill_process_group(pid, process::Signal::KILL);
             }

@@ -1,7 +1,8 @@
-//! The `--inbound-cut` liveness check on real nodes: one node can send but not receive, and the others must have a
-//! leader.
+//! The `--inbound-cut` liveness check on real nodes: one node can send but not receive, and the
+//! others must have a leader.
 //!
-//! It relies on the roles and terms that the nodes report, and does not check that the leader can commit.
+//! It relies on the roles and terms that the nodes report, and does not check that the leader can
+//! commit.
 
 use std::time::{Duration, Instant};
 
@@ -14,11 +15,12 @@ use crate::faults::FaultDriver;
 use crate::interpreter::Stop;
 use crate::under_test::{Cluster, ClusterSignals};
 
-/// Shorter than the watcher's interval, so that each new status is seen. A poll only reads cached state.
+/// Shorter than the watcher's interval, so that each new status is seen. A poll only reads cached
+/// state.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// The maximum time between two polls that counts towards a leader's stable period. It covers the polls of a
-/// slow machine, but not a stall of this process.
+/// The maximum time between two polls that counts towards a leader's stable period. It covers the
+/// polls of a slow machine, but not a stall of this process.
 const MAX_POLL_GAP: Duration = Duration::from_millis(500);
 
 /// Cuts off one node of a recovered cluster, and leaves the fault in place. Returns the result,
@@ -43,18 +45,20 @@ pub(crate) async fn liveness(
         node = node => node,
         () = stop.requested() => return Ok(None),
     };
-    let node =
-        node.context("--inbound-cut: no node reports being the leader of a term. Remove the option")?;
+    let node = node
+        .context("--inbound-cut: no node reports being the leader of a term. Remove the option")?;
     // Drop only data packets: without ACKs, TCP would soon stop the node from sending too.
     let target = Target::Named(vec![node.clone()]);
     let fault = Fault::partition(PartitionShape::InboundData(target.clone()));
-    let faults = faults.context("--inbound-cut: this testbed cannot inject faults. Remove the option")?;
+    let faults =
+        faults.context("--inbound-cut: this testbed cannot inject faults. Remove the option")?;
     tokio::task::block_in_place(|| faults.apply_unscheduled(&fault))?;
     if cut == InboundCut::Removed
         && !tokio::task::block_in_place(|| remove(faults, target, config.recovery_timeout, stop))?
     {
         let message = format!("{}, and the other nodes did not remove it", cut.describe(&node));
-        return Ok((!stop.is_requested()).then_some(Observation::Liveness { passed: false, what: message }));
+        return Ok((!stop.is_requested())
+            .then_some(Observation::Liveness { passed: false, what: message }));
     }
 
     let stable = config.failover_time.saturating_mul(InboundCut::STABLE_FAILOVER_TIMES);
@@ -86,13 +90,17 @@ pub(crate) async fn liveness(
             cut.describe(&node),
             stable.as_secs_f64()
         ),
-        None => format!("{} within {seconds:.0} s. See docs/faults.md#liveness", cut.describe_failure(&node)),
+        None => format!(
+            "{} within {seconds:.0} s. See docs/faults.md#liveness",
+            cut.describe_failure(&node)
+        ),
     };
     Ok(Some(Observation::Liveness { passed: leader.is_some(), what: message }))
 }
 
-/// Asks the cluster to remove the node, and returns whether it did so in time. Repeats the request, because while another fault is
-/// active, the nemesis waits only briefly for a membership change to complete.
+/// Asks the cluster to remove the node, and returns whether it did so in time. Repeats the request,
+/// because while another fault is active, the nemesis waits only briefly for a membership change to
+/// complete.
 fn remove(faults: &FaultDriver, target: Target, within: Duration, stop: &Stop) -> Result<bool> {
     let removal = Fault::Membership { target, change: MembershipChange::Remove };
     let begin = Instant::now();

@@ -1,5 +1,5 @@
-//! What a run requires of remote machines. `labrys doctor --hosts` checks the same requirements without
-//! starting a run.
+//! What a run requires of remote machines. `labrys doctor --hosts` checks the same requirements
+//! without starting a run.
 
 use anyhow::Result;
 use labrys_nemesis::{Family, RuleKind, RunTag, Schedule};
@@ -60,13 +60,18 @@ pub fn examine(config: &TestConfig, system: &System) -> Result<Diagnosis> {
     }
     let unpacked = tempfile::tempdir()?;
     let system = system.unpacked(unpacked.path())?;
-    let program = (config.testbed == TestbedKind::Ssh).then(|| system.program_for_machines()).transpose()?;
+    let program =
+        (config.testbed == TestbedKind::Ssh).then(|| system.program_for_machines()).transpose()?;
     let request = SshRequest {
         config: SshTestbedConfig::new(inventory, &format!("doctor-{}", config.seed))?,
         run_tag: "doctor".parse()?,
         needs,
         upload: Upload {
-            program: if is_our_own(system.description.program()) { program.as_deref() } else { None },
+            program: if is_our_own(system.description.program()) {
+                program.as_deref()
+            } else {
+                None
+            },
             ..Upload::default()
         },
     };

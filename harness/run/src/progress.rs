@@ -25,7 +25,9 @@ impl fmt::Display for Phase {
             Phase::Starting => "waiting until the nodes are ready",
             Phase::Running => "running",
             Phase::Recovering => "faults undone, waiting for recovery",
-            Phase::CheckingLiveness => "liveness check: one node receives nothing, waiting for the others",
+            Phase::CheckingLiveness => {
+                "liveness check: one node receives nothing, waiting for the others"
+            }
             Phase::FinalReads => "final reads",
             Phase::TearingDown => "tearing down",
             Phase::Checking => "checking",
@@ -61,11 +63,18 @@ impl fmt::Display for Progress {
         if self.phase != Phase::Running {
             return write!(formatter, "{}", self.phase);
         }
-        let leaders = if self.leaders.is_empty() { "none".to_owned() } else { self.leaders.join("+") };
-        let faults = if self.faults.is_empty() { "none".to_owned() } else { self.faults.join("; ") };
+        let leaders =
+            if self.leaders.is_empty() { "none".to_owned() } else { self.leaders.join("+") };
+        let faults =
+            if self.faults.is_empty() { "none".to_owned() } else { self.faults.join("; ") };
         // A command as the workload has no operations to count.
         if self.ok + self.fail + self.info == 0 {
-            return write!(formatter, "{:>3} s  {}  faults: {faults}", self.elapsed.as_secs(), self.phase);
+            return write!(
+                formatter,
+                "{:>3} s  {}  faults: {faults}",
+                self.elapsed.as_secs(),
+                self.phase
+            );
         }
         write!(
             formatter,

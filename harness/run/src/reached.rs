@@ -1,7 +1,8 @@
-//! Measures the coverage of a series: which of the states in the system's description its runs have reached. If the system has no such
-//! states, counts the distinct log statements instead.
+//! Measures the coverage of a series: which of the states in the system's description its runs have
+//! reached. If the system has no such states, counts the distinct log statements instead.
 //!
-//! Each run appends a line to a file in the output directory, because a valid run may keep no directory of its own.
+//! Each run appends a line to a file in the output directory, because a valid run may keep no
+//! directory of its own.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
@@ -15,8 +16,8 @@ use crate::under_test::Description;
 
 const FILE: &str = crate::output::REACHED;
 
-/// If more states than this were reached, they are only counted, to keep the summary short. States that were
-/// never reached are always listed.
+/// If more states than this were reached, they are only counted, to keep the summary short. States
+/// that were never reached are always listed.
 const MAX_LISTED: usize = 6;
 
 #[derive(Serialize, Deserialize)]
@@ -29,20 +30,30 @@ struct Line {
 }
 
 /// Records a finished run. No verdict depends on this, so an error is only logged.
-pub(crate) fn record(config: &TestConfig, states: BTreeMap<String, u64>, statements: BTreeSet<u64>) {
+pub(crate) fn record(
+    config: &TestConfig,
+    states: BTreeMap<String, u64>,
+    statements: BTreeSet<u64>,
+) {
     let statements = if states.is_empty() { statements } else { BTreeSet::new() };
     let line = Line { system: config.system.clone(), seed: config.seed.0, states, statements };
     let path = config.out.join(FILE);
     let text = serde_json::to_string(&line).unwrap_or_default() + "\n";
     let file = File::options().create(true).append(true).open(&path);
     if let Err(error) = file.and_then(|mut file| file.write_all(text.as_bytes())) {
-        tracing::warn!("{}: {error}; the states that this run reached will not be reported", path.display());
+        tracing::warn!(
+            "{}: {error}; the states that this run reached will not be reported",
+            path.display()
+        );
     }
 }
 
-/// Moves the records of a run that had the output directory `from` to the output directory `to`. An error is only logged.
+/// Moves the records of a run that had the output directory `from` to the output directory `to`. An
+/// error is only logged.
 pub fn move_records(from: &Path, to: &Path) {
-    for name in [FILE, crate::faults::IO_POINTS_FILE].into_iter().filter(|name| from.join(name).exists()) {
+    for name in
+        [FILE, crate::faults::IO_POINTS_FILE].into_iter().filter(|name| from.join(name).exists())
+    {
         let moved = std::fs::read(from.join(name)).and_then(|lines| {
             File::options().create(true).append(true).open(to.join(name))?.write_all(&lines)?;
             std::fs::remove_file(from.join(name))
@@ -53,7 +64,8 @@ pub fn move_records(from: &Path, to: &Path) {
     }
 }
 
-/// Describes what `runs` have reached, in lines for the terminal. The runs must share their system and output directory.
+/// Describes what `runs` have reached, in lines for the terminal. The runs must share their system
+/// and output directory.
 pub fn describe(runs: &[TestConfig], description: &Description) -> Vec<String> {
     let Some(first) = runs.first() else { return Vec::new() };
     let seeds: BTreeSet<u64> = runs.iter().map(|run| run.seed.0).collect();
@@ -87,8 +99,8 @@ pub fn describe(runs: &[TestConfig], description: &Description) -> Vec<String> {
     summary.into_iter().chain(states.into_iter().map(describe_state)).collect()
 }
 
-/// Describes how many distinct statements the runs have logged, and how many of them occur in only one run. Those rare ones suggest that
-/// further runs would still reach new code.
+/// Describes how many distinct statements the runs have logged, and how many of them occur in only
+/// one run. Those rare ones suggest that further runs would still reach new code.
 fn describe_statements(lines: &[Line]) -> Option<String> {
     let mut in_runs: BTreeMap<u64, usize> = BTreeMap::new();
     for statement in lines.iter().flat_map(|line| &line.statements) {
@@ -96,6 +108,9 @@ fn describe_statements(lines: &[Line]) -> Option<String> {
     }
     let rare = in_runs.values().filter(|runs| **runs == 1).count();
     (lines.len() > 1 && !in_runs.is_empty()).then(|| {
-        format!("reached: {} distinct log statements, {rare} of them in only one run", in_runs.len())
+        format!(
+            "reached: {} distinct log statements, {rare} of them in only one run",
+            in_runs.len()
+        )
     })
 }

@@ -32,7 +32,8 @@ mod tests {
     fn every_workload_is_valid_on_a_correct_map_and_invalid_on_one_with_stale_reads() {
         for entry in WORKLOADS {
             let correct = verdict(entry.name, Breakage::None);
-            let reasons: Vec<&str> = correct.checks.iter().map(|check| check.reason.as_str()).collect();
+            let reasons: Vec<&str> =
+                correct.checks.iter().map(|check| check.reason.as_str()).collect();
             assert_eq!(correct.validity, Validity::Valid, "{}: {reasons:?}", entry.name);
             let broken = verdict(entry.name, Breakage::StaleReads);
             assert_eq!(broken.validity, Validity::Invalid, "{}", entry.name);
@@ -64,16 +65,20 @@ mod tests {
         let operation = |process: u64, f: &'static str, argument: Value, result: Value| {
             [(process, EventKind::Invoke, f, argument), (process, EventKind::Ok, f, result)]
         };
-        let write = |process, value: i64| operation(process, "write", Value::Int(value), Value::Int(value));
+        let write =
+            |process, value: i64| operation(process, "write", Value::Int(value), Value::Int(value));
         let read = |process, value: i64| operation(process, "read", Value::Nil, Value::Int(value));
-        let operations = [write(0, 1), write(0, 2), read(0, 1), read(1, 1), read(1, 2)].into_iter().flatten();
+        let operations =
+            [write(0, 1), write(0, 2), read(0, 1), read(1, 1), read(1, 2)].into_iter().flatten();
         let history = History::new((0..).zip(operations).map(event).collect()).expect("a history");
         for (guarantee, expected) in
             [("monotonic-reads", Validity::Valid), ("read-your-writes", Validity::Invalid)]
         {
             let spec = spec_of_model("session-guarantees", guarantee);
             assert_eq!(
-                labrys_checker::check(&history, &spec, &Context::default()).expect("registers").validity,
+                labrys_checker::check(&history, &spec, &Context::default())
+                    .expect("registers")
+                    .validity,
                 expected,
                 "{guarantee}"
             );
@@ -85,14 +90,18 @@ mod tests {
         for name in ["list-append", "rw-register"] {
             let verdict = verdict(name, Breakage::None);
             assert_eq!(verdict.checks[0].checker, Isolation::NAME);
-            assert_eq!(verdict.checks[0].levels.as_ref().expect("levels").requested, "strict-serializable");
+            assert_eq!(
+                verdict.checks[0].levels.as_ref().expect("levels").requested,
+                "strict-serializable"
+            );
         }
     }
 
     #[test]
     fn transactions_on_registers_are_decided_where_no_anomaly_is_found() {
         // The third transaction sees half of each of the other two.
-        let transactions = ["[[:w :x 1] [:w :y 1]]", "[[:w :x 2] [:w :y 2]]", "[[:r :x 1] [:r :y 2]]"];
+        let transactions =
+            ["[[:w :x 1] [:w :y 1]]", "[[:w :x 2] [:w :y 2]]", "[[:r :x 1] [:r :y 2]]"];
         let mut events = Vec::new();
         for kind in [EventKind::Invoke, EventKind::Ok] {
             for (process, steps) in (0..).zip(transactions) {
@@ -102,9 +111,12 @@ mod tests {
             }
         }
         let spec = CheckSpec::of_model("rw-register");
-        let verdict =
-            labrys_checker::check(&History::new(events).expect("a history"), &spec, &Context::default())
-                .expect("transactions");
+        let verdict = labrys_checker::check(
+            &History::new(events).expect("a history"),
+            &spec,
+            &Context::default(),
+        )
+        .expect("transactions");
         assert_eq!(verdict.validity, Validity::Invalid);
     }
 }

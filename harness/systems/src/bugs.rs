@@ -1,4 +1,5 @@
-//! Known bugs of a system: how a run shows each, and mostly a test that reproduces it. Defined in `SYSTEM/bugs/NAME.toml`.
+//! Known bugs of a system: how a run shows each, and mostly a test that reproduces it. Defined in
+//! `SYSTEM/bugs/NAME.toml`.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -26,12 +27,14 @@ pub struct Bug {
     pub fixed_in: Option<String>,
     /// How a run shows the bug.
     pub signature: Option<Signature>,
-    /// How the control differs from the test. The control is a nearly identical test in which the bug must not appear.
+    /// How the control differs from the test. The control is a nearly identical test in which the
+    /// bug must not appear.
     #[serde(default)]
     pub control_is: String,
     /// The test that reproduces the bug.
     pub test: Option<TestOptions>,
-    /// Overrides that turn the test into the control. A run of the control must have the verdict `valid`.
+    /// Overrides that turn the test into the control. A run of the control must have the verdict
+    /// `valid`.
     #[serde(default)]
     control: TestOptions,
 }
@@ -60,11 +63,13 @@ impl Bug {
 
     /// Like [`Bug::looks_like`], for a run whose files are not complete yet.
     pub fn may_look_like(&self, violation: &str) -> bool {
-        let signature = self.signature.clone().map(|signature| Signature { with: Vec::new(), ..signature });
+        let signature =
+            self.signature.clone().map(|signature| Signature { with: Vec::new(), ..signature });
         Bug { signature, ..self.clone() }.looks_like(violation, &[])
     }
 
-    /// Returns the options of the test that reproduces the bug or, if `is_control`, those of its control.
+    /// Returns the options of the test that reproduces the bug or, if `is_control`, those of its
+    /// control.
     pub fn options(&self, is_control: bool) -> TestOptions {
         let test = self.test.clone().unwrap_or_default();
         let options = if is_control { self.control.clone().or(test) } else { test };
@@ -79,10 +84,13 @@ impl Bug {
     }
 
     fn parse(path: &Path, text: &str) -> Result<Bug, ConfigError> {
-        let parsed: Bug = toml::from_str(text)
-            .map_err(|source| ConfigError::Malformed { path: path.to_owned(), source: Box::new(source) })?;
+        let parsed: Bug = toml::from_str(text).map_err(|source| ConfigError::Malformed {
+            path: path.to_owned(),
+            source: Box::new(source),
+        })?;
         let name = path.file_stem().unwrap_or_default().to_string_lossy().into_owned();
-        for pattern in parsed.signature.iter().flat_map(|it| it.with.iter().chain([&it.violation])) {
+        for pattern in parsed.signature.iter().flat_map(|it| it.with.iter().chain([&it.violation]))
+        {
             Regex::new(pattern)
                 .map_err(|error| invalid("signature", format!("{}: {error}", path.display())))?;
         }
@@ -93,8 +101,11 @@ impl Bug {
 /// Returns the bugs of a built-in system, or of the system at a path, sorted by name.
 pub fn known(system: &str) -> Result<Vec<Bug>, ConfigError> {
     let unversioned = system.split('@').next().unwrap_or_default();
-    let mut bugs =
-        if super::names().contains(&unversioned) { embedded(unversioned) } else { on_disk(system) }?;
+    let mut bugs = if super::names().contains(&unversioned) {
+        embedded(unversioned)
+    } else {
+        on_disk(system)
+    }?;
     bugs.iter_mut().for_each(|bug| system.clone_into(&mut bug.system));
     bugs.sort_by(|one, other| one.name.cmp(&other.name));
     Ok(bugs)
@@ -103,12 +114,16 @@ pub fn known(system: &str) -> Result<Vec<Bug>, ConfigError> {
 fn embedded(system: &str) -> Result<Vec<Bug>, ConfigError> {
     let directory = super::DIRECTORIES.get_dir(Path::new(system).join("bugs"));
     let parse = |file: &include_dir::File<'_>| {
-        Bug::parse(&Path::new("systems").join(file.path()), file.contents_utf8().unwrap_or_default())
+        Bug::parse(
+            &Path::new("systems").join(file.path()),
+            file.contents_utf8().unwrap_or_default(),
+        )
     };
     directory.into_iter().flat_map(|directory| directory.files()).map(parse).collect()
 }
 
-/// Returns the path of `bugs/` beside the description of `system`, or `None` if that description is missing.
+/// Returns the path of `bugs/` beside the description of `system`, or `None` if that description is
+/// missing.
 fn directory_of(system: &str) -> Option<PathBuf> {
     let name = super::split_version(system).map_or(system, |(name, _)| name);
     if name == NO_SYSTEM {
@@ -120,8 +135,11 @@ fn directory_of(system: &str) -> Option<PathBuf> {
 }
 
 fn on_disk(system: &str) -> Result<Vec<Bug>, ConfigError> {
-    let Some(directory) = directory_of(system).filter(|it| it.exists()) else { return Ok(Vec::new()) };
-    let unreadable = |path: &Path, source| ConfigError::Unreadable { path: path.to_owned(), source };
+    let Some(directory) = directory_of(system).filter(|it| it.exists()) else {
+        return Ok(Vec::new());
+    };
+    let unreadable =
+        |path: &Path, source| ConfigError::Unreadable { path: path.to_owned(), source };
     let mut bugs = Vec::new();
     for entry in fs::read_dir(&directory).map_err(|source| unreadable(&directory, source))? {
         let path = entry.map_err(|source| unreadable(&directory, source))?.path();

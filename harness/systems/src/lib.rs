@@ -1,4 +1,5 @@
-//! The files of the built-in systems, and the known [`bugs`] of any system. Reports need these, also where no system can run.
+//! The files of the built-in systems, and the known [`bugs`] of any system. Reports need these,
+//! also where no system can run.
 
 pub mod bugs;
 
@@ -17,7 +18,8 @@ pub fn names() -> Vec<&'static str> {
     let directories = DIRECTORIES
         .dirs()
         .filter(|directory| directory.get_file(directory.path().join(DESCRIPTION)).is_some());
-    let mut names: Vec<&str> = directories.filter_map(|directory| directory.path().to_str()).collect();
+    let mut names: Vec<&str> =
+        directories.filter_map(|directory| directory.path().to_str()).collect();
     names.sort_unstable();
     names
 }

@@ -1,9 +1,10 @@
 //! [`Disks`]: fault-injecting disks that can lose power, fill up, fail and corrupt data.
 //!
-//! Each disk is a process ([`labrys_nemesis::run_disk`]) that mounts a file system over a subdirectory of its node's directory. The
-//! disk's contents are stored in that same subdirectory, underneath the mount, so they survive when the disk is stopped or killed. An
-//! ext4 disk is the exception: its contents are in an image file (`disk.json.ext4`), and are copied to the subdirectory only when the
-//! disk is stopped, not when it is killed.
+//! Each disk is a process ([`labrys_nemesis::run_disk`]) that mounts a file system over a
+//! subdirectory of its node's directory. The disk's contents are stored in that same subdirectory,
+//! underneath the mount, so they survive when the disk is stopped or killed. An ext4 disk is the
+//! exception: its contents are in an image file (`disk.json.ext4`), and are copied to the
+//! subdirectory only when the disk is stopped, not when it is killed.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -14,8 +15,8 @@ use labrys_nemesis::{DiskKind, Timeouts, start_disk, stop_disk};
 /// The `labrys` subcommand that runs a disk.
 pub const DISK_PROCESS: &str = "disk-process";
 
-/// Returns the command that starts a disk process. The `/proc` path stays valid even if the executable is replaced or
-/// deleted.
+/// Returns the command that starts a disk process. The `/proc` path stays valid even if the
+/// executable is replaced or deleted.
 pub fn disk_program() -> Vec<String> {
     vec![format!("/proc/{}/exe", std::process::id()), DISK_PROCESS.to_owned()]
 }
@@ -23,7 +24,8 @@ pub fn disk_program() -> Vec<String> {
 /// The name of the mount point in a node's directory.
 pub const DISK_DIRECTORY: &str = "disk";
 
-/// The directories of a node that can hold its data: the ordinary data directory, and the mount point of the fault-injecting disk.
+/// The directories of a node that can hold its data: the ordinary data directory, and the mount
+/// point of the fault-injecting disk.
 pub(crate) const DATA_DIRECTORIES: [&str; 2] = ["data", DISK_DIRECTORY];
 
 /// Returns the disk's mount point for a node's `directory`.
@@ -42,8 +44,8 @@ pub struct Disks {
 }
 
 impl Disks {
-    /// Mounts a disk for each node, given as host and directory. `program` starts a disk process. If any mount fails,
-    /// the earlier ones are unmounted.
+    /// Mounts a disk for each node, given as host and directory. `program` starts a disk process.
+    /// If any mount fails, the earlier ones are unmounted.
     pub fn start(
         nodes: Vec<(Arc<dyn Host>, PathBuf)>,
         program: &[String],
@@ -53,7 +55,9 @@ impl Disks {
         for (host, directory) in nodes {
             let command = command_file(&directory);
             let mount = mount_point(&directory);
-            if let Err(error) = start_disk(&*host, program, &command, (&mount, kind), Timeouts::default()) {
+            if let Err(error) =
+                start_disk(&*host, program, &command, (&mount, kind), Timeouts::default())
+            {
                 disks.stop();
                 return Err(error);
             }
@@ -65,7 +69,13 @@ impl Disks {
     /// Unmounts all disks, and returns the errors.
     pub fn stop(&mut self) -> Vec<HostError> {
         let stop = |(host, directory): (Arc<dyn Host>, PathBuf)| {
-            stop_disk(&*host, &command_file(&directory), &mount_point(&directory), Timeouts::default()).err()
+            stop_disk(
+                &*host,
+                &command_file(&directory),
+                &mount_point(&directory),
+                Timeouts::default(),
+            )
+            .err()
         };
         self.nodes.drain(..).filter_map(stop).collect()
     }

@@ -1,8 +1,9 @@
 //! Lets `labrys heal` find out, later and from outside, whether a testbed still exists.
 //!
-//! A testbed lives exactly as long as PID 1 of its PID namespace: when that exits, the kernel kills all other processes and removes the
-//! networks. The boot ID, the PID namespace's inode and the start time of that process together identify it. The inode alone is not
-//! enough, because the kernel reuses inode numbers.
+//! A testbed lives exactly as long as PID 1 of its PID namespace: when that exits, the kernel kills
+//! all other processes and removes the networks. The boot ID, the PID namespace's inode and the
+//! start time of that process together identify it. The inode alone is not enough, because the
+//! kernel reuses inode numbers.
 
 use std::path::Path;
 
@@ -42,13 +43,14 @@ pub struct Holder {
 pub enum Liveness {
     // The kernel has removed everything.
     Gone,
-    // Killing `init` removes everything. `others` lists only the processes that this user may inspect.
+    // Killing `init` removes everything. `others` lists only the processes that this user may
+    // inspect.
     Alive { init: Holder, others: Vec<Holder> },
 }
 
 impl TestbedIdentity {
-    /// Returns the identity of the testbed that this process runs in, given the inodes of the nodes' network
-    /// namespaces.
+    /// Returns the identity of the testbed that this process runs in, given the inodes of the
+    /// nodes' network namespaces.
     pub fn of_this_testbed(node_namespaces: &[u64]) -> std::io::Result<TestbedIdentity> {
         let no_init = || std::io::Error::other("/proc/1/stat cannot be read");
         let mut network_namespaces = vec![namespace_inode(Path::new("/proc/self/ns/net"))?];
@@ -63,8 +65,9 @@ impl TestbedIdentity {
 
     /// Returns whether the testbed exists, seen from any ancestor PID namespace. O(processes).
     ///
-    /// Processes that this user may not inspect cannot belong to this user's testbed, and are skipped. Fails if `/proc`
-    /// cannot be listed, so that a live testbed is never reported as gone.
+    /// Processes that this user may not inspect cannot belong to this user's testbed, and are
+    /// skipped. Fails if `/proc` cannot be listed, so that a live testbed is never reported as
+    /// gone.
     pub fn liveness(&self) -> std::io::Result<Liveness> {
         if boot_id()? != self.boot_id {
             return Ok(Liveness::Gone);
@@ -85,8 +88,8 @@ impl TestbedIdentity {
                 others.push(holder);
             }
         }
-        // If the recorded init process is gone, so is the testbed. Any processes found belong to another namespace that has reused the
-        // inode.
+        // If the recorded init process is gone, so is the testbed. Any processes found belong to
+        // another namespace that has reused the inode.
         Ok(init.map_or(Liveness::Gone, |init| Liveness::Alive { init, others }))
     }
 
@@ -95,7 +98,8 @@ impl TestbedIdentity {
         boot_id().is_ok_and(|id| id == self.boot_id)
     }
 
-    /// Destroys the testbed by killing its init process. Idempotent. Returns whether the testbed existed.
+    /// Destroys the testbed by killing its init process. Idempotent. Returns whether the testbed
+    /// existed.
     pub fn end(&self) -> std::io::Result<bool> {
         let Liveness::Alive { init, .. } = self.liveness()? else { return Ok(false) };
         let init = ProcessIdentity { pid: init.pid, start_ticks: self.init_start_ticks };
@@ -111,7 +115,9 @@ impl TestbedIdentity {
             let numbers = status.lines().find_map(|line| line.strip_prefix("NSpid:"));
             numbers.and_then(|numbers| numbers.split_ascii_whitespace().last()) == Some("1")
         });
-        is_pid_1 && process::identify_live(pid).is_some_and(|init| init.start_ticks == self.init_start_ticks)
+        is_pid_1
+            && process::identify_live(pid)
+                .is_some_and(|init| init.start_ticks == self.init_start_ticks)
     }
 }
 

@@ -1,7 +1,7 @@
 //! Configures the testbed's network with `ip` (iproute2).
 //!
-//! One `ip -batch -` call creates the bridge and all links. Then one call per node configures its namespace, in
-//! parallel.
+//! One `ip -batch -` call creates the bridge and all links. Then one call per node configures its
+//! namespace, in parallel.
 
 use std::io::{ErrorKind, Write};
 use std::net::{IpAddr, Ipv4Addr};
@@ -20,17 +20,18 @@ const BRIDGE: &str = "labrys";
 /// All addresses of a testbed are in one subnet.
 const PREFIX_LENGTH: u8 = 24;
 
-const CANNOT_RUN: &str = "cannot run `ip` of the package iproute2 (`sudo apt-get install iproute2`)";
+const CANNOT_RUN: &str =
+    "cannot run `ip` of the package iproute2 (`sudo apt-get install iproute2`)";
 
 pub fn set_loopback_up() -> Result<()> {
     finish(start(None, "link set dev lo up\n".to_owned())?)
 }
 
-/// Creates the nodes' namespaces, the bridge, and a veth pair from the bridge to each node. The nodes' ends stay down.
-/// The first of `switch_addresses` is the default source address.
+/// Creates the nodes' namespaces, the bridge, and a veth pair from the bridge to each node. The
+/// nodes' ends stay down. The first of `switch_addresses` is the default source address.
 ///
-/// Works in the current network namespace. The caller must ensure that this is not the machine's own namespace. After an error, the
-/// kernel removes partial state along with the namespaces.
+/// Works in the current network namespace. The caller must ensure that this is not the machine's
+/// own namespace. After an error, the kernel removes partial state along with the namespaces.
 pub fn build_switch(switch_addresses: &[Ipv4Addr], nodes: &[TestbedNode]) -> Result<()> {
     finish(start(None, switch_script(switch_addresses, nodes))?)
 }
@@ -41,12 +42,13 @@ pub fn set_nodes_up(nodes: &[TestbedNode]) -> Result<()> {
     running.collect::<Result<Vec<_>>>()?.into_iter().try_for_each(finish)
 }
 
-/// Returns the commands for the harness's namespace. Each veth pair is created with its far end already in the node's
-/// namespace.
+/// Returns the commands for the harness's namespace. Each veth pair is created with its far end
+/// already in the node's namespace.
 ///
 /// Spanning tree and multicast snooping are off, so the bridge forwards immediately.
 fn switch_script(switch_addresses: &[Ipv4Addr], nodes: &[TestbedNode]) -> String {
-    let mut script = format!("link add {BRIDGE} type bridge stp_state 0 forward_delay 0 mcast_snooping 0\n");
+    let mut script =
+        format!("link add {BRIDGE} type bridge stp_state 0 forward_delay 0 mcast_snooping 0\n");
     for address in switch_addresses {
         script += &format!("address add {address}/{PREFIX_LENGTH} dev {BRIDGE}\n");
     }
@@ -84,10 +86,12 @@ fn start(namespace: Option<&str>, script: String) -> Result<Running> {
     command.env("PATH", crate::process::path_with_system_directories());
     let mut child = command.spawn().context(CANNOT_RUN)?;
     if let Some(mut input) = child.stdin.take() {
-        // The script fits in the pipe's buffer. If `ip` exits without reading it, its own error is more useful than
-        // EPIPE.
+        // The script fits in the pipe's buffer. If `ip` exits without reading it, its own error is
+        // more useful than EPIPE.
         match input.write_all(script.as_bytes()) {
-            Err(error) if error.kind() != ErrorKind::BrokenPipe => return Err(error).context(CANNOT_RUN),
+            Err(error) if error.kind() != ErrorKind::BrokenPipe => {
+                return Err(error).context(CANNOT_RUN);
+            }
             _ => {}
         }
     }
@@ -100,7 +104,10 @@ fn finish(running: Running) -> Result<()> {
     let detail = String::from_utf8_lossy(&output.stderr);
     let detail = detail.trim();
     let status = output.status;
-    ensure!(status.success(), "`ip {arguments}` failed: {detail} ({status}); its commands were:\n{script}");
+    ensure!(
+        status.success(),
+        "`ip {arguments}` failed: {detail} ({status}); its commands were:\n{script}"
+    );
     Ok(())
 }
 
@@ -114,7 +121,8 @@ mod tests {
     #[test]
     fn one_batch_creates_the_bridge_and_all_links() {
         let nodes = nodes_of(&crate::numbered_names(2), Path::new("nodes")).unwrap();
-        let script = switch_script(&[Ipv4Addr::new(10, 0, 0, 254), Ipv4Addr::new(10, 0, 0, 253)], &nodes);
+        let script =
+            switch_script(&[Ipv4Addr::new(10, 0, 0, 254), Ipv4Addr::new(10, 0, 0, 253)], &nodes);
         let lines: Vec<&str> = script.lines().collect();
         assert_eq!(
             lines,

@@ -2,12 +2,14 @@
 //!
 //! A [`Testbed`] provides a [`labrys_host::Host`] for each node. There are three kinds:
 //!
-//! - [`NetnsTestbed`]: one network namespace per node, joined by a bridge. It lives inside the namespaces that [`namespaces::enter`]
-//!   creates, so the kernel removes it however the run ends.
+//! - [`NetnsTestbed`]: one network namespace per node, joined by a bridge. It lives inside the
+//!   namespaces that [`namespaces::enter`] creates, so the kernel removes it however the run ends.
 //! - [`SshTestbed`]: machines reached by ssh, each with an [`agent`].
-//! - [`Testbed::attached`]: a cluster that is already running. [`RunningProcess`] says how to find its processes.
+//! - [`Testbed::attached`]: a cluster that is already running. [`RunningProcess`] says how to find
+//!   its processes.
 //!
-//! [`image`] runs container images on local nodes. [`disks`] mounts fault-injecting disks, [`lifecycle`] records the starts and exits of daemons, and [`TestbedIdentity`] lets a later
+//! [`image`] runs container images on local nodes. [`disks`] mounts fault-injecting disks,
+//! [`lifecycle`] records the starts and exits of daemons, and [`TestbedIdentity`] lets a later
 //! process find out whether a testbed still exists.
 //!
 //! This crate knows nothing about the system under test and does not plan faults.
@@ -41,8 +43,8 @@ pub use local_host::LocalHost;
 pub use netns::{HARNESS_ADDRESS, NetnsTestbed, NetnsTestbedConfig, OBSERVER_ADDRESS, hosts_from};
 pub use node::TestbedNode;
 pub use ssh::{
-    Healing, Inventory, LocalFiles, Login, Machine, Obstacle, RemotePrograms, SYSTEM_DIRECTORY, SshRequest,
-    SshTestbed, SshTestbedConfig, Unavailable, Upload, UploadFile, broken_tunnels, heal_machines,
-    route_through_jump_hosts,
+    Healing, Inventory, LocalFiles, Login, Machine, Obstacle, RemotePrograms, SYSTEM_DIRECTORY,
+    SshRequest, SshTestbed, SshTestbedConfig, Unavailable, Upload, UploadFile, broken_tunnels,
+    heal_machines, route_through_jump_hosts,
 };
 pub use testbed::{Testbed, remove_data};

@@ -1,9 +1,10 @@
-//! Records the starts, signals and exits of a node's daemon, to distinguish a crash from a kill by the
-//! nemesis.
+//! Records the starts, signals and exits of a node's daemon, to distinguish a crash from a kill by
+//! the nemesis.
 //!
-//! `daemon.json` in the node's directory identifies the most recent daemon. `lifecycle.jsonl` gets a line for each start, for each
-//! fatal signal (SIGKILL or SIGTERM) *before* it is sent, and for each exit. The harness and the nemesis both start and signal daemons,
-//! so both append to this file.
+//! `daemon.json` in the node's directory identifies the most recent daemon. `lifecycle.jsonl` gets
+//! a line for each start, for each fatal signal (SIGKILL or SIGTERM) *before* it is sent, and for
+//! each exit. The harness and the nemesis both start and signal daemons, so both append to this
+//! file.
 
 use std::ops::Range;
 use std::path::Path;
@@ -16,8 +17,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::process::system_signal;
 
-/// Where the run's init process logs the exits of orphaned processes. If the nemesis started a daemon and then died, only init
-/// can see that daemon's exit status.
+/// Where the run's init process logs the exits of orphaned processes. If the nemesis started a
+/// daemon and then died, only init can see that daemon's exit status.
 pub const ORPHANS_FILE: &str = "/run/labrys-orphans.jsonl";
 
 /// One line of `lifecycle.jsonl`.
@@ -57,21 +58,24 @@ pub struct DaemonExit {
     pub exit_code: Option<i32>,
     /// The signal that killed it.
     pub killed_by: Option<i32>,
-    /// Whether it was sent a fatal signal through the [`Host`], and then died of that signal, exited with 0, or exited with an unknown
-    /// status. A panic during shutdown therefore counts as unexpected.
+    /// Whether it was sent a fatal signal through the [`Host`], and then died of that signal,
+    /// exited with 0, or exited with an unknown status. A panic during shutdown therefore counts as
+    /// unexpected.
     pub expected: bool,
     /// Whether it was sent SIGTERM, regardless of how it exited.
     pub got_sigterm: bool,
     /// When the exit was observed, in milliseconds since the Unix epoch.
     pub unix_ms: u64,
-    /// The bytes of the node's log that were written between this process's start and the next one's.
+    /// The bytes of the node's log that were written between this process's start and the next
+    /// one's.
     pub log_range: Range<u64>,
 }
 
 impl DaemonExit {
     /// Returns the part of the node's `log` that this process wrote.
     pub fn own_part<'a>(&self, log: &'a [u8]) -> &'a [u8] {
-        let clamp = |offset: u64| usize::try_from(offset).map_or(log.len(), |offset| offset.min(log.len()));
+        let clamp =
+            |offset: u64| usize::try_from(offset).map_or(log.len(), |offset| offset.min(log.len()));
         log.get(clamp(self.log_range.start)..clamp(self.log_range.end)).unwrap_or_default()
     }
 
@@ -90,7 +94,8 @@ pub(crate) const DAEMON: &str = labrys_host::DAEMON_FILE;
 /// The log of a node's daemon starts, signals and exits, in its directory.
 pub const LIFECYCLE: &str = "lifecycle.jsonl";
 
-/// Returns the exits of all of a host's daemons in the order in which they were observed. Exits that only init observed come last.
+/// Returns the exits of all of a host's daemons in the order in which they were observed. Exits
+/// that only init observed come last.
 pub fn exits(host: &dyn Host, directory: &Path) -> Result<Vec<DaemonExit>, HostError> {
     let events = lines_of::<LifecycleEvent>(host, &directory.join(LIFECYCLE))?;
     let orphans = if host.is_supervised() {
@@ -101,12 +106,13 @@ pub fn exits(host: &dyn Host, directory: &Path) -> Result<Vec<DaemonExit>, HostE
     Ok(exits_in(&events, &orphans))
 }
 
-/// Returns the exit of the daemon that `start` records, if it has ended. In a simulated run, the simulator
-/// reaps orphans in place of init.
+/// Returns the exit of the daemon that `start` records, if it has ended. In a simulated run, the
+/// simulator reaps orphans in place of init.
 fn exit_seen_by_supervisor(start: &LifecycleEvent) -> Option<LifecycleEvent> {
     let LifecycleEvent::Start { process, .. } = *start else { return None };
     let code = i32::try_from(request(&Request::ExitOf(process.pid)).ok()?).ok()?;
-    let (exit_code, killed_by) = if code > 128 { (None, Some(code - 128)) } else { (Some(code), None) };
+    let (exit_code, killed_by) =
+        if code > 128 { (None, Some(code - 128)) } else { (Some(code), None) };
     Some(LifecycleEvent::Exit { process, exit_code, killed_by, unix_ms: unix_ms() })
 }
 
@@ -116,7 +122,8 @@ fn exits_in(events: &[LifecycleEvent], orphans: &[LifecycleEvent]) -> Vec<Daemon
             LifecycleEvent::Start { process, log_bytes, .. } => Some((*process, *log_bytes)),
             _ => None,
         });
-        let mut offsets = starts.skip_while(|(process, _)| *process != target).map(|(_, offset)| offset);
+        let mut offsets =
+            starts.skip_while(|(process, _)| *process != target).map(|(_, offset)| offset);
         Some(offsets.next()?..offsets.next().unwrap_or(u64::MAX))
     };
     let signals_to = |target: ProcessIdentity| {
@@ -127,7 +134,9 @@ fn exits_in(events: &[LifecycleEvent], orphans: &[LifecycleEvent]) -> Vec<Daemon
     };
     let mut exits: Vec<DaemonExit> = Vec::new();
     for event in events.iter().chain(orphans) {
-        let LifecycleEvent::Exit { process, exit_code, killed_by, unix_ms } = *event else { continue };
+        let LifecycleEvent::Exit { process, exit_code, killed_by, unix_ms } = *event else {
+            continue;
+        };
         let Some(log_range) = log_range_of(process) else { continue };
         if exits.iter().any(|known| known.process == process) {
             continue;
@@ -173,7 +182,10 @@ pub fn lines_of<T: DeserializeOwned>(host: &dyn Host, path: &Path) -> Result<Vec
 
 /// Skips lines that do not parse: the last one may still be being written.
 fn lines<T: DeserializeOwned>(content: &[u8]) -> Vec<T> {
-    content.split(|byte| *byte == b'\n').filter_map(|line| serde_json::from_slice(line).ok()).collect()
+    content
+        .split(|byte| *byte == b'\n')
+        .filter_map(|line| serde_json::from_slice(line).ok())
+        .collect()
 }
 
 #[cfg(test)]
@@ -187,15 +199,24 @@ mod tests {
         LifecycleEvent::Start { process, unix_ms: 0, log_bytes: 0 }
     }
 
-    fn exit(process: ProcessIdentity, exit_code: Option<i32>, killed_by: Option<i32>) -> LifecycleEvent {
+    fn exit(
+        process: ProcessIdentity,
+        exit_code: Option<i32>,
+        killed_by: Option<i32>,
+    ) -> LifecycleEvent {
         LifecycleEvent::Exit { process, exit_code, killed_by, unix_ms: 0 }
     }
 
     #[test]
     fn an_exit_is_expected_only_if_that_process_was_signalled() {
         let killed = LifecycleEvent::Signal { process: FIRST, signal: Signal::Kill, unix_ms: 0 };
-        let events =
-            [start(FIRST), killed, exit(FIRST, None, Some(9)), start(SECOND), exit(SECOND, Some(101), None)];
+        let events = [
+            start(FIRST),
+            killed,
+            exit(FIRST, None, Some(9)),
+            start(SECOND),
+            exit(SECOND, Some(101), None),
+        ];
         let exits = exits_in(&events, &[]);
         assert_eq!(exits.iter().map(|exit| exit.expected).collect::<Vec<_>>(), [true, false]);
         assert_eq!(exits[1].status(), "exit code 101");
@@ -203,9 +224,11 @@ mod tests {
 
     #[test]
     fn a_panic_during_shutdown_is_unexpected() {
-        let signalled = || LifecycleEvent::Signal { process: FIRST, signal: Signal::Terminate, unix_ms: 0 };
+        let signalled =
+            || LifecycleEvent::Signal { process: FIRST, signal: Signal::Terminate, unix_ms: 0 };
         let expected = |exit_code, killed_by| {
-            exits_in(&[start(FIRST), signalled(), exit(FIRST, exit_code, killed_by)], &[])[0].expected
+            exits_in(&[start(FIRST), signalled(), exit(FIRST, exit_code, killed_by)], &[])[0]
+                .expected
         };
         assert!(expected(Some(0), None) && expected(None, Some(15)));
         assert!(!expected(Some(101), None) && !expected(None, Some(6)));

@@ -1,12 +1,15 @@
-//! [`LocalHost`]: a node in a network namespace on this machine or, for an agent, the machine itself.
+//! [`LocalHost`]: a node in a network namespace on this machine or, for an agent, the machine
+//! itself.
 //!
-//! Commands and daemons enter the namespace with `setns` between fork and exec. That is one system call, whereas `ip netns exec` needs
-//! another program and a mount namespace. The daemon's state is kept in files, because the harness and the nemesis are separate
-//! processes that both operate on the same node.
+//! Commands and daemons enter the namespace with `setns` between fork and exec. That is one system
+//! call, whereas `ip netns exec` needs another program and a mount namespace. The daemon's state is
+//! kept in files, because the harness and the nemesis are separate processes that both operate on
+//! the same node.
 //!
-//! The processes of a node are its daemon, the daemon's descendants, and whatever else runs in the node's network namespace, apart from
-//! Labrys's own commands and helpers. The daemon is a child subreaper (prctl(2)), so a server that detaches by `setsid` or a double fork
-//! remains its descendant. Finding these processes needs no privileges.
+//! The processes of a node are its daemon, the daemon's descendants, and whatever else runs in the
+//! node's network namespace, apart from Labrys's own commands and helpers. The daemon is a child
+//! subreaper (prctl(2)), so a server that detaches by `setsid` or a double fork remains its
+//! descendant. Finding these processes needs no privileges.
 
 use std::fs::{File, OpenOptions, TryLockError};
 use std::io::{ErrorKind, Write as _};
@@ -19,7 +22,8 @@ use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
 use labrys_host::{
-    ClockMechanism, DaemonSpec, Host, HostError, NETWORK_FILES, ProcessIdentity, ProcessState, Signal,
+    ClockMechanism, DaemonSpec, Host, HostError, NETWORK_FILES, ProcessIdentity, ProcessState,
+    Signal,
 };
 use labrys_nemesis::start_high_priority_session;
 use labrys_simulator::control::{Request, request};
@@ -37,7 +41,8 @@ use crate::sockets::{self, Socket};
 /// The directory that has a file for each fault that [holds the node down](Host::hold_down).
 const HOLDS: &str = "holds";
 
-/// Default command timeout. `iptables-restore` may wait 5 s for its lock; everything else takes under a second.
+/// Default command timeout. `iptables-restore` may wait 5 s for its lock; everything else takes
+/// under a second.
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Time for a killed process to exit.
@@ -49,7 +54,8 @@ const LOCK_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout of a connection from the node to its own port.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(200);
 
-/// How often to check whether an orphaned daemon has exited. It is not our child, so we cannot wait for it.
+/// How often to check whether an orphaned daemon has exited. It is not our child, so we cannot wait
+/// for it.
 const ORPHAN_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// A node in a network namespace on this machine, or the machine itself.
@@ -71,8 +77,8 @@ pub struct LocalHost {
 }
 
 impl LocalHost {
-    /// Creates a host in the network namespace at `namespace`, such as `/run/netns/n1`. It keeps its state in
-    /// `directory`.
+    /// Creates a host in the network namespace at `namespace`, such as `/run/netns/n1`. It keeps
+    /// its state in `directory`.
     pub fn new(
         name: &str,
         address: IpAddr,
@@ -84,8 +90,13 @@ impl LocalHost {
         Ok(LocalHost { namespace: Some(Arc::new(opened)), ..host })
     }
 
-    /// Creates a host for this machine, which peers reach at `address`. It keeps its state in `directory`.
-    pub fn of_this_machine(name: &str, address: IpAddr, directory: &Path) -> Result<LocalHost, HostError> {
+    /// Creates a host for this machine, which peers reach at `address`. It keeps its state in
+    /// `directory`.
+    pub fn of_this_machine(
+        name: &str,
+        address: IpAddr,
+        directory: &Path,
+    ) -> Result<LocalHost, HostError> {
         let host = LocalHost {
             name: name.to_owned(),
             address,
@@ -100,9 +111,17 @@ impl LocalHost {
         Ok(host)
     }
 
-    /// Creates a host for the simulator's machine at `address`. This process must run in the simulator.
-    pub fn supervised(name: &str, address: IpAddr, directory: &Path) -> Result<LocalHost, HostError> {
-        Ok(LocalHost { is_supervised: true, ..LocalHost::of_this_machine(name, address, directory)? })
+    /// Creates a host for the simulator's machine at `address`. This process must run in the
+    /// simulator.
+    pub fn supervised(
+        name: &str,
+        address: IpAddr,
+        directory: &Path,
+    ) -> Result<LocalHost, HostError> {
+        Ok(LocalHost {
+            is_supervised: true,
+            ..LocalHost::of_this_machine(name, address, directory)?
+        })
     }
 
     /// Sets an environment variable for everything that the host starts.
@@ -142,14 +161,15 @@ impl LocalHost {
         }
     }
 
-    /// Makes `command` start in the node's network namespace and in a new session. Its whole process group can then be
-    /// killed, and it gets its own CPU share, as each node does (sched(7), "The autogroup feature").
+    /// Makes `command` start in the node's network namespace and in a new session. Its whole
+    /// process group can then be killed, and it gets its own CPU share, as each node does
+    /// (sched(7), "The autogroup feature").
     #[allow(unsafe_code, reason = "pre_exec has no safe form")]
     fn enter_before_exec(&self, command: &mut Command, has_cpu_priority: bool) {
         let namespace = self.namespace.clone();
         command.envs(self.environment.iter().cloned());
-        // SAFETY: the closure makes only async-signal-safe system calls and does not allocate, even when it converts an
-        // errno to an `io::Error`.
+        // SAFETY: the closure makes only async-signal-safe system calls and does not allocate, even
+        // when it converts an errno to an `io::Error`.
         unsafe {
             command.pre_exec(move || {
                 enter_network(namespace.as_deref())?;
@@ -164,15 +184,19 @@ impl LocalHost {
         }
     }
 
-    /// Starts a program. If the node has a fault-injecting disk, the disk sees the program's calls of `sync`.
+    /// Starts a program. If the node has a fault-injecting disk, the disk sees the program's calls
+    /// of `sync`.
     fn start(&self, command: &mut Command) -> std::io::Result<Child> {
         if let (IpAddr::V4(address), true) = (self.address, self.is_supervised) {
             // A process starts on the machine of the thread that spawns it.
-            let former = request(&Request::Join(address))?.try_into().map_err(std::io::Error::other)?;
+            let former =
+                request(&Request::Join(address))?.try_into().map_err(std::io::Error::other)?;
             let child = command.spawn();
             return request(&Request::Join(Ipv4Addr::from_bits(former))).and(child);
         }
-        labrys_nemesis::with_syncs_reported(&crate::disks::command_file(&self.directory), || command.spawn())?
+        labrys_nemesis::with_syncs_reported(&crate::disks::command_file(&self.directory), || {
+            command.spawn()
+        })?
     }
 
     pub(crate) fn command_error(&self, command: String, detail: String) -> HostError {
@@ -210,8 +234,9 @@ impl LocalHost {
     }
 
     fn spawn(&self, spec: &DaemonSpec) -> Result<Child, HostError> {
-        let create =
-            |path: &Path| std::fs::create_dir_all(path).map_err(|source| self.file_error(path, source));
+        let create = |path: &Path| {
+            std::fs::create_dir_all(path).map_err(|source| self.file_error(path, source))
+        };
         create(&spec.directory)?;
         spec.log_file.parent().map_or(Ok(()), create)?;
         let opened = OpenOptions::new().create(true).append(true).open(&spec.log_file);
@@ -231,12 +256,13 @@ impl LocalHost {
         self.start(&mut command).map_err(|error| failed(error.to_string()))
     }
 
-    /// Records the new daemon's identity. This must happen before the daemon is reaped, because its PID could be reused afterwards.
+    /// Records the new daemon's identity. This must happen before the daemon is reaped, because its
+    /// PID could be reused afterwards.
     fn register(&self, child: &Child, log_bytes: u64) -> Result<ProcessIdentity, HostError> {
         let pid = child.id().cast_signed();
         let unread = ProcessIdentity { pid, start_ticks: 0 };
-        let start_ticks =
-            process::start_ticks(pid).ok_or_else(|| self.process_error(unread, "has no /proc entry"))?;
+        let start_ticks = process::start_ticks(pid)
+            .ok_or_else(|| self.process_error(unread, "has no /proc entry"))?;
         let identity = ProcessIdentity { pid, start_ticks };
         self.record(&LifecycleEvent::Start { process: identity, unix_ms: unix_ms(), log_bytes })?;
         self.record_daemon(identity)?;
@@ -245,7 +271,8 @@ impl LocalHost {
 
     fn record_daemon(&self, daemon: ProcessIdentity) -> Result<(), HostError> {
         let path = self.directory.join(DAEMON);
-        let content = serde_json::to_vec(&daemon).map_err(|error| self.file_error(&path, error.into()))?;
+        let content =
+            serde_json::to_vec(&daemon).map_err(|error| self.file_error(&path, error.into()))?;
         process::write_atomically(&path, &content).map_err(|source| self.file_error(&path, source))
     }
 
@@ -256,12 +283,16 @@ impl LocalHost {
         recorded.map_err(|error| self.file_error(&path, error.into()))
     }
 
-    /// Returns the PIDs of the daemon and of the node's other processes; none if the daemon is not alive or not known.
+    /// Returns the PIDs of the daemon and of the node's other processes; none if the daemon is not
+    /// alive or not known.
     pub(crate) fn daemon_processes(&self) -> Vec<i32> {
         match self.daemon() {
-            Ok(Some(daemon)) if process::identify_live(daemon.pid) == Some(daemon) => {
-                self.other_processes(daemon).iter().chain([&daemon]).map(|process| process.pid).collect()
-            }
+            Ok(Some(daemon)) if process::identify_live(daemon.pid) == Some(daemon) => self
+                .other_processes(daemon)
+                .iter()
+                .chain([&daemon])
+                .map(|process| process.pid)
+                .collect(),
             Ok(_) | Err(_) => Vec::new(),
         }
     }
@@ -269,12 +300,13 @@ impl LocalHost {
     /// Stops a daemon if some fault [holds the node down](Host::hold_down).
     pub(crate) fn stop_if_held_down(&self, daemon: ProcessIdentity) -> Result<(), HostError> {
         let _lock = self.lock()?;
-        let is_held =
-            std::fs::read_dir(self.directory.join(HOLDS)).is_ok_and(|mut holds| holds.next().is_some());
+        let is_held = std::fs::read_dir(self.directory.join(HOLDS))
+            .is_ok_and(|mut holds| holds.next().is_some());
         if is_held { self.signal(daemon, Signal::Stop) } else { Ok(()) }
     }
 
-    /// Watches a daemon whose parent has died, and records its exit. The exit status is unavailable.
+    /// Watches a daemon whose parent has died, and records its exit. The exit status is
+    /// unavailable.
     pub(crate) fn adopt(&self, process: ProcessIdentity) {
         self.record_exit(process, move |host| {
             while host.process_state(process).is_ok_and(|state| state != ProcessState::Gone) {
@@ -286,8 +318,9 @@ impl LocalHost {
 
     fn reap_in_background(&self, mut child: Child, process: ProcessIdentity) {
         self.record_exit(process, move |host| {
-            // Kill the daemon's remaining processes, which may hold ports that its successor needs. Do so before reaping the daemon:
-            // until then, its PID, which is also the ID of its process group, cannot be reused.
+            // Kill the daemon's remaining processes, which may hold ports that its successor needs.
+            // Do so before reaping the daemon: until then, its PID, which is also the ID of its
+            // process group, cannot be reused.
             let pid = Pid::from_child(&child);
             let exited = waitid(WaitId::Pid(pid), WaitIdOptions::EXITED | WaitIdOptions::NOWAIT);
             if exited.is_ok() {
@@ -299,8 +332,8 @@ impl LocalHost {
         });
     }
 
-    /// Returns the processes that an exited daemon left behind. Excludes the next daemon, which may already
-    /// be running, and also looks detached if its parent has exited.
+    /// Returns the processes that an exited daemon left behind. Excludes the next daemon, which may
+    /// already be running, and also looks detached if its parent has exited.
     fn left_behind_by(&self, exited: ProcessIdentity) -> Vec<ProcessIdentity> {
         let mut detached = self.detached_processes();
         if !detached.is_empty()
@@ -323,7 +356,8 @@ impl LocalHost {
             return;
         }
         if matches!(signal, Signal::Stop | Signal::Kill) {
-            // Send SIGSTOP and list the processes again, until no new one appears. A stopped process cannot fork, so none escapes.
+            // Send SIGSTOP and list the processes again, until no new one appears. A stopped
+            // process cannot fork, so none escapes.
             send_to_all(&[daemon], Signal::Stop);
             loop {
                 send_to_all(&others, Signal::Stop);
@@ -341,13 +375,15 @@ impl LocalHost {
         }
     }
 
-    /// Returns whether a process of the node listens on `port`. Also returns `true` if that cannot be determined, which happens when a
-    /// process belongs to another user and its sockets cannot be listed.
+    /// Returns whether a process of the node listens on `port`. Also returns `true` if that cannot
+    /// be determined, which happens when a process belongs to another user and its sockets cannot
+    /// be listed.
     fn may_listen_on(&self, daemon: ProcessIdentity, port: u16) -> bool {
         // `tcp6` is missing without IPv6.
         let read = |name| self.read_file(&Path::new(NETWORK_FILES).join(name)).unwrap_or_default();
         let tables = String::from_utf8_lossy(&["tcp", "tcp6"].map(read).concat()).into_owned();
-        let listeners = tables.lines().filter_map(Socket::parse).filter(|socket| socket.listens_on(port));
+        let listeners =
+            tables.lines().filter_map(Socket::parse).filter(|socket| socket.listens_on(port));
         let listeners: Vec<_> = listeners.map(|socket| socket.inode).collect();
         let mut processes = std::iter::once(daemon).chain(self.other_processes(daemon));
         processes.any(|process| match process::socket_inodes(process.pid) {
@@ -370,15 +406,17 @@ impl LocalHost {
                 tracing::warn!(%error, "cannot record a daemon's exit");
             }
         };
-        if let Err(error) = std::thread::Builder::new().name(format!("wait-{}", self.name)).spawn(waiter) {
+        if let Err(error) =
+            std::thread::Builder::new().name(format!("wait-{}", self.name)).spawn(waiter)
+        {
             // The daemon will remain a zombie, which counts as gone.
             tracing::warn!(%error, "cannot spawn a thread to wait for a daemon");
         }
     }
 }
 
-/// Appends the content of `file`, if it has any, to `archive` as whole lines, and empties `file`. Renaming would not do, because `file` may
-/// be mounted in a container.
+/// Appends the content of `file`, if it has any, to `archive` as whole lines, and empties `file`.
+/// Renaming would not do, because `file` may be mounted in a container.
 fn move_content(file: &Path, archive: &Path) -> std::io::Result<()> {
     let mut content = std::fs::read(file).unwrap_or_default();
     if content.is_empty() {
@@ -410,7 +448,12 @@ impl Host for LocalHost {
         self.run_within(COMMAND_TIMEOUT, program, args)
     }
 
-    fn run_within(&self, within: Duration, program: &str, args: &[&str]) -> Result<String, HostError> {
+    fn run_within(
+        &self,
+        within: Duration,
+        program: &str,
+        args: &[&str],
+    ) -> Result<String, HostError> {
         let line = || [&[program][..], args].concat().join(" ");
         let failed = |detail| self.command_error(line(), detail);
         let mut command = Command::new(program);
@@ -471,7 +514,8 @@ impl Host for LocalHost {
         let recorded = self.recorded_daemon()?;
         let Some(process) = &self.process else { return Ok(recorded) };
         match recorded {
-            // Prefer the recorded daemon: it may still be paused, and a command that queries it for its PID would then hang.
+            // Prefer the recorded daemon: it may still be paused, and a command that queries it for
+            // its PID would then hang.
             Some(daemon) if self.process_state(daemon)? != ProcessState::Gone => Ok(Some(daemon)),
             _ => crate::running_process::find(process, self),
         }
@@ -490,7 +534,8 @@ impl Host for LocalHost {
 
     fn other_processes(&self, daemon: ProcessIdentity) -> Vec<ProcessIdentity> {
         let is_same = process::start_ticks(daemon.pid) == Some(daemon.start_ticks);
-        let mut others = if is_same { process::descendants(daemon.pid) } else { return Vec::new() };
+        let mut others =
+            if is_same { process::descendants(daemon.pid) } else { return Vec::new() };
         let mut detached = self.detached_processes();
         detached.retain(|process| *process != daemon && !others.contains(process));
         others.append(&mut detached);
@@ -504,7 +549,8 @@ impl Host for LocalHost {
         }
         if let Some(daemon) = self.daemon()?
             && self.process_state(daemon)? != ProcessState::Gone
-            // In an attached cluster, trust that the listener is the node's: that was checked before the first fault, and the
+            // In an attached cluster, trust that the listener is the node's: that was checked
+            // before the first fault, and the
 // port may belong to a proxy in front of it.
             && (self.process.is_some() || self.may_listen_on(daemon, port))
         {
@@ -595,8 +641,8 @@ impl Host for LocalHost {
     }
 }
 
-/// Makes the command's process a subreaper: its orphaned descendants become its own children instead of init's. The attribute survives
-/// exec.
+/// Makes the command's process a subreaper: its orphaned descendants become its own children
+/// instead of init's. The attribute survives exec.
 #[allow(unsafe_code, reason = "pre_exec has no safe form")]
 fn make_subreaper(command: &mut Command) {
     // SAFETY: the closure makes one async-signal-safe system call and does not allocate.

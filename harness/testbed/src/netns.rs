@@ -1,4 +1,5 @@
-//! [`NetnsTestbed`]: nodes `n1` … `nN`, each a network namespace, joined by a bridge in the harness's network namespace.
+//! [`NetnsTestbed`]: nodes `n1` … `nN`, each a network namespace, joined by a bridge in the
+//! harness's network namespace.
 //!
 //! ```text
 //!   harness 10.0.0.254 (clients) and 10.0.0.253 (observer) on the bridge `labrys` (the switch's namespace)
@@ -8,8 +9,8 @@
 //! ```
 //!
 //! The testbed can only be built inside the run's namespaces: [`NetnsTestbed::build`] requires
-//! [`TestNamespaces`], and also checks that the network namespace is not the host's. There is no teardown: the kernel
-//! removes everything with the namespaces.
+//! [`TestNamespaces`], and also checks that the network namespace is not the host's. There is no
+//! teardown: the kernel removes everything with the namespaces.
 
 use std::io::ErrorKind;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpStream};
@@ -49,14 +50,16 @@ impl TestbedNode {
     }
 }
 
-/// The serializable description of a testbed, from which another process in the same namespaces can recreate its hosts.
+/// The serializable description of a testbed, from which another process in the same namespaces can
+/// recreate its hosts.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NetnsTestbedConfig {
     /// The testbed's identity.
     pub identity: TestbedIdentity,
     /// The nodes, `n1` first.
     pub nodes: Vec<TestbedNode>,
-    /// Whether the nodes are machines of the simulator. They then have the same addresses, but no namespaces.
+    /// Whether the nodes are machines of the simulator. They then have the same addresses, but no
+    /// namespaces.
     #[serde(default)]
     pub is_supervised: bool,
 }
@@ -69,17 +72,22 @@ pub struct NetnsTestbed {
 }
 
 impl NetnsTestbed {
-    /// Builds nodes with these names, each with a directory in `nodes_directory`, and waits until the network is fully
-    /// connected. After an error, the kernel removes partial state along with the namespaces.
+    /// Builds nodes with these names, each with a directory in `nodes_directory`, and waits until
+    /// the network is fully connected. After an error, the kernel removes partial state along with
+    /// the namespaces.
     pub fn build(
         namespaces: &TestNamespaces,
         names: &[String],
         nodes_directory: &Path,
     ) -> Result<NetnsTestbed> {
         let here = inode(Path::new("/proc/self/ns/net"))?;
-        ensure!(here != namespaces.outside().network && here == namespaces.inside().network, NOT_INSIDE);
+        ensure!(
+            here != namespaces.outside().network && here == namespaces.inside().network,
+            NOT_INSIDE
+        );
         // The path must be absolute, because daemons have their own working directories.
-        let nodes_directory = std::path::absolute(nodes_directory).context("the directory of the nodes")?;
+        let nodes_directory =
+            std::path::absolute(nodes_directory).context("the directory of the nodes")?;
         let nodes = nodes_of(names, &nodes_directory)?;
         disable_ipv6();
         ip::build_switch(&[HARNESS_ADDRESS, OBSERVER_ADDRESS], &nodes)?;
@@ -94,10 +102,11 @@ impl NetnsTestbed {
         Ok(testbed)
     }
 
-    /// Like [`NetnsTestbed::build`], with the simulator's machines in place of namespaces. Fails outside the
-    /// simulator.
+    /// Like [`NetnsTestbed::build`], with the simulator's machines in place of namespaces. Fails
+    /// outside the simulator.
     pub fn supervised(names: &[String], nodes_directory: &Path) -> Result<NetnsTestbed> {
-        request(&Request::Join(HARNESS_ADDRESS)).context("this process does not run under the supervisor")?;
+        request(&Request::Join(HARNESS_ADDRESS))
+            .context("this process does not run under the supervisor")?;
         let nodes = nodes_of(names, nodes_directory)?;
         let config = NetnsTestbedConfig { identity: identity_of(&[])?, nodes, is_supervised: true };
         Ok(NetnsTestbed { hosts: local_hosts(&config)?, config })
@@ -113,11 +122,15 @@ impl NetnsTestbed {
         self.hosts.iter().map(|host| Arc::new(host.clone()) as Arc<dyn Host>).collect()
     }
 
-    /// Waits until the harness and every node can reach every other node. Otherwise packets lost during startup would count as an
-    /// effect of the first fault.
+    /// Waits until the harness and every node can reach every other node. Otherwise packets lost
+    /// during startup would count as an effect of the first fault.
     fn wait_until_reachable(&self) -> Result<()> {
         let reach_all = |from: &str| -> Result<()> {
-            self.config.nodes.iter().filter(|node| node.name != from).try_for_each(|node| reach(from, node))
+            self.config
+                .nodes
+                .iter()
+                .filter(|node| node.name != from)
+                .try_for_each(|node| reach(from, node))
         };
         reach_all("the harness")?;
         self.hosts.iter().try_for_each(|host| host.in_network(|| reach_all(host.name()))?)
@@ -126,25 +139,32 @@ impl NetnsTestbed {
 
 /// Recreates the hosts of a testbed in another process inside it, such as the nemesis.
 ///
-/// Returns the nodes' hosts, and a host named [`CLIENTS`] for faults on client links. All of them run commands at high
-/// priority.
+/// Returns the nodes' hosts, and a host named [`CLIENTS`] for faults on client links. All of them
+/// run commands at high priority.
 pub fn hosts_from(config: &NetnsTestbedConfig) -> Result<Vec<Arc<dyn Host>>> {
     let mismatch = "this configuration belongs to a different testbed";
-    let is_ours = identity_of(if config.is_supervised { &[] } else { &config.nodes }).context(mismatch)?
+    let is_ours = identity_of(if config.is_supervised { &[] } else { &config.nodes })
+        .context(mismatch)?
         == config.identity;
     ensure!(is_ours, "{mismatch}: the boot ID, PID namespace or network namespaces do not match");
     let mut hosts = local_hosts(config)?;
     // The clients run in the harness's own network.
-    let nodes = config.nodes.first().and_then(|node| node.directory.parent()).unwrap_or(Path::new("."));
+    let nodes =
+        config.nodes.first().and_then(|node| node.directory.parent()).unwrap_or(Path::new("."));
     let directory = nodes.with_file_name(CLIENTS);
-    let clients = TestbedNode { name: CLIENTS.to_owned(), address: HARNESS_ADDRESS.into(), directory };
+    let clients =
+        TestbedNode { name: CLIENTS.to_owned(), address: HARNESS_ADDRESS.into(), directory };
     hosts.push(local_host(config, &clients, Path::new("/proc/self/ns/net"))?);
-    Ok(hosts.into_iter().map(|host| Arc::new(host.with_urgent_commands()) as Arc<dyn Host>).collect())
+    Ok(hosts
+        .into_iter()
+        .map(|host| Arc::new(host.with_urgent_commands()) as Arc<dyn Host>)
+        .collect())
 }
 
 /// Returns the identity of the current testbed.
 fn identity_of(nodes: &[TestbedNode]) -> Result<TestbedIdentity> {
-    let inodes = nodes.iter().map(|node| inode(&node.namespace())).collect::<Result<Vec<u64>, _>>()?;
+    let inodes =
+        nodes.iter().map(|node| inode(&node.namespace())).collect::<Result<Vec<u64>, _>>()?;
     TestbedIdentity::of_this_testbed(&inodes).context("/proc")
 }
 
@@ -152,7 +172,11 @@ fn local_hosts(config: &NetnsTestbedConfig) -> Result<Vec<LocalHost>> {
     config.nodes.iter().map(|node| local_host(config, node, &node.namespace())).collect()
 }
 
-fn local_host(config: &NetnsTestbedConfig, node: &TestbedNode, namespace: &Path) -> Result<LocalHost> {
+fn local_host(
+    config: &NetnsTestbedConfig,
+    node: &TestbedNode,
+    namespace: &Path,
+) -> Result<LocalHost> {
     if config.is_supervised {
         return Ok(LocalHost::supervised(&node.name, node.address, &node.directory)?);
     }
@@ -176,20 +200,21 @@ fn reach(from: &str, node: &TestbedNode) -> Result<()> {
     const ATTEMPT_TIMEOUT: Duration = Duration::from_millis(500);
     let target = SocketAddr::from((node.address, DISCARD_PORT));
     let mut detail = String::new();
-    let reached =
-        eventually(REACHABILITY_TIMEOUT, || match TcpStream::connect_timeout(&target, ATTEMPT_TIMEOUT) {
+    let reached = eventually(REACHABILITY_TIMEOUT, || {
+        match TcpStream::connect_timeout(&target, ATTEMPT_TIMEOUT) {
             Err(error) if error.kind() != ErrorKind::ConnectionRefused => {
                 detail = error.to_string();
                 false
             }
             _ => true,
-        });
+        }
+    });
     ensure!(reached, "{from} cannot reach {} after {REACHABILITY_TIMEOUT:?}: {detail}", node.name);
     Ok(())
 }
 
-/// Disables IPv6 apart from `::1` in the current namespace, because neighbour discovery would distort the packet counts of faults. The
-/// files are absent on a kernel without IPv6.
+/// Disables IPv6 apart from `::1` in the current namespace, because neighbour discovery would
+/// distort the packet counts of faults. The files are absent on a kernel without IPv6.
 fn disable_ipv6() {
     let _ = std::fs::write("/proc/sys/net/ipv6/conf/default/disable_ipv6", "1");
     let _ = std::fs::write("/proc/sys/net/ipv6/conf/all/disable_ipv6", "1");

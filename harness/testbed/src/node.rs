@@ -8,10 +8,12 @@ use serde::{Deserialize, Serialize};
 /// A node of a testbed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TestbedNode {
-    /// The node's name, such as `n1`. In a [`crate::NetnsTestbed`], also the name of its network namespace.
+    /// The node's name, such as `n1`. In a [`crate::NetnsTestbed`], also the name of its network
+    /// namespace.
     pub name: String,
     /// The address at which peers and clients reach it.
     pub address: IpAddr,
-    /// Its directory on its machine, for the host's state and, by convention, the node's data and logs.
+    /// Its directory on its machine, for the host's state and, by convention, the node's data and
+    /// logs.
     pub directory: PathBuf,
 }

@@ -63,7 +63,8 @@ impl Diagnosis {
 
     /// Returns the names of the missing requirements that `labrys test` needs.
     pub fn missing(&self) -> Vec<&str> {
-        let missing = self.probes.iter().filter(|probe| probe.needed && probe.status == ProbeStatus::Missing);
+        let missing =
+            self.probes.iter().filter(|probe| probe.needed && probe.status == ProbeStatus::Missing);
         missing.map(|probe| probe.name.as_str()).collect()
     }
 
@@ -102,7 +103,12 @@ pub fn not_tested(detail: impl Into<String>) -> Problem {
 }
 
 /// Grades an amount: missing if it is below `minimum`, degraded if it is below `recommended`.
-pub fn enough(amount: u64, (minimum, recommended): (u64, u64), detail: String, fix: &str) -> ProbeResult {
+pub fn enough(
+    amount: u64,
+    (minimum, recommended): (u64, u64),
+    detail: String,
+    fix: &str,
+) -> ProbeResult {
     match amount {
         _ if amount >= recommended => Ok(detail),
         _ if amount >= minimum => Err(degraded(detail, fix)),
@@ -114,7 +120,9 @@ pub fn enough(amount: u64, (minimum, recommended): (u64, u64), detail: String, f
 pub fn probe(name: &str, purpose: &str, needed: bool, result: ProbeResult) -> Probe {
     let (status, detail, fix) = match result {
         Ok(detail) => (ProbeStatus::Ok, detail, None),
-        Err(Problem { status, detail, fix }) => (status, detail, Some(fix).filter(|fix| !fix.is_empty())),
+        Err(Problem { status, detail, fix }) => {
+            (status, detail, Some(fix).filter(|fix| !fix.is_empty()))
+        }
     };
     Probe { name: name.to_owned(), purpose: purpose.to_owned(), needed, status, detail, fix }
 }

@@ -54,8 +54,8 @@ pub(crate) fn eventually(within: Duration, mut condition: impl FnMut() -> bool) 
     matches!(wait_for(within, || Ok::<_, ()>(condition().then_some(()))), Ok(Some(())))
 }
 
-/// Returns a process's start time in clock ticks since boot, which together with the PID identifies it. Works for
-/// zombies too. Returns `None` if there is no such process.
+/// Returns a process's start time in clock ticks since boot, which together with the PID identifies
+/// it. Works for zombies too. Returns `None` if there is no such process.
 pub(crate) fn start_ticks(pid: i32) -> Option<u64> {
     state_and_start(pid).map(|(_, start_ticks)| start_ticks)
 }
@@ -66,16 +66,16 @@ pub(crate) fn identify_live(pid: i32) -> Option<ProcessIdentity> {
     (!matches!(state, 'Z' | 'X')).then_some(ProcessIdentity { pid, start_ticks })
 }
 
-/// Returns a process's state letter (`R`, `S`, `T`, `Z`, …) and start time from a single read, or `None` if there is no
-/// such process.
+/// Returns a process's state letter (`R`, `S`, `T`, `Z`, …) and start time from a single read, or
+/// `None` if there is no such process.
 pub(crate) fn state_and_start(pid: i32) -> Option<(char, u64)> {
     let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
     Some((stat_field(&stat, STATE)?.chars().next()?, stat_field(&stat, START_TIME)?.parse().ok()?))
 }
 
-/// Returns whether a process has threads besides its main one. The main thread of a dying process can already be a zombie while its
-/// other threads are still releasing its memory. Its files and ports are released only after that, which takes most of a second for a
-/// gigabyte of memory.
+/// Returns whether a process has threads besides its main one. The main thread of a dying process
+/// can already be a zombie while its other threads are still releasing its memory. Its files and
+/// ports are released only after that, which takes most of a second for a gigabyte of memory.
 pub(crate) fn has_other_threads(pid: i32) -> bool {
     // Use the count rather than `/proc/PID/task`, whose listing can end early if a thread exits.
     let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
@@ -100,7 +100,8 @@ fn live_processes() -> Vec<(i32, ProcessIdentity)> {
         let stat = std::fs::read_to_string(format!("/proc/{number}/stat")).ok()?;
         let field = |field| stat_field(&stat, field);
         let is_alive = !matches!(field(STATE)?, "Z" | "X" | "x");
-        let identity = ProcessIdentity { pid: number, start_ticks: field(START_TIME)?.parse().ok()? };
+        let identity =
+            ProcessIdentity { pid: number, start_ticks: field(START_TIME)?.parse().ok()? };
         is_alive.then_some((field(PARENT)?.parse::<i32>().ok()?, identity))
     });
     with_parent.collect()
@@ -112,7 +113,8 @@ pub(crate) fn descendants(pid: i32) -> Vec<ProcessIdentity> {
     let mut found: Vec<ProcessIdentity> = Vec::new();
     let mut parents = vec![pid];
     while let Some(parent) = parents.pop() {
-        let children = all.iter().filter(|(parent_pid, _)| *parent_pid == parent).map(|(_, child)| *child);
+        let children =
+            all.iter().filter(|(parent_pid, _)| *parent_pid == parent).map(|(_, child)| *child);
         for child in children {
             found.push(child);
             parents.push(child.pid);
@@ -121,17 +123,20 @@ pub(crate) fn descendants(pid: i32) -> Vec<ProcessIdentity> {
     found
 }
 
-/// Returns the live processes in a network namespace, except Labrys's own: the processes that run this executable, and their
-/// descendants. Init (PID 1) runs this executable too, but descending from init does not exclude a process, because init adopts all
-/// orphans.
+/// Returns the live processes in a network namespace, except Labrys's own: the processes that run
+/// this executable, and their descendants. Init (PID 1) runs this executable too, but descending
+/// from init does not exclude a process, because init adopts all orphans.
 ///
-/// The result is empty for the namespace of this process, because unrelated processes may share that namespace.
+/// The result is empty for the namespace of this process, because unrelated processes may share
+/// that namespace.
 pub(crate) fn detached_in_network(namespace: &File) -> Vec<ProcessIdentity> {
     let identify = |metadata: Metadata| (metadata.dev(), metadata.ino());
-    let inode =
-        |pid: &dyn Display, link: &str| std::fs::metadata(format!("/proc/{pid}/{link}")).ok().map(identify);
+    let inode = |pid: &dyn Display, link: &str| {
+        std::fs::metadata(format!("/proc/{pid}/{link}")).ok().map(identify)
+    };
     let network = namespace.metadata().ok().map(identify);
-    let (Some(own_network), Some(program)) = (inode(&"self", "ns/net"), inode(&"self", "exe")) else {
+    let (Some(own_network), Some(program)) = (inode(&"self", "ns/net"), inode(&"self", "exe"))
+    else {
         return Vec::new();
     };
     if network.is_none_or(|network| network == own_network) {
@@ -146,7 +151,9 @@ pub(crate) fn detached_in_network(namespace: &File) -> Vec<ProcessIdentity> {
         ancestors.take_while(|pid| *pid > 1).any(|pid| inode(&pid, "exe") == Some(program))
     };
     let members = all.iter().map(|(_, process)| *process);
-    members.filter(|process| inode(&process.pid, "ns/net") == network && !is_ours(process.pid)).collect()
+    members
+        .filter(|process| inode(&process.pid, "ns/net") == network && !is_ours(process.pid))
+        .collect()
 }
 
 /// Returns the program that a process runs.
@@ -198,16 +205,18 @@ const PARENT: usize = 4;
 const THREADS: usize = 20;
 const START_TIME: usize = 22;
 
-/// Returns field `number` of a `/proc/PID/stat` line. `number` must be at least 3. Field 2 is the command name in parentheses, which
-/// may itself contain spaces and parentheses.
+/// Returns field `number` of a `/proc/PID/stat` line. `number` must be at least 3. Field 2 is the
+/// command name in parentheses, which may itself contain spaces and parentheses.
 fn stat_field(stat: &str, number: usize) -> Option<&str> {
     let (_, after_name) = stat.rsplit_once(')')?;
     after_name.split_ascii_whitespace().nth(number.checked_sub(3)?)
 }
 
-/// Returns `PATH` plus the `sbin` directories, which hold `ip` and `iptables` but may be missing for an ordinary user.
+/// Returns `PATH` plus the `sbin` directories, which hold `ip` and `iptables` but may be missing
+/// for an ordinary user.
 pub fn path_with_system_directories() -> std::ffi::OsString {
-    let mut path = std::env::var_os("PATH").unwrap_or_else(|| "/usr/local/bin:/usr/bin:/bin".into());
+    let mut path =
+        std::env::var_os("PATH").unwrap_or_else(|| "/usr/local/bin:/usr/bin:/bin".into());
     path.push(":/usr/local/sbin:/usr/sbin:/sbin");
     path
 }
@@ -233,7 +242,11 @@ pub fn end_with_this_thread(command: &mut Command) -> &mut Command {
     unsafe {
         command.pre_exec(move || {
             rustix::process::set_parent_process_death_signal(Some(rustix::process::Signal::KILL))?;
-            if rustix::process::getppid() == Some(parent) { Ok(()) } else { Err(Errno::INTR.into()) }
+            if rustix::process::getppid() == Some(parent) {
+                Ok(())
+            } else {
+                Err(Errno::INTR.into())
+            }
         })
     }
 }
@@ -243,7 +256,8 @@ pub fn write_atomically(path: &Path, content: &[u8]) -> std::io::Result<()> {
     let mut name = path.file_name().unwrap_or_default().to_os_string();
     name.push(format!(".{}.tmp", std::process::id()));
     let temporary = path.with_file_name(name);
-    let written = std::fs::write(&temporary, content).and_then(|()| std::fs::rename(&temporary, path));
+    let written =
+        std::fs::write(&temporary, content).and_then(|()| std::fs::rename(&temporary, path));
     if written.is_err() {
         // Remove the partial file, which would waste space on a disk that may be full.
         let _ = std::fs::remove_file(&temporary);
@@ -272,8 +286,10 @@ mod tests {
 
     #[test]
     fn children_of_children_are_descendants_until_they_are_gone() {
-        let mut shell =
-            std::process::Command::new("sh").args(["-c", "sh -c 'sleep 60; :' & wait"]).spawn().expect("sh");
+        let mut shell = std::process::Command::new("sh")
+            .args(["-c", "sh -c 'sleep 60; :' & wait"])
+            .spawn()
+            .expect("sh");
         let pid = shell.id().cast_signed();
         assert!(
             eventually(Duration::from_secs(20), || descendants(pid).len() == 2),

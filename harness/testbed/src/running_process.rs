@@ -8,7 +8,8 @@ use labrys_inventory::RunningProcess;
 use super::LocalHost;
 use crate::process;
 
-/// Environment variable that marks every process an agent starts. Its value is the node's directory.
+/// Environment variable that marks every process an agent starts. Its value is the node's
+/// directory.
 pub(crate) const AGENT_MARKER: &str = "LABRYS_AGENT_DIRECTORY";
 
 /// Timeout for the restart command. Undoing a fault may take at most 50 s in total.
@@ -29,7 +30,9 @@ fn is_stale(host: &LocalHost, pid: i32) -> bool {
     let program = program.trim_end_matches(" (deleted)");
     let file = host.directory().join("program.txt");
     match std::fs::read_to_string(&file).unwrap_or_default().split_once(' ') {
-        Some((first_boot_id, first_program)) => first_boot_id != boot_id && first_program != program,
+        Some((first_boot_id, first_program)) => {
+            first_boot_id != boot_id && first_program != program
+        }
         None => {
             // Ignore errors: the agent reports an unwritable directory separately.
             let _ = std::fs::write(file, format!("{boot_id} {program}"));
@@ -46,16 +49,21 @@ pub(crate) fn find(
     let Ok(printed) = host.run("sh", &["-c", &commands.pid]) else { return Ok(None) };
     let Some(word) = printed.split_ascii_whitespace().next() else { return Ok(None) };
     let not_a_pid = || format!("it printed `{word}`, which is not a PID");
-    let pid: i32 = word.parse().map_err(|_| host.command_error(commands.pid.clone(), not_a_pid()))?;
+    let pid: i32 =
+        word.parse().map_err(|_| host.command_error(commands.pid.clone(), not_a_pid()))?;
     let start_ticks =
         Some(pid).filter(|pid| *pid > 0 && !is_stale(host, *pid)).and_then(process::start_ticks);
     Ok(start_ticks.map(|start_ticks| ProcessIdentity { pid, start_ticks }))
 }
 
-pub(crate) fn start(commands: &RunningProcess, host: &LocalHost) -> Result<ProcessIdentity, HostError> {
+pub(crate) fn start(
+    commands: &RunningProcess,
+    host: &LocalHost,
+) -> Result<ProcessIdentity, HostError> {
     let command = commands.restart.clone().unwrap_or_default();
-    // The process must outlive the agent. Unset the marker, because the agent kills every process that has it during cleanup.
-    // Redirect the output, because the agent waits until a command's pipes are closed.
+    // The process must outlive the agent. Unset the marker, because the agent kills every process
+    // that has it during cleanup. Redirect the output, because the agent waits until a command's
+    // pipes are closed.
     let script = format!("unset {AGENT_MARKER}; exec >> \"$0\" 2>&1; exec sh -c \"$1\"");
     let log = host.directory().join("restart.log");
     host.run_within(RESTART_TIMEOUT, "sh", &["-c", &script, &log.to_string_lossy(), &command])?;
@@ -68,7 +76,8 @@ pub(crate) fn start(commands: &RunningProcess, host: &LocalHost) -> Result<Proce
             return Ok(process);
         }
         if Instant::now() >= deadline {
-            let detail = format!("`{}` found no process afterwards; see {}", commands.pid, log.display());
+            let detail =
+                format!("`{}` found no process afterwards; see {}", commands.pid, log.display());
             return Err(host.command_error(command, detail));
         }
         std::thread::sleep(POLL_INTERVAL);
@@ -95,7 +104,8 @@ mod tests {
 
     fn kill(host: &LocalHost, process: ProcessIdentity) {
         host.signal(process, Signal::Kill).expect("killed");
-        let is_gone = || host.process_state(process).expect("the query succeeds") == ProcessState::Gone;
+        let is_gone =
+            || host.process_state(process).expect("the query succeeds") == ProcessState::Gone;
         assert!(process::eventually(FIND_TIMEOUT, is_gone), "the process did not exit");
     }
 
@@ -106,7 +116,8 @@ mod tests {
         assert_eq!(host.daemon().expect("the query succeeds"), None, "there is no file `pid` yet");
         let first = host.start_daemon(&DaemonSpec::default()).expect("started");
         assert_eq!(host.daemon().expect("the query succeeds"), Some(first));
-        let environment = std::fs::read(format!("/proc/{}/environ", first.pid)).expect("its environment");
+        let environment =
+            std::fs::read(format!("/proc/{}/environ", first.pid)).expect("its environment");
         assert!(
             !String::from_utf8_lossy(&environment).contains(AGENT_MARKER),
             "the agent would kill a process with its marker"
@@ -139,7 +150,10 @@ mod tests {
         let printing = |text: &str| {
             let process = RunningProcess { pid: format!("echo {text}"), restart: None };
             let host = LocalHost::of_this_machine("n1", [127, 0, 0, 1].into(), directory.path());
-            host.expect("a host").with_process(Some(process)).daemon().map_err(|error| error.to_string())
+            host.expect("a host")
+                .with_process(Some(process))
+                .daemon()
+                .map_err(|error| error.to_string())
         };
         assert_eq!((printing("0"), printing("")), (Ok(None), Ok(None)));
         let problem = printing("active").expect_err("no number");

@@ -1,5 +1,5 @@
-//! Uses `/proc` to find the processes that serve a port, even in containers behind NAT, and their other
-//! listening ports.
+//! Uses `/proc` to find the processes that serve a port, even in containers behind NAT, and their
+//! other listening ports.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
@@ -22,7 +22,8 @@ pub(crate) struct Socket {
 impl Socket {
     pub fn parse(line: &str) -> Option<Socket> {
         let words: Vec<_> = line.split_ascii_whitespace().collect();
-        let port = |field: usize| u16::from_str_radix(words.get(field)?.split_once(':')?.1, 16).ok();
+        let port =
+            |field: usize| u16::from_str_radix(words.get(field)?.split_once(':')?.1, 16).ok();
         Some(Socket { port: port(1)?, remote_port: port(2)?, inode: words.get(9)?.parse().ok()? })
     }
 
@@ -31,14 +32,18 @@ impl Socket {
     }
 }
 
-/// Reads a file about the network of a process. It is missing if the process has exited, or the kernel has no IPv6.
+/// Reads a file about the network of a process. It is missing if the process has exited, or the
+/// kernel has no IPv6.
 fn read(pid: i32, name: &str) -> String {
     std::fs::read_to_string(format!("/proc/{pid}/net/{name}")).unwrap_or_default()
 }
 
 /// Returns all sockets of `protocol` in the network of a process.
 fn table(pid: i32, protocol: &str) -> Vec<Socket> {
-    (read(pid, protocol) + &read(pid, &format!("{protocol}6"))).lines().filter_map(Socket::parse).collect()
+    (read(pid, protocol) + &read(pid, &format!("{protocol}6")))
+        .lines()
+        .filter_map(Socket::parse)
+        .collect()
 }
 
 /// Returns the inodes of the sockets of those processes that still exist and may be inspected.
@@ -80,8 +85,10 @@ fn addresses(pid: i32) -> BTreeSet<IpAddr> {
         }
     }
     for line in read(pid, "if_inet6").lines() {
-        let address =
-            line.get(..32).and_then(|digits| u128::from_str_radix(digits, 16).ok()).map(Ipv6Addr::from_bits);
+        let address = line
+            .get(..32)
+            .and_then(|digits| u128::from_str_radix(digits, 16).ok())
+            .map(Ipv6Addr::from_bits);
         addresses.extend(address.filter(|it| !it.is_unicast_link_local()).map(IpAddr::from));
     }
     addresses.retain(|address| !address.is_loopback());
@@ -101,8 +108,10 @@ struct Publication {
 impl Publication {
     /// Lists the host's rules. A firewall tool that is not installed is assumed to have none.
     fn all(host: &dyn Host) -> Vec<Publication> {
-        let listed =
-            host.run("sh", &["-c", "iptables-save -t nat; ip6tables-save -t nat; nft list ruleset; true"]);
+        let listed = host.run(
+            "sh",
+            &["-c", "iptables-save -t nat; ip6tables-save -t nat; nft list ruleset; true"],
+        );
         listed.iter().flat_map(|text| text.lines()).filter_map(Publication::parse).collect()
     }
 
@@ -124,7 +133,8 @@ pub(crate) fn is_listened_on(port: u16) -> bool {
     table(this_process(), "tcp").iter().any(|socket| socket.listens_on(port))
 }
 
-/// Returns the processes that listen on `port` in one network. Init does not count: systemd holds the sockets of many services.
+/// Returns the processes that listen on `port` in one network. Init does not count: systemd holds
+/// the sockets of many services.
 fn listeners(network: &[i32], port: u16) -> Vec<i32> {
     let mut sockets = table(network[0], "tcp");
     sockets.retain(|socket| socket.listens_on(port));
@@ -132,7 +142,11 @@ fn listeners(network: &[i32], port: u16) -> Vec<i32> {
         return Vec::new();
     }
     let wanted: BTreeSet<_> = sockets.iter().map(|socket| socket.inode).collect();
-    network.iter().copied().filter(|pid| *pid != 1 && !inodes(&[*pid]).is_disjoint(&wanted)).collect()
+    network
+        .iter()
+        .copied()
+        .filter(|pid| *pid != 1 && !inodes(&[*pid]).is_disjoint(&wanted))
+        .collect()
 }
 
 /// Returns the processes that may accept a connection to `port` of `host`, which is this machine.
@@ -156,8 +170,8 @@ pub(crate) fn servers(host: &dyn Host, port: u16) -> Vec<i32> {
     servers
 }
 
-/// Returns whether clients of `port` evidently reach none of `pids`: other processes serve it, and have not connected to these as a proxy
-/// would have.
+/// Returns whether clients of `port` evidently reach none of `pids`: other processes serve it, and
+/// have not connected to these as a proxy would have.
 pub(crate) fn bypasses(host: &dyn Host, port: u16, pids: &[i32]) -> bool {
     let servers = servers(host, port);
     let ports = listening_ports(pids, "tcp");
@@ -165,7 +179,8 @@ pub(crate) fn bypasses(host: &dyn Host, port: u16, pids: &[i32]) -> bool {
         return ports.is_empty();
     }
     let of_servers = inodes(&servers);
-    let mut connections = by_network(&servers).into_iter().flat_map(|network| table(network[0], "tcp"));
+    let mut connections =
+        by_network(&servers).into_iter().flat_map(|network| table(network[0], "tcp"));
     // A closed connection has no owner, and may be anybody's health check of a second instance.
     let is_second_instance = servers
         .iter()
@@ -178,16 +193,19 @@ pub(crate) fn bypasses(host: &dyn Host, port: u16, pids: &[i32]) -> bool {
     !is_proxied && !servers.iter().any(|server| pids.contains(server))
 }
 
-/// Returns the addresses and the ports of the node that serves `port`, which is 0 if it has no clients.
+/// Returns the addresses and the ports of the node that serves `port`, which is 0 if it has no
+/// clients.
 pub(crate) fn network_of(host: &dyn Host, port: u16) -> SharedNetwork {
     let pids = host.serving_processes(port);
     let networks = by_network(&[&pids[..], &[this_process()]].concat());
-    let addresses: BTreeSet<_> = networks.iter().flat_map(|network| addresses(network[0])).collect();
+    let addresses: BTreeSet<_> =
+        networks.iter().flat_map(|network| addresses(network[0])).collect();
     let publications = if networks.len() > 1 { Publication::all(host) } else { Vec::new() };
     let ports = |protocol| {
         let inner = listening_ports(&pids, protocol);
         let own = publications.iter().filter(|it| {
-            addresses.contains(&it.container) && it.inner_port.is_some_and(|port| inner.contains(&port))
+            addresses.contains(&it.container)
+                && it.inner_port.is_some_and(|port| inner.contains(&port))
         });
         own.filter_map(|it| it.outer_port).chain(inner.iter().copied()).collect::<BTreeSet<_>>()
     };
@@ -206,7 +224,8 @@ mod tests {
     fn the_rules_of_both_firewalls_name_their_container() {
         for (rule, outer_port, container, inner_port) in [
             (
-                "-A DOCKER -d 10.0.0.1/32 -p tcp -m tcp --dport 80 -j DNAT --to-destination 172.17.0.2:8080",
+                "-A DOCKER -d 10.0.0.1/32 -p tcp -m tcp --dport 80 -j DNAT --to-destination \
+                 172.17.0.2:8080",
                 Some(80),
                 "172.17.0.2",
                 Some(8080),
@@ -217,10 +236,18 @@ mod tests {
                 "fd::2",
                 None,
             ),
-            ("ip6 daddr fd::1 tcp dport 80 counter dnat ip6 to [fd::2]:81", Some(80), "fd::2", Some(81)),
+            (
+                "ip6 daddr fd::1 tcp dport 80 counter dnat ip6 to [fd::2]:81",
+                Some(80),
+                "fd::2",
+                Some(81),
+            ),
         ] {
             let container = container.parse().unwrap();
-            assert_eq!(Publication::parse(rule), Some(Publication { outer_port, container, inner_port }));
+            assert_eq!(
+                Publication::parse(rule),
+                Some(Publication { outer_port, container, inner_port })
+            );
         }
         assert_eq!(Publication::parse("-A POSTROUTING -j SNAT --to-source 10.0.0.1"), None);
     }

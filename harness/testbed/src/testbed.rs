@@ -25,13 +25,18 @@ pub struct Testbed {
 }
 
 impl Testbed {
-    /// Creates a network namespace for each name, with the nodes' directories under `directory`. Fails outside the run's namespaces.
-    pub fn netns(namespaces: Option<&TestNamespaces>, names: &[String], directory: &Path) -> Result<Testbed> {
+    /// Creates a network namespace for each name, with the nodes' directories under `directory`.
+    /// Fails outside the run's namespaces.
+    pub fn netns(
+        namespaces: Option<&TestNamespaces>,
+        names: &[String],
+        directory: &Path,
+    ) -> Result<Testbed> {
         Ok(Testbed::local(&NetnsTestbed::build(namespaces.context(NOT_INSIDE)?, names, directory)?))
     }
 
-    /// Creates a machine of the simulator for each name, with the nodes' directories under `directory`. Fails
-    /// outside it.
+    /// Creates a machine of the simulator for each name, with the nodes' directories under
+    /// `directory`. Fails outside it.
     pub fn supervised(names: &[String], directory: &Path) -> Result<Testbed> {
         Ok(Testbed::local(&NetnsTestbed::supervised(names, directory)?))
     }
@@ -51,7 +56,8 @@ impl Testbed {
 
     /// Attaches to a running cluster, whose nodes Labrys neither starts nor stops.
     ///
-    /// Commands that inspect the nodes run on this machine, under `directory`. `machines` are for faults.
+    /// Commands that inspect the nodes run on this machine, under `directory`. `machines` are for
+    /// faults.
     pub fn attached(
         inventory: &Inventory,
         directory: &Path,
@@ -66,8 +72,9 @@ impl Testbed {
         Ok(Testbed { hosts, machines, netns: None })
     }
 
-    /// Collects the nodes' files and cleans up the machines. Call it after the nodes have stopped. The nodes' data
-    /// directories are kept only if `was_valid` is false, that is, if the run did not pass.
+    /// Collects the nodes' files and cleans up the machines. Call it after the nodes have stopped.
+    /// The nodes' data directories are kept only if `was_valid` is false, that is, if the run did
+    /// not pass.
     ///
     /// Returns warnings, which do not affect the verdict.
     pub fn tear_down(&self, was_valid: bool) -> Vec<String> {

@@ -44,8 +44,8 @@ pub(super) const fn is_blank(byte: u8) -> bool {
     matches!(byte, b' ' | b'\n' | b',' | b'\t' | b'\r' | 0x0b | 0x0c)
 }
 
-/// Parses a leading integer of at most 18 digits without a leading zero, and returns it with its length in bytes. This
-/// is a fast path: if it returns `None`, the caller falls back to [`atom`].
+/// Parses a leading integer of at most 18 digits without a leading zero, and returns it with its
+/// length in bytes. This is a fast path: if it returns `None`, the caller falls back to [`atom`].
 #[inline]
 pub(super) fn plain_integer(text: &[u8]) -> Option<(i64, usize)> {
     let mut number = 0;
@@ -55,7 +55,8 @@ pub(super) fn plain_integer(text: &[u8]) -> Option<(i64, usize)> {
         length += 1;
     }
     let is_entire_token = text.get(length).is_none_or(|next| !is_word(*next));
-    (is_entire_token && (length == 1 || (length > 1 && text[0] != b'0'))).then_some((number, length))
+    (is_entire_token && (length == 1 || (length > 1 && text[0] != b'0')))
+        .then_some((number, length))
 }
 
 /// Parses a token that is neither a keyword nor a tag. The error says what was expected.
@@ -89,10 +90,11 @@ fn number(word: &str) -> Result<Value, &'static str> {
     Value::decimal(word).ok_or("expected a number")
 }
 
-/// Recognizes Clojure's ratios (`1/2`), decimals (`1.5M`) and radix integers (`0x1f`, `36rZ`), which [`Value`] cannot
-/// represent. `magnitude` must start with a digit.
+/// Recognizes Clojure's ratios (`1/2`), decimals (`1.5M`) and radix integers (`0x1f`, `36rZ`),
+/// which [`Value`] cannot represent. `magnitude` must start with a digit.
 fn is_clojure_number(magnitude: &str) -> bool {
-    let all_digits = |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
+    let all_digits =
+        |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
     let all_alphanumeric =
         |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_alphanumeric());
     if let Some((numerator, denominator)) = magnitude.split_once('/') {
@@ -119,7 +121,8 @@ pub(super) fn is_symbol(name: &str) -> bool {
     is_plain(name) && matches!(atom(name), Ok(Value::Symbol(_)))
 }
 
-/// Returns whether `name` round-trips as a tag. Names that start with `labrys/` do not, because they are reserved for Labrys's own tags.
+/// Returns whether `name` round-trips as a tag. Names that start with `labrys/` do not, because
+/// they are reserved for Labrys's own tags.
 pub(super) fn is_tag(name: &str) -> bool {
     name.starts_with(|first: char| first.is_ascii_alphabetic())
         && is_plain(name)
@@ -138,7 +141,8 @@ mod tests {
     fn the_integer_fast_path_agrees_with_the_general_parser() {
         for word in ["0", "7", "10", "999999999999999999"] {
             for end in ["", " 1", "]", ","] {
-                let (number, length) = plain_integer(format!("{word}{end}").as_bytes()).expect(word);
+                let (number, length) =
+                    plain_integer(format!("{word}{end}").as_bytes()).expect(word);
                 assert_eq!((Ok(Value::Int(number)), length), (atom(word), word.len()));
             }
         }

@@ -1,13 +1,14 @@
 //! EDN, the notation of Jepsen, Knossos and Elle: <https://github.com/edn-format/edn>.
 //!
-//! The parser is handwritten, because no library offers error positions, tagged literals and enough speed for millions
-//! of operations. Besides standard EDN, it accepts these forms that Clojure prints: ratios, decimals (`1.5M`) and radix integers,
-//! all kept as symbols; namespaced maps (`#:a{:b 1}`); `##Inf`, `##-Inf` and `##NaN`. It rejects regular expressions,
-//! metadata, quotes and unreadable objects (`#<…>`).
+//! The parser is handwritten, because no library offers error positions, tagged literals and enough
+//! speed for millions of operations. Besides standard EDN, it accepts these forms that Clojure
+//! prints: ratios, decimals (`1.5M`) and radix integers, all kept as symbols; namespaced maps
+//! (`#:a{:b 1}`); `##Inf`, `##-Inf` and `##NaN`. It rejects regular expressions, metadata, quotes
+//! and unreadable objects (`#<…>`).
 //!
-//! Values that EDN cannot express use Labrys's own tags, so that every [`Value`](crate::Value) round-trips:
-//! `#labrys/keyword "a b"`, `#labrys/symbol "a b"` and `#labrys/tagged ["a b" value]`. Only NaN payloads and redundant
-//! `N` suffixes are lost.
+//! Values that EDN cannot express use Labrys's own tags, so that every [`Value`](crate::Value)
+//! round-trips: `#labrys/keyword "a b"`, `#labrys/symbol "a b"` and `#labrys/tagged ["a b" value]`.
+//! Only NaN payloads and redundant `N` suffixes are lost.
 //!
 //! O(length of the text). Recursion is bounded by [`MAX_DEPTH`](crate::MAX_DEPTH).
 

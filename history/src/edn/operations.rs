@@ -12,11 +12,12 @@ use crate::parts::{Part, probable_starts, read_items};
 use crate::times::{self, Time};
 use crate::{EventKind, MAX_DEPTH, Process, Text, Value};
 
-/// The depth limit for `:value`. It allows one extra level, because a `[key value]` pair may wrap values that are already at the limit.
+/// The depth limit for `:value`. It allows one extra level, because a `[key value]` pair may wrap
+/// values that are already at the limit.
 const VALUE_DEPTH: usize = MAX_DEPTH + 1;
 
-/// Returns the operations of `text` from `offset`, with their byte offsets, up to the first error. A long text is read
-/// in parallel, in parts of about `part_bytes`.
+/// Returns the operations of `text` from `offset`, with their byte offsets, up to the first error.
+/// A long text is read in parallel, in parts of about `part_bytes`.
 pub(crate) fn read_operations(
     text: &str,
     offset: usize,
@@ -26,7 +27,8 @@ pub(crate) fn read_operations(
     let starts = match first.find_next() {
         Ok(Some(start)) => {
             let operation = &text.as_bytes()[start..];
-            // Guess that the other operations begin with the same text as the first one, up to the end of its first key.
+            // Guess that the other operations begin with the same text as the first one, up to the
+            // end of its first key.
             let length = memchr(b' ', operation).unwrap_or(operation.len());
             probable_starts(text.as_bytes(), start, part_bytes, &operation[..length])
         }
@@ -139,11 +141,14 @@ impl<'a> Operations<'a> {
             "index" => event.index = self.integer("an index: an integer")?,
             "time" => event.time = self.time()?,
             "value" => {
-                (event.value, event.recorded) = (self.parser.value(VALUE_DEPTH)?, Recorded::value(true))
+                (event.value, event.recorded) =
+                    (self.parser.value(VALUE_DEPTH)?, Recorded::value(true))
             }
             "error" => event.error = Some(self.parser.value(MAX_DEPTH)?),
             "key" => event.key = Some(self.parser.value(MAX_DEPTH)?),
-            field::INDEPENDENT => event.independent = self.parser.value(MAX_DEPTH)? == Value::Bool(true),
+            field::INDEPENDENT => {
+                event.independent = self.parser.value(MAX_DEPTH)? == Value::Bool(true)
+            }
             field::EXTRA => self.escaped_extra(event)?,
             _ => event.extra.push((self.names.intern(name), self.parser.value(MAX_DEPTH)?)),
         }
@@ -157,8 +162,9 @@ impl<'a> Operations<'a> {
         }
         let start = self.parser.offset();
         let name = self.parser.keyword()?;
-        EventKind::named(name)
-            .ok_or_else(|| Diagnostic::new(start, format!("expected {EXPECTED}, found `:{}`", visible(name))))
+        EventKind::named(name).ok_or_else(|| {
+            Diagnostic::new(start, format!("expected {EXPECTED}, found `:{}`", visible(name)))
+        })
     }
 
     fn function(&mut self) -> Result<Option<Text>, Diagnostic> {
@@ -181,9 +187,10 @@ impl<'a> Operations<'a> {
         }
         let (start, value) = self.parser.value_and_start()?;
         match process(&value, &self.names) {
-            None if !value.is_nil() => {
-                Err(Diagnostic::new(start, "expected a process: an integer from 0, a keyword or nil"))
-            }
+            None if !value.is_nil() => Err(Diagnostic::new(
+                start,
+                "expected a process: an integer from 0, a keyword or nil",
+            )),
             process => Ok(process),
         }
     }
@@ -193,10 +200,12 @@ impl<'a> Operations<'a> {
             return Ok(Some(Time::Whole(number.unsigned_abs())));
         }
         let (start, value) = self.parser.value_and_start()?;
-        Time::of(&value).ok_or_else(|| Diagnostic::new(start, format!("expected {}", times::EXPECTED)))
+        Time::of(&value)
+            .ok_or_else(|| Diagnostic::new(start, format!("expected {}", times::EXPECTED)))
     }
 
-    /// Parses an integer. Returns `None` for nil and for negative numbers, which Jepsen uses to mean "unknown".
+    /// Parses an integer. Returns `None` for nil and for negative numbers, which Jepsen uses to
+    /// mean "unknown".
     fn integer(&mut self, expected: &str) -> Result<Option<u64>, Diagnostic> {
         if let Some(number) = self.parser.natural() {
             return Ok(Some(number.unsigned_abs()));
@@ -227,8 +236,18 @@ impl<'a> Operations<'a> {
 }
 
 /// The standard fields of an operation.
-const FIELDS: [&str; 10] =
-    ["type", "f", "process", "index", "time", "value", "error", "key", field::INDEPENDENT, field::EXTRA];
+const FIELDS: [&str; 10] = [
+    "type",
+    "f",
+    "process",
+    "index",
+    "time",
+    "value",
+    "error",
+    "key",
+    field::INDEPENDENT,
+    field::EXTRA,
+];
 
 /// Returns whether `name` is a standard field.
 pub(super) fn is_field(name: &str) -> bool {
@@ -246,17 +265,27 @@ mod tests {
 
     #[test]
     fn parallel_and_sequential_parsing_give_the_same_operations_and_errors() {
-        // Nested maps, discards, comments and strings here look like the start of an operation, so some guessed starts are wrong.
-        let operations = "{:index 0 :type :invoke}\n{:index 1 :value [{:index 2 :type :ok}]}\n{:index 3 :f :read}\n#_\n{:index 4}\n\
-                          ; {:index 5}\n{:index 6 :error \"\n{:index 7}\"}\n{:index 8}";
-        for (open, close) in [("", ""), ("[", "]"), ("; a list\n(", ")"), ("#_ 1 [", "] #_ 2"), ("[", "")] {
+        // Nested maps, discards, comments and strings here look like the start of an operation, so
+        // some guessed starts are wrong.
+        let operations = "{:index 0 :type :invoke}\n{:index 1 :value [{:index 2 :type :ok}]}\n\
+            {:index 3 :f :read}\n#_\n{:index 4}\n\
+            ; {:index 5}\n{:index 6 :error \"\n{:index 7}\"}\n{:index 8}";
+        for (open, close) in
+            [("", ""), ("[", "]"), ("; a list\n(", ")"), ("#_ 1 [", "] #_ 2"), ("[", "")]
+        {
             let text = format!("{open}{operations}{close}");
-            // Also try the text with each single byte deleted. Most of these variants are malformed.
-            let damaged = (0..text.len()).map(|position| [&text[..position], &text[position + 1..]].concat());
+            // Also try the text with each single byte deleted. Most of these variants are
+            // malformed.
+            let damaged =
+                (0..text.len()).map(|position| [&text[..position], &text[position + 1..]].concat());
             for text in damaged.chain([text.clone()]) {
                 let whole = read(&text, text.len());
                 for part_bytes in [1, 10, 30, 60, 100] {
-                    assert_eq!(read(&text, part_bytes), whole, "{text}, in parts of {part_bytes} bytes");
+                    assert_eq!(
+                        read(&text, part_bytes),
+                        whole,
+                        "{text}, in parts of {part_bytes} bytes"
+                    );
                 }
             }
         }

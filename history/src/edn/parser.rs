@@ -10,7 +10,8 @@ use crate::{Items, MAX_DEPTH, Text, Value};
 
 type Parsed<T> = Result<T, Diagnostic>;
 
-/// The maximum number of entries in `recent_steps`: enough for a few hundred transactions, and small enough to fit in the CPU cache.
+/// The maximum number of entries in `recent_steps`: enough for a few hundred transactions, and
+/// small enough to fit in the CPU cache.
 const STEP_CACHE_SIZE: usize = 1 << 11;
 
 /// Enough for a read of a hundred elements. Elle retires a key after 32 appends by default.
@@ -25,8 +26,8 @@ pub(crate) struct Parser<'a> {
     reached_depth_limit: bool,
     /// A stack of the elements of all open sequences.
     elements: Vec<Value>,
-    /// Recent micro-operations such as `[:append 3 7]`, by their text. About half of all micro-operations repeat a
-    /// recent one and share its allocation.
+    /// Recent micro-operations such as `[:append 3 7]`, by their text. About half of all
+    /// micro-operations repeat a recent one and share its allocation.
     recent_steps: FxHashMap<&'a str, Items<Value>>,
 }
 
@@ -66,7 +67,8 @@ impl<'a> Parser<'a> {
         Ok((start, self.value(MAX_DEPTH)?))
     }
 
-    /// Skips whitespace, comments and discarded forms, and returns the next byte. Fails at the end of the text.
+    /// Skips whitespace, comments and discarded forms, and returns the next byte. Fails at the end
+    /// of the text.
     #[inline]
     pub(crate) fn peek(&mut self, depth: usize) -> Parsed<u8> {
         let bytes = self.text.as_bytes();
@@ -82,7 +84,9 @@ impl<'a> Parser<'a> {
     fn peek_further(&mut self, depth: usize) -> Parsed<u8> {
         match self.peek_or_end(depth)? {
             Some(byte) => Ok(byte),
-            None => Err(self.error("expected a value or a closing bracket, found the end of the file")),
+            None => {
+                Err(self.error("expected a value or a closing bracket, found the end of the file"))
+            }
         }
     }
 
@@ -137,7 +141,9 @@ impl<'a> Parser<'a> {
     pub(super) fn tag(&mut self) -> Option<&'a str> {
         let start = self.offset;
         let bytes = self.text.as_bytes();
-        if bytes.get(start) == Some(&b'#') && bytes.get(start + 1).is_some_and(u8::is_ascii_alphabetic) {
+        if bytes.get(start) == Some(&b'#')
+            && bytes.get(start + 1).is_some_and(u8::is_ascii_alphabetic)
+        {
             self.take();
             return Some(self.word());
         }
@@ -221,7 +227,9 @@ impl<'a> Parser<'a> {
 
     fn vector(&mut self, depth: usize) -> Parsed<Items<Value>> {
         // A step has two levels at most, so it cannot reach the limit.
-        let (3.., Some(text)) = (depth, self.plain_step()) else { return self.sequence(b']', depth) };
+        let (3.., Some(text)) = (depth, self.plain_step()) else {
+            return self.sequence(b']', depth);
+        };
         if let Some(step) = self.recent_steps.get(text).cloned() {
             self.offset += text.len();
             return Ok(step);
@@ -234,8 +242,8 @@ impl<'a> Parser<'a> {
         Ok(step)
     }
 
-    /// Returns the text of the next vector, if it starts with a keyword and contains only names and natural numbers, and perhaps a last
-    /// vector of those.
+    /// Returns the text of the next vector, if it starts with a keyword and contains only names and
+    /// natural numbers, and perhaps a last vector of those.
     fn plain_step(&self) -> Option<&'a str> {
         let rest = &self.text[self.offset..];
         let inside = rest.as_bytes().strip_prefix(b"[:")?;
@@ -246,7 +254,8 @@ impl<'a> Parser<'a> {
             .filter(|&&byte| !(byte.is_ascii_alphanumeric() | (byte == b' ') | (byte == b':')))
             .count();
         let text = rest.get(..inside.len() + "[:]".len() + others)?;
-        (others == 0 || others == 1 && inside.contains(&b'[') && text.ends_with("]]")).then_some(text)
+        (others == 0 || others == 1 && inside.contains(&b'[') && text.ends_with("]]"))
+            .then_some(text)
     }
 
     fn sequence(&mut self, close: u8, depth: usize) -> Parsed<Items<Value>> {
@@ -264,7 +273,8 @@ impl<'a> Parser<'a> {
         Ok(Items::of(self.elements.drain(first..)))
     }
 
-    /// Parses a map. If `namespace` is given, keyword keys that have no namespace are qualified with it.
+    /// Parses a map. If `namespace` is given, keyword keys that have no namespace are qualified
+    /// with it.
     fn map(&mut self, depth: usize, namespace: Option<&str>) -> Parsed<Value> {
         let inside = self.inside(depth)?;
         self.take();
@@ -294,8 +304,9 @@ impl<'a> Parser<'a> {
             Some(b':') => {
                 self.take();
                 let namespace = self.keyword()?;
-                self.peek(depth)
-                    .and_then(|byte| if byte == b'{' { Ok(()) } else { Err(self.unexpected("a map")) })?;
+                self.peek(depth).and_then(|byte| {
+                    if byte == b'{' { Ok(()) } else { Err(self.unexpected("a map")) }
+                })?;
                 self.map(depth, Some(namespace))
             }
             _ => self.tagged(depth),
@@ -318,7 +329,9 @@ impl<'a> Parser<'a> {
 
     fn tagged(&mut self, depth: usize) -> Parsed<Value> {
         let Some(tag) = self.tag() else {
-            return Err(self.error("expected a tag, a set, a discard or a symbolic number after `#`"));
+            return Err(
+                self.error("expected a tag, a set, a discard or a symbolic number after `#`")
+            );
         };
         match tag {
             tag::KEYWORD => self.string_after_tag(depth).map(Value::Keyword),
@@ -357,9 +370,9 @@ impl<'a> Parser<'a> {
             Some(quoted @ (b'"' | b'\\')) => char::from(quoted),
             Some(b'u') => return self.unicode_escape(),
             _ => {
-                return Err(
-                    self.error("expected an escape: \\n \\t \\r \\b \\f \\\" \\\\ or \\u and four digits")
-                );
+                return Err(self.error(
+                    "expected an escape: \\n \\t \\r \\b \\f \\\" \\\\ or \\u and four digits",
+                ));
             }
         };
         self.offset += 2;
@@ -369,13 +382,15 @@ impl<'a> Parser<'a> {
     /// Parses `\uXXXX`, or a UTF-16 surrogate pair of them.
     fn unicode_escape(&mut self) -> Parsed<char> {
         let first = self.code_unit()?;
-        let found = if (0xd800..0xdc00).contains(&first) && self.text[self.offset..].starts_with("\\u") {
-            let pair = [first, self.code_unit()?];
-            char::decode_utf16(pair).next().and_then(Result::ok)
-        } else {
-            char::from_u32(u32::from(first))
-        };
-        found.ok_or_else(|| self.error("expected a \\u escape that is a character, not half of one"))
+        let found =
+            if (0xd800..0xdc00).contains(&first) && self.text[self.offset..].starts_with("\\u") {
+                let pair = [first, self.code_unit()?];
+                char::decode_utf16(pair).next().and_then(Result::ok)
+            } else {
+                char::from_u32(u32::from(first))
+            };
+        found
+            .ok_or_else(|| self.error("expected a \\u escape that is a character, not half of one"))
     }
 
     fn code_unit(&mut self) -> Parsed<u16> {
@@ -402,7 +417,10 @@ impl<'a> Parser<'a> {
         }
         named_char(&self.text[start + 1..self.offset]).ok_or_else(|| {
             self.offset = start;
-            self.error("expected a character: \\c, \\newline, \\return, \\space, \\tab, \\formfeed, \\backspace or \\uXXXX")
+            self.error(
+                "expected a character: \\c, \\newline, \\return, \\space, \\tab, \\formfeed, \
+                 \\backspace or \\uXXXX",
+            )
         })
     }
 }

@@ -61,8 +61,8 @@ pub(crate) fn write_event(out: &mut impl Write, event: &Event) -> fmt::Result {
     out.write_str("}")
 }
 
-/// Returns the value of a transaction with its micro-operations named by keywords, or `None` if no name needs to change. Elle
-/// needs keywords: it rejects `["r" 1 nil]`.
+/// Returns the value of a transaction with its micro-operations named by keywords, or `None` if no
+/// name needs to change. Elle needs keywords: it rejects `["r" 1 nil]`.
 #[must_use]
 pub fn with_keywords(event: &Event) -> Option<Value> {
     let (Value::Vector(steps), "txn") = (&event.value, &*event.f) else { return None };
@@ -76,7 +76,9 @@ pub fn with_keywords(event: &Event) -> Option<Value> {
         ))
     };
     steps.iter().find_map(renamed)?;
-    Some(Value::Vector(steps.iter().map(|step| renamed(step).unwrap_or_else(|| step.clone())).collect()))
+    Some(Value::Vector(
+        steps.iter().map(|step| renamed(step).unwrap_or_else(|| step.clone())).collect(),
+    ))
 }
 
 /// Returns whether an extra field can be written directly in the operation map.
@@ -87,7 +89,8 @@ fn can_write_inline(name: &str) -> bool {
 fn write_extra(out: &mut impl Write, extra: &[(Text, Value)]) -> fmt::Result {
     let is_unique =
         |position: usize, name: &str| extra[..position].iter().all(|(before, _)| **before != *name);
-    // Clojure rejects maps with duplicate keys, so fields are written inline only if their names are unique.
+    // Clojure rejects maps with duplicate keys, so fields are written inline only if their names
+    // are unique.
     if extra
         .iter()
         .enumerate()
@@ -148,7 +151,12 @@ fn write_char(out: &mut impl Write, c: char) -> fmt::Result {
     }
 }
 
-fn write_sequence(out: &mut impl Write, open: &str, elements: &[Value], close: &str) -> fmt::Result {
+fn write_sequence(
+    out: &mut impl Write,
+    open: &str,
+    elements: &[Value],
+    close: &str,
+) -> fmt::Result {
     out.write_str(open)?;
     for (position, element) in elements.iter().enumerate() {
         if position > 0 {

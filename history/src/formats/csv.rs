@@ -1,4 +1,5 @@
-//! Tables with a header, whose rows are [`crate::record`]s. Commas, semicolons or tabs separate the cells.
+//! Tables with a header, whose rows are [`crate::record`]s. Commas, semicolons or tabs separate the
+//! cells.
 
 use csv::{ReaderBuilder, StringRecord, Trim};
 
@@ -84,12 +85,15 @@ fn read(reader: &mut Reader<'_>) -> Result<(), Diagnostic> {
     Ok(())
 }
 
-/// Parses a cell of a column with this role. In data, a word for null becomes a symbol, which is null only if the comparison is loose.
+/// Parses a cell of a column with this role. In data, a word for null becomes a symbol, which is
+/// null only if the comparison is loose.
 fn read_cell_as(cell: &str, role: Option<Role>) -> Result<Value, String> {
     let is_data = role.is_some_and(Role::is_data);
     match read_cell(cell) {
         word if role == Some(Role::Key) && cell.chars().all(char::is_alphabetic) => Ok(word),
-        _ if NULL_WORDS.contains(&cell) => Ok(if is_data { Value::Symbol(cell.into()) } else { Value::Nil }),
+        _ if NULL_WORDS.contains(&cell) => {
+            Ok(if is_data { Value::Symbol(cell.into()) } else { Value::Nil })
+        }
         Value::String(_) if is_data && resembles_collection(cell) => Err(format!(
             "expected JSON in a cell with brackets, found {}. A text needs JSON's quotes there",
             visible(cell)
@@ -106,19 +110,22 @@ fn resembles_collection(cell: &str) -> bool {
     cell.trim_start_matches('#').starts_with(['[', '{']) && cell.ends_with([']', '}'])
 }
 
-/// Returns the cells of `row`, without the blanks around those that are not quoted. `text` begins with the row, or the line breaks before it.
+/// Returns the cells of `row`, without the blanks around those that are not quoted. `text` begins
+/// with the row, or the line breaks before it.
 fn trimmed<'r>(row: &'r StringRecord, text: &'r [u8]) -> impl Iterator<Item = &'r str> {
     let mut at = text.iter().take_while(|byte| matches!(byte, b'\r' | b'\n')).count();
     row.iter().map(move |cell| {
         let has_quote = text.get(at) == Some(&b'"');
         // A quoted cell has two quotes around it, and doubles those inside it.
-        let end = at + cell.len() + if has_quote { 2 + occurrences(cell.as_bytes(), b'"') } else { 0 };
+        let end =
+            at + cell.len() + if has_quote { 2 + occurrences(cell.as_bytes(), b'"') } else { 0 };
         at = end + 1;
         if has_quote && text.get(end - 1) == Some(&b'"') { cell } else { cell.trim() }
     })
 }
 
-/// Fails if a quoted cell contains a line that could be a row: a stray quote would otherwise swallow operations.
+/// Fails if a quoted cell contains a line that could be a row: a stray quote would otherwise
+/// swallow operations.
 fn check_quotes(row: &StringRecord, separator: u8, offset: usize) -> Result<(), Diagnostic> {
     let has_row = |cell: &str| {
         cell.lines().skip(1).any(|line| occurrences(line.as_bytes(), separator) + 1 >= row.len())
@@ -139,7 +146,10 @@ fn diagnostic(error: &csv::Error, start: usize) -> Diagnostic {
         }
         _ => format!("expected a table: {error}"),
     };
-    Diagnostic::new(start + error.position().map_or(0, |position| position.byte() as usize), message)
+    Diagnostic::new(
+        start + error.position().map_or(0, |position| position.byte() as usize),
+        message,
+    )
 }
 
 /// Parses a cell as JSON. An empty one is null, and anything else is a string.
@@ -150,13 +160,16 @@ fn read_cell(cell: &str) -> Value {
         _ if cell.starts_with(['[', '{', '"']) => parse_value(&with_exact_decimals(cell)),
         _ if is_lossy_decimal(cell) => None,
         // Exponents are not accepted, so that a hexadecimal ID such as 12e4 stays a string.
-        _ if cell.bytes().all(|byte| byte.is_ascii_digit() || b"-.".contains(&byte)) => parse_value(cell),
+        _ if cell.bytes().all(|byte| byte.is_ascii_digit() || b"-.".contains(&byte)) => {
+            parse_value(cell)
+        }
         _ => None,
     };
     value.unwrap_or_else(|| Value::string(cell))
 }
 
-/// Returns whether `word` is a decimal that a float would not print back, such as `1.10`. As a float, it would equal other words.
+/// Returns whether `word` is a decimal that a float would not print back, such as `1.10`. As a
+/// float, it would equal other words.
 fn is_lossy_decimal(word: &str) -> bool {
     word.contains('.')
         && word.bytes().all(|byte| byte.is_ascii_digit() || b"-.".contains(&byte))

@@ -8,7 +8,8 @@ use crate::read::Reader;
 
 pub(super) static SPEC: FormatSpec = FormatSpec {
     name: "edn",
-    description: "operation maps of Jepsen, Knossos, Elle and elle-cli; Porcupine's logs of a key-value store",
+    description: "operation maps of Jepsen, Knossos, Elle and elle-cli; Porcupine's logs of a \
+        key-value store",
     example: "{:process 0, :type :invoke, :f :write, :value 1}",
     detect: None,
     read,

@@ -1,10 +1,13 @@
-//! Jepsen's logs, with one event per line: process, type, function, value and an optional error, separated by tabs or spaces.
+//! Jepsen's logs, with one event per line: process, type, function, value and an optional error,
+//! separated by tabs or spaces.
 //!
 //! - `history.txt` contains only such lines: `3<TAB>:invoke<TAB>:read<TAB>nil`.
-//! - In `jepsen.log` they follow the logger's name, `jepsen.util` or `jepsen.print`. Other loggers' lines are metadata.
+//! - In `jepsen.log` they follow the logger's name, `jepsen.util` or `jepsen.print`. Other loggers'
+//!   lines are metadata.
 //!
-//! All columns are EDN, except that errors and the nemesis's values may be plain text. If the value of a client's `:fail` or `:info` is a
-//! keyword, such as `:timed-out`, that keyword is read as the operation's error. There are no times and no indices.
+//! All columns are EDN, except that errors and the nemesis's values may be plain text. If the value
+//! of a client's `:fail` or `:info` is a keyword, such as `:timed-out`, that keyword is read as the
+//! operation's error. There are no times and no indices.
 
 use memchr::memmem;
 
@@ -34,8 +37,8 @@ fn read(reader: &mut Reader<'_>) -> Result<(), Diagnostic> {
         if let Some(column) = operation_start(line) {
             reader.push_event(operation(&text[..end], start + column, &names)?, start)?;
         } else if resembles_operation(line) {
-            let message =
-                "expected an operation at the start of the line, or after `jepsen.util` or `jepsen.print`";
+            let message = "expected an operation at the start of the line, or after `jepsen.util` \
+                or `jepsen.print`";
             return Err(Diagnostic::new(start, message));
         }
         start = end + 1;
@@ -46,8 +49,8 @@ fn read(reader: &mut Reader<'_>) -> Result<(), Diagnostic> {
 /// The loggers that print operations. Jepsen has used `jepsen.print` since 2026.
 const LOGGERS: [&str; 2] = ["jepsen.util", "jepsen.print"];
 
-/// Returns whether `text` names one of Jepsen's loggers, or its first line is an operation. A run that died during its set-up has logged
-/// no operation.
+/// Returns whether `text` names one of Jepsen's loggers, or its first line is an operation. A run
+/// that died during its set-up has logged no operation.
 fn is_log(text: &[u8]) -> bool {
     let is_blank = |line: &&[u8]| line.iter().all(u8::is_ascii_whitespace);
     let first = text.split(|byte| *byte == b'\n').find(|line| !is_blank(line)).unwrap_or_default();
@@ -59,18 +62,20 @@ fn is_log(text: &[u8]) -> bool {
             .any(|logger| memmem::find(text, logger.as_bytes()).is_some())
 }
 
-/// Returns whether a line contains an event type followed by a keyword, as in `:ok :read`. Skipping such a line might drop an event.
+/// Returns whether a line contains an event type followed by a keyword, as in `:ok :read`. Skipping
+/// such a line might drop an event.
 fn resembles_operation(line: &str) -> bool {
     let words: Vec<&str> = line.split_ascii_whitespace().collect();
     let is_type = |word: &str| word.strip_prefix(':').and_then(EventKind::named).is_some();
-    // Jepsen's analysis prints maps that contain `:type :ok :f …`. Those lines are not events, so exclude them.
+    // Jepsen's analysis prints maps that contain `:type :ok :f …`. Those lines are not events, so
+    // exclude them.
     words
         .windows(3)
         .any(|words| !words[0].ends_with(":type") && is_type(words[1]) && words[2].starts_with(':'))
 }
 
-/// Parses the operation from `start` to the end of `line`. The slice includes the text before the line, so that the parser's offsets are
-/// offsets in the file.
+/// Parses the operation from `start` to the end of `line`. The slice includes the text before the
+/// line, so that the parser's offsets are offsets in the file.
 fn operation(line: &str, start: usize, names: &Names) -> Result<ForeignEvent, Diagnostic> {
     let mut parser = Parser::new(line, start);
     let expected = "a process: an integer from 0, or a keyword";
@@ -87,16 +92,24 @@ fn operation(line: &str, start: usize, names: &Names) -> Result<ForeignEvent, Di
     };
     let before_value = parser.offset();
     let (value, error) = match part(&mut parser, "a value") {
-        // If more text follows the value in its tab-separated column, the column is plain text, which extends to the next tab.
+        // If more text follows the value in its tab-separated column, the column is plain text,
+        // which extends to the next tab.
         Ok((start, _))
             if line[..start].ends_with('\t')
-                && !line[parser.offset()..].split('\t').next().unwrap_or_default().trim().is_empty() =>
+                && !line[parser.offset()..]
+                    .split('\t')
+                    .next()
+                    .unwrap_or_default()
+                    .trim()
+                    .is_empty() =>
         {
             let end = line[start..].find('\t').map_or(line.len(), |length| start + length);
             (Value::string(line[start..end].trim_end()), rest_of_line(line, end))
         }
         Ok((_, value)) => (value, rest_of_line(line, parser.offset())),
-        Err(_) if !process.is_client() => (rest_of_line(line, before_value).unwrap_or_default(), None),
+        Err(_) if !process.is_client() => {
+            (rest_of_line(line, before_value).unwrap_or_default(), None)
+        }
         Err(error) => return Err(error),
     };
     let value_is_error = process.is_client()
@@ -137,8 +150,8 @@ fn wrong(offset: usize, expected: &str, found: &Value) -> Diagnostic {
     Diagnostic { offset, message: format!("expected {expected}, found `{found}`") }
 }
 
-/// Returns the byte offset in `line` at which its operation starts, if it has one. That is either 0, or the position after the logger's
-/// name and an optional dash or colon.
+/// Returns the byte offset in `line` at which its operation starts, if it has one. That is either
+/// 0, or the position after the logger's name and an optional dash or colon.
 fn operation_start(line: &str) -> Option<usize> {
     let Some((_, rest)) = LOGGERS.iter().find_map(|logger| line.split_once(logger)) else {
         return is_bare_operation(line).then_some(0);

@@ -23,9 +23,13 @@ fn read<'a>(reader: &mut Reader<'a>) -> Result<(), Diagnostic> {
     let record = |objects: &mut Objects<'a>, interpreter: &mut Interpreter<'a>| {
         objects.parse(|json| json.deserialize_map(&mut *interpreter))
     };
-    for record in
-        objects::read_all(reader.utf8()?, reader.range.start, "a record: a JSON object", interpreter, record)
-    {
+    for record in objects::read_all(
+        reader.utf8()?,
+        reader.range.start,
+        "a record: a JSON object",
+        interpreter,
+        record,
+    ) {
         let (offset, record) = record?;
         reader.push_record(record, offset)?;
     }

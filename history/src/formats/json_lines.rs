@@ -32,7 +32,8 @@ fn read(reader: &mut Reader<'_>) -> Result<(), Diagnostic> {
             {
                 reader.warn(offset, format!("the last line is torn and was dropped ({message})"));
                 reader.source.omissions.push(
-                    "the last line is torn, so the file may be truncated. Remove that line to check the rest"
+                    "the last line is torn, so the file may be truncated. Remove that line to \
+                     check the rest"
                         .to_owned(),
                 );
             }
@@ -46,12 +47,13 @@ fn read(reader: &mut Reader<'_>) -> Result<(), Diagnostic> {
 }
 
 fn read_array<'a>(reader: &mut Reader<'a>) -> Result<(), Diagnostic> {
-    let event =
-        "an event: an object such as {\"process\":0,\"kind\":\"invoke\",\"f\":\"read\",\"value\":null}";
+    let event = "an event: an object such as \
+                 {\"process\":0,\"kind\":\"invoke\",\"f\":\"read\",\"value\":null}";
     let read = |objects: &mut Objects<'a>, names: &mut Names| {
         objects.parse(|json| json.deserialize_map(EventSeed { names }))
     };
-    for event in objects::read_all(reader.utf8()?, reader.range.start, event, Names::default, read) {
+    for event in objects::read_all(reader.utf8()?, reader.range.start, event, Names::default, read)
+    {
         let (offset, (event, recorded)) = event?;
         reader.push(event, offset, recorded);
     }

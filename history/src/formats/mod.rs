@@ -1,5 +1,5 @@
-//! [`Format`]: the formats of history files, one module each. `docs/formats.md` has examples, and CONTRIBUTING.md
-//! explains how to add one.
+//! [`Format`]: the formats of history files, one module each. `docs/formats.md` has examples, and
+//! CONTRIBUTING.md explains how to add one.
 
 pub(crate) mod csv;
 mod edn;
@@ -49,7 +49,8 @@ pub(crate) struct FormatSpec {
     description: &'static str,
     /// A sample first line, for messages.
     example: &'static str,
-    /// Tests whether a text is in this format. `None` for EDN and the JSON-based formats, which [`crate::detect`] tells apart.
+    /// Tests whether a text is in this format. `None` for EDN and the JSON-based formats, which
+    /// [`crate::detect`] tells apart.
     detect: Option<fn(&[u8]) -> bool>,
     /// Parses the reader's text into events.
     read: fn(&mut Reader<'_>) -> Result<(), Diagnostic>,

@@ -1,7 +1,8 @@
-//! Two text formats of isolation checkers: that of AWDIT, and that of Plume and PolySI. Both order transactions only within sessions.
+//! Two text formats of isolation checkers: that of AWDIT, and that of Plume and PolySI. Both order
+//! transactions only within sessions.
 //!
-//! Transactions of different sessions are concurrent. In both formats, a read of 0 means the initial value, unless some transaction
-//! writes 0 to that key.
+//! Transactions of different sessions are concurrent. In both formats, a read of 0 means the
+//! initial value, unless some transaction writes 0 to that key.
 
 use rustc_hash::{FxHashMap, FxHashSet};
 
@@ -46,25 +47,34 @@ fn first_line(text: &[u8]) -> Option<&str> {
 }
 
 /// Returns the trimmed, non-blank lines with their offsets.
-fn lines<'a>(reader: &Reader<'a>) -> Result<impl Iterator<Item = (usize, &'a str)> + use<'a>, Diagnostic> {
+fn lines<'a>(
+    reader: &Reader<'a>,
+) -> Result<impl Iterator<Item = (usize, &'a str)> + use<'a>, Diagnostic> {
     let text = reader.utf8()?;
     let lines = text[reader.range.start..].lines().map(str::trim).filter(|line| !line.is_empty());
     Ok(lines.map(move |line| (line.as_ptr().addr() - text.as_ptr().addr(), line)))
 }
 
 fn access(f: &str, key: &str, value: &str) -> Option<Access> {
-    Some((["r", "w"].into_iter().find(|known| *known == f)?, key.parse().ok()?, value.parse().ok()?))
+    Some((
+        ["r", "w"].into_iter().find(|known| *known == f)?,
+        key.parse().ok()?,
+        value.parse().ok()?,
+    ))
 }
 
 fn awdit_access(line: &str) -> Option<Access> {
-    let [f, key, value] = line.split_ascii_whitespace().collect::<Vec<_>>()[..] else { return None };
+    let [f, key, value] = line.split_ascii_whitespace().collect::<Vec<_>>()[..] else {
+        return None;
+    };
     access(f, key, value)
 }
 
 /// Parses `w(key,value,session,transaction)`.
 fn plume_access(line: &str) -> Option<(Access, u64, i64)> {
     let (f, arguments) = line.strip_suffix(')')?.split_once('(')?;
-    let [key, value, session, transaction] = arguments.split(',').map(str::trim).collect::<Vec<_>>()[..]
+    let [key, value, session, transaction] =
+        arguments.split(',').map(str::trim).collect::<Vec<_>>()[..]
     else {
         return None;
     };
@@ -86,8 +96,9 @@ fn read_awdit(reader: &mut Reader<'_>) -> Result<(), Diagnostic> {
             is_open = false;
             continue;
         }
-        let access = awdit_access(line)
-            .ok_or_else(|| unexpected(offset, "`r KEY VALUE`, `w KEY VALUE`, `---` or `===`", line))?;
+        let access = awdit_access(line).ok_or_else(|| {
+            unexpected(offset, "`r KEY VALUE`, `w KEY VALUE`, `---` or `===`", line)
+        })?;
         match transactions.last_mut() {
             Some(transaction) if is_open => transaction.accesses.push(access),
             _ => transactions.push(Transaction {
@@ -108,7 +119,8 @@ fn read_plume(reader: &mut Reader<'_>) -> Result<(), Diagnostic> {
     let mut positions: FxHashMap<(u64, i64), usize> = FxHashMap::default();
     for (offset, line) in lines(reader)? {
         let expected = "`r(KEY,VALUE,SESSION,TRANSACTION)` or `w(KEY,VALUE,SESSION,TRANSACTION)`";
-        let (access, session, id) = plume_access(line).ok_or_else(|| unexpected(offset, expected, line))?;
+        let (access, session, id) =
+            plume_access(line).ok_or_else(|| unexpected(offset, expected, line))?;
         let next = transactions.len();
         let (position, kind) = match id {
             ABORTED => (next, EventKind::Fail),
@@ -129,7 +141,8 @@ fn push_all(reader: &mut Reader<'_>, transactions: &[Transaction]) {
     let zeroed: FxHashSet<i64> =
         accesses.filter(|(f, _, value)| *f == "w" && *value == 0).map(|(_, key, _)| *key).collect();
     let step = |&(f, key, value): &Access| {
-        let value = if value == 0 && !zeroed.contains(&key) { Value::Nil } else { Value::Int(value) };
+        let value =
+            if value == 0 && !zeroed.contains(&key) { Value::Nil } else { Value::Int(value) };
         MicroOp { f, key: &Value::Int(key), value: &value }.to_value()
     };
     let txn = crate::Text::from("txn");

@@ -16,7 +16,8 @@ use crate::{Details, Event, Process, Text, Value};
 const EXTRA: &str = "$extra";
 
 /// The standard fields.
-pub(crate) const FIELDS: [&str; 8] = ["index", "time_ns", "process", "kind", "f", "key", "value", "error"];
+pub(crate) const FIELDS: [&str; 8] =
+    ["index", "time_ns", "process", "kind", "f", "key", "value", "error"];
 
 impl Serialize for Process {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
@@ -42,7 +43,8 @@ impl Serialize for Event {
         if let Some(error) = self.error() {
             map.serialize_entry("error", error)?;
         }
-        if self.extra().iter().all(|(name, _)| !FIELDS.contains(&&**name) && !name.starts_with('$')) {
+        if self.extra().iter().all(|(name, _)| !FIELDS.contains(&&**name) && !name.starts_with('$'))
+        {
             for (name, value) in self.extra() {
                 map.serialize_entry(name, value)?;
             }
@@ -105,8 +107,8 @@ impl<'de> Visitor<'de> for EventSeed<'_> {
                 "process" => {
                     let named = map.next_value_seed(shared)?;
                     let process = process(&named, self.names);
-                    let process =
-                        process.ok_or_else(|| wrong("a process: a number from 0, or a name", &named))?;
+                    let process = process
+                        .ok_or_else(|| wrong("a process: a number from 0, or a name", &named))?;
                     fill(&mut event_process, "process", process)?;
                 }
                 "kind" => fill(&mut kind, "kind", map.next_value()?)?,

@@ -51,7 +51,8 @@ fn events_between(text: &[u8], start: usize, end: usize) -> Vec<Line> {
                 Ok(event) => events.push(Ok((offset, event))),
                 Err((diagnostic, is_syntax)) => {
                     let is_torn = is_syntax && text.get(line_end + 1..).is_none_or(is_blank);
-                    let diagnostic = Diagnostic { offset: offset + diagnostic.offset, ..diagnostic };
+                    let diagnostic =
+                        Diagnostic { offset: offset + diagnostic.offset, ..diagnostic };
                     events.push(Err(BadLine { diagnostic, is_torn, is_syntax }));
                     break;
                 }

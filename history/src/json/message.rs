@@ -11,7 +11,8 @@ pub(super) fn diagnostic(error: &serde_json::Error, text: &str, whole: &str) -> 
     Diagnostic { offset, message: reworded(message, &text[offset..], whole) }
 }
 
-/// Returns the byte offset of an error. serde_json counts lines and byte columns from 1; column 0 is before the start of a line.
+/// Returns the byte offset of an error. serde_json counts lines and byte columns from 1; column 0
+/// is before the start of a line.
 fn offset(error: &serde_json::Error, text: &str) -> usize {
     if error.is_eof() {
         return text.len();
@@ -19,7 +20,9 @@ fn offset(error: &serde_json::Error, text: &str) -> usize {
     let before = error.line().saturating_sub(1);
     let line_start = match before {
         0 => 0,
-        _ => memchr::memchr_iter(b'\n', text.as_bytes()).nth(before - 1).map_or(text.len(), |end| end + 1),
+        _ => memchr::memchr_iter(b'\n', text.as_bytes())
+            .nth(before - 1)
+            .map_or(text.len(), |end| end + 1),
     };
     let offset = (line_start + error.column().saturating_sub(1)).min(text.len());
     // Round down to a character boundary.
@@ -39,13 +42,18 @@ fn reworded(message: &str, rest: &str, whole: &str) -> String {
     }
     let wrong = ["invalid type: ", "invalid value: ", "unknown variant "];
     let found_and_expected = wrong.into_iter().find_map(|wrong| message.strip_prefix(wrong));
-    if let Some((found, expected)) = found_and_expected.and_then(|rest| rest.rsplit_once(", expected ")) {
+    if let Some((found, expected)) =
+        found_and_expected.and_then(|rest| rest.rsplit_once(", expected "))
+    {
         let expected = if expected == "u64" { "an integer from 0" } else { expected };
         return format!("expected {expected}, found {found}");
     }
     if message == "expected value" {
         let length = rest.find([',', '}', ']', '\n']).filter(|length| *length > 0);
-        return format!("expected a value, found `{}`", visible(&rest[..length.unwrap_or(rest.len())]));
+        return format!(
+            "expected a value, found `{}`",
+            visible(&rest[..length.unwrap_or(rest.len())])
+        );
     }
     syntax(message).map_or_else(|| message.to_owned(), |expected| format!("expected {expected}"))
 }

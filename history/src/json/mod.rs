@@ -1,10 +1,11 @@
 //! Labrys's own format: JSON Lines, with one [`Event`](crate::Event) per line.
 //!
-//! `docs/formats.md` has the notation. If an extra field has a reserved name or starts with `$`, all extra fields are
-//! written as `"$extra":[[name,value],…]`.
+//! `docs/formats.md` has the notation. If an extra field has a reserved name or starts with `$`,
+//! all extra fields are written as `"$extra":[[name,value],…]`.
 //!
-//! The serde implementations are handwritten, because a derived `flatten` would buffer every line as a tree. These implementations work
-//! only with a self-describing serde format, such as JSON. O(length of the text); recursion is bounded by [`MAX_DEPTH`].
+//! The serde implementations are handwritten, because a derived `flatten` would buffer every line
+//! as a tree. These implementations work only with a self-describing serde format, such as JSON.
+//! O(length of the text); recursion is bounded by [`MAX_DEPTH`].
 
 mod event;
 pub(crate) mod lines;
@@ -42,8 +43,9 @@ thread_local! {
     static HAS_SEEN_FLOAT: Cell<bool> = const { Cell::new(false) };
 }
 
-/// Deserializes the first value of `text` with `parse`, which must limit the depth itself. Returns it with its length. If a number in it
-/// was rounded, it is parsed again [with exact numbers](with_exact_numbers).
+/// Deserializes the first value of `text` with `parse`, which must limit the depth itself. Returns
+/// it with its length. If a number in it was rounded, it is parsed again [with exact
+/// numbers](with_exact_numbers).
 pub(crate) fn read_first<T>(
     text: &str,
     mut parse: impl FnMut(&mut Json<'_>) -> serde_json::Result<T>,

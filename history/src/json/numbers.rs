@@ -1,14 +1,16 @@
-//! Numbers that serde_json would round to floats: integers beyond 64 bits, and decimals with too many digits.
+//! Numbers that serde_json would round to floats: integers beyond 64 bits, and decimals with too
+//! many digits.
 
 use std::borrow::Cow;
 
 use crate::Value;
 
-/// A number of at most this many characters, without an exponent, always fits in an `i64` or a float.
+/// A number of at most this many characters, without an exponent, always fits in an `i64` or a
+/// float.
 const EXACT_LENGTH: usize = 15;
 
-/// Rewrites each number that serde_json would round as `{"$integer":"…"}` or `{"$decimal":"…"}`, from which [`Value`] is deserialized
-/// exactly. Line numbers do not change. O(n).
+/// Rewrites each number that serde_json would round as `{"$integer":"…"}` or `{"$decimal":"…"}`,
+/// from which [`Value`] is deserialized exactly. Line numbers do not change. O(n).
 #[must_use]
 pub fn with_exact_numbers(json: &[u8]) -> Cow<'_, [u8]> {
     let mut rewritten = Vec::new();
@@ -25,7 +27,8 @@ pub fn with_exact_numbers(json: &[u8]) -> Cow<'_, [u8]> {
                 .take_while(|byte| matches!(byte, b'0'..=b'9' | b'.' | b'e' | b'E' | b'+' | b'-'))
                 .count();
             if let Some(form) = exact_form(&json[start..at]) {
-                let object = [b"{\"$", form.as_bytes(), b"\":\"", &json[start..at], b"\"}"].concat();
+                let object =
+                    [b"{\"$", form.as_bytes(), b"\":\"", &json[start..at], b"\"}"].concat();
                 rewritten.extend(json[copied..start].iter().chain(&object));
                 copied = at;
             }
@@ -49,7 +52,8 @@ fn end_of_string(json: &[u8], mut at: usize) -> usize {
     json.len()
 }
 
-/// Returns the name, without its `$`, of the field that keeps `number` exact; `None` if it needs none, or is malformed.
+/// Returns the name, without its `$`, of the field that keeps `number` exact; `None` if it needs
+/// none, or is malformed.
 fn exact_form(number: &[u8]) -> Option<&'static str> {
     if number.len() <= EXACT_LENGTH && !number.iter().any(|byte| matches!(byte, b'e' | b'E')) {
         return None;

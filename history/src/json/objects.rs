@@ -1,14 +1,15 @@
 //! Streams the objects of a JSON array, or of concatenated JSON.
 //!
-//! Each object gets its own deserializer, so errors have file positions and no tree of the file is built. O(length of
-//! the text). Long texts are read in parallel ([`crate::parts`]).
+//! Each object gets its own deserializer, so errors have file positions and no tree of the file is
+//! built. O(length of the text). Long texts are read in parallel ([`crate::parts`]).
 
 use super::{Json, message, read_first};
 use crate::diagnostic::{Diagnostic, unexpected};
 use crate::parts::{PART_BYTES, Part, probable_starts, read_items};
 
-/// Parses the objects from `offset` with `read`, and returns them with their offsets, up to the first error. `object`
-/// describes the expected object in error messages. Each part that is parsed in parallel gets its own `state`.
+/// Parses the objects from `offset` with `read`, and returns them with their offsets, up to the
+/// first error. `object` describes the expected object in error messages. Each part that is parsed
+/// in parallel gets its own `state`.
 pub(crate) fn read_all<'a, S, T: Send>(
     text: &'a str,
     offset: usize,
@@ -16,7 +17,8 @@ pub(crate) fn read_all<'a, S, T: Send>(
     state: impl Fn() -> S + Sync,
     read: impl Fn(&mut Objects<'a>, &mut S) -> Result<T, Diagnostic> + Sync,
 ) -> impl Iterator<Item = Result<(usize, T), Diagnostic>> {
-    let frame = if text[offset..].trim_start().starts_with('[') { Frame::Opened } else { Frame::Stream };
+    let frame =
+        if text[offset..].trim_start().starts_with('[') { Frame::Opened } else { Frame::Stream };
     let starts = match beginning(&text.as_bytes()[offset..]) {
         Some(beginning) => probable_starts(text.as_bytes(), offset, PART_BYTES, beginning),
         None => Vec::new(),
@@ -78,8 +80,11 @@ impl<'a> Objects<'a> {
                 self.frame = Frame::Ended;
                 return self.is_at_object();
             }
-            (Frame::Ended, Some(_)) => return Err(self.unexpected("the end of the file after the array")),
-            // Programs that print one object per line often add trailing commas, even without an array.
+            (Frame::Ended, Some(_)) => {
+                return Err(self.unexpected("the end of the file after the array"));
+            }
+            // Programs that print one object per line often add trailing commas, even without an
+            // array.
             (Frame::Array | Frame::Stream, Some(b',')) => {
                 self.offset += 1;
                 if matches!(self.peek(), None | Some(b']')) {
@@ -115,7 +120,8 @@ impl<'a> Objects<'a> {
     /// Skips whitespace and returns the next byte.
     fn peek(&mut self) -> Option<u8> {
         let rest = &self.text.as_bytes()[self.offset..];
-        let blanks = rest.iter().take_while(|byte| matches!(byte, b' ' | b'\n' | b'\r' | b'\t')).count();
+        let blanks =
+            rest.iter().take_while(|byte| matches!(byte, b' ' | b'\n' | b'\r' | b'\t')).count();
         self.offset += blanks;
         rest.get(blanks).copied()
     }

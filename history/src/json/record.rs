@@ -10,7 +10,8 @@ use crate::names::Names;
 use crate::value::without_colon;
 use crate::{Text, Value};
 
-/// The levels of nesting that `Input` and `Output` may put around a value. They are allowed in addition to the depth limit.
+/// The levels of nesting that `Input` and `Output` may put around a value. They are allowed in
+/// addition to the depth limit.
 const WRAPPERS: usize = 4;
 
 /// Reads the fields of one of Porcupine's objects, in order.

@@ -20,7 +20,9 @@ impl Serialize for Value {
             Value::Decimal(text) => serializer.collect_map([("$decimal", text)]),
             Value::Float(number) if number.is_finite() => serializer.serialize_f64(*number),
             Value::Float(number) if number.is_nan() => serializer.collect_map([("$float", "NaN")]),
-            Value::Float(number) if *number > 0.0 => serializer.collect_map([("$float", "Infinity")]),
+            Value::Float(number) if *number > 0.0 => {
+                serializer.collect_map([("$float", "Infinity")])
+            }
             Value::Float(_) => serializer.collect_map([("$float", "-Infinity")]),
             Value::String(text) => serializer.serialize_str(text),
             Value::Keyword(name) => serializer.collect_map([("$keyword", name)]),
@@ -28,8 +30,9 @@ impl Serialize for Value {
             Value::Char(c) => serializer.collect_map([("$char", c)]),
             Value::List(elements) => serializer.collect_map([("$list", &elements[..])]),
             Value::Vector(elements) => serializer.collect_seq(elements),
-            Value::Map(entries) if is_object(entries) => serializer
-                .collect_map(entries.iter().map(|(key, value)| (key.as_text().unwrap_or_default(), value))),
+            Value::Map(entries) if is_object(entries) => serializer.collect_map(
+                entries.iter().map(|(key, value)| (key.as_text().unwrap_or_default(), value)),
+            ),
             Value::Map(entries) => serializer.collect_map([("$map", &entries[..])]),
             Value::Set(elements) => serializer.collect_map([("$set", &elements[..])]),
             Value::Tagged(tagged) => serializer.collect_map([("$tagged", &**tagged)]),
@@ -81,19 +84,23 @@ impl<'n> ValueSeed<'n> {
         self.names.map_or_else(|| text.into(), |names| names.intern(text))
     }
 
-    /// Deserializes the rest of an object whose first field, `form`, names a type, as in `{"$set":[…]}`. Returns `None` if `form` is an
-    /// ordinary field name.
-    fn form<'de, A: MapAccess<'de>>(self, form: &str, map: &mut A) -> Result<Option<Value>, A::Error> {
-        let wrong = |expected: &str| -> A::Error { de::Error::custom(format!("expected {expected}")) };
+    /// Deserializes the rest of an object whose first field, `form`, names a type, as in
+    /// `{"$set":[…]}`. Returns `None` if `form` is an ordinary field name.
+    fn form<'de, A: MapAccess<'de>>(
+        self,
+        form: &str,
+        map: &mut A,
+    ) -> Result<Option<Value>, A::Error> {
+        let wrong =
+            |expected: &str| -> A::Error { de::Error::custom(format!("expected {expected}")) };
         let value = match form {
             "$keyword" => Value::Keyword(map.next_value()?),
             "$symbol" => Value::Symbol(map.next_value()?),
             "$char" => Value::Char(map.next_value()?),
             "$integer" => Value::integer(&map.next_value::<Text>()?)
                 .ok_or_else(|| wrong("the decimal digits of an integer"))?,
-            "$decimal" => {
-                Value::decimal(&map.next_value::<Text>()?).ok_or_else(|| wrong("a decimal number"))?
-            }
+            "$decimal" => Value::decimal(&map.next_value::<Text>()?)
+                .ok_or_else(|| wrong("a decimal number"))?,
             "$float" => Value::Float(match &*map.next_value::<Text>()? {
                 "NaN" => f64::NAN,
                 "Infinity" => f64::INFINITY,
@@ -152,7 +159,8 @@ impl<'de> Visitor<'de> for ValueSeed<'_> {
     }
 
     fn visit_u64<E>(self, number: u64) -> Result<Value, E> {
-        Ok(i64::try_from(number).map_or_else(|_| Value::BigInt(number.to_string().into()), Value::Int))
+        Ok(i64::try_from(number)
+            .map_or_else(|_| Value::BigInt(number.to_string().into()), Value::Int))
     }
 
     fn visit_f64<E>(self, number: f64) -> Result<Value, E> {
@@ -192,7 +200,10 @@ struct Elements<S>(S);
 impl<'de, S: DeserializeSeed<'de> + Copy> DeserializeSeed<'de> for Elements<S> {
     type Value = Items<S::Value>;
 
-    fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<Items<S::Value>, D::Error> {
+    fn deserialize<D: Deserializer<'de>>(
+        self,
+        deserializer: D,
+    ) -> Result<Items<S::Value>, D::Error> {
         deserializer.deserialize_seq(self)
     }
 }
@@ -204,7 +215,8 @@ impl<'de, S: DeserializeSeed<'de> + Copy> Visitor<'de> for Elements<S> {
         formatter.write_str("an array of elements")
     }
 
-    /// Collects the elements on the stack first. Most arrays are short, so they need only the allocation of the resulting `Items`.
+    /// Collects the elements on the stack first. Most arrays are short, so they need only the
+    /// allocation of the resulting `Items`.
     fn visit_seq<A: SeqAccess<'de>>(self, mut sequence: A) -> Result<Items<S::Value>, A::Error> {
         let mut elements: SmallVec<[S::Value; 4]> = SmallVec::new();
         while let Some(element) = sequence.next_element_seed(self.0)? {

@@ -1,6 +1,7 @@
 //! The extra fields of events in EDN and in Labrys's own format.
 //!
-//! A field such as `result` means the same as in a JSON record. The remaining fields need an option, except for Jepsen's own metadata.
+//! A field such as `result` means the same as in a JSON record. The remaining fields need an
+//! option, except for Jepsen's own metadata.
 
 use super::{Binding, Content, Interpreter, Record, Role};
 use crate::answers::{is_answer, is_read_by_a_model};
@@ -25,19 +26,22 @@ const JEPSEN: [&str; 9] = [
     "seek-to-beginning?",
 ];
 
-/// Returns whether a field is metadata in Jepsen's formats. What a client adds to an unsuccessful completion describes the error.
+/// Returns whether a field is metadata in Jepsen's formats. What a client adds to an unsuccessful
+/// completion describes the error.
 pub(super) fn is_metadata(name: &str, kind: Option<EventKind>) -> bool {
     JEPSEN.contains(&name) || matches!(kind, Some(EventKind::Fail | EventKind::Info))
 }
 
-/// Returns whether `value` would be an observation if it were the error of a failed `f`. Where the error is missing, that is no metadata.
+/// Returns whether `value` would be an observation if it were the error of a failed `f`. Where the
+/// error is missing, that is no metadata.
 pub(super) fn may_be_the_error(f: &str, value: &Value) -> bool {
-    is_answer(EventKind::Fail, Some(value)) || value.as_text().is_some_and(|text| is_read_by_a_model(f, text))
+    is_answer(EventKind::Fail, Some(value))
+        || value.as_text().is_some_and(|text| is_read_by_a_model(f, text))
 }
 
 impl Interpreter<'_> {
-    /// Applies the extra fields of `event` that have a meaning, and returns the names of those that need an option. Unless the file
-    /// `has_processes`, a field such as `client` gives the process.
+    /// Applies the extra fields of `event` that have a meaning, and returns the names of those that
+    /// need an option. Unless the file `has_processes`, a field such as `client` gives the process.
     ///
     /// # Errors
     /// Returns what was expected, if the fields contradict each other.
@@ -92,7 +96,13 @@ impl Interpreter<'_> {
         Ok(Vec::new())
     }
 
-    fn binding_of_extra(&mut self, name: &str, value: &Value, event: &Event, has_processes: bool) -> Binding {
+    fn binding_of_extra(
+        &mut self,
+        name: &str,
+        value: &Value,
+        event: &Event,
+        has_processes: bool,
+    ) -> Binding {
         let binding = self.binding(name);
         let is_mapped = self.options.fields.contains_key(name);
         let is_meaningful = match binding {
@@ -108,7 +118,9 @@ impl Interpreter<'_> {
             Binding::Nested | Binding::Kept => true,
             Binding::Ignored => return binding,
             Binding::Unknown => {
-                event.kind == EventKind::Fail && event.error().is_none() && may_be_the_error(&event.f, value)
+                event.kind == EventKind::Fail
+                    && event.error().is_none()
+                    && may_be_the_error(&event.f, value)
             }
         };
         let is_metadata = self.format == Format::Edn && is_metadata(name, Some(event.kind));

@@ -76,7 +76,10 @@ impl Role {
 
     /// Returns whether the role belongs to a particular function, such as `cas` or `transfer`.
     pub(super) fn is_function_specific(self) -> bool {
-        matches!(self, Role::Expected | Role::New | Role::From | Role::To | Role::Amount | Role::Found)
+        matches!(
+            self,
+            Role::Expected | Role::New | Role::From | Role::To | Role::Amount | Role::Found
+        )
     }
 
     pub(super) fn is_time(self) -> bool {
@@ -108,7 +111,8 @@ fn split_unit(name: &str) -> Option<(&str, u32)> {
     UNITS.into_iter().find_map(|(unit, unit_ns)| {
         let (stem, suffix) = name.split_at_checked(name.len().checked_sub(unit.len())?)?;
         // In `starts` and `times`, the `s` is a plural, not a unit.
-        let is_unit = suffix.eq_ignore_ascii_case(unit) && (unit != "s" || stem.ends_with(['_', '-']));
+        let is_unit =
+            suffix.eq_ignore_ascii_case(unit) && (unit != "s" || stem.ends_with(['_', '-']));
         is_unit.then_some((stem, unit_ns))
     })
 }
@@ -118,7 +122,8 @@ pub fn field_names() -> impl Iterator<Item = &'static [&'static str]> {
     NAMES.iter().map(|(_, names)| *names)
 }
 
-/// Returns whether `name` is a standard field name. The name of a time field may end with its unit: `_ns`, `_us`, `_ms` or `_s`.
+/// Returns whether `name` is a standard field name. The name of a time field may end with its unit:
+/// `_ns`, `_us`, `_ms` or `_s`.
 #[must_use]
 pub fn is_field_name(name: &str) -> bool {
     Field::named(name).is_some()

@@ -17,7 +17,8 @@ impl Interpreter<'_> {
         let is_operation = record.has(Role::Start) || !record.has(Role::Type);
         let f = self.take_function(record);
         let mut ending = record.take_ending(&f, options)?;
-        // Jepsen defines what its own records mean, and a model of the user's own sees all of a record.
+        // Jepsen defines what its own records mean, and a model of the user's own sees all of a
+        // record.
         let is_ours = !record.is_jepsen && !options.literal;
         if is_ours && matches!(ending.outcome.kind(), EventKind::Fail | EventKind::Info) {
             record.check_failure(&mut ending, &f, options)?;
@@ -42,8 +43,13 @@ impl Interpreter<'_> {
             let is_call = (is_operation || ending.outcome == Outcome::Invoke)
                 && event.process.as_ref().is_none_or(Process::is_client);
             let has_object = event.key.is_some() || matches!(&*f, "txn" | "transfer");
-            if is_ours && is_call && !has_object && !options.fields.values().any(|to| to == "node") {
-                return Err("without a key, `node` may name the object or its server. Add --field node=key, or --field node=node".to_owned());
+            if is_ours && is_call && !has_object && !options.fields.values().any(|to| to == "node")
+            {
+                return Err(
+                    "without a key, `node` may name the object or its server. Add --field \
+                     node=key, or --field node=node"
+                        .to_owned(),
+                );
             }
             event.extra.push((arcstr::literal!("node"), node));
         }
@@ -71,11 +77,16 @@ impl Interpreter<'_> {
             && result == value
             && !result.as_ref().is_none_or(is_unset)
         {
-            return Err("this append returned its argument, which may be the whole new value. Leave out that result, or write a model".to_owned());
+            return Err("this append returned its argument, which may be the whole new value. \
+                        Leave out that result, or write a model"
+                .to_owned());
         }
-        let value_is_result =
-            !is_operation || only_returns(&f) || matches!(&*f, "batch" | "list" | "remove") || is_transaction;
-        event.recorded.argument = value.as_ref().is_some_and(|it| !it.is_nil() || self.format != Format::Csv);
+        let value_is_result = !is_operation
+            || only_returns(&f)
+            || matches!(&*f, "batch" | "list" | "remove")
+            || is_transaction;
+        event.recorded.argument =
+            value.as_ref().is_some_and(|it| !it.is_nil() || self.format != Format::Csv);
         event.recorded.result = result.is_some() || value.is_some() && value_is_result;
         event.recorded.result_field = result.is_some();
         let value = value.unwrap_or_default();
@@ -85,9 +96,11 @@ impl Interpreter<'_> {
             self.event(record, event, value, result)?
         };
         match record.standard.iter().position(|it| !matches!(it, None | Some(Value::Nil))) {
-            Some(unused) => {
-                Err(format!("the field `{}` means nothing in this {}", NAMES[unused].0.name(), visible(&f)))
-            }
+            Some(unused) => Err(format!(
+                "the field `{}` means nothing in this {}",
+                NAMES[unused].0.name(),
+                visible(&f)
+            )),
             None => Ok(content),
         }
     }
@@ -132,7 +145,9 @@ impl Interpreter<'_> {
     ) -> Result<Content, String> {
         let (start, end) = record.take_interval()?;
         if completion.kind == Some(EventKind::Invoke) {
-            return Err("expected an invocation to have a `type` and a `time`, and no `start`".to_owned());
+            return Err(
+                "expected an invocation to have a `type` and a `time`, and no `start`".to_owned()
+            );
         }
         let f = completion.f.as_deref().unwrap_or_default();
         if end.is_none()
@@ -142,7 +157,8 @@ impl Interpreter<'_> {
                 || result.as_ref().is_some_and(|it| !it.is_nil()))
         {
             return Err(
-                "expected the `end` of this operation, because it has a result or succeeded".to_owned()
+                "expected the `end` of this operation, because it has a result or succeeded"
+                    .to_owned(),
             );
         }
         if self.options.literal {
@@ -182,7 +198,8 @@ impl Interpreter<'_> {
 
     fn take_process(&self, record: &mut Record) -> Result<Option<Process>, String> {
         let Some(name) = record.take(Role::Process) else { return Ok(None) };
-        let named = name.as_name().map(|name| Process::called(name, |name| self.names.intern(name)));
+        let named =
+            name.as_name().map(|name| Process::called(name, |name| self.names.intern(name)));
         let process = named.or_else(|| unsigned(&name).map(Process::Client));
         process.map(Some).ok_or_else(|| {
             format!("expected a process: an integer from 0 or a name, found {}", visible(&name))
@@ -192,15 +209,17 @@ impl Interpreter<'_> {
 
 fn missing_unit(name: &str) -> String {
     format!(
-        "expected the names of the start, and of the end or duration, to have units: _ns, _us, _ms or _s. The {name} has none. If your \
-         field is called `{name}` and is in microseconds, add --field {name}={name}_us"
+        "expected the names of the start, and of the end or duration, to have units: _ns, _us, \
+         _ms or _s. The {name} has none. If your field is called `{name}` and is in microseconds, \
+         add --field {name}={name}_us"
     )
 }
 
 impl Record {
     /// Returns whether the record has this time, and neither its name nor its value gives a unit.
     fn lacks_unit(&self, role: Role) -> bool {
-        self.units_ns[role as usize] == 0 && self.get(role).is_some_and(|time| !times::has_unit(time))
+        self.units_ns[role as usize] == 0
+            && self.get(role).is_some_and(|time| !times::has_unit(time))
     }
 
     /// Returns the start and the end, which is `None` if the operation never ended.
@@ -209,12 +228,18 @@ impl Record {
         let (start, start_has_unit) = self
             .take_time(Role::Start)?
             .ok_or("expected a `type`, such as `invoke` or `ok`, or a `start` and an `end`")?;
-        // A start and an end without units share one, unless they are Unix times of different magnitudes.
-        let is_alike =
-            |end: Time| start.number() < 1e9 || end.number() < 100.0 * start.number() || end.number() > 9e18;
+        // A start and an end without units share one, unless they are Unix times of different
+        // magnitudes.
+        let is_alike = |end: Time| {
+            start.number() < 1e9 || end.number() < 100.0 * start.number() || end.number() > 9e18
+        };
         let end = match (self.take_time(Role::End)?, self.take_time(Role::Duration)?) {
             (None, None) => return Ok((start, None)),
-            (Some((end, has_unit)), _) if has_unit == start_has_unit && (has_unit || is_alike(end)) => end,
+            (Some((end, has_unit)), _)
+                if has_unit == start_has_unit && (has_unit || is_alike(end)) =>
+            {
+                end
+            }
             (None, Some((duration, true))) if start_has_unit => {
                 Time::Whole(start.in_ns(1).saturating_add(duration.in_ns(1)))
             }
@@ -225,7 +250,8 @@ impl Record {
         Ok((start, Some(end)))
     }
 
-    /// Returns a time, unless it is missing or negative, and whether its unit is known. If it is, the time is in nanoseconds.
+    /// Returns a time, unless it is missing or negative, and whether its unit is known. If it is,
+    /// the time is in nanoseconds.
     fn take_time(&mut self, role: Role) -> Result<Option<(Time, bool)>, String> {
         let Some(value) = self.take(role) else { return Ok(None) };
         let time = Time::of(&value).ok_or_else(|| {
@@ -240,7 +266,8 @@ impl Record {
     /// Returns `value`, or the fields that stand for it in the function `f`.
     fn take_value(&mut self, f: &str) -> Result<Option<Value>, String> {
         let is_set = |role| self.get(role).is_some_and(|it| !it.is_nil());
-        let or_value = |role| if is_set(role) || !self.has(Role::Value) { role } else { Role::Value };
+        let or_value =
+            |role| if is_set(role) || !self.has(Role::Value) { role } else { Role::Value };
         let has_pair = self.get(Role::Value).and_then(Value::as_sequence).is_some();
         let roles: &[Role] = match f {
             "cas"
@@ -287,7 +314,9 @@ impl Record {
         match self.take_flag(Role::Found)? {
             Some(found)
                 if f == "contains"
-                    && result.as_ref().is_none_or(|it| it.is_nil() || *it == Value::Bool(found)) =>
+                    && result
+                        .as_ref()
+                        .is_none_or(|it| it.is_nil() || *it == Value::Bool(found)) =>
             {
                 return Ok(Some(Value::Bool(found)));
             }
@@ -295,9 +324,12 @@ impl Record {
             Some(_) if event.kind != Some(EventKind::Ok) => {}
             Some(true) if is_read(f) && !seen.is_nil() => {}
             Some(false) if is_read(f) && is_unset(seen) => {
-                (event.kind, event.error) = (Some(EventKind::Fail), Some(Outcome::NotFound.name().into()))
+                (event.kind, event.error) =
+                    (Some(EventKind::Fail), Some(Outcome::NotFound.name().into()))
             }
-            Some(found) => return Err(format!("`found` is {found}, but the result is {}", visible(seen))),
+            Some(found) => {
+                return Err(format!("`found` is {found}, but the result is {}", visible(seen)));
+            }
         }
         Ok(result)
     }

@@ -10,12 +10,20 @@ use crate::{Event, EventKind, Format, Process, Source};
 /// The process of an operation whose record names none.
 pub(crate) const ANONYMOUS: Process = Process::Client(u64::MAX);
 
-/// Sorts pairs of an invocation and a completion by their starts, gives them processes that have one operation in flight, and removes the
-/// completions without a time. `files` has the offset of each file. O(n log n).
-pub(crate) fn arrange(raw: &mut RawEvents, files: &[usize], source: &mut Source) -> Result<(), Diagnostic> {
+/// Sorts pairs of an invocation and a completion by their starts, gives them processes that have
+/// one operation in flight, and removes the completions without a time. `files` has the offset of
+/// each file. O(n log n).
+pub(crate) fn arrange(
+    raw: &mut RawEvents,
+    files: &[usize],
+    source: &mut Source,
+) -> Result<(), Diagnostic> {
     let pairs = raw.events.as_chunks_mut::<2>().0;
     if pairs.iter().all(|[_, completion]| completion.time_ns == MISSING) {
-        return Err(raw.error_at(0, "expected the time at which the operation ended, in `end` or `duration`"));
+        return Err(raw.error_at(
+            0,
+            "expected the time at which the operation ended, in `end` or `duration`",
+        ));
     }
     if files.len() > 1 {
         let named = pairs
@@ -46,15 +54,20 @@ fn busy_until_ns(invocation: &Event, completion: &Event) -> u64 {
 }
 
 fn assign_processes(raw: &mut RawEvents, source: &mut Source) -> Result<(), Diagnostic> {
-    let numbers = raw.events.iter().filter(|it| it.process != ANONYMOUS).filter_map(|it| it.process.number());
+    let numbers =
+        raw.events.iter().filter(|it| it.process != ANONYMOUS).filter_map(|it| it.process.number());
     let first_unused = numbers.max().map_or(0, |max| max + 1);
     let mut last_used = first_unused;
     // The position of the last completion of each client.
     let mut latest: FxHashMap<Process, usize> = FxHashMap::default();
     for position in (0..raw.events.len()).step_by(2) {
-        let (before, [invocation, completion, ..]) = raw.events.split_at_mut(position) else { break };
+        let (before, [invocation, completion, ..]) = raw.events.split_at_mut(position) else {
+            break;
+        };
         if completion.time_ns < invocation.time_ns {
-            return Err(raw.error_at(position, "expected an operation that ends at or after its start"));
+            return Err(
+                raw.error_at(position, "expected an operation that ends at or after its start")
+            );
         }
         // A definite failure has ended, even if the file does not say when.
         if completion.time_ns == MISSING && completion.kind == EventKind::Fail {
@@ -62,7 +75,8 @@ fn assign_processes(raw: &mut RawEvents, source: &mut Source) -> Result<(), Diag
         }
         let is_anonymous = invocation.process == ANONYMOUS;
         let is_free = latest.get(&invocation.process).is_none_or(|&last| {
-            // Operations that touch in time are ordered only if they are known to be those of one client.
+            // Operations that touch in time are ordered only if they are known to be those of one
+            // client.
             if is_anonymous {
                 before[last].time_ns < invocation.time_ns
             } else {
@@ -80,8 +94,9 @@ fn assign_processes(raw: &mut RawEvents, source: &mut Source) -> Result<(), Diag
             last_used = last_used.saturating_add(1);
             invocation.process = Process::Client(last_used);
         } else {
-            let message = "this operation starts before the previous one of its client has ended. Check the units of the times. If clients \
-                           do have several operations in flight, leave out or ignore the client's field";
+            let message = "this operation starts before the previous one of its client has ended. \
+                Check the units of the times. If clients do have several operations in flight, \
+                leave out or ignore the client's field";
             return Err(raw.error_at(position, message));
         }
         completion.process = invocation.process.clone();
@@ -89,8 +104,9 @@ fn assign_processes(raw: &mut RawEvents, source: &mut Source) -> Result<(), Diag
     Ok(())
 }
 
-/// Returns whether a client is done with an operation when it begins its next one. It has then given up on one with an unknown outcome,
-/// whose recorded end is often that of the test. Such an operation may still take effect later.
+/// Returns whether a client is done with an operation when it begins its next one. It has then
+/// given up on one with an unknown outcome, whose recorded end is often that of the test. Such an
+/// operation may still take effect later.
 fn end_by(completion: &mut Event, next_ns: u64) -> bool {
     if completion.time_ns == MISSING || completion.kind == EventKind::Info {
         (completion.kind, completion.time_ns) = (EventKind::Info, completion.time_ns.min(next_ns));

@@ -1,8 +1,10 @@
-//! The one record that any program can write: a JSON object, or a row of a table. `docs/schemas/history.schema.json` describes it.
+//! The one record that any program can write: a JSON object, or a row of a table.
+//! `docs/schemas/history.schema.json` describes it.
 //!
-//! A record is an event with a `type`, or a whole operation with a `start` and an `end`. Each field must have a standard name ([`field`]),
-//! be mapped to one, or be ignored by the user, and each outcome must be a standard code or be mapped. What a record means never depends on
-//! other records. One whose fields are all ignored, such as a header, is skipped.
+//! A record is an event with a `type`, or a whole operation with a `start` and an `end`. Each field
+//! must have a standard name ([`field`]), be mapped to one, or be ignored by the user, and each
+//! outcome must be a standard code or be mapped. What a record means never depends on other
+//! records. One whose fields are all ignored, such as a header, is skipped.
 
 mod extras;
 mod field;
@@ -30,7 +32,8 @@ use crate::{EventKind, Format, Outcome, Process, ReadOptions, Text, Value, code}
 /// The content of a record.
 pub(crate) enum Content {
     Event(ForeignEvent),
-    /// A completion, which has no time if the operation never ended, and what only its invocation has.
+    /// A completion, which has no time if the operation never ended, and what only its invocation
+    /// has.
     Operation {
         completion: ForeignEvent,
         start: Time,
@@ -54,7 +57,8 @@ enum Binding {
     Unknown,
 }
 
-/// The names of the fields and functions that a file has. A user's mapping for any other is an error.
+/// The names of the fields and functions that a file has. A user's mapping for any other is an
+/// error.
 pub(crate) type Used = Mutex<BTreeSet<Text>>;
 
 /// Interprets the records of one thread's part of a file.
@@ -99,7 +103,8 @@ impl<'a> Interpreter<'a> {
     /// Interprets a record.
     ///
     /// # Errors
-    /// Returns what was expected, if all fields are accounted for and the record is still neither an event nor an operation.
+    /// Returns what was expected, if all fields are accounted for and the record is still neither
+    /// an event nor an operation.
     pub(crate) fn interpret(&mut self, record: &mut Record) -> Result<Content, String> {
         // elle-cli reads Jepsen's own format as JSON.
         record.is_jepsen |= [Role::Index, Role::Time, Role::Type, Role::Process, Role::F]
@@ -109,13 +114,15 @@ impl<'a> Interpreter<'a> {
             record.keep_metadata();
         }
         if record.unknown.is_empty() {
-            let is_ignored = |(name, _): &(Text, Value)| self.options.ignore_fields.contains(&**name);
+            let is_ignored =
+                |(name, _): &(Text, Value)| self.options.ignore_fields.contains(&**name);
             let is_skipped = !record.extra.is_empty()
                 && record.extra.iter().all(is_ignored)
                 && record.is_bare(self.options);
             return if is_skipped { Ok(Content::Skipped) } else { self.content(record) };
         }
-        let unknown = Content::Unknown(record.unknown.iter().map(|(name, _)| name.clone()).collect());
+        let unknown =
+            Content::Unknown(record.unknown.iter().map(|(name, _)| name.clone()).collect());
         if !self.options.keep_fields || record.is_bare(self.options) {
             return Ok(unknown);
         }
@@ -130,7 +137,12 @@ impl<'a> Interpreter<'a> {
     }
 
     /// Adds a field to `record`. Fails if it contradicts an earlier one.
-    pub(crate) fn add(&mut self, record: &mut Record, name: &str, value: Value) -> Result<(), String> {
+    pub(crate) fn add(
+        &mut self,
+        record: &mut Record,
+        name: &str,
+        value: Value,
+    ) -> Result<(), String> {
         let kept_name = match (self.binding(name), &value) {
             (Binding::Standard(field), _) => return record.set(field, value),
             (_, Value::Nil) => return Ok(()),
@@ -175,13 +187,18 @@ impl<'a> Interpreter<'a> {
         }
         self.mark_used(name);
         let options = self.options;
-        let is_inside = |path: &String| path.strip_prefix(name).is_some_and(|rest| rest.starts_with('.'));
+        let is_inside =
+            |path: &String| path.strip_prefix(name).is_some_and(|rest| rest.starts_with('.'));
         let mapped = options.fields.get(name);
         let default = self.default_name(name);
         let binding = match Field::named(mapped.map_or(default, String::as_str)) {
             _ if options.ignore_fields.contains(name) => Binding::Ignored,
-            _ if options.fields.keys().chain(&options.ignore_fields).any(is_inside) => Binding::Nested,
-            Some(field) if options.literal && mapped.is_none() && field.role.is_function_specific() => {
+            _ if options.fields.keys().chain(&options.ignore_fields).any(is_inside) => {
+                Binding::Nested
+            }
+            Some(field)
+                if options.literal && mapped.is_none() && field.role.is_function_specific() =>
+            {
                 Binding::Unknown
             }
             Some(field) => Binding::Standard(field),
@@ -224,7 +241,8 @@ impl<'de> Visitor<'de> for &mut Interpreter<'_> {
 }
 
 impl Record {
-    /// Returns whether the record has nothing that an operation or an event has, except perhaps times, or the type of a remark.
+    /// Returns whether the record has nothing that an operation or an event has, except perhaps
+    /// times, or the type of a remark.
     fn is_bare(&self, options: &ReadOptions) -> bool {
         NAMES.iter().all(|&(role, _)| match (role, self.get(role)) {
             (_, None | Some(Value::Nil)) | (Role::Index | Role::Node, _) => true,
@@ -242,11 +260,13 @@ impl Record {
         let lacks_error = kind == Some(EventKind::Fail) && !self.has(Role::Error);
         self.extra.extend(self.unknown.extract_if(.., |(name, value)| {
             is_fault
-                || extras::is_metadata(name, kind) && !(lacks_error && extras::may_be_the_error(&f, value))
+                || extras::is_metadata(name, kind)
+                    && !(lacks_error && extras::may_be_the_error(&f, value))
         }));
     }
 
-    /// Sets a standard field. Null counts as missing, except in data. A second field with the same role must agree with the first, or be null.
+    /// Sets a standard field. Null counts as missing, except in data. A second field with the same
+    /// role must agree with the first, or be null.
     fn set(&mut self, Field { role, unit_ns }: Field, value: Value) -> Result<(), String> {
         match &mut self.standard[role as usize] {
             slot if value.is_nil() && (slot.is_some() || !role.is_data()) => {}

@@ -1,4 +1,5 @@
-//! How the operation of a record has ended. The text of an error is never taken as a hint, except to refuse the record.
+//! How the operation of a record has ended. The text of an error is never taken as a hint, except
+//! to refuse the record.
 
 use super::{Record, Role};
 use crate::answers::is_read_by_a_model;
@@ -17,8 +18,8 @@ fn unknown_code(value: &Value) -> String {
     let names = Outcome::CODES.map(|(outcome, _)| outcome.name()).join(", ");
     let option = argument("outcome", &format!("{}=OUTCOME", code(value)));
     format!(
-        "the outcome {} is not a standard code. If it always means one of {names}, add {option} (for an absent key or a false \
-         condition, `fail` would hide a wrong answer)",
+        "the outcome {} is not a standard code. If it always means one of {names}, add {option} \
+         (for an absent key or a false condition, `fail` would hide a wrong answer)",
         visible(value)
     )
 }
@@ -26,8 +27,9 @@ fn unknown_code(value: &Value) -> String {
 impl Record {
     /// Removes the fields about the outcome.
     ///
-    /// If the type or status says `fail` or `info`, that is the outcome, and the error can only refine it. Otherwise an error, an unknown
-    /// status or `"ok": false` means that the operation did not succeed, and the first of these must be a standard code, or be mapped.
+    /// If the type or status says `fail` or `info`, that is the outcome, and the error can only
+    /// refine it. Otherwise an error, an unknown status or `"ok": false` means that the operation
+    /// did not succeed, and the first of these must be a standard code, or be mapped.
     pub(super) fn take_ending(&mut self, f: &str, options: &ReadOptions) -> Result<Ending, String> {
         let meaning = |value: &Option<Value>| options.outcome(value.as_ref()?);
         let kind = self
@@ -41,13 +43,16 @@ impl Record {
         let ok = self.take_flag(Role::Ok)?;
         let is_unknown = self.take_flag(Role::Unknown)? == Some(true);
         let of_status = meaning(&status);
-        let says_ok = ok == Some(true) || kind == Some(Outcome::Ok) || of_status == Some(Outcome::Ok);
+        let says_ok =
+            ok == Some(true) || kind == Some(Outcome::Ok) || of_status == Some(Outcome::Ok);
         let denies = |it: &Value| {
             matches!(options.outcome(it), Some(Outcome::Fail | Outcome::Info))
                 && !options.outcomes.contains_key(&code(it))
         };
         if says_ok && (is_unknown || error.iter().chain(&status).any(denies)) {
-            return Err("this record reports success, and also a failure or an unknown outcome. Drop the wrong one with --ignore-field".to_owned());
+            return Err("this record reports success, and also a failure or an unknown outcome. \
+                        Drop the wrong one with --ignore-field"
+                .to_owned());
         }
         let is_success = |outcome: &Outcome| matches!(outcome, Outcome::Ok | Outcome::Return);
         if of_status.as_ref().is_some_and(is_success) {
@@ -57,24 +62,35 @@ impl Record {
         let outcome = match (kind.into_iter().chain(of_status).find(|it| !is_success(it)), &error) {
             _ if is_unknown => Outcome::Info,
             // A server that answers every exception with 500 also does so for a missing key.
-            (_, Some(reason)) if status == Some(Value::Int(500)) && is_read(f) && !options.literal => {
+            (_, Some(reason))
+                if status == Some(Value::Int(500)) && is_read(f) && !options.literal =>
+            {
                 let stated = options.outcomes.get(&code(reason)).copied().or_else(any_other);
                 let outcome = stated
                     .or(meaning(&error).filter(|it| !it.is_observation()))
                     .ok_or_else(|| unknown_code(reason))?;
                 if outcome == Outcome::NotFound { outcome } else { Outcome::Info }
             }
-            (Some(Outcome::Fail), _) => of_status.filter(|it| it.is_observation()).unwrap_or(Outcome::Fail),
+            (Some(Outcome::Fail), _) => {
+                of_status.filter(|it| it.is_observation()).unwrap_or(Outcome::Fail)
+            }
             (Some(outcome), _) => outcome,
             (None, _) => {
-                // A semaphore that is `unavailable` has answered, unlike a server. Only the status tells which is meant.
+                // A semaphore that is `unavailable` has answered, unlike a server. Only the status
+                // tells which is meant.
                 let is_ambiguous = |it: &Value| {
                     status.is_some()
                         && meaning(&error) == Some(Outcome::Info)
                         && is_read_by_a_model(f, &code(it))
                 };
                 let not_ok = ok.filter(|ok| !ok).map(Value::Bool);
-                match error.iter().filter(|it| !is_ambiguous(it)).chain(&status).chain(&not_ok).next() {
+                match error
+                    .iter()
+                    .filter(|it| !is_ambiguous(it))
+                    .chain(&status)
+                    .chain(&not_ok)
+                    .next()
+                {
                     None => Outcome::Ok,
                     Some(reason) => options
                         .outcome(reason)
@@ -96,7 +112,8 @@ impl Record {
         })
     }
 
-    /// Fails if a failure is contradicted, as by a timeout or by a result, or if its reason is unknown and may be an observation.
+    /// Fails if a failure is contradicted, as by a timeout or by a result, or if its reason is
+    /// unknown and may be an observation.
     pub(super) fn check_failure(
         &self,
         Ending { outcome, error, .. }: &mut Ending,
@@ -104,9 +121,9 @@ impl Record {
         options: &ReadOptions,
     ) -> Result<(), String> {
         // Without a key, the `value` of a get may be its key.
-        let value = self
-            .get(Role::Value)
-            .filter(|it| is_read(f) && (f == "read" || self.has(Role::Key)) && it.as_sequence().is_none());
+        let value = self.get(Role::Value).filter(|it| {
+            is_read(f) && (f == "read" || self.has(Role::Key)) && it.as_sequence().is_none()
+        });
         let result = self.get(Role::Result).or(value).unwrap_or(&Value::Nil);
         let is_contradicted = match outcome {
             Outcome::PreconditionFailed => f == "cas",
@@ -115,7 +132,11 @@ impl Record {
             _ => is_read(f) && matches!(result, Value::Int(1..)) || *result == Value::Bool(true),
         };
         if is_contradicted && !is_unset(result) && options.outcome(result).is_none() {
-            return Err(format!("expected no result beside {}, found {}", outcome.name(), visible(result)));
+            return Err(format!(
+                "expected no result beside {}, found {}",
+                outcome.name(),
+                visible(result)
+            ));
         }
         if *outcome != Outcome::Fail {
             return Ok(());
@@ -132,12 +153,16 @@ impl Record {
             || matches!(f, "create" | "list" | "put" | "write") && !options.model_fields.is_empty();
         // A code may stand in a sentence, as in `i/o timeout`.
         let mut codes = text.split(|c: char| !c.is_alphabetic()).filter_map(Outcome::of_code);
-        match options.outcome(reason).or_else(|| codes.find(|code| *code == Outcome::Info && !is_read(f))) {
+        match options
+            .outcome(reason)
+            .or_else(|| codes.find(|code| *code == Outcome::Info && !is_read(f)))
+        {
             _ if is_read_by_a_model(f, &text) || options.outcomes.contains_key(&text) => {}
             Some(Outcome::Info) if !is_read(f) => {
                 let option = argument("outcome", &format!("{text}=info"));
                 return Err(format!(
-                    "this {f} is marked as failed, but its error says that it may have taken effect. Add {option}, or =fail"
+                    "this {f} is marked as failed, but its error says that it may have taken \
+                     effect. Add {option}, or =fail"
                 ));
             }
             None if may_observe => {

@@ -84,9 +84,9 @@ impl Function {
                 Value::string(text_of(value))
             }
             Function::Cas(expected, new) => Value::vector([Value::Int(expected), Value::Int(new)]),
-            Function::Transaction(steps) => {
-                Value::vector(steps.map(|step| step.with(step.written.map_or(Value::Nil, Value::Int))))
-            }
+            Function::Transaction(steps) => Value::vector(
+                steps.map(|step| step.with(step.written.map_or(Value::Nil, Value::Int))),
+            ),
         }
     }
 }
@@ -209,7 +209,14 @@ impl EventWriter {
         self.events.push(event);
     }
 
-    fn event(&mut self, time_ns: u64, process: u64, call: &Call, kind: EventKind, value: Value) -> Event {
+    fn event(
+        &mut self,
+        time_ns: u64,
+        process: u64,
+        call: &Call,
+        kind: EventKind,
+        value: Value,
+    ) -> Event {
         let name = call.function.name();
         let name = self.names.entry(name).or_insert_with(|| Text::from(name)).clone();
         let index = self.events.len() as u64;

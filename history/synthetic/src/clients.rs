@@ -13,7 +13,8 @@ use crate::recipe::Recipe;
 const MAX_THINK_NS: u64 = 10_000;
 /// Maximum time from an invocation to its effect, and from the effect to the completion.
 const MAX_ONE_WAY_NS: u64 = 500_000;
-/// Maximum further delay of an effect that comes after its call has timed out, as a multiple of `MAX_ONE_WAY_NS`.
+/// Maximum further delay of an effect that comes after its call has timed out, as a multiple of
+/// `MAX_ONE_WAY_NS`.
 const LATE_FACTOR: u64 = 10;
 
 /// A scheduled action of a client.
@@ -50,7 +51,9 @@ impl Clients {
         Clients {
             rng,
             writer: EventWriter::new(recipe.operations, recipe.has_keys()),
-            clients: (0..recipe.clients as u64).map(|process| Client { process, response: None }).collect(),
+            clients: (0..recipe.clients as u64)
+                .map(|process| Client { process, response: None })
+                .collect(),
             queue: BTreeMap::new(),
             scheduled: 0,
             invoked: 0,
@@ -60,7 +63,8 @@ impl Clients {
         }
     }
 
-    /// Runs all clients on `object`. Returns the events, and whether the requested violation occurred.
+    /// Runs all clients on `object`. Returns the events, and whether the requested violation
+    /// occurred.
     pub fn run(mut self, mut object: impl SimulatedObject) -> (Vec<Event>, bool) {
         self.run_setup(&mut object);
         for client in 0..self.clients.len() {
@@ -70,7 +74,9 @@ impl Clients {
             match action {
                 Action::Invoke if self.invoked == self.operations => {}
                 Action::Invoke => self.invoke(now_ns, client, &mut object),
-                Action::Effect(call) => self.clients[client].response = Some(object.take_effect(&call)),
+                Action::Effect(call) => {
+                    self.clients[client].response = Some(object.take_effect(&call))
+                }
                 Action::LateEffect(call) => {
                     object.take_effect(&call);
                 }
@@ -87,7 +93,8 @@ impl Clients {
                 return;
             }
             self.invoked += 1;
-            let call = Call { function, key, outcome: PlannedOutcome::Completes, number: self.invoked };
+            let call =
+                Call { function, key, outcome: PlannedOutcome::Completes, number: self.invoked };
             let invoked_ns = self.tick(0);
             let completed_ns = self.tick(0);
             self.writer.invoke(invoked_ns, 0, &call);
@@ -120,7 +127,13 @@ impl Clients {
         self.schedule(effect_ns, MAX_ONE_WAY_NS, client, Action::Complete(call));
     }
 
-    fn complete(&mut self, now_ns: u64, client: usize, call: &Call, object: &mut impl SimulatedObject) {
+    fn complete(
+        &mut self,
+        now_ns: u64,
+        client: usize,
+        call: &Call,
+        object: &mut impl SimulatedObject,
+    ) {
         let now_ns = self.tick(now_ns);
         let Client { process, response } = &mut self.clients[client];
         let returned = response.take();
@@ -136,7 +149,8 @@ impl Clients {
 
     /// Schedules `action` at a random time up to `within_ns` after `from_ns`.
     fn schedule(&mut self, from_ns: u64, within_ns: u64, client: usize, action: Action) {
-        let at_ns = if within_ns == 0 { from_ns } else { from_ns + self.rng.random_range(1..=within_ns) };
+        let at_ns =
+            if within_ns == 0 { from_ns } else { from_ns + self.rng.random_range(1..=within_ns) };
         self.scheduled += 1;
         self.queue.insert((at_ns, self.scheduled), (client, action));
     }

@@ -1,16 +1,18 @@
 //! Generates synthetic histories from a simulated object and closed-loop clients.
 //!
-//! A [`Recipe`] and a seed determine the history on every machine. Each operation takes effect atomically
-//! between its invocation and its completion, so the history is linearizable by construction, and
-//! transactions are strictly serializable. A recipe can request a violation: one operation whose result is
-//! provably wrong, regardless of the others. The modules `register`, `queue`, `plain` and `transactions`
-//! contain the proofs.
+//! A [`Recipe`] and a seed determine the history on every machine. Each operation takes effect
+//! atomically between its invocation and its completion, so the history is linearizable by
+//! construction, and transactions are strictly serializable. A recipe can request a violation: one
+//! operation whose result is provably wrong, regardless of the others. The modules `register`,
+//! `queue`, `plain` and `transactions` contain the proofs.
 //!
 //! Properties of every history:
 //! - Timestamps are distinct, so conventions about equal times do not matter.
-//! - The history begins with a write to each register, so conventions about the initial value do not matter.
+//! - The history begins with a write to each register, so conventions about the initial value do
+//!   not matter.
 //! - After a crashed operation (`info`), the client continues as a new process. Half of the crashed
-//!   operations never take effect, a quarter take effect before the client times out, and a quarter afterwards.
+//!   operations never take effect, a quarter take effect before the client times out, and a quarter
+//!   afterwards.
 //!
 //! For generators that drive real clients, see `labrys-workloads`.
 //!
@@ -36,8 +38,9 @@ pub fn in_order(mut events: Vec<Event>) -> History {
     History::from_validated(events)
 }
 
-/// Returns the number of random histories that a checker test should try: `full` under `cargo xtask test --all`, and otherwise a tenth
-/// of that. Override it with `LABRYS_CHECKER_HISTORIES=1000000 cargo test --release -p labrys-checker …`.
+/// Returns the number of random histories that a checker test should try: `full` under
+/// `cargo xtask test --all`, and otherwise a tenth of that. Override it with
+/// `LABRYS_CHECKER_HISTORIES=1000000 cargo test --release -p labrys-checker …`.
 #[expect(clippy::disallowed_methods, reason = "affects only how long a test runs")]
 pub fn histories(full: u64) -> u64 {
     match std::env::var("LABRYS_CHECKER_HISTORIES").as_deref() {

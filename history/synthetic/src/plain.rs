@@ -1,22 +1,24 @@
-//! The simulated objects that share one implementation and differ only in their state: strings, lists, logs, counters, sets, and queues
-//! with repeated values.
+//! The simulated objects that share one implementation and differ only in their state: strings,
+//! lists, logs, counters, sets, and queues with repeated values.
 //!
 //! # The violation
 //!
 //! One read on key 0 returns a result that no linearization explains:
 //!
-//! - *String, list*: the read returns the value w that an update X produced. X completes, then another update Y is invoked and
-//!   completes, and then the read is invoked. Appended values are unique, so the object equals w only while X
-//!   is the last update, but Y is between X and the read in every order.
-//! - *Log*: record a is missing, although a later record b is present. The `send` of a completed before that
-//!   of b was invoked, so a precedes b in every order.
-//! - *Counter*: the read returns less than the sum of the additions that completed before the read was invoked. The counter
-//!   never decreases.
-//! - *Set*: 0 is missing. All operations on 0 complete, then an `add 0` is invoked and completes, and then
-//!   the read is invoked. No other operation on 0 is invoked until the read completes, and none crashes.
-//! - *Queue with repeated values*: 0 is dequeued once more than it was enqueued. A `dequeue` returns 0 while
-//!   0 is not in the queue and no enqueue of 0 is pending. No enqueue of 0 is invoked until the dequeue
-//!   completes, and none crashes.
+//! - *String, list*: the read returns the value w that an update X produced. X completes, then
+//!   another update Y is invoked and completes, and then the read is invoked. Appended values are
+//!   unique, so the object equals w only while X is the last update, but Y is between X and the
+//!   read in every order.
+//! - *Log*: record a is missing, although a later record b is present. The `send` of a completed
+//!   before that of b was invoked, so a precedes b in every order.
+//! - *Counter*: the read returns less than the sum of the additions that completed before the read
+//!   was invoked. The counter never decreases.
+//! - *Set*: 0 is missing. All operations on 0 complete, then an `add 0` is invoked and completes,
+//!   and then the read is invoked. No other operation on 0 is invoked until the read completes, and
+//!   none crashes.
+//! - *Queue with repeated values*: 0 is dequeued once more than it was enqueued. A `dequeue`
+//!   returns 0 while 0 is not in the queue and no enqueue of 0 is pending. No enqueue of 0 is
+//!   invoked until the dequeue completes, and none crashes.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -47,9 +49,13 @@ impl State {
     fn seen(&self) -> Value {
         match self {
             State::Text(text) => Value::string(text.as_str()),
-            State::Elements(elements) => Value::Vector(elements.iter().copied().map(Value::Int).collect()),
+            State::Elements(elements) => {
+                Value::Vector(elements.iter().copied().map(Value::Int).collect())
+            }
             State::Total(total) => Value::Int(*total),
-            State::Members(members) => Value::Set(members.iter().copied().map(Value::Int).collect()),
+            State::Members(members) => {
+                Value::Set(members.iter().copied().map(Value::Int).collect())
+            }
             State::Queue(queue) => Value::Vector(queue.iter().copied().map(Value::Int).collect()),
         }
     }
@@ -64,7 +70,8 @@ enum ViolationStage {
     From(usize),
     /// Waiting for an update numbered above `after` to complete. The wrong result will be `seen`.
     Overwriting { seen: Value, after: usize },
-    /// No new update of [`TARGET_VALUE`] is invoked. The one exception, for a set, is operation number `added_by`, which adds the value.
+    /// No new update of [`TARGET_VALUE`] is invoked. The one exception, for a set, is operation
+    /// number `added_by`, which adds the value.
     Reserved { added_by: Option<usize> },
     /// The next read returns a wrong result, which is given here if it is already known.
     Ready(Option<Value>),
@@ -139,7 +146,11 @@ impl Plain {
             Object::QueueOfFew(number) => Function::Enqueue(one_of(number)),
             Object::Set(number) => {
                 let element = one_of(number);
-                if rng.random_bool(0.5) { Function::Add(element) } else { Function::Remove(element) }
+                if rng.random_bool(0.5) {
+                    Function::Add(element)
+                } else {
+                    Function::Remove(element)
+                }
             }
             Object::Texts if rng.random_bool(0.5) => Function::Put(self.last_unique_value),
             Object::Texts => Function::AppendText(self.last_unique_value),
@@ -152,7 +163,9 @@ impl Plain {
         let has_repeats = matches!(self.object, Object::Set(_) | Object::QueueOfFew(_));
         let is_target_value = matches!(
             call.function,
-            Function::Add(TARGET_VALUE) | Function::Remove(TARGET_VALUE) | Function::Enqueue(TARGET_VALUE)
+            Function::Add(TARGET_VALUE)
+                | Function::Remove(TARGET_VALUE)
+                | Function::Enqueue(TARGET_VALUE)
         );
         has_repeats && is_target_value && call.key == KEY
     }
@@ -181,15 +194,17 @@ impl Plain {
         }
     }
 
-    /// Returns the records from offset `from`. If poll `number` is meant to be the violation, it omits a record whose absence is provably
-    /// wrong. If there is no such record, a later poll tries again.
+    /// Returns the records from offset `from`. If poll `number` is meant to be the violation, it
+    /// omits a record whose absence is provably wrong. If there is no such record, a later poll
+    /// tries again.
     fn polled(&mut self, from: i64, number: usize) -> Value {
         let State::Elements(records) = &self.states[KEY] else { return Value::Nil };
         let mut records = records[(from as usize).min(records.len())..].to_vec();
         if matches!(self.stage, ViolationStage::Observing { by, seen: None } if by == number) {
             let sent = |record: i64| self.sent[record as usize];
-            let is_before =
-                |&at: &usize| records[at + 1..].iter().any(|&later| sent(records[at]).1 < sent(later).0);
+            let is_before = |&at: &usize| {
+                records[at + 1..].iter().any(|&later| sent(records[at]).1 < sent(later).0)
+            };
             match (0..records.len()).find(is_before) {
                 Some(missing) => {
                     records.remove(missing);
@@ -206,9 +221,13 @@ impl Plain {
     /// Advances the violation after an update completes.
     fn after_update(&mut self, call: &Call) {
         match &self.stage {
-            &ViolationStage::From(from) if self.invoked >= from && self.last_update == call.number => {
-                self.stage =
-                    ViolationStage::Overwriting { seen: self.states[KEY].seen(), after: self.invoked };
+            &ViolationStage::From(from)
+                if self.invoked >= from && self.last_update == call.number =>
+            {
+                self.stage = ViolationStage::Overwriting {
+                    seen: self.states[KEY].seen(),
+                    after: self.invoked,
+                };
             }
             ViolationStage::Overwriting { seen, after } if call.number > *after => {
                 self.stage = ViolationStage::Ready(Some(seen.clone()));
@@ -272,8 +291,10 @@ impl SimulatedObject for Plain {
         if let Function::Poll(from) = call.function {
             return Response::Observed(self.polled(from, call.number));
         }
-        let is_wrong = matches!(self.stage, ViolationStage::Observing { by, .. } if by == call.number);
-        let is_update = !matches!(call.function, Function::Read | Function::Get | Function::Contains(_));
+        let is_wrong =
+            matches!(self.stage, ViolationStage::Observing { by, .. } if by == call.number);
+        let is_update =
+            !matches!(call.function, Function::Read | Function::Get | Function::Contains(_));
         if is_update && call.key == KEY {
             self.last_update = call.number;
         }
@@ -324,7 +345,9 @@ impl SimulatedObject for Plain {
                 self.completed_sum += number
             }
             Function::Send(record) => self.sent[record as usize].1 = self.invoked,
-            Function::Put(_) | Function::AppendText(_) | Function::Append(_) => self.after_update(call),
+            Function::Put(_) | Function::AppendText(_) | Function::Append(_) => {
+                self.after_update(call)
+            }
             _ => {}
         }
     }

@@ -2,14 +2,14 @@
 //!
 //! # The violation
 //!
-//! One element overtakes another. The front element a, whose enqueue has completed, is held back. The
-//! violation is the first dequeue of an element b whose enqueue was *invoked after that of a completed*.
-//! The dequeue of a must not be concurrent with that of b, so a goes to a dequeue that is invoked after that of b completes.
-//! If the history ends first, a is never dequeued.
+//! One element overtakes another. The front element a, whose enqueue has completed, is held back.
+//! The violation is the first dequeue of an element b whose enqueue was *invoked after that of a
+//! completed*. The dequeue of a must not be concurrent with that of b, so a goes to a dequeue that
+//! is invoked after that of b completes. If the history ends first, a is never dequeued.
 //!
-//! Proof: in every order, a is enqueued before b, and b is dequeued before a, which contradicts FIFO.
-//! Dequeues never crash, so no dequeue can have removed element a without returning it. (While a is held back, a dequeue that finds the
-//! queue empty is wrong too.)
+//! Proof: in every order, a is enqueued before b, and b is dequeued before a, which contradicts
+//! FIFO. Dequeues never crash, so no dequeue can have removed element a without returning it.
+//! (While a is held back, a dequeue that finds the queue empty is wrong too.)
 
 use std::collections::VecDeque;
 
@@ -72,7 +72,8 @@ impl Queue {
     }
 
     fn insert(&mut self, value: i64) {
-        let invoked = self.open.iter().find(|(open, _)| *open == value).map_or(0, |(_, invoked)| *invoked);
+        let invoked =
+            self.open.iter().find(|(open, _)| *open == value).map_or(0, |(_, invoked)| *invoked);
         self.elements.push_back(Element { value, invoked, inserted: None });
     }
 
@@ -92,7 +93,8 @@ impl Queue {
         Response::Value(element.value)
     }
 
-    /// Starts to hold back the front element, once the violation is due and its enqueue has completed.
+    /// Starts to hold back the front element, once the violation is due and its enqueue has
+    /// completed.
     fn hold(&mut self, invoked: usize) {
         let ViolationStage::From(from) = self.stage else { return };
         if let Some(&Element { value, inserted: Some(inserted), .. }) = self.elements.front()
@@ -118,7 +120,8 @@ impl SimulatedObject for Queue {
             }
             Function::Dequeue
         };
-        let outcome = PlannedOutcome::random(function == Function::Dequeue, self.crashed_per_mille, rng);
+        let outcome =
+            PlannedOutcome::random(function == Function::Dequeue, self.crashed_per_mille, rng);
         Call { function, key: 0, outcome, number }
     }
 
@@ -154,7 +157,9 @@ impl SimulatedObject for Queue {
     fn has_violation(&self) -> bool {
         matches!(
             self.stage,
-            ViolationStage::Releasing { .. } | ViolationStage::Released { .. } | ViolationStage::Done
+            ViolationStage::Releasing { .. }
+                | ViolationStage::Released { .. }
+                | ViolationStage::Done
         )
     }
 }

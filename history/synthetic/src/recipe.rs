@@ -13,15 +13,17 @@ use crate::transactions::Transactions;
 /// The simulated object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Object {
-    /// Registers, for the models `register` and `cas-register`. Reads, writes and optional compare-and-sets
-    /// are equally frequent. Half of the compare-and-sets expect the register's value at their invocation.
+    /// Registers, for the models `register` and `cas-register`. Reads, writes and optional
+    /// compare-and-sets are equally frequent. Half of the compare-and-sets expect the register's
+    /// value at their invocation.
     Register {
         /// The values to write.
         values: Values,
         /// Whether to generate compare-and-sets.
         has_cas: bool,
     },
-    /// A FIFO queue, for the model `queue`: equally frequent `enqueue` and `dequeue`, with unique values.
+    /// A FIFO queue, for the model `queue`: equally frequent `enqueue` and `dequeue`, with unique
+    /// values.
     Queue,
     /// A FIFO queue with repeated values from `0..n`.
     QueueOfFew(u32),
@@ -29,16 +31,17 @@ pub enum Object {
     Texts,
     /// A list, for the model `list`: equally frequent `append` and `read`, with unique values.
     List,
-    /// A log, for the model `log`: equally frequent `send` and `poll`, with unique records. `send` does not
-    /// return the offset.
+    /// A log, for the model `log`: equally frequent `send` and `poll`, with unique records. `send`
+    /// does not return the offset.
     Log,
-    /// A counter, for the model `counter`: equally frequent `add` and `read`, with increments from `1..=n`.
+    /// A counter, for the model `counter`: equally frequent `add` and `read`, with increments from
+    /// `1..=n`.
     Counter(u32),
-    /// A set of elements from `0..n`, for the model `set`: equally frequent `add`, `remove`, `contains` and
-    /// `read`.
+    /// A set of elements from `0..n`, for the model `set`: equally frequent `add`, `remove`,
+    /// `contains` and `read`.
     Set(u32),
-    /// Transactions of four micro-operations, for the model `list-append`: equally frequent appends and
-    /// reads, with unique values.
+    /// Transactions of four micro-operations, for the model `list-append`: equally frequent appends
+    /// and reads, with unique values.
     ListAppend,
     /// Like `ListAppend`, but with writes to registers, for the model `rw-register`.
     RwRegister,
@@ -62,8 +65,8 @@ pub struct Recipe {
     pub operations: usize,
     /// Number of closed-loop clients.
     pub clients: usize,
-    /// Number of independent keys. With one key, operations carry no key, except for the object `Texts`. For
-    /// transactions, the number of keys in use at a time.
+    /// Number of independent keys. With one key, operations carry no key, except for the object
+    /// `Texts`. For transactions, the number of keys in use at a time.
     pub keys: usize,
     /// The share of updates (for a queue, of enqueues) that crash, per thousand.
     pub crashed_per_mille: u32,
@@ -85,7 +88,9 @@ impl Recipe {
         self.validate()?;
         let clients = Clients::new(self, seed.fork("synthetic").rng());
         let (events, has_violation) = match self.object {
-            Object::Register { values, has_cas } => clients.run(Register::new(self, values, has_cas)),
+            Object::Register { values, has_cas } => {
+                clients.run(Register::new(self, values, has_cas))
+            }
             Object::Queue => clients.run(Queue::new(self)),
             Object::ListAppend | Object::RwRegister => clients.run(Transactions::new(self)),
             _ => clients.run(Plain::new(self)),
@@ -109,8 +114,9 @@ impl Recipe {
         }
     }
 
-    /// Returns the invocation count at which to start preparing the violation. This is earlier than its requested position, because the
-    /// preparation takes a few operations per client, and more if there are many keys.
+    /// Returns the invocation count at which to start preparing the violation. This is earlier than
+    /// its requested position, because the preparation takes a few operations per client, and more
+    /// if there are many keys.
     pub(crate) fn prepared_from(&self) -> Option<usize> {
         let at = self.operations * self.violation_at_percent? as usize / 100;
         let other_keys = self.keys.saturating_sub(1);

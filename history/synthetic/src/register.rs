@@ -2,18 +2,20 @@
 //!
 //! # The violation
 //!
-//! A read on key 0 returns an overwritten value w. These steps ensure that no linearization explains it:
+//! A read on key 0 returns an overwritten value w. These steps ensure that no linearization
+//! explains it:
 //!
-//! 1. From some point on, no operation that writes w is invoked. Crashed operations never write w. (With
-//!    unique values, w is the value of the last completed write; otherwise w is 0.)
+//! 1. From some point on, no operation that writes w is invoked. Crashed operations never write w.
+//!    (With unique values, w is the value of the last completed write; otherwise w is 0.)
 //! 2. All operations that write w complete.
 //! 3. A write of another value is then invoked and completes.
-//! 4. A read is then invoked and returns w. The restriction of step 1 lasts until this read completes.
+//! 4. A read is then invoked and returns w. The restriction of step 1 lasts until this read
+//!    completes.
 //!
-//! Proof: in any linearization, each write of w precedes the write of step 3 or follows the read, and the
-//! write of step 3 precedes the read. So the last update before the read does not write w. This holds
-//! regardless of the other operations, crashed or not, and of the initial value, which the first write
-//! replaces.
+//! Proof: in any linearization, each write of w precedes the write of step 3 or follows the read,
+//! and the write of step 3 precedes the read. So the last update before the read does not write w.
+//! This holds regardless of the other operations, crashed or not, and of the initial value, which
+//! the first write replaces.
 
 use labrys_seed::Rng;
 use rand::Rng as _;
@@ -90,19 +92,24 @@ impl Register {
     }
 
     fn writes_stale_value(&self, call: &Call) -> bool {
-        let writes =
-            |value| matches!(self.values, Values::Below(_)) && value == STALE_VALUE && call.key == KEY;
+        let writes = |value| {
+            matches!(self.values, Values::Below(_)) && value == STALE_VALUE && call.key == KEY
+        };
         matches!(call.function, Function::Write(value) | Function::Cas(_, value) if writes(value))
     }
 
     fn is_violation_in_progress(&self) -> bool {
-        !matches!(self.stage, ViolationStage::Never | ViolationStage::From(_) | ViolationStage::Done)
+        !matches!(
+            self.stage,
+            ViolationStage::Never | ViolationStage::From(_) | ViolationStage::Done
+        )
     }
 
     fn advance(&mut self) {
         match self.stage {
             ViolationStage::From(from) if self.invoked >= from => {
-                let value = if self.values == Values::Unique { self.last_written } else { STALE_VALUE };
+                let value =
+                    if self.values == Values::Unique { self.last_written } else { STALE_VALUE };
                 self.stage = ViolationStage::Clearing { value };
                 self.advance();
             }
@@ -157,7 +164,9 @@ impl SimulatedObject for Register {
     fn take_effect(&mut self, call: &Call) -> Response {
         let current = &mut self.current_values[call.key];
         match (call.function, self.stage) {
-            (_, ViolationStage::Reading { value, reader }) if reader == call.number => Response::Value(value),
+            (_, ViolationStage::Reading { value, reader }) if reader == call.number => {
+                Response::Value(value)
+            }
             (Function::Write(value), _) => {
                 *current = value;
                 Response::Done

@@ -1,7 +1,7 @@
 //! Transactions of four micro-operations on lists (append) or registers (write).
 //!
-//! Transactions are atomic, and written values are unique. A key is retired after a fixed number of writes,
-//! so that lists stay short.
+//! Transactions are atomic, and written values are unique. A key is retired after a fixed number of
+//! writes, so that lists stay short.
 //!
 //! # The violation
 //!
@@ -11,8 +11,8 @@
 //! 2. The second reads v, writes w, and reads its own write.
 //! 3. The third only reads, and sees v without w.
 //!
-//! Proof: in real-time order, the third follows the second. Lists never shrink, and no transaction writes v
-//! to the register after w, so the third must see w.
+//! Proof: in real-time order, the third follows the second. Lists never shrink, and no transaction
+//! writes v to the register after w, so the third must see w.
 
 use std::array;
 
@@ -20,7 +20,9 @@ use labrys_history::Value;
 use labrys_seed::Rng;
 use rand::Rng as _;
 
-use crate::call::{Call, Function, PlannedMicroOp, PlannedOutcome, Response, STEPS, SimulatedObject};
+use crate::call::{
+    Call, Function, PlannedMicroOp, PlannedOutcome, Response, STEPS, SimulatedObject,
+};
 use crate::recipe::{Object, Recipe};
 
 /// The key on which the violation occurs.

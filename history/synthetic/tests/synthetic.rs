@@ -8,14 +8,23 @@ const UNIQUE: Object = Object::Register { values: Values::Unique, has_cas: false
 const FIVE: Object = Object::Register { values: Values::Below(5), has_cas: true };
 
 fn recipe(object: Object, operations: usize, clients: usize) -> Recipe {
-    Recipe { object, operations, clients, keys: 1, crashed_per_mille: 0, violation_at_percent: None }
+    Recipe {
+        object,
+        operations,
+        clients,
+        keys: 1,
+        crashed_per_mille: 0,
+        violation_at_percent: None,
+    }
 }
 
 /// Returns small register and queue recipes, with and without crashes.
 fn recipes() -> Vec<Recipe> {
     let mut recipes = Vec::new();
     for object in [UNIQUE, FIVE, Object::Queue] {
-        for (operations, clients, keys) in [(0, 1, 1), (3, 40, 1), (600, 2, 1), (900, 10, 1), (900, 10, 5)] {
+        for (operations, clients, keys) in
+            [(0, 1, 1), (3, 40, 1), (600, 2, 1), (900, 10, 1), (900, 10, 5)]
+        {
             for crashed_per_mille in [0, 50, 1_000] {
                 let plain = Recipe { crashed_per_mille, ..recipe(object, operations, clients) };
                 if keys == 1 || object != Object::Queue {
@@ -53,8 +62,9 @@ fn plain_recipes() -> Vec<Recipe> {
 
 /// Returns the [`recipes`] that are long enough for a violation, with one at 50% and at 90%.
 fn violated() -> Vec<Recipe> {
-    let long_enough =
-        recipes().into_iter().filter(|recipe| recipe.operations >= 600 && recipe.crashed_per_mille < 1_000);
+    let long_enough = recipes()
+        .into_iter()
+        .filter(|recipe| recipe.operations >= 600 && recipe.crashed_per_mille < 1_000);
     long_enough
         .flat_map(|recipe| [50, 90].map(|at| Recipe { violation_at_percent: Some(at), ..recipe }))
         .collect()
@@ -93,7 +103,8 @@ fn histories_match_their_golden_hashes() {
         Recipe { keys, crashed_per_mille: 50, violation_at_percent: Some(50), ..plain }
     };
     let hashes =
-        [violating(UNIQUE, 1), violating(FIVE, 1), violating(FIVE, 7), violating(Object::Queue, 1)].map(hash);
+        [violating(UNIQUE, 1), violating(FIVE, 1), violating(FIVE, 7), violating(Object::Queue, 1)]
+            .map(hash);
     assert_eq!(hashes, RECORDED);
 }
 
@@ -127,11 +138,15 @@ fn histories_are_well_formed_and_use_all_clients() {
 #[test]
 fn the_crash_rate_matches_the_recipe() {
     for object in [UNIQUE, FIVE, Object::Queue] {
-        for (crashed_per_mille, expected) in [(0, 0..=0), (50, 300..=700), (1_000, 10_000..=10_000)] {
+        for (crashed_per_mille, expected) in [(0, 0..=0), (50, 300..=700), (1_000, 10_000..=10_000)]
+        {
             let history = history(Recipe { crashed_per_mille, ..recipe(object, 20_000, 10) }, 5);
             let operations = history.operations();
             // A register's first write never crashes.
-            let writes = operations.iter().skip(1).filter(|op| matches!(op.f(), "write" | "cas" | "enqueue"));
+            let writes = operations
+                .iter()
+                .skip(1)
+                .filter(|op| matches!(op.f(), "write" | "cas" | "enqueue"));
             let (crashed, others): (Vec<&Operation>, Vec<&Operation>) =
                 writes.partition(|op| matches!(op.completion(), Completion::Info { .. }));
             let in_ten_thousand = crashed.len() * 10_000 / (crashed.len() + others.len());

@@ -1,17 +1,24 @@
-//! Kills a recording process at random moments. Its file must load, and must contain a gapless prefix of the recorded events.
+//! Kills a recording process at random moments. Its file must load, and must contain a gapless
+//! prefix of the recorded events.
 //!
-//! The child re-executes this test binary. It records as fast as it can, and reports its progress on standard output.
+//! The child re-executes this test binary. It records as fast as it can, and reports its progress
+//! on standard output.
 
 use std::io::{BufRead, BufReader, Write};
 use std::process::{Command, Stdio};
 
-use labrys_history::{Clock, Draft, EventKind, MonotonicClock, ReadOptions, Recorder, Value, read_history};
+use labrys_history::{
+    Clock, Draft, EventKind, MonotonicClock, ReadOptions, Recorder, Value, read_history,
+};
 
 const FILE_VARIABLE: &str = "LABRYS_HISTORY_CRASH_TEST_FILE";
 
 #[test]
 #[ignore = "the child of the test below, which starts it"]
-#[expect(clippy::disallowed_methods, reason = "the parent passes the file's path in the environment")]
+#[expect(
+    clippy::disallowed_methods,
+    reason = "the parent passes the file's path in the environment"
+)]
 fn child_that_records_until_it_is_killed() {
     let Ok(path) = std::env::var(FILE_VARIABLE) else { return };
     let recorder = Recorder::create(path, MonotonicClock::start()).unwrap();
@@ -31,12 +38,18 @@ fn child_that_records_until_it_is_killed() {
 #[expect(clippy::disallowed_methods, reason = "a crash needs a process of its own")]
 fn events_are_flushed_in_the_background_and_the_file_loads_after_sigkill() {
     let directory = tempfile::tempdir().unwrap();
-    // The child is killed after this many progress reports. The counts are irregular, to vary the moment of the kill.
+    // The child is killed after this many progress reports. The counts are irregular, to vary the
+    // moment of the kill.
     let kills = if option_env!("TEST_FULL_SIZE").is_some() { 9 } else { 5 };
     for reports in [0, 2, 16, 58, 149, 410, 699, 1_299, 2_899].into_iter().take(kills) {
         let path = directory.path().join(format!("{reports}.jsonl"));
         let mut child = Command::new(std::env::current_exe().unwrap())
-            .args(["--exact", "crash::child_that_records_until_it_is_killed", "--ignored", "--nocapture"])
+            .args([
+                "--exact",
+                "crash::child_that_records_until_it_is_killed",
+                "--ignored",
+                "--nocapture",
+            ])
             .env(FILE_VARIABLE, &path)
             .stdout(Stdio::piped())
             .stderr(Stdio::null())
@@ -44,12 +57,16 @@ fn events_are_flushed_in_the_background_and_the_file_loads_after_sigkill() {
             .unwrap();
         let mut output = BufReader::new(child.stdout.take().unwrap());
         let lines = BufRead::lines(&mut output).map_while(Result::ok);
-        let mut indices = lines.filter_map(|line| line.split_once("recorded ")?.1.parse::<u64>().ok());
+        let mut indices =
+            lines.filter_map(|line| line.split_once("recorded ")?.1.parse::<u64>().ok());
         let recorded = indices.nth(reports).expect("the child exited before it was killed");
         let wanted = format!("{{\"index\":{recorded},");
         let clock = MonotonicClock::start();
         while !std::fs::read_to_string(&path).is_ok_and(|text| text.contains(&wanted)) {
-            assert!(clock.now_ns() < 60_000_000_000, "event {recorded} was never written to the file");
+            assert!(
+                clock.now_ns() < 60_000_000_000,
+                "event {recorded} was never written to the file"
+            );
             std::thread::yield_now();
         }
         child.kill().unwrap();
@@ -61,7 +78,10 @@ fn events_are_flushed_in_the_background_and_the_file_loads_after_sigkill() {
             report.warnings
         );
         let events = report.history.events();
-        assert!(events.iter().map(|event| event.index).eq(0..events.len() as u64), "the indices have a gap");
+        assert!(
+            events.iter().map(|event| event.index).eq(0..events.len() as u64),
+            "the indices have a gap"
+        );
         assert!(events.len() as u64 > recorded);
     }
 }
@@ -74,7 +94,9 @@ fn a_file_cut_at_any_byte_loads_as_the_events_before_the_cut() {
     for process in 0..12 {
         let key = Some(Value::string("käse\n\"🪓\""));
         recorder
-            .record(Draft::invoke(process, "cas", vec![Value::Int(1), Value::Nil].into()).with_key(key))
+            .record(
+                Draft::invoke(process, "cas", vec![Value::Int(1), Value::Nil].into()).with_key(key),
+            )
             .unwrap();
     }
     recorder.finish().unwrap();

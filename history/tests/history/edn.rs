@@ -109,9 +109,20 @@ fn invalid_edn_is_refused_with_what_was_expected() {
 
 #[test]
 fn unbounded_nesting_is_an_error_not_a_stack_overflow() {
-    for open in
-        ["[", "(", "{", "{1 ", "#{", "#a ", "#a[", "#_", "#_#_ ", "[#_", "#:a{:b ", "#labrys/tagged [\"a\" "]
-    {
+    for open in [
+        "[",
+        "(",
+        "{",
+        "{1 ",
+        "#{",
+        "#a ",
+        "#a[",
+        "#_",
+        "#_#_ ",
+        "[#_",
+        "#:a{:b ",
+        "#labrys/tagged [\"a\" ",
+    ] {
         let error = read_value(&open.repeat(300_000)).expect_err(open);
         assert!(error.contains("nested at most 128 deep"), "{open}: {error}");
     }
@@ -126,7 +137,10 @@ fn values_that_edn_does_not_have_are_written_with_our_tags() {
         (Value::Symbol("12".into()), "#labrys/symbol \"12\""),
         (Value::Symbol("1/2".into()), "1/2"),
         (Value::tagged("a b", Value::Nil), "#labrys/tagged [\"a b\" nil]"),
-        (Value::tagged("labrys/keyword", Value::string("a")), "#labrys/tagged [\"labrys/keyword\" \"a\"]"),
+        (
+            Value::tagged("labrys/keyword", Value::string("a")),
+            "#labrys/tagged [\"labrys/keyword\" \"a\"]",
+        ),
         (Value::Char('\u{2003}'), "\\u2003"),
         (Value::Float(1e21), "1e21"),
     ] {
@@ -140,13 +154,18 @@ fn cached_micro_operations_parse_like_uncached_ones() {
     let step = |key: i64, last: Value| vector([Value::keyword("r"), Value::Int(key), last]);
     // More distinct micro-operations than the cache holds, with repeats and shared prefixes.
     let keys = || (0..10_000).map(|number| number / 2 % 3_000);
-    let text: String = keys().map(|key| format!("[:r {key} nil][:r {key} [1]] [:r {key} \"]\"]")).collect();
+    let text: String =
+        keys().map(|key| format!("[:r {key} nil][:r {key} [1]] [:r {key} \"]\"]")).collect();
     let lasts = || [Value::Nil, vector([Value::Int(1)]), Value::string("]")];
     let expected = vector(keys().flat_map(|key| lasts().map(|last| step(key, last))));
     assert_eq!(read_value(&format!("[{text}]")).unwrap(), expected);
 
-    let below =
-        |depth: usize| read_value(&format!("[[:r 1] {}[:r 1]{}]", "[".repeat(depth), "]".repeat(depth)));
+    let below = |depth: usize| {
+        read_value(&format!("[[:r 1] {}[:r 1]{}]", "[".repeat(depth), "]".repeat(depth)))
+    };
     assert!(below(MAX_DEPTH - 2).is_ok());
-    assert!(below(MAX_DEPTH - 1).is_err(), "a cached micro-operation also counts towards the depth limit");
+    assert!(
+        below(MAX_DEPTH - 1).is_err(),
+        "a cached micro-operation also counts towards the depth limit"
+    );
 }

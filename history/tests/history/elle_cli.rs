@@ -7,7 +7,8 @@ use crate::support::read;
 #[test]
 fn fields_map_to_event_fields() {
     let report = read(
-        "[{\"index\":3,\"time\":12,\"process\":\"nemesis\",\"type\":\"info\",\"f\":\"kill\",\"value\":{\"n1\":\"killed\"},
+        "[{\"index\":3,\"time\":12,\"process\":\"nemesis\",\"type\":\"info\",\"f\":\"kill\",\
+         \"value\":{\"n1\":\"killed\"},
            \"error\":[\"x\",1],\"node\":\"n1\"},
           {\"type\":\"invoke\",\"f\":7,\"process\":3,\"key\":\"0\",\"value\":\"x\"}]",
     );
@@ -36,10 +37,12 @@ fn values_stay_as_the_file_has_them() {
             r#"{{"op":"write","value":{json},"start":0,"end":1}} {{"op":"read","result":{json},"start":2,"end":3}}"#
         );
         let cell = json.replace('"', "\"\"");
-        let table = format!("op,value,result,start,end\nwrite,\"{cell}\",,0,1\nread,,\"{cell}\",2,3\n");
+        let table =
+            format!("op,value,result,start,end\nwrite,\"{cell}\",,0,1\nread,,\"{cell}\",2,3\n");
         for text in [records, table] {
             let history = read(&text).history;
-            let found: Vec<_> = history.events().iter().map(|event| (&*event.f, &event.value)).collect();
+            let found: Vec<_> =
+                history.events().iter().map(|event| (&*event.f, &event.value)).collect();
             assert_eq!(
                 found,
                 [("write", &value), ("write", &value), ("read", &Value::Nil), ("read", &value)],
@@ -56,7 +59,10 @@ fn names_may_keep_their_colons() {
     )
     .history;
     let [fault, send] = history.events() else { panic!("two events") };
-    assert_eq!((&fault.process, fault.kind, &*fault.f), (&Process::nemesis(), EventKind::Info, "kill"));
+    assert_eq!(
+        (&fault.process, fault.kind, &*fault.f),
+        (&Process::nemesis(), EventKind::Info, "kill")
+    );
     assert_eq!((send.kind, &*send.f, &send.value), (EventKind::Invoke, "send", &":x".into()));
 }
 

@@ -1,4 +1,5 @@
-//! Tests Jepsen's EDN histories: as a vector, a list or a stream, with missing or unusual fields, and the positions of errors.
+//! Tests Jepsen's EDN histories: as a vector, a list or a stream, with missing or unusual fields,
+//! and the positions of errors.
 
 use labrys_history::{EventKind, Format, Process, ReadOptions, Value, read_bytes, read_value};
 
@@ -6,8 +7,8 @@ use crate::support::{error_of, formatted_events, formatted_operations, read};
 
 #[test]
 fn a_vector_a_list_and_a_stream_are_the_same_history() {
-    let stream =
-        "{:process 0 :type :invoke :f :read :value nil}\n{:process 0, :type :ok, :f :read, :value 3}";
+    let stream = "{:process 0 :type :invoke :f :read :value nil}\n\
+        {:process 0, :type :ok, :f :read, :value 3}";
     let expected = read(stream).history;
     assert_eq!(expected.events().len(), 2);
     let tagged = stream.replace('{', "#jepsen.history.Op{");
@@ -31,8 +32,10 @@ fn a_vector_a_list_and_a_stream_are_the_same_history() {
 #[test]
 fn fields_map_to_event_fields() {
     let report = read(
-        "{:type :info, :f :kill, :process :nemesis, :time 12, :index 4, :value {\"n1\" :killed}, :error [:x 1], :node \"n1\"}
-         {:type :invoke, :f append, :process 3, :key \"0\", :value \"x\", :time 12, :index 9, :jepsen.x/y nil}",
+        "{:type :info, :f :kill, :process :nemesis, :time 12, :index 4, :value {\"n1\" :killed}, \
+         :error [:x 1], :node \"n1\"}
+         {:type :invoke, :f append, :process 3, :key \"0\", :value \"x\", :time 12, :index 9, \
+         :jepsen.x/y nil}",
     );
     let [first, second] = report.history.events() else { panic!("two events") };
     assert_eq!((first.index, first.time_ns, first.kind), (4, 12, EventKind::Info));
@@ -48,7 +51,8 @@ fn fields_map_to_event_fields() {
 #[test]
 fn missing_indices_and_times_are_filled_in() {
     let report = read(
-        "{:type :invoke, :f :read, :process 4} {:type :invoke, :f :read, :process 1, :time 100, :index 7} {:type :invoke, :f :read, :time -1, :index -1}",
+        "{:type :invoke, :f :read, :process 4} {:type :invoke, :f :read, :process 1, :time 100, \
+         :index 7} {:type :invoke, :f :read, :time -1, :index -1}",
     );
     let filled: Vec<(u64, u64)> =
         report.history.events().iter().map(|event| (event.index, event.time_ns)).collect();
@@ -58,7 +62,8 @@ fn missing_indices_and_times_are_filled_in() {
 #[test]
 fn both_orders_are_kept_if_the_times_contradict_the_lines() {
     let history = read(
-        "{:type :invoke, :f :read, :process 1, :time 100} {:type :invoke, :f :read, :process 2, :time 40}",
+        "{:type :invoke, :f :read, :process 1, :time 100} {:type :invoke, :f :read, :process 2, \
+         :time 40}",
     )
     .history;
     let processes = |history: &labrys_history::History| {
@@ -70,19 +75,24 @@ fn both_orders_are_kept_if_the_times_contradict_the_lines() {
 #[test]
 fn an_operation_without_a_function_is_refused_unless_it_looks_like_a_transaction() {
     let report = read(
-        "{:type :invoke, :process 0, :value [[:r :x nil]]}{:type :ok, :process 0, :value [[:r :x 1]]}
+        "{:type :invoke, :process 0, :value [[:r :x nil]]}{:type :ok, :process 0, :value [[:r :x \
+         1]]}
          {:type :invoke, :process 0, :f :read}{:type :ok, :process 0, :value 1}",
     );
     let functions: Vec<&str> = report.history.events().iter().map(|event| &*event.f).collect();
     assert_eq!(functions, ["txn", "txn", "read", "read"]);
-    assert!(error_of("{:type :invoke, :process 1, :value 3}").starts_with("h:1:1: expected the function"));
+    assert!(
+        error_of("{:type :invoke, :process 1, :value 3}")
+            .starts_with("h:1:1: expected the function")
+    );
 }
 
 #[test]
 fn a_drain_is_read_as_dequeues_that_begin_and_end_with_it() {
     let report = read(
         "{:type :invoke, :f :drain, :process 3}{:type :invoke, :f :enqueue, :value 7, :process 1}
-         {:type :ok, :f :drain, :value [1 2], :process 3}{:type :ok, :f :enqueue, :value 7, :process 1}
+         {:type :ok, :f :drain, :value [1 2], :process 3}{:type :ok, :f :enqueue, :value 7, \
+         :process 1}
          {:type :invoke, :f :drain, :process 3}{:type :fail, :f :drain, :process 3}",
     );
     assert_eq!(
@@ -104,14 +114,18 @@ fn a_drain_is_read_as_dequeues_that_begin_and_end_with_it() {
 #[test]
 fn a_crashed_drain_may_have_taken_elements_that_were_not_seen_again() {
     let report = read(
-        "{:type :invoke, :f :enqueue, :value 1, :process 0}{:type :ok, :f :enqueue, :value 1, :process 0}
-         {:type :invoke, :f :enqueue, :value 2, :process 0}{:type :ok, :f :enqueue, :value 2, :process 0}
-         {:type :invoke, :f :enqueue, :value 3, :process 0}{:type :fail, :f :enqueue, :value 3, :process 0}
+        "{:type :invoke, :f :enqueue, :value 1, :process 0}{:type :ok, :f :enqueue, :value 1, \
+         :process 0}
+         {:type :invoke, :f :enqueue, :value 2, :process 0}{:type :ok, :f :enqueue, :value 2, \
+         :process 0}
+         {:type :invoke, :f :enqueue, :value 3, :process 0}{:type :fail, :f :enqueue, :value 3, \
+         :process 0}
          {:type :invoke, :f :dequeue, :process 0}{:type :ok, :f :dequeue, :value 1, :process 0}
          {:type :invoke, :f :drain, :process 1}{:type :invoke, :f :drain, :process 2}
          {:type :info, :f :drain, :value :timeout, :process 2}",
     );
-    // One value is missing. Either crashed drain may have taken it, and the first can stand for both.
+    // One value is missing. Either crashed drain may have taken it, and the first can stand for
+    // both.
     assert_eq!(formatted_events(&report)[8..], ["1 invoke dequeue nil"]);
 }
 
@@ -123,7 +137,8 @@ fn the_independent_option_splits_values_into_key_and_value() {
     let json = r#"{"type":"info","process":"nemesis","f":"start","value":["a","b"]}
                {"type":"invoke","process":0,"f":"add","value":[7,1]}
                {"type":"info","process":0,"f":"add","error":"timeout"}"#;
-    for (text, wrong) in [(edn, edn.replace("[7 1]", "[7]")), (json, json.replace("[7,1]", "[7]"))] {
+    for (text, wrong) in [(edn, edn.replace("[7 1]", "[7]")), (json, json.replace("[7,1]", "[7]"))]
+    {
         let options = ReadOptions { independent: Some(true), ..ReadOptions::default() };
         let split = read_bytes(text.as_bytes(), "h", &options).unwrap();
         assert_eq!(formatted_operations(&split), ["0 add 7 1 -> info"]);
@@ -159,13 +174,16 @@ fn the_format_is_detected_from_the_content() {
         assert_eq!(report.format, *format, "{}", format.example());
     }
     assert!(error_of(r#"[{"type":"ok","f"#).starts_with("h:1:17: expected the rest of a string"));
-    assert!(error_of("x 1 2\n").ends_with(&format!("the formats are {}", Format::names(Format::ALL))));
+    assert!(
+        error_of("x 1 2\n").ends_with(&format!("the formats are {}", Format::names(Format::ALL)))
+    );
     assert!(Format::ALL.iter().all(|format| Format::named(format.name()) == Some(*format)));
 }
 
 #[test]
 fn the_error_for_a_missing_file_names_it() {
-    let error =
-        labrys_history::read_history("/no/such/file", &ReadOptions::default()).unwrap_err().to_string();
+    let error = labrys_history::read_history("/no/such/file", &ReadOptions::default())
+        .unwrap_err()
+        .to_string();
     assert!(error.starts_with("cannot read /no/such/file: "), "{error}");
 }

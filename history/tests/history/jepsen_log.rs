@@ -17,9 +17,11 @@ fn a_keyword_value_of_a_failed_client_operation_is_read_as_its_error() {
          INFO  jepsen.util - :nemesis\t:info\t:start\t:majority\n\
          INFO  jepsen.util - Waiting for something\n",
     );
-    let expected = ["0 fail read nil", "1 info write 4", "2 ok read :a", "nemesis info start :majority"];
+    let expected =
+        ["0 fail read nil", "1 info write 4", "2 ok read :a", "nemesis info start :majority"];
     assert_eq!(formatted_events(&report)[3..], expected);
-    let errors: Vec<Option<&Value>> = report.history.events()[3..].iter().map(Event::error).collect();
+    let errors: Vec<Option<&Value>> =
+        report.history.events()[3..].iter().map(Event::error).collect();
     let refused = read_value("[:a \"b\"]").unwrap();
     assert_eq!(errors, [Some(&Value::keyword("timed-out")), Some(&refused), None, None]);
 }
@@ -27,7 +29,8 @@ fn a_keyword_value_of_a_failed_client_operation_is_read_as_its_error() {
 #[test]
 fn history_txt_has_operations_without_a_logger() {
     let text = "0\t:invoke\t:write\t1\n:nemesis\t:info\t:start\t#<Object foo>\n\
-                0\t:info\t:write\t1\tConnection refused (Connection refused)\n\tat java.net.Socket\n\
+                0\t:info\t:write\t1\tConnection refused (Connection refused)\n\
+                \tat java.net.Socket\n\
                 1 :invoke nil [[:r :x nil]]\n1 :ok nil [[:r :x 1]]\n";
     for text in [text.to_owned(), format!("\u{feff}\n{}", text.replace('\n', "\r\n"))] {
         let report = read(&text);

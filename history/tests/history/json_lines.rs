@@ -1,6 +1,8 @@
 //! Tests JSON Lines, Labrys's own history format.
 
-use labrys_history::{Details, Event, EventKind, Format, Process, ReadError, ReadReport, Value, read_value};
+use labrys_history::{
+    Details, Event, EventKind, Format, Process, ReadError, ReadReport, Value, read_value,
+};
 
 use crate::support::{formatted_operations, read_as, warnings};
 
@@ -10,7 +12,8 @@ fn read(text: &str) -> Result<ReadReport, ReadError> {
 
 fn invoke(index: u64, time_ns: u64, process: u64) -> String {
     format!(
-        "{{\"index\":{index},\"time_ns\":{time_ns},\"process\":{process},\"kind\":\"invoke\",\"f\":\"read\",\"value\":null}}\n"
+        "{{\"index\":{index},\"time_ns\":{time_ns},\"process\":{process},\"kind\":\"invoke\",\
+         \"f\":\"read\",\"value\":null}}\n"
     )
 }
 
@@ -52,9 +55,12 @@ fn every_kind_of_value_has_its_documented_form() {
 fn indices_map_to_lines_only_if_each_line_is_an_event() {
     let lines = |first: u64| invoke(first, 5, 0) + &ok(first + 1, 6, 0);
     let unnumbered = lines(0).replace("\"index\":0,", "").replace("\"index\":1,", "");
-    for (text, expected) in
-        [(lines(0), true), (unnumbered, true), (lines(3), false), (format!("\n{}", lines(0)), false)]
-    {
+    for (text, expected) in [
+        (lines(0), true),
+        (unnumbered, true),
+        (lines(3), false),
+        (format!("\n{}", lines(0)), false),
+    ] {
         assert_eq!(read(&text).unwrap().lines_are_events, expected, "{text}");
     }
 }
@@ -63,18 +69,25 @@ fn indices_map_to_lines_only_if_each_line_is_an_event() {
 fn big_integers_and_dollar_fields_in_foreign_json_are_preserved() {
     let read = |json: &str| serde_json::from_str::<Value>(json).unwrap();
     assert_eq!(read("9223372036854775808"), Value::integer("9223372036854775808").unwrap());
-    assert_eq!(read("{\"$oid\":\"5f\"}"), Value::map(vec![(Value::string("$oid"), Value::string("5f"))]));
+    assert_eq!(
+        read("{\"$oid\":\"5f\"}"),
+        Value::map(vec![(Value::string("$oid"), Value::string("5f"))])
+    );
     assert_eq!(read("{\"a\":1,\"$keyword\":2}").to_string(), "{\"a\" 1, \"$keyword\" 2}");
     assert_eq!(read("{\"$integer\":\"+0012\"}"), Value::Int(12));
 }
 
 #[test]
 fn fields_may_come_in_any_order_and_ignored_ones_are_kept() {
-    let line = "{\"node\":\"n1\",\"value\":[1,2],\"f\":\"cas\",\"kind\":\"invoke\",\"key\":null,\"process\":3,\
-                \"time_ns\":18446744073709551614,\"index\":9,\"error\":null,\"more\":{\"$keyword\":\"x\"}}\n";
-    let options =
-        labrys_history::ReadOptions { ignore_fields: ["more".to_owned()].into(), ..Default::default() };
-    let events = labrys_history::read_bytes(line.as_bytes(), "h", &options).unwrap().history.into_events();
+    let line = "{\"node\":\"n1\",\"value\":[1,2],\"f\":\"cas\",\"kind\":\"invoke\",\"key\":null,\
+                \"process\":3,\"time_ns\":18446744073709551614,\"index\":9,\"error\":null,\
+                \"more\":{\"$keyword\":\"x\"}}\n";
+    let options = labrys_history::ReadOptions {
+        ignore_fields: ["more".to_owned()].into(),
+        ..Default::default()
+    };
+    let events =
+        labrys_history::read_bytes(line.as_bytes(), "h", &options).unwrap().history.into_events();
     let mut expected = Event::new(
         9,
         u64::MAX - 1,
@@ -116,10 +129,15 @@ fn only_a_last_line_that_is_not_valid_json_counts_as_torn() {
     let first = invoke(0, 0, 0);
     let torn = &invoke(1, 0, 1)[..40];
     // A power failure can leave blocks of zeros.
-    for (last, column) in [(torn.to_owned(), 41), (format!("{torn}\n\n"), 41), ("\0".repeat(4096), 1)] {
+    for (last, column) in
+        [(torn.to_owned(), 41), (format!("{torn}\n\n"), 41), ("\0".repeat(4096), 1)]
+    {
         let report = read(&(first.clone() + &last)).expect("a torn last line is only a warning");
         let warning = format!("h:2:{column}: the last line is torn and was dropped");
-        assert!(matches!(&warnings(&report)[..], [only] if only.starts_with(&warning)), "{report:?}");
+        assert!(
+            matches!(&warnings(&report)[..], [only] if only.starts_with(&warning)),
+            "{report:?}"
+        );
         assert_eq!(report.history.events().len(), 1);
     }
     let report = read(first.trim_end()).unwrap();

@@ -4,12 +4,15 @@ use labrys_history::{Event, EventKind, Format, History, Process, ReadError, Valu
 
 use crate::support::read_as;
 
-/// Enough operations that the reader splits the file into several parts, which it parses in parallel.
+/// Enough operations that the reader splits the file into several parts, which it parses in
+/// parallel.
 const OPERATIONS: u64 = 20_000;
 
 fn line_of_error(text: &str, format: Format) -> u64 {
     match read_as(text, format) {
-        Err(ReadError::Malformed { location, .. } | ReadError::Record { location, .. }) => location.line,
+        Err(ReadError::Malformed { location, .. } | ReadError::Record { location, .. }) => {
+            location.line
+        }
         other => panic!("expected a malformed file, found {other:?}"),
     }
 }
@@ -44,7 +47,8 @@ fn a_long_history_is_the_same_after_it_was_written_and_read() {
 fn an_object_inside_of_another_is_not_taken_for_an_operation() {
     let inside = [r#"{"ClientId":9,"Call":1,"Return":2}"#; 10].join(",");
     for between in [",", ",\n", "\n"] {
-        let operations: Vec<String> = (0..OPERATIONS).map(|number| operation(number, &inside)).collect();
+        let operations: Vec<String> =
+            (0..OPERATIONS).map(|number| operation(number, &inside)).collect();
         let mut text = operations.join(between);
         if between.starts_with(',') {
             text = format!("[{text}]");
@@ -52,18 +56,22 @@ fn an_object_inside_of_another_is_not_taken_for_an_operation() {
         let events = read_as(&text, Format::Porcupine).unwrap().history.into_events();
         assert_eq!(events.len() as u64, 2 * OPERATIONS);
         assert!(events.iter().all(|event| event.process == Process::Client(3)));
-        assert!((0..).zip(events.iter().step_by(2)).all(|(number, event)| event.value == Value::Int(number)));
+        assert!(
+            (0..)
+                .zip(events.iter().step_by(2))
+                .all(|(number, event)| event.value == Value::Int(number))
+        );
     }
 }
 
 #[test]
 fn the_first_of_several_errors_is_reported_at_its_line() {
-    let native_line =
-        r#"{"index":I,"time_ns":I,"process":"nemesis","kind":"info","f":"start-partition","value":null}"#;
+    let native_line = r#"{"index":I,"time_ns":I,"process":"nemesis","kind":"info","f":"start-partition","value":null}"#;
     let mut lines: Vec<String> =
         (0..OPERATIONS).map(|index| native_line.replace('I', &index.to_string())).collect();
     let mut operations: Vec<String> = (0..OPERATIONS).map(|number| operation(number, "")).collect();
-    let jepsen_line = "{:index I, :time I, :process :nemesis, :type :info, :f :start-partition, :value nil}";
+    let jepsen_line =
+        "{:index I, :time I, :process :nemesis, :type :info, :f :start-partition, :value nil}";
     let mut maps: Vec<String> =
         (0..OPERATIONS).map(|index| jepsen_line.replace('I', &index.to_string())).collect();
     for wrong in [19_000, 17_000, 12_345, 6_789, 1] {

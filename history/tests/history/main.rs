@@ -1,4 +1,5 @@
-//! The crate's integration tests, in one binary. The tests in `crash` run this binary again as a child process.
+//! The crate's integration tests, in one binary. The tests in `crash` run this binary again as a
+//! child process.
 
 mod crash;
 mod edn;

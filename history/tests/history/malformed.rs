@@ -1,5 +1,5 @@
-//! In every format, malformed input is either repaired with a warning, or rejected with an error that gives the position and says what
-//! was expected there.
+//! In every format, malformed input is either repaired with a warning, or rejected with an error
+//! that gives the position and says what was expected there.
 
 use labrys_history::{Format, ReadError, ReadOptions, ReadReport, read_bytes};
 
@@ -7,9 +7,10 @@ fn read(text: &[u8], format: Format) -> Result<ReadReport, ReadError> {
     read_bytes(text, "h", &ReadOptions { format: Some(format), ..ReadOptions::default() })
 }
 
-/// For each format: a valid record, and rows `TEXT => LINE:COLUMN MESSAGE`. In `TEXT`, `VALID` stands for that record and `⏎` for a line
-/// break. A `COLUMN` of `*` matches any column. A `MESSAGE` that starts with `warning:` means that the reader repairs the input instead
-/// of rejecting it.
+/// For each format: a valid record, and rows `TEXT => LINE:COLUMN MESSAGE`. In `TEXT`, `VALID`
+/// stands for that record and `⏎` for a line break. A `COLUMN` of `*` matches any column. A
+/// `MESSAGE` that starts with `warning:` means that the reader repairs the input instead of
+/// rejecting it.
 const MALFORMED_INPUTS: &[(Format, &str, &str)] = &[
     (
         Format::JsonLines,
@@ -180,13 +181,16 @@ fn invalid_utf8_and_unbounded_nesting_are_refused_in_every_format() {
         (Format::Porcupine, r#"{"Input":"#),
         (Format::JepsenLog, "0 :ok :read "),
     ] {
-        for open in ["[", "{\"a\":", "{\"$list\":[", "{\"$map\":[[", "{\"$tagged\":[\"a\",", "#a ", "#_"] {
+        for open in
+            ["[", "{\"a\":", "{\"$list\":[", "{\"$map\":[[", "{\"$tagged\":[\"a\",", "#a ", "#_"]
+        {
             if open.starts_with(['{', '#'])
                 && open.starts_with('#') != matches!(format, Format::Edn | Format::JepsenLog)
             {
                 continue;
             }
-            // The line is given twice, because a malformed last line would be dropped as torn instead of rejected.
+            // The line is given twice, because a malformed last line would be dropped as torn
+            // instead of rejected.
             let line = format!("{before}{}\n", open.repeat(200_000));
             let error = read(line.repeat(2).as_bytes(), format).expect_err(open).to_string();
             assert!(

@@ -20,18 +20,29 @@ fn valid_text() -> impl Strategy<Value = Vec<u8>> {
         let operations = || history.operations().into_iter().enumerate();
         let text: String = match format.checked_sub(Format::WRITABLE.len()) {
             None => return written(&history, Format::WRITABLE[format]),
-            Some(0) => operations().map(|(_, operation)| log_line("INFO  jepsen.util - ", &operation)).collect(),
+            Some(0) => operations()
+                .map(|(_, operation)| log_line("INFO  jepsen.util - ", &operation))
+                .collect(),
             Some(1) => operations().map(|(_, operation)| log_line("", &operation)).collect(),
             Some(2) => {
                 let row = |(number, operation): (usize, Operation)| {
-                    format!("{},{},{number},{}.5\n", operation.process().number().unwrap_or(0), operation.f(), number + 1)
+                    format!(
+                        "{},{},{number},{}.5\n",
+                        operation.process().number().unwrap_or(0),
+                        operation.f(),
+                        number + 1
+                    )
                 };
                 "client,op,start,end\n".to_owned() + &operations().map(row).collect::<String>()
             }
             Some(_) => {
                 let record = |(number, operation): (usize, Operation)| {
-                    let value = serde_json::to_string(operation.value()).expect("any value is JSON");
-                    format!("{{\"client\":{number},\"op\":\"read\",\"value\":{value},\"start\":{number},\"end\":null}}\n")
+                    let value =
+                        serde_json::to_string(operation.value()).expect("any value is JSON");
+                    format!(
+                        "{{\"client\":{number},\"op\":\"read\",\"value\":{value},\
+                         \"start\":{number},\"end\":null}}\n"
+                    )
                 };
                 operations().map(record).collect()
             }
@@ -44,7 +55,8 @@ fn log_line(before: &str, operation: &Operation) -> String {
     format!("{before}{}\t:invoke\t:{}\t{}\n", operation.process(), operation.f(), operation.value())
 }
 
-/// A mutation of a text: truncate it, remove or repeat some bytes, overwrite one byte, or insert a token.
+/// A mutation of a text: truncate it, remove or repeat some bytes, overwrite one byte, or insert a
+/// token.
 #[derive(Clone, Debug)]
 enum Mutation {
     Truncate(prop::sample::Index),
@@ -62,7 +74,8 @@ jepsen.util⏎INFO  jepsen.util - 0 :ok⏎,start_ms,end,⏎,invoke,⏎"type":"ok
 {"Op":1,"Key":"x","Value":""}⏎{"Type":"txn","Range":null,"Txn":{"OperationsOnSuccess":[{}]}}⏎{"operations":[⏎"request":{"key":1},"##;
 
 fn mutation() -> impl Strategy<Value = Mutation> {
-    let tokens: Vec<&str> = TOKENS.split(['⏎', '\n']).chain(["\n", "\0", "\u{feff}", "\t"]).collect();
+    let tokens: Vec<&str> =
+        TOKENS.split(['⏎', '\n']).chain(["\n", "\0", "\u{feff}", "\t"]).collect();
     let at = any::<prop::sample::Index>;
     prop_oneof![
         at().prop_map(Mutation::Truncate),

@@ -12,7 +12,8 @@ fn an_empty_array_is_an_empty_history() {
 #[test]
 fn formats_that_are_only_read_are_refused() {
     for format in [Format::Json, Format::JepsenLog, Format::Porcupine] {
-        let error = write_history(&mut Vec::new(), &History::default(), format).unwrap_err().to_string();
+        let error =
+            write_history(&mut Vec::new(), &History::default(), format).unwrap_err().to_string();
         let written = Format::names(Format::WRITABLE);
         assert_eq!(error, format!("{format} is a read-only format. Use one of {written}"));
     }
@@ -22,7 +23,8 @@ fn formats_that_are_only_read_are_refused() {
 fn request(client: u64, request: &str, call: u64, response: &str) -> String {
     let end = call + 5;
     format!(
-        "{{\"ClientId\":{client},\"Input\":{request},\"Call\":{call},\"Output\":{response},\"Return\":{end}}}\n"
+        "{{\"ClientId\":{client},\"Input\":{request},\"Call\":{call},\"Output\":{response},\
+         \"Return\":{end}}}\n"
     )
 }
 
@@ -32,8 +34,7 @@ fn etcd_transaction(conditions: &str, success: &str, failure: &str) -> String {
     )
 }
 
-const PUT: &str =
-    r#"{"Type":"put-operation","Put":{"Key":"x","Value":{"Value":"1"},"LeaseID":7},"Delete":{"Key":""}}"#;
+const PUT: &str = r#"{"Type":"put-operation","Put":{"Key":"x","Value":{"Value":"1"},"LeaseID":7},"Delete":{"Key":""}}"#;
 const DELETE: &str = r#"{"Type":"delete-operation","Put":{"Key":""},"Delete":{"Key":"x"}}"#;
 const GET: &str = r#"{"Type":"range-operation","Range":{"Start":"y","End":"","Limit":0}}"#;
 const DONE: &str = r#"{"Txn":{"Failure":false,"Results":[{"KVs":null},{"KVs":[{"Key":"y","Value":{"Hash":9}}]}]},"Error":""}"#;
@@ -45,8 +46,7 @@ fn requests_to_etcd_are_operations_on_a_map() {
             r#"{{"Type":"range","Range":{{"Start":"x","End":"{end}","Limit":0,"Revision":{revision}}},"Txn":null}}"#
         )
     };
-    let found =
-        r#"{"Range":{"KVs":[{"Key":"x","Value":{"Value":"1"},"ModRevision":2}],"Count":1},"Error":""}"#;
+    let found = r#"{"Range":{"KVs":[{"Key":"x","Value":{"Value":"1"},"ModRevision":2}],"Count":1},"Error":""}"#;
     let absent = r#"{"Key":"x","ExpectedRevision":0,"ExpectedVersion":0}"#;
     let at_revision = r#"{"Key":"x","ExpectedRevision":4,"ExpectedVersion":0}"#;
     let failed = r#"{"Txn":{"Failure":true,"Results":[{"KVs":[]}]},"Error":""}"#;

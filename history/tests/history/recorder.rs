@@ -1,4 +1,5 @@
-//! Tests the recorder within one process. The module `crash` tests what happens when the recording process is killed.
+//! Tests the recorder within one process. The module `crash` tests what happens when the recording
+//! process is killed.
 
 use std::io::{self, Write};
 use std::path::Path;
@@ -6,12 +7,13 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard};
 use std::time::Duration;
 
 use labrys_history::{
-    Clock, Draft, Event, EventKind, ManualClock, MonotonicClock, Problem, Process, ReadOptions, RecordError,
-    Recorder, Sink, Value, read_history,
+    Clock, Draft, Event, EventKind, ManualClock, MonotonicClock, Problem, Process, ReadOptions,
+    RecordError, Recorder, Sink, Value, read_history,
 };
 
 fn read(path: &Path) -> Vec<Event> {
-    let report = read_history(path, &ReadOptions::default()).expect("what the recorder wrote can be read");
+    let report =
+        read_history(path, &ReadOptions::default()).expect("what the recorder wrote can be read");
     assert_eq!(report.warnings, []);
     report.history.into_events()
 }
@@ -32,7 +34,8 @@ struct State {
     has_write_started: bool,
     /// Whether writes block.
     is_stalled: bool,
-    /// The capacity of the disk, in bytes. Once it is reached, the next write fails and the limit is lifted.
+    /// The capacity of the disk, in bytes. Once it is reached, the next write fails and the limit
+    /// is lifted.
     room_bytes: Option<usize>,
     bytes: usize,
     lines: usize,
@@ -46,7 +49,8 @@ impl Disk {
 
     /// Waits until `condition` holds.
     fn wait_for(&self, condition: impl Fn(&State) -> bool) {
-        let waited = self.0.1.wait_timeout_while(self.state(), HANG_TIMEOUT, |state| !condition(state));
+        let waited =
+            self.0.1.wait_timeout_while(self.state(), HANG_TIMEOUT, |state| !condition(state));
         if waited.unwrap().1.timed_out() {
             // Dropping the recorder flushes, which must not block.
             self.release();
@@ -69,7 +73,8 @@ impl Write for Disk {
         let mut state = changed.wait_while(state, |state| state.is_stalled).unwrap();
         let room = state.room_bytes.map_or(usize::MAX, |room| room - state.bytes);
         if room == 0 {
-            // Lift the limit, to test that the recorder keeps failing even when the disk has space again.
+            // Lift the limit, to test that the recorder keeps failing even when the disk has space
+            // again.
             state.room_bytes = None;
             return Err(io::ErrorKind::StorageFull.into());
         }
@@ -113,9 +118,10 @@ fn an_event_gets_the_next_index_and_the_time_of_the_clock() {
     let text = std::fs::read_to_string(&path).unwrap();
     assert_eq!(
         text,
-        "{\"index\":0,\"time_ns\":5,\"process\":3,\"kind\":\"invoke\",\"f\":\"write\",\"key\":7,\"value\":1}\n\
-         {\"index\":1,\"time_ns\":15,\"process\":3,\"kind\":\"info\",\"f\":\"write\",\"key\":7,\"value\":null,\
-         \"error\":{\"$keyword\":\"timed-out\"}}\n"
+        "{\"index\":0,\"time_ns\":5,\"process\":3,\"kind\":\"invoke\",\"f\":\"write\",\"key\":7,\
+         \"value\":1}\n\
+         {\"index\":1,\"time_ns\":15,\"process\":3,\"kind\":\"info\",\"f\":\"write\",\"key\":7,\
+         \"value\":null,\"error\":{\"$keyword\":\"timed-out\"}}\n"
     );
     assert_eq!(read(&path), [invocation, completion]);
 }
@@ -123,7 +129,8 @@ fn an_event_gets_the_next_index_and_the_time_of_the_clock() {
 #[test]
 fn time_never_decreases_even_if_the_clock_does() {
     let clock = Arc::new(ManualClock::at(100));
-    let recorder = Recorder::with_sink("memory", Box::new(Disk::default()), Arc::clone(&clock)).unwrap();
+    let recorder =
+        Recorder::with_sink("memory", Box::new(Disk::default()), Arc::clone(&clock)).unwrap();
     assert_eq!(recorder.record(write_of(0, 0)).unwrap().time_ns, 100);
     clock.set(40);
     assert_eq!(recorder.record(write_of(1, 0)).unwrap().time_ns, 100);
@@ -143,7 +150,9 @@ fn lines_indices_and_times_agree_under_concurrent_recording() {
             scope.spawn(move || {
                 for number in 0..EACH {
                     let invocation = recorder.record(write_of(process, number)).unwrap();
-                    recorder.record(Draft::completion(&invocation, EventKind::Ok, Value::Nil)).unwrap();
+                    recorder
+                        .record(Draft::completion(&invocation, EventKind::Ok, Value::Nil))
+                        .unwrap();
                 }
             });
         }
@@ -179,11 +188,16 @@ fn a_full_disk_fails_every_later_call() {
     let disk = Disk::default();
     disk.state().room_bytes = Some(30);
     let recorder = recorder_to(&disk);
-    recorder.record(write_of(0, 1)).expect("the event is only buffered, so the full disk is not noticed yet");
+    recorder
+        .record(write_of(0, 1))
+        .expect("the event is only buffered, so the full disk is not noticed yet");
     let error = recorder.finish().unwrap_err();
     assert!(error.to_string().starts_with("cannot write the-file: "), "{error}");
     for _ in 0..2 {
-        assert!(matches!(recorder.record(write_of(1, 1)), Err(RecordError::Io { what: "write", .. })));
+        assert!(matches!(
+            recorder.record(write_of(1, 1)),
+            Err(RecordError::Io { what: "write", .. })
+        ));
         assert!(matches!(recorder.finish(), Err(RecordError::Io { what: "write", .. })));
     }
     assert_eq!(disk.state().bytes, 30, "nothing is written after a torn line");
@@ -194,11 +208,15 @@ fn a_full_disk_is_noticed_without_any_flush_by_the_caller() {
     // `/dev/full` gives a real error from a real file.
     let directory = tempfile::tempdir().unwrap();
     let full = std::fs::OpenOptions::new().write(true).open("/dev/full").unwrap();
-    let recorder = Recorder::with_sink(directory.path(), Box::new(full), MonotonicClock::start()).unwrap();
+    let recorder =
+        Recorder::with_sink(directory.path(), Box::new(full), MonotonicClock::start()).unwrap();
     let clock = MonotonicClock::start();
     let mut processes = 0..;
     let error = loop {
-        assert!(clock.now_ns() < HANG_TIMEOUT.as_nanos() as u64, "the flusher's error was never reported");
+        assert!(
+            clock.now_ns() < HANG_TIMEOUT.as_nanos() as u64,
+            "the flusher's error was never reported"
+        );
         match recorder.record(write_of(processes.next().unwrap(), 1)) {
             Ok(_) => std::thread::yield_now(),
             Err(error) => break error,
@@ -217,8 +235,12 @@ fn an_impossible_event_is_refused_and_leaves_no_trace() {
     let recorder = Recorder::create(&path, ManualClock::default()).unwrap();
     let first = recorder.record(write_of(0, 1)).unwrap();
     let again = recorder.record(write_of(0, 2));
-    assert!(matches!(again, Err(RecordError::Problem(Problem::TwoOpenOperations { open_index: 0, .. }))));
-    let unmatched = recorder.record(Draft::new(Process::Client(9), EventKind::Ok, "write", Value::Nil));
+    assert!(matches!(
+        again,
+        Err(RecordError::Problem(Problem::TwoOpenOperations { open_index: 0, .. }))
+    ));
+    let unmatched =
+        recorder.record(Draft::new(Process::Client(9), EventKind::Ok, "write", Value::Nil));
     assert!(matches!(
         unmatched,
         Err(RecordError::Problem(Problem::UnmatchedCompletion { process: Process::Client(9), .. }))
@@ -242,8 +264,9 @@ fn a_history_that_exists_is_never_overwritten() {
 
 #[test]
 fn recording_waits_for_a_slow_disk_instead_of_filling_the_memory() {
-    // While the disk is stalled, the recorder could accept 80 MiB only if its buffer were unbounded. A longer wait detects that bug more
-    // reliably; a correct recorder passes however long the wait is.
+    // While the disk is stalled, the recorder could accept 80 MiB only if its buffer were
+    // unbounded. A longer wait detects that bug more reliably; a correct recorder passes however
+    // long the wait is.
     const OBSERVATION_TIME: Duration = Duration::from_millis(500);
     let disk = Disk::default();
     disk.state().is_stalled = true;
@@ -263,7 +286,10 @@ fn recording_waits_for_a_slow_disk_instead_of_filling_the_memory() {
             all_recorded.send(()).unwrap();
         }
     });
-    assert!(seen.recv_timeout(OBSERVATION_TIME).is_err(), "80 MiB were buffered while the disk was stalled");
+    assert!(
+        seen.recv_timeout(OBSERVATION_TIME).is_err(),
+        "80 MiB were buffered while the disk was stalled"
+    );
     disk.release();
     seen.recv_timeout(HANG_TIMEOUT).expect("everything is recorded");
     recording.join().unwrap();

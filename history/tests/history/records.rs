@@ -1,12 +1,13 @@
-//! Tests reading the records that arbitrary programs write, as JSON or as tables. `tests/corpus/verdicts.txt`, at the root of the
-//! repository, lists more examples with their verdicts.
+//! Tests reading the records that arbitrary programs write, as JSON or as tables.
+//! `tests/corpus/verdicts.txt`, at the root of the repository, lists more examples with their
+//! verdicts.
 
 use labrys_history::{ReadOptions, read_bytes};
 
 use crate::support::{error_of, formatted_operations, read};
 
-/// Rows `FIELDS => f key argument -> completion`. The test adds a client and times to `FIELDS`, and expects the record to be read as the
-/// operation on the right.
+/// Rows `FIELDS => f key argument -> completion`. The test adds a client and times to `FIELDS`, and
+/// expects the record to be read as the operation on the right.
 const SHAPES: &str = r#"
 "op":"read","value":1 => read - nil -> 1
 "op":"GET","key":"a","status":404 => get "a" nil -> nil
@@ -32,7 +33,12 @@ fn standard_fields_need_no_option() {
 #[test]
 fn a_coarse_clock_is_an_assumption() {
     let record = |n: u64| {
-        format!(r#"{{"client":{},"op":"write","value":1,"start":{},"end":{}}}"#, n % 5, n / 5, n / 5 + 1)
+        format!(
+            r#"{{"client":{},"op":"write","value":1,"start":{},"end":{}}}"#,
+            n % 5,
+            n / 5,
+            n / 5 + 1
+        )
     };
     let history = read(&(0..50).map(record).collect::<String>()).history;
     assert!(
@@ -47,9 +53,14 @@ fn a_truncated_file_is_refused() {
     for text in [
         "client,op,value,start,end\n0,write,1,0,1\n0,write,2,",
         "client,op,value,start,end\n0,write,1,10,11\n0,write,2,20,2",
-        "{\"client\":0,\"op\":\"write\",\"value\":1,\"start\":0,\"end\":1}\n{\"client\":0,\"op\":\"wr",
+        "{\"client\":0,\"op\":\"write\",\"value\":1,\"start\":0,\"end\":1}\n\
+         {\"client\":0,\"op\":\"wr",
     ] {
-        assert!(error_of(text).contains(&format!("h:{}:", text.lines().count())), "{}", error_of(text));
+        assert!(
+            error_of(text).contains(&format!("h:{}:", text.lines().count())),
+            "{}",
+            error_of(text)
+        );
     }
 }
 
@@ -66,13 +77,19 @@ fn times_keep_their_order_and_length_in_any_unit() {
         (
             "start",
             ["1767607200", "1767607201", "1767607202", "1767607203"],
-            [1_767_607_200, 1_767_607_201, 1_767_607_202, 1_767_607_203].map(|second| second * 1_000_000_000),
+            [1_767_607_200, 1_767_607_201, 1_767_607_202, 1_767_607_203]
+                .map(|second| second * 1_000_000_000),
         ),
         (
             "start",
             ["1767607200123.5", "1767607200124", "1767607200125", "1767607200126.25"],
-            [1_767_607_200_123_500, 1_767_607_200_124_000, 1_767_607_200_125_000, 1_767_607_200_126_250]
-                .map(|micros| micros * 1_000),
+            [
+                1_767_607_200_123_500,
+                1_767_607_200_124_000,
+                1_767_607_200_125_000,
+                1_767_607_200_126_250,
+            ]
+            .map(|micros| micros * 1_000),
         ),
         (
             "start",
@@ -91,16 +108,20 @@ fn times_keep_their_order_and_length_in_any_unit() {
             r#"{{"op":"read","value":1,"{name}":{},"{end}":{}}}{{"op":"read","value":2,"{name}":{},"{end}":{}}}"#,
             times[0], times[1], times[2], times[3]
         );
-        let read_ns: Vec<u64> = read(&text).history.events().iter().map(|event| event.time_ns).collect();
+        let read_ns: Vec<u64> =
+            read(&text).history.events().iter().map(|event| event.time_ns).collect();
         assert_eq!(read_ns, expected_ns, "{text}");
     }
-    let edn = "{:f :read, :type :invoke, :process 0, :time #inst \"2026-01-05T10:00:00Z\"}{:type :ok, :value nil, :process 0, :time #inst \"2026-01-05T10:00:01Z\"}
+    let edn = "{:f :read, :type :invoke, :process 0, :time #inst \"2026-01-05T10:00:00Z\"}{:type \
+               :ok, :value nil, :process 0, :time #inst \"2026-01-05T10:00:01Z\"}
                {:f :read, :type :invoke, :process 0, :time \"2026-01-05T10:00:02Z\"}";
     let read_ns: Vec<u64> =
         read(edn).history.events().iter().map(|event| event.time_ns / 1_000_000_000).collect();
     assert_eq!(read_ns, [1_767_607_200, 1_767_607_201, 1_767_607_202]);
-    let fractions = "{:f :read, :type :invoke, :process 0, :time 0.5}{:type :ok, :value nil, :process 0, :time 1}{:f :read, :type :invoke, :process 0}";
-    let read_ns: Vec<u64> = read(fractions).history.events().iter().map(|event| event.time_ns).collect();
+    let fractions = "{:f :read, :type :invoke, :process 0, :time 0.5}{:type :ok, :value nil, \
+        :process 0, :time 1}{:f :read, :type :invoke, :process 0}";
+    let read_ns: Vec<u64> =
+        read(fractions).history.events().iter().map(|event| event.time_ns).collect();
     assert_eq!(read_ns, [500_000_000, 1_000_000_000, 1_000_000_000]);
 }
 
@@ -115,7 +136,10 @@ fn compressed_files_are_read_to_their_end_or_refused() {
         encoder.finish().unwrap()
     };
     let zstd = |text: &str| {
-        ruzstd::encoding::compress_to_vec(text.as_bytes(), ruzstd::encoding::CompressionLevel::Fastest)
+        ruzstd::encoding::compress_to_vec(
+            text.as_bytes(),
+            ruzstd::encoding::CompressionLevel::Fastest,
+        )
     };
     for compressed in [[gzip(first), gzip(second)], [zstd(first), zstd(second)]] {
         let whole = compressed.concat();
@@ -136,12 +160,16 @@ fn compressed_files_are_read_to_their_end_or_refused() {
     assert!(error.ends_with("found a zip archive or a spreadsheet. Unpack it first"), "{error}");
 }
 
-/// Returns the code blocks of `docs/formats.md` whose language is `json`, `csv`, `clojure` or `text`. These are example histories.
+/// Returns the code blocks of `docs/formats.md` whose language is `json`, `csv`, `clojure` or
+/// `text`. These are example histories.
 fn documented_examples(page: &str) -> Vec<&str> {
     let fences: Vec<&str> = page.split("```").skip(1).step_by(2).collect();
     let examples = fences.iter().filter_map(|fence| fence.split_once('\n'));
     let notations = ["json", "csv", "clojure", "text"];
-    examples.filter(|(notation, _)| notations.contains(notation)).map(|(_, example)| example).collect()
+    examples
+        .filter(|(notation, _)| notations.contains(notation))
+        .map(|(_, example)| example)
+        .collect()
 }
 
 #[test]

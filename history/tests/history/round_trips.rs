@@ -1,8 +1,8 @@
 //! Histories round-trip through every format that Labrys can write.
 
 use labrys_history::{
-    Details, Event, Format, History, MAX_DEPTH, ReadOptions, Value, read_bytes, read_value, write_edn,
-    write_history, write_json_lines,
+    Details, Event, Format, History, MAX_DEPTH, ReadOptions, Value, read_bytes, read_value,
+    write_edn, write_history, write_json_lines,
 };
 use proptest::prelude::*;
 
@@ -99,8 +99,8 @@ proptest! {
 
 #[test]
 fn keys_round_trip_through_serde_json_values() {
-    // Verdicts carry keys as `serde_json::Value`, which sorts the fields of an object. Maps with several entries could be reordered, so
-    // they are not tested.
+    // Verdicts carry keys as `serde_json::Value`, which sorts the fields of an object. Maps with
+    // several entries could be reordered, so they are not tested.
     for text in [
         "nil",
         "7",
@@ -133,7 +133,8 @@ fn the_deepest_value_allowed_is_kept_everywhere_in_an_event() {
     let mut event = nemesis_event();
     event.key = Some(deepest.clone());
     event.value = deepest.clone();
-    event.details = Details::new(Some(deepest.clone()), vec![("no keyword".into(), deepest.clone())]);
+    event.details =
+        Details::new(Some(deepest.clone()), vec![("no keyword".into(), deepest.clone())]);
     assert_eq!(read(&json_lines([&event]), Format::JsonLines), [event.clone()]);
     assert_eq!(read(&edn([&event]), Format::Edn), [event]);
     assert_eq!(read_value(&deepest.to_string()), Ok(deepest));
@@ -143,11 +144,14 @@ fn the_deepest_value_allowed_is_kept_everywhere_in_an_event() {
 fn a_value_beyond_the_depth_limit_is_refused_with_its_position() {
     let mut event = nemesis_event();
     event.value = nested(MAX_DEPTH + 1);
-    for (text, format) in [(json_lines([&event]), Format::JsonLines), (edn([&event]), Format::Edn)] {
+    for (text, format) in [(json_lines([&event]), Format::JsonLines), (edn([&event]), Format::Edn)]
+    {
         let options = ReadOptions { format: Some(format), ..ReadOptions::default() };
-        // The line is given twice, because a malformed last line would be dropped as torn instead of rejected.
+        // The line is given twice, because a malformed last line would be dropped as torn instead
+        // of rejected.
         let text = [text.clone(), text].concat();
-        let error = read_bytes(&text, "deep", &options).expect_err("deeper than allowed").to_string();
+        let error =
+            read_bytes(&text, "deep", &options).expect_err("deeper than allowed").to_string();
         assert!(error.starts_with("deep:1:"), "{error}");
         assert!(error.contains("nested at most 128 deep"), "{error}");
     }

@@ -76,8 +76,11 @@ pub fn value() -> BoxedStrategy<Value> {
                 elements().prop_map(Value::vector),
                 elements().prop_map(Value::set),
                 prop::collection::vec((inside.clone(), inside.clone()), 0..4).prop_map(Value::map),
-                prop::collection::vec((shared_text().prop_map(Value::string), inside.clone()), 0..4)
-                    .prop_map(Value::map),
+                prop::collection::vec(
+                    (shared_text().prop_map(Value::string), inside.clone()),
+                    0..4
+                )
+                .prop_map(Value::map),
                 (shared_text(), inside.clone()).prop_map(|(tag, value)| Value::tagged(tag, value)),
             ]
         })
@@ -85,10 +88,16 @@ pub fn value() -> BoxedStrategy<Value> {
 }
 
 fn kind() -> impl Strategy<Value = EventKind> {
-    proptest::sample::select(vec![EventKind::Invoke, EventKind::Ok, EventKind::Fail, EventKind::Info])
+    proptest::sample::select(vec![
+        EventKind::Invoke,
+        EventKind::Ok,
+        EventKind::Fail,
+        EventKind::Info,
+    ])
 }
 
-/// Generates nemesis and observer events. Unlike client events, they need not pair up as invocation and completion.
+/// Generates nemesis and observer events. Unlike client events, they need not pair up as invocation
+/// and completion.
 pub fn named_event() -> impl Strategy<Value = Event> {
     let extra = prop::collection::vec((shared_text(), value()), 0..3);
     (
@@ -123,11 +132,12 @@ pub fn event() -> impl Strategy<Value = Event> {
     })
 }
 
-/// One step of a generated history: the process, the time delta, the index gap, the outcome and the payload.
+/// One step of a generated history: the process, the time delta, the index gap, the outcome and the
+/// payload.
 type GeneratedEvent = (u8, u32, u8, EventKind, Event);
 
-/// Generates valid histories of up to `max_events` events. After an operation completes with `info`, its client continues under a new
-/// process number.
+/// Generates valid histories of up to `max_events` events. After an operation completes with
+/// `info`, its client continues under a new process number.
 pub fn history(max_events: usize) -> impl Strategy<Value = History> {
     let step = (
         0_u8..6,
@@ -136,8 +146,9 @@ pub fn history(max_events: usize) -> impl Strategy<Value = History> {
         kind(),
         event(),
     );
-    prop::collection::vec(step, 0..max_events)
-        .prop_map(|steps| History::new(events(steps)).expect("the generated events are a valid history"))
+    prop::collection::vec(step, 0..max_events).prop_map(|steps| {
+        History::new(events(steps)).expect("the generated events are a valid history")
+    })
 }
 
 fn events(steps: Vec<GeneratedEvent>) -> Vec<Event> {

@@ -13,7 +13,11 @@ pub fn error_of(text: &str) -> String {
 }
 
 pub fn read_as(text: &str, format: Format) -> Result<ReadReport, ReadError> {
-    read_bytes(text.as_bytes(), "h", &ReadOptions { format: Some(format), ..ReadOptions::default() })
+    read_bytes(
+        text.as_bytes(),
+        "h",
+        &ReadOptions { format: Some(format), ..ReadOptions::default() },
+    )
 }
 
 /// Returns the warnings with their positions.
@@ -29,7 +33,12 @@ pub fn formatted_operations(report: &ReadReport) -> Vec<String> {
             Completion::Ok { value, .. } => value.to_string(),
             other => other.kind().to_string(),
         };
-        format!("{} {} {key} {} -> {completion}", operation.process(), operation.f(), operation.value())
+        format!(
+            "{} {} {key} {} -> {completion}",
+            operation.process(),
+            operation.f(),
+            operation.value()
+        )
     };
     report.history.operations().iter().map(format_operation).collect()
 }
@@ -37,10 +46,13 @@ pub fn formatted_operations(report: &ReadReport) -> Vec<String> {
 /// Formats each event as `process kind f value`.
 pub fn formatted_events(report: &ReadReport) -> Vec<String> {
     let events = report.history.events().iter();
-    events.map(|event| format!("{} {} {} {}", event.process, event.kind, event.f, event.value)).collect()
+    events
+        .map(|event| format!("{} {} {} {}", event.process, event.kind, event.f, event.value))
+        .collect()
 }
 
-/// Returns the configuration of a property test: `full` cases if `LABRYS_READER_CASES` asks for a long run, and otherwise a tenth of that.
+/// Returns the configuration of a property test: `full` cases if `LABRYS_READER_CASES` asks for a
+/// long run, and otherwise a tenth of that.
 #[allow(clippy::disallowed_methods, reason = "affects only how long the test runs")]
 pub fn up_to_cases(full: u32) -> proptest::test_runner::Config {
     let is_long_run = std::env::var_os("LABRYS_READER_CASES").is_some();

@@ -1,4 +1,5 @@
-//! Values compare and hash by what they denote, not by how they are written: for example, `0` equals `0.0`.
+//! Values compare and hash by what they denote, not by how they are written: for example, `0`
+//! equals `0.0`.
 
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 
@@ -42,7 +43,10 @@ fn order_equality_and_hashes_agree_with_the_meaning() {
                 (rank.cmp(&other_rank), rank == other_rank),
                 "{value}, {other}"
             );
-            assert!(value != other || hasher.hash_one(&value) == hasher.hash_one(&other), "{value}, {other}");
+            assert!(
+                value != other || hasher.hash_one(&value) == hasher.hash_one(&other),
+                "{value}, {other}"
+            );
         }
     }
 }

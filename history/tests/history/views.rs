@@ -6,7 +6,8 @@ use proptest::prelude::*;
 use crate::strategies;
 
 fn event(index: u64, process: u64, kind: EventKind, key: Option<i64>, value: i64) -> Event {
-    let mut event = Event::new(index, 10 * index, Process::Client(process), kind, "write", Value::Int(value));
+    let mut event =
+        Event::new(index, 10 * index, Process::Client(process), kind, "write", Value::Int(value));
     event.key = key.map(Value::Int);
     event
 }
@@ -63,7 +64,10 @@ fn keys_are_in_order_of_their_first_invocation_and_keep_a_completion_without_key
             (key.cloned(), operations.iter().map(|operation| operation.invoke_index()).collect())
         })
         .collect();
-    assert_eq!(keys, [(Some(Value::Int(9)), vec![0]), (Some(Value::Int(2)), vec![1, 5]), (None, vec![2])]);
+    assert_eq!(
+        keys,
+        [(Some(Value::Int(9)), vec![0]), (Some(Value::Int(2)), vec![1, 5]), (None, vec![2])]
+    );
 }
 
 #[test]

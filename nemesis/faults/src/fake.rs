@@ -15,5 +15,9 @@ pub(crate) fn groups() -> Vec<Group> {
         role: role.to_owned(),
         nodes: numbers.map(|number| format!("n{number}")).collect(),
     };
-    vec![group("shard-1", "shard", 1..4), group("shard-2", "shard", 4..7), group("gateway", "gateway", 7..8)]
+    vec![
+        group("shard-1", "shard", 1..4),
+        group("shard-2", "shard", 4..7),
+        group("gateway", "gateway", 7..8),
+    ]
 }

@@ -32,8 +32,9 @@ pub fn render<T: Serialize>(value: &T) -> std::io::Result<String> {
 /// Parses all complete lines. Ignores a torn last line and empty lines.
 pub fn parse_whole<T: DeserializeOwned>(path: &Path, content: &[u8]) -> Result<Vec<T>, FileError> {
     let whole = &content[..whole_bytes(content)];
-    let lines =
-        (1..).zip(whole.split(|byte| *byte == b'\n')).filter(|(_, text)| !text.trim_ascii().is_empty());
+    let lines = (1..)
+        .zip(whole.split(|byte| *byte == b'\n'))
+        .filter(|(_, text)| !text.trim_ascii().is_empty());
     let parse = |(line, text): (usize, &[u8])| {
         let location = || format!("{}:{line}", path.display());
         serde_json::from_slice(text)
@@ -58,7 +59,9 @@ macro_rules! serde_as_string {
         }
 
         impl<'de> serde::Deserialize<'de> for $type {
-            fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<$type, D::Error> {
+            fn deserialize<D: serde::Deserializer<'de>>(
+                deserializer: D,
+            ) -> Result<$type, D::Error> {
                 let text: String = serde::Deserialize::deserialize(deserializer)?;
                 text.parse().map_err(serde::de::Error::custom)
             }

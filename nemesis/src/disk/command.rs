@@ -22,23 +22,24 @@ use crate::types::{DiskFault, DiskKind, Lost, PointAction, PowerLoss};
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum DiskAction {
-    /// Cuts the power. Unsynced data is lost once, when the action starts. All I/O then fails until the action is removed from the
-    /// command.
+    /// Cuts the power. Unsynced data is lost once, when the action starts. All I/O then fails until
+    /// the action is removed from the command.
     PowerCut {
         loss: PowerLoss,
         /// Determines which unsynced data survives.
         seed: u64,
         /// The node's daemon. For an ext4 disk, the disk process kills the daemon itself.
         process: Option<ProcessIdentity>,
-        /// Time of the cut on CLOCK_MONOTONIC, so that several ext4 disks lose power together. If that time has passed, the cut is
-        /// immediate.
+        /// Time of the cut on CLOCK_MONOTONIC, so that several ext4 disks lose power together. If
+        /// that time has passed, the cut is immediate.
         at_us: Option<u64>,
     },
-    /// A disk fault, which is active until the action is removed from the command. For a corruption, the seed determines which bytes
-    /// are corrupted.
+    /// A disk fault, which is active until the action is removed from the command. For a
+    /// corruption, the seed determines which bytes are corrupted.
     Fault {
         fault: DiskFault,
-        /// Restricts a corruption to the files that match this path. As in an I/O point, `#` stands for a number: `snap/#.snap`.
+        /// Restricts a corruption to the files that match this path. As in an I/O point, `#` stands
+        /// for a number: `snap/#.snap`.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         files: Option<String>,
         seed: u64,
@@ -65,7 +66,8 @@ pub(crate) struct DiskCommand {
 pub(crate) enum DiskOutcome {
     /// The fault is active: it affects operations until it is removed from the command.
     Active,
-    /// The power is off and the daemon has been sent SIGKILL. The response to the next command reports the lost data.
+    /// The power is off and the daemon has been sent SIGKILL. The response to the next command
+    /// reports the lost data.
     PowerOff,
     PowerLost(Lost),
     /// A range of a file was corrupted. The path is relative to the mount point.
@@ -101,7 +103,8 @@ pub(crate) struct DiskResponse {
     pub outcomes: BTreeMap<u64, DiskOutcome>,
     /// Total number of successful file syncs.
     pub syncs: u64,
-    /// Whether the node keeps its data on the disk. On ext4, that means that a file had content at a power cut.
+    /// Whether the node keeps its data on the disk. On ext4, that means that a file had content at
+    /// a power cut.
     pub is_written: bool,
     /// The error, if power could not be restored.
     pub still_off: Option<String>,
@@ -112,7 +115,8 @@ pub fn errors_file(command_file: &Path) -> PathBuf {
     with_suffix(command_file, ".errors")
 }
 
-/// Returns the path of the disk's log of the I/O points that were reached, one per line. A point appears at most once a second.
+/// Returns the path of the disk's log of the I/O points that were reached, one per line. A point
+/// appears at most once a second.
 pub fn points_file(command_file: &Path) -> PathBuf {
     with_suffix(command_file, ".points")
 }

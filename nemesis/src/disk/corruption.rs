@@ -1,12 +1,13 @@
 //! Injects silent data corruption, and reverts it.
 //!
-//! The location is chosen uniformly among the *settled* bytes of all files: those that were already durable before their file's last
-//! sync ([`super::unsynced`]). Newer data is never corrupted: a log without redundancy cannot distinguish damage there from a torn
-//! write (Alagappan et al., *Protocol-Aware Recovery for Consensus-Based Storage*, FAST 2018), so the system could not be blamed for
-//! the result. A truncation starts in the settled range and removes everything after it.
+//! The location is chosen uniformly among the *settled* bytes of all files: those that were already
+//! durable before their file's last sync ([`super::unsynced`]). Newer data is never corrupted: a
+//! log without redundancy cannot distinguish damage there from a torn write (Alagappan et al.,
+//! *Protocol-Aware Recovery for Consensus-Based Storage*, FAST 2018), so the system could not be
+//! blamed for the result. A truncation starts in the settled range and removes everything after it.
 //!
-//! Corruption is reverted only where it is still present, not where the program has since overwritten, truncated or removed the
-//! data.
+//! Corruption is reverted only where it is still present, not where the program has since
+//! overwritten, truncated or removed the data.
 
 use std::io;
 use std::os::unix::fs::FileExt;
@@ -35,7 +36,11 @@ pub(super) struct CorruptedRange {
 
 impl CorruptedRange {
     fn end(&self) -> u64 {
-        if self.replacement.is_empty() { u64::MAX } else { self.offset + self.replacement.len() as u64 }
+        if self.replacement.is_empty() {
+            u64::MAX
+        } else {
+            self.offset + self.replacement.len() as u64
+        }
     }
 
     fn overlaps(&self, other: &CorruptedRange) -> bool {
@@ -47,9 +52,9 @@ impl CorruptedRange {
     }
 }
 
-/// Injects a corruption and returns the affected ranges. The result is empty if nothing can be corrupted. If `files` is given, only
-/// files that match this path are considered. Avoids the ranges in `corrupted`, because overlapping corruptions could not be reverted
-/// independently.
+/// Injects a corruption and returns the affected ranges. The result is empty if nothing can be
+/// corrupted. If `files` is given, only files that match this path are considered. Avoids the
+/// ranges in `corrupted`, because overlapping corruptions could not be reverted independently.
 pub(super) fn corrupt(
     volume: &mut Volume,
     fault: DiskFault,
@@ -61,14 +66,20 @@ pub(super) fn corrupt(
         .files()
         .into_iter()
         .filter(|(ino, _)| {
-            files.is_none_or(|files| super::points::name("", &volume.name(*ino)).trim_start() == files)
+            files.is_none_or(|files| {
+                super::points::name("", &volume.name(*ino)).trim_start() == files
+            })
         })
-        .map(|(ino, length)| (ino, volume.unsynced(ino).map_or(0, |unsynced| unsynced.settled(length))))
+        .map(|(ino, length)| {
+            (ino, volume.unsynced(ino).map_or(0, |unsynced| unsynced.settled(length)))
+        })
         .filter(|(_, length)| *length > 0)
         .collect();
     let mut pieces = Vec::new();
     for _ in 0..MAX_ATTEMPTS {
-        let Ok(&(ino, length)) = settled_files.choose_weighted(rng, |(_, length)| *length) else { break };
+        let Ok(&(ino, length)) = settled_files.choose_weighted(rng, |(_, length)| *length) else {
+            break;
+        };
         pieces = match fault {
             DiskFault::FlipBit => flip_bit(volume, ino, length, rng)?,
             DiskFault::Truncate => truncate(volume, ino, length, rng)?,
@@ -92,7 +103,8 @@ pub(super) fn corrupt(
     Ok(pieces)
 }
 
-/// Restores the ranges that have not been overwritten since, and returns the number of bytes restored.
+/// Restores the ranges that have not been overwritten since, and returns the number of bytes
+/// restored.
 pub(super) fn restore(volume: &mut Volume, pieces: &[CorruptedRange]) -> io::Result<u64> {
     let mut restored = 0;
     for piece in pieces {
@@ -115,7 +127,12 @@ pub(super) fn restore(volume: &mut Volume, pieces: &[CorruptedRange]) -> io::Res
     Ok(restored)
 }
 
-fn flip_bit(volume: &mut Volume, ino: Ino, length: u64, rng: &mut Rng) -> io::Result<Vec<CorruptedRange>> {
+fn flip_bit(
+    volume: &mut Volume,
+    ino: Ino,
+    length: u64,
+    rng: &mut Rng,
+) -> io::Result<Vec<CorruptedRange>> {
     let offset = rng.random_range(0..length);
     let bit = rng.random_range(0..8);
     let original = volume.read(ino, offset, 1)?;
@@ -123,9 +140,15 @@ fn flip_bit(volume: &mut Volume, ino: Ino, length: u64, rng: &mut Rng) -> io::Re
     Ok(vec![CorruptedRange { ino, offset, original, replacement }])
 }
 
-fn truncate(volume: &mut Volume, ino: Ino, length: u64, rng: &mut Rng) -> io::Result<Vec<CorruptedRange>> {
+fn truncate(
+    volume: &mut Volume,
+    ino: Ino,
+    length: u64,
+    rng: &mut Rng,
+) -> io::Result<Vec<CorruptedRange>> {
     if volume.unsynced(ino).is_none_or(|unsynced| !unsynced.is_empty()) {
-        // Do not truncate a file that has unsynced changes: a later power cut would roll them back at offsets that no longer exist.
+        // Do not truncate a file that has unsynced changes: a later power cut would roll them back
+        // at offsets that no longer exist.
         return Ok(Vec::new());
     }
     // What is cut off is kept in memory.
@@ -153,13 +176,16 @@ fn revert_sector(
     }
     for _ in 0..MAX_ATTEMPTS {
         let Some((ino, past)) = candidates.choose(rng) else { break };
-        let sector =
-            rng.random_range(past.offset / SECTOR_BYTES..=(past.offset + past.length - 1) / SECTOR_BYTES);
+        let sector = rng.random_range(
+            past.offset / SECTOR_BYTES..=(past.offset + past.length - 1) / SECTOR_BYTES,
+        );
         let from = past.offset.max(sector * SECTOR_BYTES);
         let to = (past.offset + past.length).min((sector + 1) * SECTOR_BYTES);
-        let original = volume.read(*ino, from, usize::try_from(to - from).map_err(io::Error::other)?)?;
-        let before =
-            |at: u64| usize::try_from(at - past.offset).ok().and_then(|at| past.old.get(at)).copied();
+        let original =
+            volume.read(*ino, from, usize::try_from(to - from).map_err(io::Error::other)?)?;
+        let before = |at: u64| {
+            usize::try_from(at - past.offset).ok().and_then(|at| past.old.get(at)).copied()
+        };
         let replacement: Vec<u8> = (from..to).map(|at| before(at).unwrap_or(0)).collect();
         if original != replacement {
             return Ok(vec![CorruptedRange { ino: *ino, offset: from, original, replacement }]);
@@ -242,7 +268,8 @@ mod tests {
         fn corrupted_range(&mut self) -> Option<(u64, u64)> {
             let mut offsets = Vec::new();
             for seed in 0..200 {
-                let pieces = corrupt(&mut self.volume, DiskFault::FlipBit, None, &[], &mut Seed(seed).rng());
+                let pieces =
+                    corrupt(&mut self.volume, DiskFault::FlipBit, None, &[], &mut Seed(seed).rng());
                 let pieces = pieces.unwrap();
                 offsets.extend(pieces.iter().map(|piece| piece.offset));
                 restore(&mut self.volume, &pieces).unwrap();
@@ -253,7 +280,10 @@ mod tests {
         /// Asserts that corruption covers the range before `end`, and nothing after it.
         fn expect_corruption_before(&mut self, end: u64) {
             let (first, last) = self.corrupted_range().expect("a corruption");
-            assert!(first < end / 20 && last < end && last > end - end / 20, "{first} to {last}, not {end}");
+            assert!(
+                first < end / 20 && last < end && last > end - end / 20,
+                "{first} to {last}, not {end}"
+            );
         }
     }
 
@@ -337,8 +367,8 @@ mod tests {
             bench.write(3_000, 5_000);
             bench.volume.lose_power(loss, &mut Seed(5).rng()).unwrap();
             bench.expect_corruption_before(2_000);
-            // The file's length after the cut is random. Everything beyond that length is new in the next sync, and is therefore
-            // spared.
+            // The file's length after the cut is random. Everything beyond that length is new in
+            // the next sync, and is therefore spared.
             bench.write(8_000, 1_000);
             bench.sync();
             let (_, last) = bench.corrupted_range().expect("a corruption");
@@ -358,9 +388,12 @@ mod tests {
             let expected = bench.volume.read(bench.ino, 0, 10_000).unwrap();
             let mut rng = Seed(seed).rng();
             let mut all: Vec<Vec<CorruptedRange>> = Vec::new();
-            for fault in
-                [DiskFault::SwapChunks, DiskFault::FlipBit, DiskFault::StaleChunk, DiskFault::FlipBit]
-            {
+            for fault in [
+                DiskFault::SwapChunks,
+                DiskFault::FlipBit,
+                DiskFault::StaleChunk,
+                DiskFault::FlipBit,
+            ] {
                 let corrupted: Vec<&CorruptedRange> = all.iter().flatten().collect();
                 let pieces = corrupt(&mut bench.volume, fault, None, &corrupted, &mut rng).unwrap();
                 all.push(pieces);
@@ -376,7 +409,8 @@ mod tests {
 
     #[test]
     fn corruption_spares_a_file_from_before_the_run_until_it_is_synced() {
-        let (directory, volume) = new_volume(|root| std::fs::write(root.join("log"), [1; 1_000]).unwrap());
+        let (directory, volume) =
+            new_volume(|root| std::fs::write(root.join("log"), [1; 1_000]).unwrap());
         let ino = volume.lookup(ROOT, OsStr::new("log")).unwrap();
         let mut bench = Bench { _directory: directory, volume, ino };
         assert_eq!(bench.corrupted_range(), None);

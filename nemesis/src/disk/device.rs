@@ -19,7 +19,8 @@ use super::tree::DirectoryEntry;
 use super::volume::{Scope, Sync, Volume};
 use crate::types::{PointAction, PowerLoss};
 
-/// The number of writes from which a node is taken to keep its data on the disk. A few may be only a marker or a PID file.
+/// The number of writes from which a node is taken to keep its data on the disk. A few may be only
+/// a marker or a PID file.
 const WRITES_IN_USE: u64 = 8;
 
 /// The modes of fallocate(2) that discard data.
@@ -40,14 +41,16 @@ pub(super) struct Disk {
     /// Ids of the active power cuts. All I/O fails while there is one.
     pub without_power: BTreeSet<u64>,
     pub power_cuts: u64,
-    /// The files of which the kernel may have pages, which programs can change without the disk seeing it.
+    /// The files of which the kernel may have pages, which programs can change without the disk
+    /// seeing it.
     pub mapped: BTreeSet<Ino>,
     pub held_pages: HeldPages,
     /// Snapshots of open directories, by handle.
     pub listings: BTreeMap<u64, Vec<DirectoryEntry>>,
     /// The newest handle of a file or directory.
     pub last_handle: u64,
-    /// On virtual time: the syncs that have not ended yet, and when they do. The supervisor holds their threads until then.
+    /// On virtual time: the syncs that have not ended yet, and when they do. The supervisor holds
+    /// their threads until then.
     pub held_syncs: Vec<(Duration, DelayedSync)>,
 }
 
@@ -57,7 +60,8 @@ pub(super) struct DelayedSync {
     sync: Sync,
     pub thread: u32,
     pub delay: Duration,
-    /// Number of power cuts before the sync began. The sync fails if the power is cut again before it ends.
+    /// Number of power cuts before the sync began. The sync fails if the power is cut again before
+    /// it ends.
     pub power_cuts: u64,
 }
 
@@ -81,7 +85,8 @@ impl Disk {
         }
     }
 
-    /// Returns whether the node has been seen to keep its data here. Changes of mapped files arrive late.
+    /// Returns whether the node has been seen to keep its data here. Changes of mapped files arrive
+    /// late.
     pub fn is_in_use(&mut self) -> bool {
         self.was_in_use |= self.writes >= WRITES_IN_USE || !self.mapped.is_empty();
         self.was_in_use
@@ -100,19 +105,23 @@ impl Disk {
         failure.map_or(Ok(()), |failure| Err(failure.errno().into()))
     }
 
-    /// Kills the daemon, which has reached an I/O point where a fault is armed. Also cuts the power if that is the fault's action.
+    /// Kills the daemon, which has reached an I/O point where a fault is armed. Also cuts the power
+    /// if that is the fault's action.
     pub fn crash(&mut self, fault_id: u64, armed: &Armed, time: &Time) {
         self.faults.record_kill(fault_id, armed.process.pid);
         points::kill_tree(armed.process, armed.action, time);
         if armed.action == PointAction::PowerCut {
             self.count_power_cut(fault_id);
-            if let Err(error) = self.volume.lose_power(PowerLoss::Reordered, &mut Seed(armed.seed).rng()) {
+            if let Err(error) =
+                self.volume.lose_power(PowerLoss::Reordered, &mut Seed(armed.seed).rng())
+            {
                 eprintln!("cannot cut the power for fault {fault_id}: {error}");
             }
         }
     }
 
-    /// Returns an error while the power is off: requests of the dying process must not take effect after the cut.
+    /// Returns an error while the power is off: requests of the dying process must not take effect
+    /// after the cut.
     pub fn check_power(&self) -> io::Result<()> {
         if self.without_power.is_empty() { Ok(()) } else { Err(Errno::EIO.into()) }
     }
@@ -158,7 +167,13 @@ impl Disk {
     }
 
     /// Implements fallocate(2), except that it reserves no space on the machine's disk.
-    pub fn allocate(&mut self, thread: u32, ino: Ino, range: Range<u64>, mode: i32) -> io::Result<()> {
+    pub fn allocate(
+        &mut self,
+        thread: u32,
+        ino: Ino,
+        range: Range<u64>,
+        mode: i32,
+    ) -> io::Result<()> {
         if mode & !(ERASING | FALLOC_FL_KEEP_SIZE) != 0 {
             return Err(Errno::EOPNOTSUPP.into());
         }
@@ -194,7 +209,9 @@ impl Disk {
 
     /// Ends the held syncs whose time has come.
     pub fn end_held_syncs(&mut self, now: Duration) {
-        for (_, sync) in self.held_syncs.extract_if(.., |(until, _)| *until <= now).collect::<Vec<_>>() {
+        for (_, sync) in
+            self.held_syncs.extract_if(.., |(until, _)| *until <= now).collect::<Vec<_>>()
+        {
             // This fails after a power cut, which has killed the thread.
             let _ = self.end_sync(&sync);
         }

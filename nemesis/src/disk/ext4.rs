@@ -1,25 +1,31 @@
 //! Power cuts on a real ext4, in an image on a loop device. Requires root outside a user namespace.
 //!
-//! The cut is `FS_IOC_GOINGDOWN` with `NOLOGFLUSH` (see the kernel's `fs/ext4/ioctl.c`): the file system shuts down without
-//! flushing its journal, unwritten data is lost, syncs in progress make nothing durable, and all further I/O fails.
+//! The cut is `FS_IOC_GOINGDOWN` with `NOLOGFLUSH` (see the kernel's `fs/ext4/ioctl.c`): the file
+//! system shuts down without flushing its journal, unwritten data is lost, syncs in progress make
+//! nothing durable, and all further I/O fails.
 //!
-//! A sync that the cut interrupts may nevertheless report success (seen on Linux 6.18, which does not report failed extent
-//! conversions). The daemon must never see that result, because it would acknowledge a lost write. The disk process therefore first
-//! kills the daemon with SIGKILL, after which none of the daemon's system calls returns. It shuts the file system down microseconds
-//! later, before the syncs in progress can complete. Once no file is open, the disk process remounts the file system to replay the
-//! journal, measures the lost data, and then shuts the file system down again until power is restored.
+//! A sync that the cut interrupts may nevertheless report success (seen on Linux 6.18, which does
+//! not report failed extent conversions). The daemon must never see that result, because it would
+//! acknowledge a lost write. The disk process therefore first kills the daemon with SIGKILL, after
+//! which none of the daemon's system calls returns. It shuts the file system down microseconds
+//! later, before the syncs in progress can complete. Once no file is open, the disk process
+//! remounts the file system to replay the journal, measures the lost data, and then shuts the file
+//! system down again until power is restored.
 //!
-//! A real ext4 loses less data than POSIX allows: it may have written back data by itself, and syncing
-//! one file makes all earlier directory changes durable. Two features that hide missing syncs are disabled: `auto_da_alloc` and
-//! the five-second commit. Data that has reached the loop device is durable. Torn or reordered sectors, corruption, I/O errors,
-//! latency and a full disk are not supported.
+//! A real ext4 loses less data than POSIX allows: it may have written back data by itself, and
+//! syncing one file makes all earlier directory changes durable. Two features that hide missing
+//! syncs are disabled: `auto_da_alloc` and the five-second commit. Data that has reached the loop
+//! device is durable. Torn or reordered sectors, corruption, I/O errors, latency and a full disk
+//! are not supported.
 //!
-//! Lost data is measured by comparing the names and lengths of the files at the cut with those after the journal replay. File
-//! contents are not compared, because reading them would give syncs in progress the time to complete. The measurement therefore misses
-//! a lost write that overwrote existing data.
+//! Lost data is measured by comparing the names and lengths of the files at the cut with those
+//! after the journal replay. File contents are not compared, because reading them would give syncs
+//! in progress the time to complete. The measurement therefore misses a lost write that overwrote
+//! existing data.
 //!
-//! The mount is in this process's mount namespace and the loop device is auto-clearing, so both disappear with the namespace. The
-//! mount keeps working if this process dies. [`super::stop_disk`] removes the image.
+//! The mount is in this process's mount namespace and the loop device is auto-clearing, so both
+//! disappear with the namespace. The mount keeps working if this process dies. [`super::stop_disk`]
+//! removes the image.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -54,8 +60,9 @@ const OPTIONS: &str = "loop,nodev,nosuid,noatime,noinit_itable,noauto_da_alloc,c
 /// `EXT4_GOING_FLAGS_NOLOGFLUSH`.
 const NO_LOG_FLUSH: u32 = 2;
 
-/// Timeouts for the killed daemon to release its files. They are shorter than the injector's timeouts, so that the injector receives
-/// this process's error message instead of timing out itself.
+/// Timeouts for the killed daemon to release its files. They are shorter than the injector's
+/// timeouts, so that the injector receives this process's error message instead of timing out
+/// itself.
 const TIMEOUTS: Timeouts =
     Timeouts { settle_ms: 3_000, poll_ms: 2, undo_attempts: 1, retry_ms: 0, undo_ms: 0 };
 
@@ -91,7 +98,8 @@ struct FileInfo {
 }
 
 impl Ext4 {
-    /// Creates an image next to the command file, populates it from `directory`, and mounts it there.
+    /// Creates an image next to the command file, populates it from `directory`, and mounts it
+    /// there.
     pub fn mount(command_file: &Path, directory: &Path) -> io::Result<Ext4> {
         let directory = directory.to_owned();
         let image = image_file(command_file);
@@ -122,9 +130,11 @@ impl Ext4 {
             return Ok(DiskOutcome::PowerLost(Lost::default()));
         }
         let directory = File::open(&self.directory)?;
-        // This fills the kernel's caches, so that names and lengths remain readable after the shutdown.
+        // This fills the kernel's caches, so that names and lengths remain readable after the
+        // shutdown.
         let early_listing = list_tree(&self.directory)?;
-        let pids = process.iter().flat_map(|daemon| descendants(*daemon).into_iter().chain([daemon.pid]));
+        let pids =
+            process.iter().flat_map(|daemon| descendants(*daemon).into_iter().chain([daemon.pid]));
         let _connections = Connections::of(pids)?;
         if let Some(at_us) = *at_us {
             wait_until_us(at_us, MAX_WAIT);
@@ -156,14 +166,16 @@ impl Ext4 {
         Ok(())
     }
 
-    /// Mounts or remounts the file system. Retries while the dying daemon has files open or the loop device is being released.
+    /// Mounts or remounts the file system. Retries while the dying daemon has files open or the
+    /// loop device is being released.
     fn remount(&mut self) -> io::Result<()> {
         if self.is_mounted {
-            let unmounted = TIMEOUTS.wait_for(|| match umount2(&self.directory, MntFlags::empty()) {
-                Ok(()) => Ok(Some(())),
-                Err(Errno::EBUSY) => Ok(None),
-                Err(errno) => Err(io::Error::from(errno)),
-            })?;
+            let unmounted =
+                TIMEOUTS.wait_for(|| match umount2(&self.directory, MntFlags::empty()) {
+                    Ok(()) => Ok(Some(())),
+                    Err(Errno::EBUSY) => Ok(None),
+                    Err(errno) => Err(io::Error::from(errno)),
+                })?;
             let busy = || format!("a process still has files open on {}", self.directory.display());
             unmounted.ok_or_else(|| io::Error::other(busy()))?;
             self.is_mounted = false;
@@ -172,25 +184,30 @@ impl Ext4 {
         let directory = self.directory.to_string_lossy();
         let mut last_error = None;
         let mounted = TIMEOUTS.wait_for(|| {
-            last_error = run("mount", &["-t", "ext4", "-o", OPTIONS, "--", &image, &directory]).err();
+            last_error =
+                run("mount", &["-t", "ext4", "-o", OPTIONS, "--", &image, &directory]).err();
             Ok::<_, io::Error>(last_error.is_none().then_some(()))
         })?;
         if mounted.is_none() {
-            return Err(last_error.unwrap_or_else(|| io::Error::other("the ext4 image cannot be mounted")));
+            return Err(
+                last_error.unwrap_or_else(|| io::Error::other("the ext4 image cannot be mounted"))
+            );
         }
         self.is_mounted = true;
         self.enable_direct_io();
         Ok(())
     }
 
-    /// Enables direct I/O on the loop device, so that syncs take time instead of completing in the page cache. Best effort: not
-    /// every backing file system supports it.
+    /// Enables direct I/O on the loop device, so that syncs take time instead of completing in the
+    /// page cache. Best effort: not every backing file system supports it.
     fn enable_direct_io(&self) {
         let mounts = std::fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
         let device = |line: &str| {
             let (mount, source) = line.split_once(" - ")?;
-            let is_our_mount =
-                mount.split(' ').nth(4).is_some_and(|mount_point| Path::new(mount_point) == self.directory);
+            let is_our_mount = mount
+                .split(' ')
+                .nth(4)
+                .is_some_and(|mount_point| Path::new(mount_point) == self.directory);
             is_our_mount.then(|| source.split(' ').nth(1).map(str::to_owned))?
         };
         if let Some(device) = mounts.lines().rev().find_map(device) {
@@ -200,7 +217,8 @@ impl Ext4 {
 }
 
 impl Backend for Ext4 {
-    /// Starts the command's new actions. A command without new actions is the request to measure the data that the last power cut lost.
+    /// Starts the command's new actions. A command without new actions is the request to measure
+    /// the data that the last power cut lost.
     fn execute(&mut self, command: &DiskCommand, answer: &mut DiskResponse) {
         let mut has_new_action = false;
         for (fault_id, act) in &command.acts {
@@ -215,7 +233,9 @@ impl Backend for Ext4 {
         if let Power::Off { fault_id, .. } = self.power
             && !has_new_action
         {
-            answer.outcomes.insert(fault_id, self.measure_loss().map_or_else(failed, DiskOutcome::PowerLost));
+            answer
+                .outcomes
+                .insert(fault_id, self.measure_loss().map_or_else(failed, DiskOutcome::PowerLost));
         }
         let stays_off = command.acts.values().any(|act| matches!(act, DiskAction::PowerCut { .. }));
         let restored = if stays_off { Ok(()) } else { self.restore_power() };
@@ -227,8 +247,8 @@ fn failed(error: io::Error) -> DiskOutcome {
     DiskOutcome::Failed(error.to_string())
 }
 
-/// Computes the lost data from the listings before and after a cut. A file that is longer afterwards lost nothing: it grew just after
-/// the first listing.
+/// Computes the lost data from the listings before and after a cut. A file that is longer
+/// afterwards lost nothing: it grew just after the first listing.
 fn lost(before: &Listing, after: &Listing) -> Lost {
     let mut lost = Lost::default();
     for (path, old) in before {
@@ -251,7 +271,9 @@ fn list_tree(directory: &Path) -> io::Result<Listing> {
     let mut listing = Listing::new();
     let mut pending = vec![PathBuf::new()];
     while let Some(relative) = pending.pop() {
-        let Some(entries) = if_exists(std::fs::read_dir(directory.join(&relative)))? else { continue };
+        let Some(entries) = if_exists(std::fs::read_dir(directory.join(&relative)))? else {
+            continue;
+        };
         for entry in entries {
             let entry = entry?;
             let Some(metadata) = if_exists(entry.metadata())? else { continue };
@@ -277,8 +299,10 @@ fn if_exists<T>(found: io::Result<T>) -> io::Result<Option<T>> {
 #[allow(clippy::disallowed_methods, reason = "the disk process mounts on its own machine")]
 fn run(program: &str, arguments: &[&str]) -> io::Result<()> {
     let path = std::env::var("PATH").unwrap_or_default();
-    let output =
-        Command::new(program).args(arguments).env("PATH", format!("{path}:/usr/sbin:/sbin")).output();
+    let output = Command::new(program)
+        .args(arguments)
+        .env("PATH", format!("{path}:/usr/sbin:/sbin"))
+        .output();
     let output = output.map_err(|error| {
         let package = if program == "mkfs.ext4" { "e2fsprogs" } else { "mount (util-linux)" };
         let hint = format!("is the package {package} installed?");
@@ -291,7 +315,8 @@ fn run(program: &str, arguments: &[&str]) -> io::Result<()> {
     Err(io::Error::other(format!("`{program}` failed ({}): {}", output.status, stderr.trim())))
 }
 
-/// Shuts down the file system of `directory`: unwritten data is discarded, and all further I/O fails.
+/// Shuts down the file system of `directory`: unwritten data is discarded, and all further I/O
+/// fails.
 #[allow(unsafe_code, reason = "there is no safe form of this ioctl")]
 fn shut_down(directory: &File) -> io::Result<()> {
     nix::ioctl_read!(going_down, b'X', 125, u32);
@@ -309,7 +334,9 @@ mod tests {
         let listing = |files: &[(&str, u64, Option<u64>)]| -> Listing {
             files
                 .iter()
-                .map(|(path, inode, bytes)| (PathBuf::from(path), FileInfo { inode: *inode, bytes: *bytes }))
+                .map(|(path, inode, bytes)| {
+                    (PathBuf::from(path), FileInfo { inode: *inode, bytes: *bytes })
+                })
                 .collect()
         };
         let before = listing(&[

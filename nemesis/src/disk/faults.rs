@@ -1,4 +1,5 @@
-//! Decides which disk operations fail or are delayed, and records the affected operations and processes.
+//! Decides which disk operations fail or are delayed, and records the affected operations and
+//! processes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
@@ -21,7 +22,8 @@ pub(super) enum Operation {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Failure {
-    /// The operation fails without effect. After a failed sync, the dirty data never becomes durable.
+    /// The operation fails without effect. After a failed sync, the dirty data never becomes
+    /// durable.
     Error(Errno),
     /// A short write: only half of the data fits.
     ShortWrite,
@@ -105,8 +107,8 @@ impl ActiveFaults {
         *self.operations.entry(fault_id).or_default() += 1;
     }
 
-    /// Logs a process that a fault has hit. The entry is written before the process sees the I/O error, so it is already there if the
-    /// process exits because of that error.
+    /// Logs a process that a fault has hit. The entry is written before the process sees the I/O
+    /// error, so it is already there if the process exits because of that error.
     fn log_process(&mut self, error: DiskError) {
         if self.affected.insert(error) {
             let line = serde_json::to_string(&error).unwrap_or_default() + "\n";
@@ -118,14 +120,20 @@ impl ActiveFaults {
 }
 
 fn failure(fault: DiskFault, operation: Operation, has_fired: bool) -> Option<Failure> {
-    use DiskFault::{Full, NextReadFails, NextSyncFails, NextWriteFails, ReadsFail, SyncsFail, WritesFail};
+    use DiskFault::{
+        Full, NextReadFails, NextSyncFails, NextWriteFails, ReadsFail, SyncsFail, WritesFail,
+    };
     use Operation::{Grow, Read, SyncDirectory, SyncFile, Write};
     let failed = Some(Failure::Error(Errno::EIO));
     match (fault, operation) {
         (Full, Grow) if !has_fired => Some(Failure::ShortWrite),
         (Full, Grow) => Some(Failure::Error(Errno::ENOSPC)),
-        (ReadsFail, Read) | (WritesFail, Write | Grow) | (SyncsFail, SyncFile | SyncDirectory) => failed,
-        (NextReadFails, Read) | (NextWriteFails, Write | Grow) | (NextSyncFails, SyncFile) if !has_fired => {
+        (ReadsFail, Read) | (WritesFail, Write | Grow) | (SyncsFail, SyncFile | SyncDirectory) => {
+            failed
+        }
+        (NextReadFails, Read) | (NextWriteFails, Write | Grow) | (NextSyncFails, SyncFile)
+            if !has_fired =>
+        {
             failed
         }
         _ => None,

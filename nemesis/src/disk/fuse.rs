@@ -31,7 +31,8 @@ use super::time::Time;
 use super::volume::{Scope, Volume};
 use super::{corruption, syncs};
 
-/// How often old data is written back. Data thus becomes durable at most twice this long after it has expired.
+/// How often old data is written back. Data thus becomes durable at most twice this long after it
+/// has expired.
 const WRITE_BACK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// How often the kernel is asked for the changes of mapped files. Their age counts from then.
@@ -52,11 +53,17 @@ pub(super) struct Fuse {
 
 impl Fuse {
     /// Mounts the disk over `directory`.
-    pub fn mount(command_file: &Path, directory: &Path, is_journaled: bool, time: Time) -> io::Result<Fuse> {
+    pub fn mount(
+        command_file: &Path,
+        directory: &Path,
+        is_journaled: bool,
+        time: Time,
+    ) -> io::Result<Fuse> {
         let mut options = OpenOptions::new();
         let flags = nix::fcntl::OFlag::O_PATH | nix::fcntl::OFlag::O_DIRECTORY;
         let opened = options.read(true).custom_flags(flags.bits()).open(directory)?;
-        // This path bypasses the mount. Without the trailing dot it would name the symbolic link in `/proc` rather than the directory.
+        // This path bypasses the mount. Without the trailing dot it would name the symbolic link in
+        // `/proc` rather than the directory.
         let underneath = PathBuf::from(format!("/proc/self/fd/{}/.", opened.as_raw_fd()));
         let mut volume = Volume::open(&underneath, &store_directory(command_file))?;
         volume.is_journaled = is_journaled;
@@ -64,7 +71,8 @@ impl Fuse {
         let errors = append(errors_file(command_file))?;
         let points = append(points_file(command_file))?;
         let points = Points::new(points, command_file.with_file_name(labrys_host::DAEMON_FILE));
-        let disk = Arc::new(Shared::new(Disk::new(volume, ActiveFaults::new(errors), points), time));
+        let disk =
+            Arc::new(Shared::new(Disk::new(volume, ActiveFaults::new(errors), points), time));
 
         let mut config = Config::default();
         config.mount_options = vec![
@@ -82,7 +90,8 @@ impl Fuse {
         let file_system = fs::metadata(directory)?.dev();
         let directory = directory.to_owned();
         let mapped_at = Duration::ZERO;
-        let fuse = Fuse { disk, session, notifier, directory, file_system, mapped_at, _opened: opened };
+        let fuse =
+            Fuse { disk, session, notifier, directory, file_system, mapped_at, _opened: opened };
         if !fuse.disk.time.is_virtual() {
             fuse.serve_syncs(&syncs_socket(command_file))?;
             fuse.start_flushers();
@@ -93,7 +102,11 @@ impl Fuse {
     fn serve_syncs(&self, socket: &Path) -> io::Result<()> {
         let disk = Arc::clone(&self.disk);
         let notifier = self.notifier.clone();
-        syncs::serve(socket, self.file_system, Arc::new(move |thread| sync_all(&disk, &notifier, thread)))
+        syncs::serve(
+            socket,
+            self.file_system,
+            Arc::new(move |thread| sync_all(&disk, &notifier, thread)),
+        )
     }
 
     #[allow(
@@ -108,7 +121,8 @@ impl Fuse {
                 write_back(&disk);
             }
         });
-        // A thread that waits for this process's own mount could not be killed, so another process does the waiting.
+        // A thread that waits for this process's own mount could not be killed, so another process
+        // does the waiting.
         let mut flush = Command::new("sync");
         flush.arg("-f").arg(&self.directory).stdin(Stdio::null()).stderr(Stdio::null());
         let disk = Arc::clone(&self.disk);
@@ -117,7 +131,9 @@ impl Fuse {
                 std::thread::sleep(MAPPED_INTERVAL);
                 let has_mapped = !disk.lock().mapped.is_empty();
                 if has_mapped && let Err(error) = flush.status() {
-                    return eprintln!("cannot run `sync`, so mapped files are written back late: {error}");
+                    return eprintln!(
+                        "cannot run `sync`, so mapped files are written back late: {error}"
+                    );
                 }
             }
         });
@@ -141,10 +157,12 @@ fn sync_all(disk: &Shared, notifier: &Notifier, thread: u32) -> io::Result<()> {
     disk.sync(thread, Scope::Everything)
 }
 
-/// Makes the kernel write and drop its pages of these files. The caller must not hold the disk's lock: this waits for requests.
+/// Makes the kernel write and drop its pages of these files. The caller must not hold the disk's
+/// lock: this waits for requests.
 fn invalidate(notifier: &Notifier, files: BTreeSet<Ino>) {
     for ino in files {
-        // This fails if the kernel has not cached the inode, in which case there is nothing to invalidate.
+        // This fails if the kernel has not cached the inode, in which case there is nothing to
+        // invalidate.
         let _ = notifier.inval_inode(INodeNo(ino), 0, 0);
     }
 }
@@ -192,8 +210,8 @@ impl Backend for Fuse {
             Notice::Sync { thread, file_system } => {
                 sync_all(&self.disk, &self.notifier, thread)?;
                 // Only `syncfs` can report an error.
-                let has_failed =
-                    file_system.is_some() && std::mem::take(&mut self.disk.lock().held_pages.has_failed);
+                let has_failed = file_system.is_some()
+                    && std::mem::take(&mut self.disk.lock().held_pages.has_failed);
                 if has_failed { Err(nix::errno::Errno::EIO.into()) } else { Ok(()) }
             }
         }
@@ -239,7 +257,8 @@ impl Disk {
                 })
             }
             DiskAction::AtPoint { point, action, process, seed } => {
-                let armed = Armed { point: point.clone(), action: *action, process: *process, seed: *seed };
+                let armed =
+                    Armed { point: point.clone(), action: *action, process: *process, seed: *seed };
                 self.points.armed.insert(fault_id, armed);
                 Ok(DiskOutcome::Active)
             }
@@ -255,7 +274,8 @@ impl Disk {
         self.faults.end(fault_id);
         self.points.armed.remove(&fault_id);
         if self.without_power.remove(&fault_id) {
-            // A power cut at an I/O point happens inside a FUSE request, where the kernel's cache cannot be invalidated. Do that now.
+            // A power cut at an I/O point happens inside a FUSE request, where the kernel's cache
+            // cannot be invalidated. Do that now.
             changed.extend(self.volume.tree.files());
         }
         let Some(pieces) = self.corrupted.remove(&fault_id) else { return };

@@ -1,8 +1,11 @@
-//! On virtual time: the pages of mapped files that the kernel has handed over, and that have not reached the volume yet.
+//! On virtual time: the pages of mapped files that the kernel has handed over, and that have not
+//! reached the volume yet.
 //!
-//! The kernel writes a changed page back when it likes, for example because another program on the machine calls `sync`. Such a request
-//! looks like one that the simulated program has caused, so no request may have an effect of its own. The page waits here, where reads
-//! see it, until the kernel must have handed it over in every run: at a sync or a write of its range, or after the disk has asked for it.
+//! The kernel writes a changed page back when it likes, for example because another program on the
+//! machine calls `sync`. Such a request looks like one that the simulated program has caused, so no
+//! request may have an effect of its own. The page waits here, where reads see it, until the kernel
+//! must have handed it over in every run: at a sync or a write of its range, or after the disk has
+//! asked for it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -40,7 +43,8 @@ impl HeldPages {
         self.files.entry(ino).or_default();
     }
 
-    /// Returns whether the file may have changes that the volume lacks. This does not depend on when the kernel hands them over.
+    /// Returns whether the file may have changes that the volume lacks. This does not depend on
+    /// when the kernel hands them over.
     pub fn is_expected(&self, ino: Ino) -> bool {
         self.files.contains_key(&ino)
     }
@@ -89,11 +93,12 @@ impl HeldPages {
         self.has_failed = true;
     }
 
-    /// Returns whether a sync through `handle` must report a failure. As in Linux, each handle that was open at the time is told once,
-    /// and a newer one only if no other has been.
+    /// Returns whether a sync through `handle` must report a failure. As in Linux, each handle that
+    /// was open at the time is told once, and a newer one only if no other has been.
     pub fn report(&mut self, ino: Ino, handle: u64) -> bool {
         self.failures.get_mut(&ino).is_some_and(|failure| {
-            (handle <= failure.last_handle || failure.told.is_empty()) && failure.told.insert(handle)
+            (handle <= failure.last_handle || failure.told.is_empty())
+                && failure.told.insert(handle)
         })
     }
 

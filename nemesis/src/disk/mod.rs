@@ -1,15 +1,19 @@
-//! A fault-injecting disk that can lose power, fill up, fail and corrupt data. It is a FUSE file system over a node's directory
-//! that tracks which data is durable. Alternatively it is a real ext4, which supports only power cuts.
+//! A fault-injecting disk that can lose power, fill up, fail and corrupt data. It is a FUSE file
+//! system over a node's directory that tracks which data is durable. Alternatively it is a real
+//! ext4, which supports only power cuts.
 //!
-//! `docs/faults.md` specifies the states that a power cut may leave, and `tests/real/comparison/` holds both this disk and ext4 to that.
-//! Every change goes straight to the underlying directory, which thus holds what programs see. Memory holds only undo logs of the
-//! unsynced changes, which a power cut rolls back. A sync therefore only discards log entries, and performs no I/O.
+//! `docs/faults.md` specifies the states that a power cut may leave, and `tests/real/comparison/`
+//! holds both this disk and ext4 to that. Every change goes straight to the underlying directory,
+//! which thus holds what programs see. Memory holds only undo logs of the unsynced changes, which a
+//! power cut rolls back. A sync therefore only discards log entries, and performs no I/O.
 //!
-//! The disk runs in a process of its own. `volume` implements the durability model, from the visible `tree` and the logs in `names` and
-//! `unsynced`. `device` adds the faults, `mount` and `syncs` receive the programs' calls, `process` executes the nemesis's commands, and
-//! `remote` is the client that sends them.
+//! The disk runs in a process of its own. `volume` implements the durability model, from the
+//! visible `tree` and the logs in `names` and `unsynced`. `device` adds the faults, `mount` and
+//! `syncs` receive the programs' calls, `process` executes the nemesis's commands, and `remote` is
+//! the client that sends them.
 //!
-//! If the disk process dies, the underlying directory keeps all data, synced or not, as after a crash of the daemon alone.
+//! If the disk process dies, the underlying directory keeps all data, synced or not, as after a
+//! crash of the daemon alone.
 
 mod command;
 mod corruption;

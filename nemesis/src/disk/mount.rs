@@ -1,7 +1,8 @@
 //! The FUSE request handlers.
 //!
-//! Kernel caching of names, attributes and data is disabled, so that every operation reaches this process and faults are visible
-//! immediately. Requests are handled one at a time, except that delayed syncs and `msync` have their own threads.
+//! Kernel caching of names, attributes and data is disabled, so that every operation reaches this
+//! process and faults are visible immediately. Requests are handled one at a time, except that
+//! delayed syncs and `msync` have their own threads.
 
 use std::ffi::OsStr;
 use std::io;
@@ -11,10 +12,10 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use fuser::{
-    BsdFileFlags, FileAttr, FileHandle, FileType, Filesystem, FopenFlags, Generation, INodeNo, InitFlags,
-    KernelConfig, LockOwner, OpenFlags, Owner, RenameFlags, ReplyAttr, ReplyCreate, ReplyData,
-    ReplyDirectory, ReplyEmpty, ReplyEntry, ReplyLseek, ReplyOpen, ReplyStatfs, ReplyWrite, ReplyXattr,
-    Request, TimeOrNow, WriteFlags,
+    BsdFileFlags, FileAttr, FileHandle, FileType, Filesystem, FopenFlags, Generation, INodeNo,
+    InitFlags, KernelConfig, LockOwner, OpenFlags, Owner, RenameFlags, ReplyAttr, ReplyCreate,
+    ReplyData, ReplyDirectory, ReplyEmpty, ReplyEntry, ReplyLseek, ReplyOpen, ReplyStatfs,
+    ReplyWrite, ReplyXattr, Request, TimeOrNow, WriteFlags,
 };
 use nix::errno::Errno;
 use nix::libc;
@@ -77,7 +78,8 @@ impl Mounted {
         reply_empty(reply, done);
     }
 
-    /// Returns the next data or hole from `offset` on. A mapped file has no holes, since a program may have filled them unseen.
+    /// Returns the next data or hole from `offset` on. A mapped file has no holes, since a program
+    /// may have filled them unseen.
     fn seek(&self, ino: Ino, offset: u64, wants_data: bool) -> io::Result<u64> {
         let mut disk = self.0.lock();
         let is_mapped = if self.0.time.is_virtual() {
@@ -94,10 +96,17 @@ impl Mounted {
     }
 
     /// Performs a sync, and passes the result to `done` after the injected delay.
-    fn sync(&self, request: &Request, scope: Scope, done: impl FnOnce(io::Result<()>) + Send + 'static) {
+    fn sync(
+        &self,
+        request: &Request,
+        scope: Scope,
+        done: impl FnOnce(io::Result<()>) + Send + 'static,
+    ) {
         match self.0.begin_sync(request.pid(), scope) {
             Err(error) => done(Err(error)),
-            Ok(sync) if sync.delay.is_zero() || self.0.time.is_virtual() => done(self.0.end_sync(sync)),
+            Ok(sync) if sync.delay.is_zero() || self.0.time.is_virtual() => {
+                done(self.0.end_sync(sync))
+            }
             Ok(sync) => {
                 let shared = Arc::clone(&self.0);
                 std::thread::spawn(move || done(shared.end_sync(sync)));
@@ -125,7 +134,8 @@ fn reply_created(reply: ReplyCreate, handle: FileHandle, result: io::Result<File
     });
 }
 
-/// Replies with what `read` puts into a buffer of `size` bytes. A size of 0 asks only for the length.
+/// Replies with what `read` puts into a buffer of `size` bytes. A size of 0 asks only for the
+/// length.
 fn reply_xattr(reply: ReplyXattr, size: u32, read: impl FnOnce(&mut [u8]) -> io::Result<usize>) {
     let mut value = vec![0; size as usize];
     reply_with!(reply, read(&mut value), length => {
@@ -135,10 +145,12 @@ fn reply_xattr(reply: ReplyXattr, size: u32, read: impl FnOnce(&mut [u8]) -> io:
 
 impl Filesystem for Mounted {
     fn init(&mut self, _: &Request, config: &mut KernelConfig) -> io::Result<()> {
-        // Enables shared mmap with direct I/O. Few programs need it, and kernels before 6.6 lack it.
+        // Enables shared mmap with direct I/O. Few programs need it, and kernels before 6.6 lack
+        // it.
         let _ = config.add_capabilities(InitFlags::FUSE_DIRECT_IO_ALLOW_MMAP);
         if self.0.time.is_virtual() {
-            // The kernel would read ahead while other threads run, and so meet a fault or not, depending on the real time.
+            // The kernel would read ahead while other threads run, and so meet a fault or not,
+            // depending on the real time.
             let _ = config.set_max_readahead(4096);
         }
         Ok(())
@@ -182,10 +194,12 @@ impl Filesystem for Mounted {
     ) {
         let thread = request.pid();
         let ino = ino.0;
-        let resize =
-            |size| self.0.at_point(thread, ("truncate", ino, None), |disk| disk.resize(thread, ino, size));
+        let resize = |size| {
+            self.0.at_point(thread, ("truncate", ino, None), |disk| disk.resize(thread, ino, size))
+        };
         let resized = size.map_or(Ok(()), resize);
-        let attributes = Attributes { mode, uid, gid, accessed: atime.map(time), modified: mtime.map(time) };
+        let attributes =
+            Attributes { mode, uid, gid, accessed: atime.map(time), modified: mtime.map(time) };
         let disk = self.0.lock();
         let done = resized.and_then(|()| disk.volume.tree.set_attributes(ino, attributes));
         reply_with!(reply, done.and_then(|()| disk.attributes(ino)), found => reply.attr(&NO_CACHE, &found));
@@ -223,7 +237,10 @@ impl Filesystem for Mounted {
         owner: Owner,
         reply: ReplyEntry,
     ) {
-        reply_entry(reply, self.make(request, parent, Some(name), new_node(mode | libc::S_IFDIR, owner)));
+        reply_entry(
+            reply,
+            self.make(request, parent, Some(name), new_node(mode | libc::S_IFDIR, owner)),
+        );
     }
 
     fn symlink(
@@ -276,7 +293,14 @@ impl Filesystem for Mounted {
         );
     }
 
-    fn link(&self, request: &Request, ino: INodeNo, parent: INodeNo, name: &OsStr, reply: ReplyEntry) {
+    fn link(
+        &self,
+        request: &Request,
+        ino: INodeNo,
+        parent: INodeNo,
+        name: &OsStr,
+        reply: ReplyEntry,
+    ) {
         let linked = self.0.at_point(request.pid(), ("create", parent.0, Some(name)), |disk| {
             disk.check_faults(Operation::Grow, request.pid())?;
             disk.volume.link(parent.0, name, ino.0)?;
@@ -310,11 +334,12 @@ impl Filesystem for Mounted {
             RenameFlags::RENAME_EXCHANGE => Existing::Exchange,
             _ => return reply_empty(reply, Err(Errno::EINVAL.into())),
         };
-        let done = self.0.at_point(request.pid(), ("rename", new_parent.0, Some(new_name)), |disk| {
-            disk.check_faults(Operation::Write, request.pid())?;
-            disk.writes += 1;
-            disk.volume.rename((parent.0, name), (new_parent.0, new_name), existing)
-        });
+        let done =
+            self.0.at_point(request.pid(), ("rename", new_parent.0, Some(new_name)), |disk| {
+                disk.check_faults(Operation::Write, request.pid())?;
+                disk.writes += 1;
+                disk.volume.rename((parent.0, name), (new_parent.0, new_name), existing)
+            });
         reply_empty(reply, done);
     }
 
@@ -360,7 +385,8 @@ impl Filesystem for Mounted {
         let ino = ino.0;
         if source.contains(WriteFlags::FUSE_WRITE_CACHE) {
             let mut disk = self.0.lock();
-            // Mapped pages are lost with the power. The kernel would report an error to the next program that syncs the file.
+            // Mapped pages are lost with the power. The kernel would report an error to the next
+            // program that syncs the file.
             if disk.check_power().is_err() {
                 return reply.written(data.len() as u32);
             }
@@ -369,11 +395,15 @@ impl Filesystem for Mounted {
                 return reply.written(data.len() as u32);
             }
         }
-        let written = self.0.write_held(ino, &(offset..offset + data.len() as u64)).and_then(|()| {
-            self.0.at_point(thread, ("write", ino, None), |disk| disk.write(thread, ino, offset, data))
-        });
+        let written =
+            self.0.write_held(ino, &(offset..offset + data.len() as u64)).and_then(|()| {
+                self.0.at_point(thread, ("write", ino, None), |disk| {
+                    disk.write(thread, ino, offset, data)
+                })
+            });
         match written {
-            // With direct I/O, the kernel sends no sync request for a write with `O_DSYNC` or `O_SYNC` (which includes it).
+            // With direct I/O, the kernel sends no sync request for a write with `O_DSYNC` or
+            // `O_SYNC` (which includes it).
             Ok(bytes) if flags.0 & libc::O_DSYNC != 0 => {
                 let scope = Scope::Data(ino, offset..offset + bytes as u64);
                 self.sync(
@@ -398,10 +428,21 @@ impl Filesystem for Mounted {
     ) {
         let range = offset..offset + length;
         let written = if mode & ERASING == 0 { Ok(()) } else { self.0.write_held(ino.0, &range) };
-        reply_empty(reply, written.and_then(|()| self.0.lock().allocate(request.pid(), ino.0, range, mode)));
+        reply_empty(
+            reply,
+            written.and_then(|()| self.0.lock().allocate(request.pid(), ino.0, range, mode)),
+        );
     }
 
-    fn lseek(&self, _: &Request, ino: INodeNo, _: FileHandle, offset: i64, whence: i32, reply: ReplyLseek) {
+    fn lseek(
+        &self,
+        _: &Request,
+        ino: INodeNo,
+        _: FileHandle,
+        offset: i64,
+        whence: i32,
+        reply: ReplyLseek,
+    ) {
         let found = self.seek(ino.0, offset.cast_unsigned(), whence == libc::SEEK_DATA);
         reply_with!(reply, found, found => reply.offset(found.cast_signed()));
     }
@@ -427,7 +468,10 @@ impl Filesystem for Mounted {
             std::thread::spawn(move || {
                 let range = syncs::mapped_range(thread, ino, &addresses).unwrap_or(WHOLE_FILE);
                 let flushed = shared.flush_held(ino, handle.0, &range);
-                reply_empty(reply, flushed.and_then(|()| shared.sync(thread, Scope::Data(ino, range))));
+                reply_empty(
+                    reply,
+                    flushed.and_then(|()| shared.sync(thread, Scope::Data(ino, range))),
+                );
             });
         } else if let Err(error) = self.0.flush_held(ino, handle.0, &WHOLE_FILE) {
             reply.error(error.into());
@@ -445,7 +489,14 @@ impl Filesystem for Mounted {
     }
 
     /// Takes a new snapshot whenever a program reads from the beginning, as after `rewinddir`.
-    fn readdir(&self, _: &Request, ino: INodeNo, handle: FileHandle, offset: u64, mut reply: ReplyDirectory) {
+    fn readdir(
+        &self,
+        _: &Request,
+        ino: INodeNo,
+        handle: FileHandle,
+        offset: u64,
+        mut reply: ReplyDirectory,
+    ) {
         let mut disk = self.0.lock();
         if offset == 0 || !disk.listings.contains_key(&handle.0) {
             match disk.volume.tree.list(ino.0) {
@@ -461,7 +512,14 @@ impl Filesystem for Mounted {
         reply.ok();
     }
 
-    fn releasedir(&self, _: &Request, _: INodeNo, handle: FileHandle, _: OpenFlags, reply: ReplyEmpty) {
+    fn releasedir(
+        &self,
+        _: &Request,
+        _: INodeNo,
+        handle: FileHandle,
+        _: OpenFlags,
+        reply: ReplyEmpty,
+    ) {
         self.0.lock().listings.remove(&handle.0);
         reply.ok();
     }
@@ -481,11 +539,15 @@ impl Filesystem for Mounted {
     }
 
     fn getxattr(&self, _: &Request, ino: INodeNo, name: &OsStr, size: u32, reply: ReplyXattr) {
-        reply_xattr(reply, size, |value| self.0.at_path(ino.0, |path| Ok(lgetxattr(path, name, value)?)));
+        reply_xattr(reply, size, |value| {
+            self.0.at_path(ino.0, |path| Ok(lgetxattr(path, name, value)?))
+        });
     }
 
     fn listxattr(&self, _: &Request, ino: INodeNo, size: u32, reply: ReplyXattr) {
-        reply_xattr(reply, size, |names| self.0.at_path(ino.0, |path| Ok(llistxattr(path, names)?)));
+        reply_xattr(reply, size, |names| {
+            self.0.at_path(ino.0, |path| Ok(llistxattr(path, names)?))
+        });
     }
 
     fn removexattr(&self, _: &Request, ino: INodeNo, name: &OsStr, reply: ReplyEmpty) {

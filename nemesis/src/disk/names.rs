@@ -23,8 +23,9 @@ pub(super) struct Update {
 #[derive(Debug)]
 pub(super) struct Change {
     pub updates: Vec<Update>,
-    /// Whether the change can only become durable together with all earlier ones. That is so if it moves a name to another directory or
-    /// removes a directory. Otherwise a durable file could end up in a directory that does not exist.
+    /// Whether the change can only become durable together with all earlier ones. That is so if it
+    /// moves a name to another directory or removes a directory. Otherwise a durable file could end
+    /// up in a directory that does not exist.
     pub is_ordered: bool,
 }
 
@@ -53,7 +54,8 @@ impl Names {
 
     /// Makes the changes of a directory durable. O(unsynced changes).
     pub fn sync(&mut self, directory: Ino) {
-        let ordered = self.changes.iter().rposition(|change| change.is_ordered && change.touches(directory));
+        let ordered =
+            self.changes.iter().rposition(|change| change.is_ordered && change.touches(directory));
         if let Some(last) = ordered {
             self.changes.drain(..=last);
         }
@@ -65,15 +67,21 @@ impl Names {
         self.changes.len()
     }
 
-    /// Makes the first `kept` unsynced changes durable, and returns the updates that undo each of the others, newest first.
+    /// Makes the first `kept` unsynced changes durable, and returns the updates that undo each of
+    /// the others, newest first.
     pub fn lose_power(&mut self, kept: usize) -> Vec<Vec<Update>> {
-        let invert = |update: Update| Update { before: update.after, after: update.before, ..update };
+        let invert =
+            |update: Update| Update { before: update.after, after: update.before, ..update };
         let lost = self.changes.drain(..).skip(kept).rev();
         lost.map(|change| change.updates.into_iter().map(invert).collect()).collect()
     }
 
     /// Returns the inodes that could regain a name in a power cut.
     pub fn restorable(&self) -> BTreeSet<Ino> {
-        self.changes.iter().flat_map(|change| &change.updates).filter_map(|update| update.before).collect()
+        self.changes
+            .iter()
+            .flat_map(|change| &change.updates)
+            .filter_map(|update| update.before)
+            .collect()
     }
 }

@@ -1,7 +1,8 @@
-//! I/O points: the distinct operations with which a program changes persistent state, such as `rename snap/#.snap`, and the faults
-//! that are armed at them.
+//! I/O points: the distinct operations with which a program changes persistent state, such as
+//! `rename snap/#.snap`, and the faults that are armed at them.
 //!
-//! Injecting a fault at each point in turn finds bugs that faults at random times miss (Sieve, ATC 2025; PACE, OSDI 2016).
+//! Injecting a fault at each point in turn finds bugs that faults at random times miss (Sieve, ATC
+//! 2025; PACE, OSDI 2016).
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -18,8 +19,9 @@ use crate::connections::Connections;
 use crate::cpu_limiter::send;
 use crate::types::PointAction;
 
-/// Maximum number of points that are tracked. This bounds the memory use if a program keeps creating file names that differ by more
-/// than a number, which [`name`] cannot merge into one point.
+/// Maximum number of points that are tracked. This bounds the memory use if a program keeps
+/// creating file names that differ by more than a number, which [`name`] cannot merge into one
+/// point.
 const MAX_POINTS: usize = 10_000;
 
 /// Minimum time between two entries for the same point in the log of points.
@@ -40,7 +42,8 @@ pub(super) struct Armed {
 pub(super) struct Points {
     /// When each point was last logged.
     logged_at: BTreeMap<String, Duration>,
-    /// The log of reached points. A point is logged repeatedly, so that a reader can tell which points are still in use.
+    /// The log of reached points. A point is logged repeatedly, so that a reader can tell which
+    /// points are still in use.
     file: File,
     /// The file that names the node's most recent daemon.
     daemon_file: PathBuf,
@@ -71,8 +74,9 @@ impl Points {
         self.log(point, now);
         // Another fault may have restarted the node meanwhile.
         for armed in self.armed.values_mut().filter(|armed| armed.point == point) {
-            let latest =
-                std::fs::read(&self.daemon_file).ok().and_then(|json| serde_json::from_slice(&json).ok());
+            let latest = std::fs::read(&self.daemon_file)
+                .ok()
+                .and_then(|json| serde_json::from_slice(&json).ok());
             armed.process = latest.unwrap_or(armed.process);
         }
         let fires = |armed: &Armed| {
@@ -110,9 +114,11 @@ pub(super) fn descendants(daemon: ProcessIdentity) -> Vec<i32> {
     pids.filter(|pid| *pid != daemon.pid && is_in_process_tree(*pid, daemon.pid)).collect()
 }
 
-/// Sends SIGKILL to the daemon and all its descendants. If the `action` is a power cut, their peers are not told.
+/// Sends SIGKILL to the daemon and all its descendants. If the `action` is a power cut, their peers
+/// are not told.
 pub(super) fn kill_tree(daemon: ProcessIdentity, action: PointAction, time: &Time) {
-    // Collect the descendants before killing anything: orphans are reparented, and could then no longer be found.
+    // Collect the descendants before killing anything: orphans are reparented, and could then no
+    // longer be found.
     let descendants = descendants(daemon);
     let _connections = match time {
         _ if action != PointAction::PowerCut => None,
@@ -126,7 +132,8 @@ pub(super) fn kill_tree(daemon: ProcessIdentity, action: PointAction, time: &Tim
             None
         }
     };
-    // These fail only if the process has already exited. A virtual start time cannot be compared with the real one.
+    // These fail only if the process has already exited. A virtual start time cannot be compared
+    // with the real one.
     let _ = match time {
         Time::Real(_) => send(daemon, Signal::SIGKILL),
         Time::Virtual(_) => kill(Pid::from_raw(daemon.pid), Signal::SIGKILL),
@@ -139,7 +146,8 @@ pub(super) fn kill_tree(daemon: ProcessIdentity, action: PointAction, time: &Tim
 /// Returns whether `thread` belongs to the process `ancestor` or to one of its descendants.
 fn is_in_process_tree(thread: i32, ancestor: i32) -> bool {
     let status = std::fs::read_to_string(format!("/proc/{thread}/status")).unwrap_or_default();
-    let field = |name| status.lines().find_map(|line| line.strip_prefix(name)?.trim().parse::<i32>().ok());
+    let field =
+        |name| status.lines().find_map(|line| line.strip_prefix(name)?.trim().parse::<i32>().ok());
     field("Tgid:") == Some(ancestor)
         || field("PPid:").is_some_and(|parent| parent > 1 && is_in_process_tree(parent, ancestor))
 }

@@ -1,4 +1,5 @@
-//! The client of the disk process: starts, controls and stops it through files and commands on a [`Host`].
+//! The client of the disk process: starts, controls and stops it through files and commands on a
+//! [`Host`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -8,14 +9,16 @@ use labrys_host::{Host, HostError, ProcessState};
 use labrys_simulator::control::{Request, request};
 
 use super::command::{
-    DiskAction, DiskCommand, DiskError, DiskResponse, errors_file, image_file, store_directory, syncs_socket,
+    DiskAction, DiskCommand, DiskError, DiskResponse, errors_file, image_file, store_directory,
+    syncs_socket,
 };
 use crate::files::{answer_file, read, read_json, remove, start_process, with_suffix};
 use crate::poll::Timeouts;
 use crate::types::DiskKind;
 
-/// Unmounts an ext4 disk, copies the image's content into the directory, and removes the image. If the power is off, the journal is
-/// replayed before the copy is made. Does nothing if there is no image.
+/// Unmounts an ext4 disk, copies the image's content into the directory, and removes the image. If
+/// the power is off, the journal is replayed before the copy is made. Does nothing if there is no
+/// image.
 const UNPACK_IMAGE: &str = r#"
 set -e
 image=$2
@@ -54,10 +57,12 @@ pub(crate) struct DiskClient<'a> {
     pub command_file: PathBuf,
 }
 
-/// Mounts a disk over `directory` on a host, creating the directory if necessary, and waits until it is ready.
+/// Mounts a disk over `directory` on a host, creating the directory if necessary, and waits until
+/// it is ready.
 ///
-/// `program` is the command line of the disk process; `command_file` is appended to it. The process runs until that file is
-/// removed. An ext4 disk starts with a copy of the directory's current content.
+/// `program` is the command line of the disk process; `command_file` is appended to it. The process
+/// runs until that file is removed. An ext4 disk starts with a copy of the directory's current
+/// content.
 ///
 /// # Errors
 /// The disk could not be mounted. The message includes the output of the disk process.
@@ -81,7 +86,10 @@ pub fn start_disk(
     })?;
     if is_supervised {
         let command = [program, &[command_file.to_string_lossy().into_owned()]].concat();
-        disk.ask_supervisor(&Request::StartDevice { command, output: with_suffix(command_file, ".log") })?;
+        disk.ask_supervisor(&Request::StartDevice {
+            command,
+            output: with_suffix(command_file, ".log"),
+        })?;
     } else {
         start_process(host, program, command_file)?;
     }
@@ -124,7 +132,12 @@ pub fn stop_disk(
 }
 
 fn failed(host: &dyn Host, command: &str, detail: String) -> HostError {
-    HostError::Command { host: host.name().to_owned(), exit_code: None, command: command.to_owned(), detail }
+    HostError::Command {
+        host: host.name().to_owned(),
+        exit_code: None,
+        command: command.to_owned(),
+        detail,
+    }
 }
 
 impl DiskClient<'_> {
@@ -145,7 +158,8 @@ impl DiskClient<'_> {
         read_json(self.host, &answer_file(&self.command_file))
     }
 
-    /// Updates the actions and waits for the response. Returns `None` if there is no disk or its process has died.
+    /// Updates the actions and waits for the response. Returns `None` if there is no disk or its
+    /// process has died.
     pub fn change_actions(
         &self,
         timeouts: Timeouts,
@@ -169,11 +183,14 @@ impl DiskClient<'_> {
     }
 
     pub fn is_alive(&self) -> Result<bool, HostError> {
-        let Some(process) = self.answer()?.and_then(|answer| answer.process) else { return Ok(false) };
+        let Some(process) = self.answer()?.and_then(|answer| answer.process) else {
+            return Ok(false);
+        };
         Ok(self.host.process_state(process)? != ProcessState::Gone)
     }
 
-    /// Unmounts the disk regardless of the state of its process, leaving the visible content in the directory. Idempotent.
+    /// Unmounts the disk regardless of the state of its process, leaving the visible content in the
+    /// directory. Idempotent.
     pub fn detach(&self, directory: &Path) -> Result<(), HostError> {
         let mount_point = directory.to_string_lossy();
         let image = image_file(&self.command_file);
@@ -189,7 +206,9 @@ impl DiskClient<'_> {
             }
             error => error,
         })?;
-        let script = "grep -q ' labrys-disk ' /proc/self/mountinfo || exit 0; cut -d' ' -f5 /proc/self/mountinfo | while read -r m; do [ \"$(printf '%b' \"$m\")\" = \"$1\" ] && umount -l -- \"$1\"; done; exit 0";
+        let script = "grep -q ' labrys-disk ' /proc/self/mountinfo || exit 0; cut -d' ' -f5 \
+            /proc/self/mountinfo | while read -r m; do [ \"$(printf '%b' \"$m\")\" = \"$1\" ] && \
+            umount -l -- \"$1\"; done; exit 0";
         self.host.run("sh", &["-c", script, "sh", &directory.to_string_lossy()])?;
         let store = store_directory(&self.command_file);
         let socket = syncs_socket(&self.command_file);
@@ -198,7 +217,8 @@ impl DiskClient<'_> {
     }
 
     fn error_output(&self) -> Result<String, HostError> {
-        let error_output = read(self.host, &with_suffix(&self.command_file, ".log"))?.unwrap_or_default();
+        let error_output =
+            read(self.host, &with_suffix(&self.command_file, ".log"))?.unwrap_or_default();
         Ok(String::from_utf8_lossy(&error_output).trim().to_owned())
     }
 
@@ -215,11 +235,14 @@ impl DiskClient<'_> {
     }
 
     fn ask_supervisor(&self, what: &Request) -> Result<(), HostError> {
-        request(what).map(drop).map_err(|error| failed(self.host, "control the disk", error.to_string()))
+        request(what)
+            .map(drop)
+            .map_err(|error| failed(self.host, "control the disk", error.to_string()))
     }
 }
 
-/// Scales the timeouts. ext4 takes longer, because mkfs, mount and umount wait for the machine's own disk.
+/// Scales the timeouts. ext4 takes longer, because mkfs, mount and umount wait for the machine's
+/// own disk.
 fn timeouts_for(kind: DiskKind, timeouts: Timeouts) -> Timeouts {
     match kind {
         DiskKind::Fuse | DiskKind::Journaled => timeouts,

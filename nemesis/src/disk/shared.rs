@@ -47,7 +47,11 @@ impl Shared {
     }
 
     /// Performs an operation on the underlying inode.
-    pub fn at_path<T>(&self, ino: Ino, perform: impl FnOnce(&Path) -> io::Result<T>) -> io::Result<T> {
+    pub fn at_path<T>(
+        &self,
+        ino: Ino,
+        perform: impl FnOnce(&Path) -> io::Result<T>,
+    ) -> io::Result<T> {
         perform(&self.lock().volume.tree.path(ino)?)
     }
 
@@ -70,8 +74,8 @@ impl Shared {
                 disk.faults.record_hit(fault_id, thread);
                 Err(Errno::EIO.into())
             }
-            // This case does not occur: a corruption uses the point only to select a file, and is injected at once instead of being
-            // armed.
+            // This case does not occur: a corruption uses the point only to select a file, and is
+            // injected at once instead of being armed.
             PointAction::Corrupt => perform(&mut disk),
             PointAction::Delay => {
                 disk.faults.count(fault_id);
@@ -95,10 +99,15 @@ impl Shared {
         self.write_pages(ino, &pages)
     }
 
-    /// Prepares a sync of `range` through `handle`. Fails if this or an earlier write of a held page has.
+    /// Prepares a sync of `range` through `handle`. Fails if this or an earlier write of a held
+    /// page has.
     pub fn flush_held(&self, ino: Ino, handle: u64, range: &Range<u64>) -> io::Result<()> {
         let written = self.write_held(ino, range);
-        if self.lock().held_pages.report(ino, handle) { written.and(Err(Errno::EIO.into())) } else { written }
+        if self.lock().held_pages.report(ino, handle) {
+            written.and(Err(Errno::EIO.into()))
+        } else {
+            written
+        }
     }
 
     /// Writes all held pages. The kernel must have none left.
@@ -127,12 +136,14 @@ impl Shared {
         let in_file = disk.volume.length(ino)?.saturating_sub(offset);
         let data = &page[..page.len().min(in_file as usize)];
         if !disk.volume.tree.has_name(ino) {
-            // This must not use up a fault: whether a removed file still exists depends on when the kernel forgot it.
+            // This must not use up a fault: whether a removed file still exists depends on when the
+            // kernel forgot it.
             let (file, unsynced) = disk.volume.file(ino)?;
             return unsynced.write(file, offset, data);
         }
         drop(disk);
-        self.at_point(KERNEL, ("write", ino, None), |disk| disk.write(KERNEL, ino, offset, data)).map(drop)
+        self.at_point(KERNEL, ("write", ino, None), |disk| disk.write(KERNEL, ino, offset, data))
+            .map(drop)
     }
 
     pub fn begin_sync(&self, thread: u32, scope: Scope) -> io::Result<DelayedSync> {
@@ -143,7 +154,8 @@ impl Shared {
         self.at_point(thread, ("sync", ino, None), |disk| disk.begin_sync(thread, scope))
     }
 
-    /// Ends a sync after its injected delay. A power cut during the delay makes the sync fail at once.
+    /// Ends a sync after its injected delay. A power cut during the delay makes the sync fail at
+    /// once.
     pub fn end_sync(&self, sync: DelayedSync) -> io::Result<()> {
         let mut disk = self.lock();
         if self.time.is_virtual() && !sync.delay.is_zero() {
@@ -152,8 +164,9 @@ impl Shared {
             return Ok(());
         }
         if !sync.delay.is_zero() {
-            let waited =
-                self.lost.wait_timeout_while(disk, sync.delay, |disk| disk.power_cuts == sync.power_cuts);
+            let waited = self
+                .lost
+                .wait_timeout_while(disk, sync.delay, |disk| disk.power_cuts == sync.power_cuts);
             disk = waited.unwrap_or_else(PoisonError::into_inner).0;
         }
         disk.end_sync(&sync)

@@ -1,8 +1,9 @@
 //! The syncs that FUSE does not describe.
 //!
-//! The kernel does not tell an unprivileged FUSE server about `sync` and `syncfs`. A node's programs therefore run under a seccomp filter
-//! that hands these two calls to the disk process (seccomp_unotify(2), Linux 5.5). For `msync`, the kernel sends a sync request without
-//! the range, so the disk reads the call's arguments from `/proc`.
+//! The kernel does not tell an unprivileged FUSE server about `sync` and `syncfs`. A node's
+//! programs therefore run under a seccomp filter that hands these two calls to the disk process
+//! (seccomp_unotify(2), Linux 5.5). For `msync`, the kernel sends a sync request without the range,
+//! so the disk reads the call's arguments from `/proc`.
 
 use std::fs::{self, File};
 use std::io::{self, IoSlice, IoSliceMut};
@@ -24,26 +25,39 @@ use crate::seccomp;
 /// How often to ask for the system call of a thread that has sent a request but is not asleep yet.
 const MAX_ATTEMPTS: usize = 10_000;
 
-/// Runs `start` on a thread whose calls of `sync` and `syncfs` reach the disk with this command file. Programs that the thread starts
-/// inherit that. If no such disk is running, or it is a real ext4, just calls `start`.
+/// Runs `start` on a thread whose calls of `sync` and `syncfs` reach the disk with this command
+/// file. Programs that the thread starts inherit that. If no such disk is running, or it is a real
+/// ext4, just calls `start`.
 ///
 /// # Errors
-/// The kernel does not let the calls be intercepted. A power cut would then lose data that the program has synced.
-pub fn with_syncs_reported<T: Send>(command_file: &Path, start: impl FnOnce() -> T + Send) -> io::Result<T> {
+/// The kernel does not let the calls be intercepted. A power cut would then lose data that the
+/// program has synced.
+pub fn with_syncs_reported<T: Send>(
+    command_file: &Path,
+    start: impl FnOnce() -> T + Send,
+) -> io::Result<T> {
     let disk = match by_short_path(&syncs_socket(command_file), UnixStream::connect) {
         Ok(disk) => disk,
-        Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::ConnectionRefused) => {
+        Err(error)
+            if matches!(
+                error.kind(),
+                io::ErrorKind::NotFound | io::ErrorKind::ConnectionRefused
+            ) =>
+        {
             return Ok(start());
         }
         Err(error) => return Err(error),
     };
     let filtered = || {
-        let listener = seccomp::intercept(&[libc::SYS_sync, libc::SYS_syncfs]).map_err(|errno| {
-            io::Error::other(format!(
-                "the fault-injecting disk cannot intercept `sync` and `syncfs`: seccomp failed with {errno}. It needs Linux 5.5 on x86-64 \
-                 or ARM64, outside of sandboxes that intercept system calls themselves. Power cuts also work with `disk = 'ext4'`"
-            ))
-        })?;
+        let listener =
+            seccomp::intercept(&[libc::SYS_sync, libc::SYS_syncfs]).map_err(|errno| {
+                io::Error::other(format!(
+                    "the fault-injecting disk cannot intercept `sync` and `syncfs`: seccomp \
+                     failed with {errno}. It needs Linux 5.5 on x86-64 or ARM64, outside of \
+                     sandboxes that intercept system calls themselves. Power cuts also work with \
+                     `disk = 'ext4'`"
+                ))
+            })?;
         let rights = [ControlMessage::ScmRights(&[listener.as_raw_fd()])];
         sendmsg::<()>(disk.as_raw_fd(), &[IoSlice::new(&[0])], &rights, MsgFlags::empty(), None)?;
         drop(listener);
@@ -72,7 +86,8 @@ pub(super) fn serve(socket: &Path, device: u64, sync_all: Arc<SyncAll>) -> io::R
         for connection in connections.incoming() {
             let sync_all = Arc::clone(&sync_all);
             std::thread::spawn(move || {
-                if let Err(error) = connection.and_then(|it| serve_program(it, device, &*sync_all)) {
+                if let Err(error) = connection.and_then(|it| serve_program(it, device, &*sync_all))
+                {
                     eprintln!("cannot receive a program's calls of sync: {error}");
                 }
             });
@@ -86,8 +101,12 @@ fn receive_listener(connection: UnixStream) -> io::Result<OwnedFd> {
     let mut byte = [0];
     let mut space = nix::cmsg_space!(RawFd);
     let mut data = [IoSliceMut::new(&mut byte)];
-    let message =
-        recvmsg::<()>(connection.as_raw_fd(), &mut data, Some(&mut space), MsgFlags::MSG_CMSG_CLOEXEC)?;
+    let message = recvmsg::<()>(
+        connection.as_raw_fd(),
+        &mut data,
+        Some(&mut space),
+        MsgFlags::MSG_CMSG_CLOEXEC,
+    )?;
     match message.cmsgs()?.next() {
         Some(ControlMessageOwned::ScmRights(sent)) if sent.len() == 1 => {
             // SAFETY: the kernel has just created this descriptor, and nothing else owns it.
@@ -102,19 +121,26 @@ fn serve_program(connection: UnixStream, device: u64, sync_all: &SyncAll) -> io:
     seccomp::serve(&receive_listener(connection)?, &|call| perform(call, device, sync_all))
 }
 
-/// Performs a call. `sync` does not go on to the machine's other file systems: they never lose power, and syncing them can take seconds.
-fn perform(call: &libc::seccomp_notif, device: u64, sync_all: &SyncAll) -> libc::seccomp_notif_resp {
+/// Performs a call. `sync` does not go on to the machine's other file systems: they never lose
+/// power, and syncing them can take seconds.
+fn perform(
+    call: &libc::seccomp_notif,
+    device: u64,
+    sync_all: &SyncAll,
+) -> libc::seccomp_notif_resp {
     let mut response = libc::seccomp_notif_resp { id: call.id, val: 0, error: 0, flags: 0 };
     if libc::c_long::from(call.data.nr) == libc::SYS_sync {
         // `sync` cannot report an error.
         let _ = sync_all(call.pid);
         return response;
     }
-    let is_elsewhere = match fs::metadata(format!("/proc/{}/fd/{}", call.pid, call.data.args[0] as RawFd)) {
-        Ok(file) => file.dev() != device,
-        // If the descriptor cannot be inspected, syncing is the safe choice, because a disk may write at any time.
-        Err(error) => error.kind() == io::ErrorKind::NotFound,
-    };
+    let is_elsewhere =
+        match fs::metadata(format!("/proc/{}/fd/{}", call.pid, call.data.args[0] as RawFd)) {
+            Ok(file) => file.dev() != device,
+            // If the descriptor cannot be inspected, syncing is the safe choice, because a disk may
+            // write at any time.
+            Err(error) => error.kind() == io::ErrorKind::NotFound,
+        };
     if is_elsewhere {
         response.flags = libc::SECCOMP_USER_NOTIF_FLAG_CONTINUE as u32;
     } else if let Err(error) = sync_all(call.pid) {
@@ -123,12 +149,14 @@ fn perform(call: &libc::seccomp_notif, device: u64, sync_all: &SyncAll) -> libc:
     response
 }
 
-/// Returns the addresses that a thread passed to `msync`; `None` if it is in another system call, or cannot be inspected.
+/// Returns the addresses that a thread passed to `msync`; `None` if it is in another system call,
+/// or cannot be inspected.
 pub(super) fn msync_addresses(thread: u32) -> Option<Range<u64>> {
     for _ in 0..MAX_ATTEMPTS {
         let call = fs::read_to_string(format!("/proc/{thread}/syscall")).ok()?;
         if !call.starts_with("running") {
-            let mut words = call.strip_prefix(&format!("{} ", libc::SYS_msync))?.split(' ').map(hexadecimal);
+            let mut words =
+                call.strip_prefix(&format!("{} ", libc::SYS_msync))?.split(' ').map(hexadecimal);
             let address = words.next()??;
             let length = words.next()??;
             return Some(address..address.saturating_add(length));
@@ -138,21 +166,24 @@ pub(super) fn msync_addresses(thread: u32) -> Option<Range<u64>> {
     None
 }
 
-/// Returns the part of a file that is mapped at a thread's `addresses`. This may wait for a page fault of another thread, so it must not
-/// be called on the thread that serves requests.
+/// Returns the part of a file that is mapped at a thread's `addresses`. This may wait for a page
+/// fault of another thread, so it must not be called on the thread that serves requests.
 pub(super) fn mapped_range(thread: u32, ino: Ino, addresses: &Range<u64>) -> Option<Range<u64>> {
     let maps = fs::read(format!("/proc/{thread}/maps")).ok()?;
     let part = |line: &str| {
-        let [mapped, _, offset, _, inode] = line.split(' ').take(5).collect::<Vec<_>>().try_into().ok()?;
+        let [mapped, _, offset, _, inode] =
+            line.split(' ').take(5).collect::<Vec<_>>().try_into().ok()?;
         let (start, end) = mapped.split_once('-')?;
         let start = hexadecimal(start)?;
         let end = hexadecimal(end)?;
         let offset = hexadecimal(offset)?;
         let from = addresses.start.max(start);
         let to = addresses.end.min(end);
-        (inode.parse() == Ok(ino) && from < to).then(|| offset + (from - start)..offset + (to - start))
+        (inode.parse() == Ok(ino) && from < to)
+            .then(|| offset + (from - start)..offset + (to - start))
     };
-    let cover = |one: Range<u64>, other: Range<u64>| one.start.min(other.start)..one.end.max(other.end);
+    let cover =
+        |one: Range<u64>, other: Range<u64>| one.start.min(other.start)..one.end.max(other.end);
     String::from_utf8_lossy(&maps).lines().filter_map(part).reduce(cover)
 }
 

@@ -1,4 +1,5 @@
-//! Property tests of the volume's durability, against an oracle that logs every operation and replays the synced ones.
+//! Property tests of the volume's durability, against an oracle that logs every operation and
+//! replays the synced ones.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsStr;
@@ -128,7 +129,8 @@ pub(super) fn new_volume(fill: impl FnOnce(&Path)) -> (tempfile::TempDir, Volume
 pub(super) fn create_file(volume: &mut Volume, directory: Ino, name: &str) -> Ino {
     let uid = nix::unistd::geteuid().as_raw();
     let gid = nix::unistd::getegid().as_raw();
-    let new = NewNode { mode: nix::libc::S_IFREG | 0o644, device: 0, target: Path::new(""), uid, gid };
+    let new =
+        NewNode { mode: nix::libc::S_IFREG | 0o644, device: 0, target: Path::new(""), uid, gid };
     volume.create(directory, Some(OsStr::new(name)), new).unwrap()
 }
 
@@ -146,13 +148,21 @@ fn name(file_path: FilePath) -> String {
 
 impl Fixture {
     fn new() -> Fixture {
-        let (directory, volume) = new_volume(|root| std::fs::create_dir(root.join("deeper")).unwrap());
+        let (directory, volume) =
+            new_volume(|root| std::fs::create_dir(root.join("deeper")).unwrap());
         let deeper = volume.lookup(ROOT, OsStr::new("deeper")).unwrap();
-        Fixture { directory, volume, directories: [ROOT, deeper], oracle: Oracle::default(), written: 0 }
+        Fixture {
+            directory,
+            volume,
+            directories: [ROOT, deeper],
+            oracle: Oracle::default(),
+            written: 0,
+        }
     }
 
     fn find(&self, file_path: FilePath) -> Option<(Ino, usize)> {
-        let ino = self.volume.lookup(self.directories[file_path.0], OsStr::new(&name(file_path))).ok();
+        let ino =
+            self.volume.lookup(self.directories[file_path.0], OsStr::new(&name(file_path))).ok();
         let file = self.oracle.seen().get(&file_path).copied();
         assert_eq!(ino.is_some(), file.is_some(), "{file_path:?}");
         ino.zip(file)
@@ -164,7 +174,9 @@ impl Fixture {
                 let directory = self.directories[file_path.0];
                 if self.find(*file_path).is_none() {
                     create_file(&mut self.volume, directory, &name(*file_path));
-                    self.oracle.changes.push((vec![(*file_path, Some(self.oracle.files.len()))], false));
+                    self.oracle
+                        .changes
+                        .push((vec![(*file_path, Some(self.oracle.files.len()))], false));
                     self.oracle.files.push(Content::default());
                 }
             }
@@ -208,12 +220,16 @@ impl Fixture {
             }
             FileOperation::Remove(file_path) => {
                 if self.find(*file_path).is_some() {
-                    self.volume.remove(self.directories[file_path.0], OsStr::new(&name(*file_path))).unwrap();
+                    self.volume
+                        .remove(self.directories[file_path.0], OsStr::new(&name(*file_path)))
+                        .unwrap();
                     self.oracle.changes.push((vec![(*file_path, None)], false));
                 }
             }
             FileOperation::SyncDirectory(directory) => {
-                self.volume.end_sync(&self.volume.begin_sync(Scope::Directory(self.directories[*directory])));
+                self.volume.end_sync(
+                    &self.volume.begin_sync(Scope::Directory(self.directories[*directory])),
+                );
                 self.oracle.sync_directory(*directory);
             }
         }
@@ -232,7 +248,11 @@ impl Fixture {
         found
     }
 
-    fn expected(&self, tree: &Tree, content: fn(&Content) -> &Vec<u8>) -> BTreeMap<FilePath, Vec<u8>> {
+    fn expected(
+        &self,
+        tree: &Tree,
+        content: fn(&Content) -> &Vec<u8>,
+    ) -> BTreeMap<FilePath, Vec<u8>> {
         tree.iter()
             .map(|(file_path, file)| (*file_path, content(&self.oracle.files[*file]).clone()))
             .collect()
@@ -240,8 +260,9 @@ impl Fixture {
 }
 
 fn files_in(path: &Path) -> Vec<String> {
-    let names =
-        std::fs::read_dir(path).unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap());
+    let names = std::fs::read_dir(path)
+        .unwrap()
+        .map(|entry| entry.unwrap().file_name().into_string().unwrap());
     names.filter(|name| name != "deeper").collect()
 }
 
@@ -326,7 +347,8 @@ fn a_torn_write_ends_at_a_sector_and_a_reordered_one_has_holes() {
     let torn: Vec<usize> = (0..40).map(|seed| left(PowerLoss::Torn, seed).len()).collect();
     assert!(torn.iter().all(|length| length % 512 == 0), "{torn:?}");
     assert!(torn.contains(&8192) && torn.iter().any(|length| *length < 8192), "{torn:?}");
-    let has_hole = |bytes: Vec<u8>| bytes.chunks(512).any(|sector| sector.iter().all(|byte| *byte == 0));
+    let has_hole =
+        |bytes: Vec<u8>| bytes.chunks(512).any(|sector| sector.iter().all(|byte| *byte == 0));
     assert!((0..10).any(|seed| has_hole(left(PowerLoss::Reordered, seed))));
     assert!((0..10).all(|seed| left(PowerLoss::Everything, seed).is_empty()));
 }
@@ -334,9 +356,11 @@ fn a_torn_write_ends_at_a_sector_and_a_reordered_one_has_holes() {
 /// Returns a fixture with the empty, durable files `(0, 0)` and `(0, 1)`.
 fn with_two_files() -> Fixture {
     let mut fixture = Fixture::new();
-    for step in
-        [FileOperation::Create((0, 0)), FileOperation::Create((0, 1)), FileOperation::SyncDirectory(0)]
-    {
+    for step in [
+        FileOperation::Create((0, 0)),
+        FileOperation::Create((0, 1)),
+        FileOperation::SyncDirectory(0),
+    ] {
         fixture.take(&step);
     }
     fixture

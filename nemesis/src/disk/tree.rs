@@ -1,8 +1,10 @@
-//! The files and directories that programs see, stored in an ordinary directory under the same names.
+//! The files and directories that programs see, stored in an ordinary directory under the same
+//! names.
 //!
-//! A second directory, the *store*, has a hard link to every file, named by its inode number, and holds the directories that have no
-//! name. So a file that was removed stays usable, and can get its name back, without an open descriptor. Errors carry errno values, so
-//! that FUSE can pass them on.
+//! A second directory, the *store*, has a hard link to every file, named by its inode number, and
+//! holds the directories that have no name. So a file that was removed stays usable, and can get
+//! its name back, without an open descriptor. Errors carry errno values, so that FUSE can pass them
+//! on.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::{OsStr, OsString};
@@ -97,7 +99,8 @@ impl Tree {
         Ok(tree)
     }
 
-    /// `loaded` maps the inode numbers of the underlying file system to ours, so that hard links stay one file.
+    /// `loaded` maps the inode numbers of the underlying file system to ours, so that hard links
+    /// stay one file.
     fn load(&mut self, directory: Ino, loaded: &mut BTreeMap<u64, Ino>) -> io::Result<()> {
         let mut found = fs::read_dir(self.path(directory)?)?.collect::<io::Result<Vec<_>>>()?;
         found.sort_by_key(fs::DirEntry::file_name);
@@ -137,7 +140,9 @@ impl Tree {
     pub fn path(&self, ino: Ino) -> io::Result<PathBuf> {
         let node = self.node(ino)?;
         match node.names.first() {
-            Some((directory, name)) if node.format == S_IFDIR => Ok(self.path(*directory)?.join(name)),
+            Some((directory, name)) if node.format == S_IFDIR => {
+                Ok(self.path(*directory)?.join(name))
+            }
             None if ino == ROOT => Ok(self.root.clone()),
             Some(_) | None => Ok(self.stored(ino)),
         }
@@ -180,18 +185,23 @@ impl Tree {
         let node = self.node(directory)?;
         let parent = node.names.first().map_or(ROOT, |(parent, _)| *parent);
         let dots = [(".".into(), directory), ("..".into(), parent)];
-        let entries = dots.into_iter().chain(node.entries.iter().map(|(name, ino)| (name.clone(), *ino)));
-        entries.map(|(name, ino)| Ok(DirectoryEntry { name, ino, format: self.node(ino)?.format })).collect()
+        let entries =
+            dots.into_iter().chain(node.entries.iter().map(|(name, ino)| (name.clone(), *ino)));
+        entries
+            .map(|(name, ino)| Ok(DirectoryEntry { name, ino, format: self.node(ino)?.format }))
+            .collect()
     }
 
-    /// Returns the metadata of an inode and its number of links, which excludes the one in the store.
+    /// Returns the metadata of an inode and its number of links, which excludes the one in the
+    /// store.
     pub fn metadata(&self, ino: Ino) -> io::Result<(Metadata, u32)> {
         let metadata = match self.open.get(&ino) {
             Some(file) => file.metadata()?,
             None => fs::symlink_metadata(self.path(ino)?)?,
         };
         let is_named_directory = metadata.is_dir() && self.has_name(ino);
-        let links = if is_named_directory { metadata.nlink() } else { self.node(ino)?.names.len() as u64 };
+        let links =
+            if is_named_directory { metadata.nlink() } else { self.node(ino)?.names.len() as u64 };
         Ok((metadata, u32::try_from(links).unwrap_or(u32::MAX)))
     }
 
@@ -208,7 +218,8 @@ impl Tree {
             fs::set_permissions(&path, Permissions::from_mode(mode & !S_IFMT))?;
         }
         if accessed.is_some() || modified.is_some() {
-            let [accessed, modified] = [accessed, modified].map(|time| time.unwrap_or(TimeSpec::UTIME_OMIT));
+            let [accessed, modified] =
+                [accessed, modified].map(|time| time.unwrap_or(TimeSpec::UTIME_OMIT));
             utimensat(AT_FDCWD, &path, &accessed, &modified, UtimensatFlags::NoFollowSymlink)?;
         }
         Ok(())
@@ -223,12 +234,14 @@ impl Tree {
             if self.open.len() == MAX_OPEN {
                 self.open.pop_first();
             }
-            self.open.insert(ino, OpenOptions::new().read(true).write(true).open(self.stored(ino))?);
+            self.open
+                .insert(ino, OpenOptions::new().read(true).write(true).open(self.stored(ino))?);
         }
         Ok(&self.open[&ino])
     }
 
-    /// Creates an inode without a name. If `directory` has the set-group-ID bit, the inode inherits its group.
+    /// Creates an inode without a name. If `directory` has the set-group-ID bit, the inode inherits
+    /// its group.
     pub fn create(&mut self, directory: Ino, new: NewNode<'_>) -> io::Result<Ino> {
         let (parent, _) = self.metadata(directory)?;
         let inherited = parent.mode() & S_ISGID;
@@ -241,7 +254,9 @@ impl Tree {
                 mode |= inherited;
             }
             S_IFLNK => symlink(new.target, &path)?,
-            format => mknod(&path, SFlag::from_bits_truncate(format), Mode::S_IRUSR, new.device.into())?,
+            format => {
+                mknod(&path, SFlag::from_bits_truncate(format), Mode::S_IRUSR, new.device.into())?
+            }
         }
         let ino = self.add(mode);
         let mode = Some(mode);
@@ -263,7 +278,11 @@ impl Tree {
             let Some(ino) = *after else { continue };
             let stored = self.stored(ino);
             let path = self.path(*directory)?.join(name);
-            if self.is_directory(ino) { fs::rename(stored, path) } else { fs::hard_link(stored, path) }?;
+            if self.is_directory(ino) {
+                fs::rename(stored, path)
+            } else {
+                fs::hard_link(stored, path)
+            }?;
             self.add_name(*directory, name, ino)?;
         }
         Ok(())
@@ -278,7 +297,11 @@ impl Tree {
 
     fn detach(&mut self, directory: Ino, name: &OsStr, ino: Ino) -> io::Result<()> {
         let path = self.path(directory)?.join(name);
-        if self.is_directory(ino) { fs::rename(path, self.stored(ino)) } else { fs::remove_file(path) }?;
+        if self.is_directory(ino) {
+            fs::rename(path, self.stored(ino))
+        } else {
+            fs::remove_file(path)
+        }?;
         self.node_mut(directory)?.entries.remove(name);
         let names = &mut self.node_mut(ino)?.names;
         names.remove(&(directory, name.to_owned()));
@@ -313,10 +336,12 @@ impl Tree {
         node.references
     }
 
-    /// Deletes and returns the inodes that have no name, are not in `spared`, and are unknown to the kernel.
+    /// Deletes and returns the inodes that have no name, are not in `spared`, and are unknown to
+    /// the kernel.
     pub fn delete_unused(&mut self, spared: &BTreeSet<Ino>) -> io::Result<Vec<Ino>> {
         let is_unused = |ino: &Ino| self.nodes[ino].references == 0;
-        let unused: Vec<Ino> = self.nameless.difference(spared).copied().filter(is_unused).collect();
+        let unused: Vec<Ino> =
+            self.nameless.difference(spared).copied().filter(is_unused).collect();
         for ino in &unused {
             let path = self.stored(*ino);
             if self.is_directory(*ino) { fs::remove_dir(path) } else { fs::remove_file(path) }?;

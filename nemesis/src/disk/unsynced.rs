@@ -1,16 +1,17 @@
 //! The undo log of a file's unsynced changes, and the effect of a power cut on them.
 //!
-//! The underlying file holds the visible content. The log records the bytes that each change replaced, and each change of the length. A
-//! sync discards records, in O(records). A power cut undoes the newest records of each sector, so a sector always holds what it held at
-//! some moment.
+//! The underlying file holds the visible content. The log records the bytes that each change
+//! replaced, and each change of the length. A sync discards records, in O(records). A power cut
+//! undoes the newest records of each sector, so a sector always holds what it held at some moment.
 //!
-//! After a *failed* sync, the changes remain readable but no later sync writes them, unless their page is changed again (Rebello et
-//! al., *Can Applications Recover from fsync Failures?*, ATC 2020). They stay in the log as *lost*. In any one page, either all records
-//! are lost or none.
+//! After a *failed* sync, the changes remain readable but no later sync writes them, unless their
+//! page is changed again (Rebello et al., *Can Applications Recover from fsync Failures?*, ATC
+//! 2020). They stay in the log as *lost*. In any one page, either all records are lost or none.
 //!
-//! A prefix of the file is *settled* if it was durable before the last sync began. Corruption faults damage only settled data, because
-//! damage there cannot be mistaken for a torn write. Data that a sync made durable stays unsettled until a later sync has made more
-//! data durable. Truncation unsettles the whole file, because any record may now be the last one.
+//! A prefix of the file is *settled* if it was durable before the last sync began. Corruption
+//! faults damage only settled data, because damage there cannot be mistaken for a torn write. Data
+//! that a sync made durable stays unsettled until a later sync has made more data durable.
+//! Truncation unsettles the whole file, because any record may now be the last one.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fs::File;
@@ -33,10 +34,12 @@ pub(super) const PAGE_BYTES: u64 = 4096;
 
 pub(super) const WHOLE_FILE: Range<u64> = 0..u64::MAX;
 
-/// Maximum amount of unsynced data in a file. Beyond it the file is written back, as at the kernel's `vm.dirty_background_bytes`.
+/// Maximum amount of unsynced data in a file. Beyond it the file is written back, as at the
+/// kernel's `vm.dirty_background_bytes`.
 pub(super) const MAX_BYTES: u64 = 64 * 1024 * 1024;
 
-/// Maximum amount of overwritten data that is kept, so that a stale-chunk fault can revert a sector to its previous content.
+/// Maximum amount of overwritten data that is kept, so that a stale-chunk fault can revert a sector
+/// to its previous content.
 const MAX_PAST_BYTES: usize = 256 * 1024;
 
 /// A range that a change wrote or erased, and the data that it held before.
@@ -79,7 +82,8 @@ impl Overwrite {
     }
 
     fn undo(&self, file: &File, range: Range<u64>) -> io::Result<()> {
-        let [from, to] = [range.start, range.end].map(|at| self.old.len().min((at - self.offset) as usize));
+        let [from, to] =
+            [range.start, range.end].map(|at| self.old.len().min((at - self.offset) as usize));
         let mut old = self.old[from..to].to_vec();
         old.resize((range.end - range.start) as usize, 0);
         file.write_all_at(&old, range.start)
@@ -130,7 +134,8 @@ fn align(range: Range<u64>, unit: u64) -> Range<u64> {
 }
 
 impl Unsynced {
-    /// Returns the log of a file that existed at mount time: it is durable, but none of it is settled.
+    /// Returns the log of a file that existed at mount time: it is durable, but none of it is
+    /// settled.
     pub fn for_existing_file() -> Unsynced {
         Unsynced { last_sync_from: Some(0), ..Unsynced::default() }
     }
@@ -197,11 +202,23 @@ impl Unsynced {
         let Range { start: offset, end } = range;
         let mut old = vec![0; end.min(length).saturating_sub(offset) as usize];
         file.read_exact_at(&mut old, offset)?;
-        Ok(Overwrite { number: self.next_number, offset, length: end - offset, old, is_lost: false })
+        Ok(Overwrite {
+            number: self.next_number,
+            offset,
+            length: end - offset,
+            old,
+            is_lost: false,
+        })
     }
 
-    /// Returns the records for erasing a range, which skip its holes; `None` if they would exceed [`MAX_BYTES`].
-    fn save_data(&self, file: &File, range: Range<u64>, length: u64) -> io::Result<Option<Vec<Overwrite>>> {
+    /// Returns the records for erasing a range, which skip its holes; `None` if they would exceed
+    /// [`MAX_BYTES`].
+    fn save_data(
+        &self,
+        file: &File,
+        range: Range<u64>,
+        length: u64,
+    ) -> io::Result<Option<Vec<Overwrite>>> {
         let mut overwrites = Vec::new();
         let mut at = range.start;
         let mut bytes = 0;
@@ -245,8 +262,9 @@ impl Unsynced {
         }
     }
 
-    /// Makes the changes before `mark` durable in the pages that contain `range`, except lost ones. The length becomes durable as far as
-    /// it is needed to read those pages, and so do all truncations.
+    /// Makes the changes before `mark` durable in the pages that contain `range`, except lost ones.
+    /// The length becomes durable as far as it is needed to read those pages, and so do all
+    /// truncations.
     pub fn sync(&mut self, mark: u64, range: Range<u64>) {
         let from = self.make_durable(mark, align(range, PAGE_BYTES));
         // A sync without pending changes does not extend the settled prefix.
@@ -280,7 +298,8 @@ impl Unsynced {
             self.resizes[..covered].iter().rposition(Resize::is_truncation).map_or(0, |at| at + 1);
         let mut from = self.commit_resizes(committed);
         let mut unsettle = |offset: u64| from = Some(from.map_or(offset, |from| from.min(offset)));
-        for growth in self.resizes[..covered - committed].iter_mut().filter(|growth| growth.from < range.end)
+        for growth in
+            self.resizes[..covered - committed].iter_mut().filter(|growth| growth.from < range.end)
         {
             unsettle(growth.from);
             growth.from = growth.to.min(range.end);
@@ -302,15 +321,18 @@ impl Unsynced {
         from
     }
 
-    /// Makes the first `count` changes of the length durable, and returns the lowest offset that this unsettles. Data that a durable
-    /// truncation has removed cannot come back, so its records are dropped.
+    /// Makes the first `count` changes of the length durable, and returns the lowest offset that
+    /// this unsettles. Data that a durable truncation has removed cannot come back, so its records
+    /// are dropped.
     fn commit_resizes(&mut self, count: usize) -> Option<u64> {
         let mut committed: Vec<Resize> = self.resizes.drain(..count).collect();
         let from = committed.iter().map(Resize::unsettles_from).min();
         committed.retain(Resize::is_truncation);
         let mut end = u64::MAX;
         for overwrite in self.overwrites.iter_mut().rev() {
-            while let Some(later) = committed.pop_if(|truncation| truncation.number >= overwrite.number) {
+            while let Some(later) =
+                committed.pop_if(|truncation| truncation.number >= overwrite.number)
+            {
                 end = end.min(later.to);
             }
             overwrite.split_off(end);
@@ -342,8 +364,8 @@ impl Unsynced {
         self.may_have_lost = self.overwrites.iter().any(|overwrite| overwrite.is_lost);
     }
 
-    /// Simulates a power cut, and returns the number of unsynced bytes lost. The surviving data is durable but not settled,
-    /// because the program may never sync it again.
+    /// Simulates a power cut, and returns the number of unsynced bytes lost. The surviving data is
+    /// durable but not settled, because the program may never sync it again.
     pub fn lose_power(&mut self, file: &File, loss: PowerLoss, rng: &mut Rng) -> io::Result<u64> {
         self.last_sync_from = Some(self.settled(u64::MAX));
         self.written_back_from = None;
@@ -357,7 +379,8 @@ impl Unsynced {
         file.set_len(survivors.length)?;
         let mut lost_bytes = 0;
         for overwrite in self.overwrites.iter().rev() {
-            let is_undone = |sector: &u64| overwrite.is_lost || !survivors.include(overwrite.number, *sector);
+            let is_undone =
+                |sector: &u64| overwrite.is_lost || !survivors.include(overwrite.number, *sector);
             let undone: Vec<u64> = overwrite.sectors().filter(is_undone).collect();
             for run in undone.chunk_by(|one, next| one + 1 == *next) {
                 let Range { start, end } = overwrite.bytes_in(run[0]..run[0] + run.len() as u64);
@@ -378,7 +401,8 @@ impl Unsynced {
         self.resizes.get(count).map_or(visible_length, |next| next.from)
     }
 
-    /// Keeps the changes before the one with this `number`, and that one's data before `end`, which is a multiple of a sector.
+    /// Keeps the changes before the one with this `number`, and that one's data before `end`, which
+    /// is a multiple of a sector.
     fn prefix(&self, number: u64, end: u64, visible_length: u64) -> Survivors {
         let resizes = self.resizes.partition_point(|resize| resize.number < number);
         let length = match self.resizes.get(resizes) {
@@ -386,14 +410,17 @@ impl Unsynced {
             Some(_) | None => self.length_after(resizes, visible_length),
         };
         let torn = self.pending().filter(|it| it.number == number).flat_map(Overwrite::sectors);
-        let sectors = torn.filter(|sector| *sector < end / SECTOR_BYTES).map(|sector| (sector, number + 1));
+        let sectors =
+            torn.filter(|sector| *sector < end / SECTOR_BYTES).map(|sector| (sector, number + 1));
         Survivors { resizes, length, before: number, before_in_sector: sectors.collect() }
     }
 
     fn random_prefix(&self, visible_length: u64, rng: &mut Rng) -> Survivors {
-        let numbers = self.pending().map(|it| it.number).chain(self.resizes.iter().map(|it| it.number));
+        let numbers =
+            self.pending().map(|it| it.number).chain(self.resizes.iter().map(|it| it.number));
         let numbers: BTreeSet<u64> = numbers.collect();
-        let number = numbers.iter().nth(rng.random_range(0..=numbers.len())).map_or(u64::MAX, |it| *it);
+        let number =
+            numbers.iter().nth(rng.random_range(0..=numbers.len())).map_or(u64::MAX, |it| *it);
         let is_truncation = self.resizes.iter().any(|it| it.number == number && it.is_truncation());
         let torn = self.pending().filter(|it| it.number == number && !is_truncation);
         let sectors: Vec<u64> = torn.flat_map(Overwrite::sectors).collect();
@@ -403,9 +430,13 @@ impl Unsynced {
 
     fn random_subset(&self, visible_length: u64, rng: &mut Rng) -> Survivors {
         // A file that keeps its new length shows more of what happened to its sectors.
-        let resizes =
-            if rng.random() { self.resizes.len() } else { rng.random_range(0..=self.resizes.len()) };
-        // What is written after a truncation goes to new blocks, which only the truncated file refers to.
+        let resizes = if rng.random() {
+            self.resizes.len()
+        } else {
+            rng.random_range(0..=self.resizes.len())
+        };
+        // What is written after a truncation goes to new blocks, which only the truncated file
+        // refers to.
         let lost_truncation = self.resizes[resizes..].iter().find(|resize| resize.is_truncation());
         let limit = lost_truncation.map_or(u64::MAX, |truncation| truncation.number);
         let mut changes: BTreeMap<u64, Vec<u64>> = BTreeMap::new();
@@ -418,7 +449,12 @@ impl Unsynced {
             (sector, numbers.get(rng.random_range(0..=numbers.len())).copied().unwrap_or(limit))
         };
         let before_in_sector = changes.into_iter().map(first_lost).collect();
-        Survivors { resizes, length: self.length_after(resizes, visible_length), before: 0, before_in_sector }
+        Survivors {
+            resizes,
+            length: self.length_after(resizes, visible_length),
+            before: 0,
+            before_in_sector,
+        }
     }
 }
 
@@ -427,7 +463,8 @@ struct Survivors {
     /// Number of changes of the length.
     resizes: usize,
     length: u64,
-    /// Data survives if the number of its change is less than this one, or than its sector's entry in `before_in_sector`.
+    /// Data survives if the number of its change is less than this one, or than its sector's entry
+    /// in `before_in_sector`.
     before: u64,
     before_in_sector: BTreeMap<u64, u64>,
 }

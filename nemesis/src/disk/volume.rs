@@ -18,7 +18,8 @@ use super::tree::{NewNode, Tree};
 use super::unsynced::{Unsynced, WHOLE_FILE};
 use crate::types::{Lost, PowerLoss};
 
-/// Age at which unsynced changes are written back: the default of Linux's `vm.dirty_expire_centisecs`.
+/// Age at which unsynced changes are written back: the default of Linux's
+/// `vm.dirty_expire_centisecs`.
 pub(super) const DIRTY_EXPIRY: Duration = Duration::from_secs(30);
 
 /// What a sync makes durable.
@@ -30,7 +31,8 @@ pub(super) enum Scope {
     Everything,
 }
 
-/// A sync in progress. It covers the data that was written before it began, and the names that exist when it ends.
+/// A sync in progress. It covers the data that was written before it began, and the names that
+/// exist when it ends.
 #[derive(Debug)]
 pub(super) struct Sync {
     scope: Scope,
@@ -128,7 +130,12 @@ impl Volume {
         Ok(bytes)
     }
 
-    pub fn create(&mut self, directory: Ino, name: Option<&OsStr>, new: NewNode<'_>) -> io::Result<Ino> {
+    pub fn create(
+        &mut self,
+        directory: Ino,
+        name: Option<&OsStr>,
+        new: NewNode<'_>,
+    ) -> io::Result<Ino> {
         let ino = self.tree.create(directory, new)?;
         if let Some(name) = name {
             self.link(directory, name, ino)?;
@@ -150,7 +157,12 @@ impl Volume {
         self.change(vec![self.update(directory, name, None)?], is_ordered)
     }
 
-    pub fn rename(&mut self, from: (Ino, &OsStr), to: (Ino, &OsStr), existing: Existing) -> io::Result<()> {
+    pub fn rename(
+        &mut self,
+        from: (Ino, &OsStr),
+        to: (Ino, &OsStr),
+        existing: Existing,
+    ) -> io::Result<()> {
         let arrival = self.update(to.0, to.1, Some(self.lookup(from.0, from.1)?))?;
         if arrival.before == arrival.after {
             return Ok(());
@@ -159,10 +171,14 @@ impl Volume {
             (Existing::Replace, Some(replaced)) => (None, self.removes_directory(replaced)?),
             (Existing::Replace, None) | (Existing::Exchange, _) => (arrival.before, false),
         };
-        self.change(vec![self.update(from.0, from.1, left)?, arrival], removes_directory || from.0 != to.0)
+        self.change(
+            vec![self.update(from.0, from.1, left)?, arrival],
+            removes_directory || from.0 != to.0,
+        )
     }
 
-    /// Returns whether removing a name of `ino` removes a directory. Fails if that directory is not empty.
+    /// Returns whether removing a name of `ino` removes a directory. Fails if that directory is not
+    /// empty.
     fn removes_directory(&self, ino: Ino) -> io::Result<bool> {
         if self.tree.has_entries(ino) {
             Err(Errno::ENOTEMPTY.into())
@@ -176,7 +192,12 @@ impl Volume {
         if !self.tree.has_name(directory) {
             return Err(Errno::ENOENT.into());
         }
-        Ok(Update { directory, name: name.to_owned(), before: self.tree.lookup(directory, name)?, after })
+        Ok(Update {
+            directory,
+            name: name.to_owned(),
+            before: self.tree.lookup(directory, name)?,
+            after,
+        })
     }
 
     fn change(&mut self, updates: Vec<Update>, is_ordered: bool) -> io::Result<()> {
@@ -221,8 +242,9 @@ impl Volume {
         }
     }
 
-    /// Does the work of the kernel's flusher at the time `now`: makes a whole file durable once it has been dirty for [`DIRTY_EXPIRY`],
-    /// and likewise the names. Also deletes the inodes that cannot come back. Call it regularly.
+    /// Does the work of the kernel's flusher at the time `now`: makes a whole file durable once it
+    /// has been dirty for [`DIRTY_EXPIRY`], and likewise the names. Also deletes the inodes that
+    /// cannot come back. Call it regularly.
     pub fn write_back(&mut self, now: Duration) -> io::Result<()> {
         let before = std::mem::take(&mut self.dirty_since);
         for (ino, log) in self.logs.iter_mut().filter(|(_, log)| log.is_dirty()) {
@@ -233,7 +255,9 @@ impl Volume {
                 self.dirty_since.insert(*ino, since);
             }
         }
-        if self.names.unsynced() > 0 && now - *self.names_dirty_since.get_or_insert(now) >= DIRTY_EXPIRY {
+        if self.names.unsynced() > 0
+            && now - *self.names_dirty_since.get_or_insert(now) >= DIRTY_EXPIRY
+        {
             self.names.sync_all();
             self.names_dirty_since = None;
         }
@@ -250,7 +274,8 @@ impl Volume {
             PowerLoss::Everything => 0,
             PowerLoss::Torn | PowerLoss::Reordered => rng.random_range(0..=unsynced),
         };
-        let mut lost = Lost { names: (unsynced - kept) as u64, kept_names: kept as u64, ..Lost::default() };
+        let mut lost =
+            Lost { names: (unsynced - kept) as u64, kept_names: kept as u64, ..Lost::default() };
         for updates in self.names.lose_power(kept) {
             self.tree.apply(&updates)?;
         }

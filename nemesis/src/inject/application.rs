@@ -1,13 +1,18 @@
-//! Application faults: run a command against the system under test, such as a snapshot, a compaction or a user-defined command.
+//! Application faults: run a command against the system under test, such as a snapshot, a
+//! compaction or a user-defined command.
 //!
-//! A command that fails is not an error of the nemesis, because the daemon may be dead or partitioned. The evidence records the
-//! error, and the fault is not counted as having taken effect. The command may still have changed something, so its `undo` command
-//! runs all the same. An `undo` command that fails is an error. If a command defines no `undo`, its changes remain.
+//! A command that fails is not an error of the nemesis, because the daemon may be dead or
+//! partitioned. The evidence records the error, and the fault is not counted as having taken
+//! effect. The command may still have changed something, so its `undo` command runs all the same.
+//! An `undo` command that fails is an error. If a command defines no `undo`, its changes remain.
 //!
-//! If a command defines `verify`, the evidence records the state before and after the command, and the fault took effect if the two
-//! differ. Otherwise the fault took effect if the command succeeded.
+//! If a command defines `verify`, the evidence records the state before and after the command, and
+//! the fault took effect if the two differ. Otherwise the fault took effect if the command
+//! succeeded.
 
-use labrys_host::{CommandLine, Host, HostError, NodeCommand, NodeCommandName, ProcessState, Verify};
+use labrys_host::{
+    CommandLine, Host, HostError, NodeCommand, NodeCommandName, ProcessState, Verify,
+};
 
 use super::injector::{Injector, Node, StepError, StepResult};
 use crate::types::{Effect, Fault};
@@ -24,14 +29,16 @@ impl Injector for Application {
     fn apply(&self, node: &Node<'_>) -> StepResult {
         let (name, definition) = definition_of(node)?;
         let command = name.to_owned();
-        // The standard commands need a running daemon. A user-defined command may work without one, so it is always run.
+        // The standard commands need a running daemon. A user-defined command may work without one,
+        // so it is always run.
         let is_standard = NodeCommandName::STANDARD.iter().any(|command| command.key() == name);
         if is_standard && !matches!(node.live_daemon()?, Some((_, ProcessState::Running))) {
             let detail = "the daemon is not running".to_owned();
             node.record(Effect::CommandFailed { command, detail });
             return Ok(());
         }
-        let before = definition.verify.as_ref().and_then(|verify| read_state(node.host, verify).ok());
+        let before =
+            definition.verify.as_ref().and_then(|verify| read_state(node.host, verify).ok());
         node.record(match run(node.host, &definition.run) {
             Ok(output) => {
                 let output = output.trim().chars().take(MAX_OUTPUT_CHARS).collect();
@@ -69,14 +76,16 @@ impl Injector for Application {
     }
 
     fn undo(&self, node: &Node<'_>) -> StepResult {
-        // Run `undo` even if the command failed, because a failed command may have had a partial effect.
+        // Run `undo` even if the command failed, because a failed command may have had a partial
+        // effect.
         if let Some(undo) = &definition_of(node)?.1.undo {
             run(node.host, undo)?;
         }
         Ok(())
     }
 
-    /// Does nothing: all that can be verified is that the undo command succeeded, and `undo` has already checked that.
+    /// Does nothing: all that can be verified is that the undo command succeeded, and `undo` has
+    /// already checked that.
     fn verify_undone(&self, _: &Node<'_>) -> StepResult {
         Ok(())
     }
@@ -100,6 +109,7 @@ fn read_state(host: &dyn Host, verify: &Verify) -> Result<String, StepError> {
 }
 
 pub(super) fn run(host: &dyn Host, CommandLine(words): &CommandLine) -> Result<String, HostError> {
-    let (program, arguments) = words.split_first().map_or(("", &[][..]), |(program, rest)| (program, rest));
+    let (program, arguments) =
+        words.split_first().map_or(("", &[][..]), |(program, rest)| (program, rest));
     host.run(program, &arguments.iter().map(String::as_str).collect::<Vec<_>>())
 }

@@ -1,7 +1,8 @@
-//! The harness's side of the connection to the nemesis process. Its calls are blocking, which is enough because requests are rare and
-//! complete quickly.
+//! The harness's side of the connection to the nemesis process. Its calls are blocking, which is
+//! enough because requests are rare and complete quickly.
 //!
-//! If the client owns its writer, dropping the client closes the connection. The nemesis then undoes all faults.
+//! If the client owns its writer, dropping the client closes the connection. The nemesis then
+//! undoes all faults.
 
 use std::collections::BTreeMap;
 use std::io::{BufRead, Write};
@@ -43,8 +44,13 @@ impl<R: BufRead, W: Write> NemesisClient<R, W> {
     /// Applies a fault.
     ///
     /// # Errors
-    /// See [`ClientError`]. [`Failure::left_behind`] says whether the fault may be active despite the error.
-    pub fn apply(&mut self, fault_id: u64, resolved: Fault<Nodes>) -> Result<FaultReport, ClientError> {
+    /// See [`ClientError`]. [`Failure::left_behind`] says whether the fault may be active despite
+    /// the error.
+    pub fn apply(
+        &mut self,
+        fault_id: u64,
+        resolved: Fault<Nodes>,
+    ) -> Result<FaultReport, ClientError> {
         self.request_one(&Request::Apply { fault_id, resolved })
     }
 
@@ -59,13 +65,18 @@ impl<R: BufRead, W: Write> NemesisClient<R, W> {
     }
 
     /// Tells the nemesis how each node's daemon is started and controlled.
-    pub fn set_daemons(&mut self, daemons: BTreeMap<String, DaemonSpec>) -> Result<(), ClientError> {
+    pub fn set_daemons(
+        &mut self,
+        daemons: BTreeMap<String, DaemonSpec>,
+    ) -> Result<(), ClientError> {
         self.call(&Request::SetDaemons { daemons }).map(drop)
     }
 
     fn request_one(&mut self, request: &Request) -> Result<FaultReport, ClientError> {
         let report = self.call(request)?.pop();
-        report.ok_or_else(|| ClientError::MalformedResponse("the fault's report is missing".to_owned()))
+        report.ok_or_else(|| {
+            ClientError::MalformedResponse("the fault's report is missing".to_owned())
+        })
     }
 
     /// Sends a request and waits for the response.

@@ -1,14 +1,16 @@
-//! Disk faults: a full, failing, slow or corrupting disk, implemented by the disk mounted over the node's directory
-//! ([`crate::run_disk`]).
+//! Disk faults: a full, failing, slow or corrupting disk, implemented by the disk mounted over the
+//! node's directory ([`crate::run_disk`]).
 //!
-//! The disk counts the affected operations, and that count is the evidence. Corruption takes effect only when a program reads it.
+//! The disk counts the affected operations, and that count is the evidence. Corruption takes effect
+//! only when a program reads it.
 //!
-//! A correct daemon may exit on a disk error rather than continue with data that it cannot trust. The disk logs each affected
-//! process before returning the error ([`crate::DiskError`]), so such an exit can be distinguished from a crash. When the fault
-//! ends, a dead daemon is restarted unless another fault keeps the node down.
+//! A correct daemon may exit on a disk error rather than continue with data that it cannot trust.
+//! The disk logs each affected process before returning the error ([`crate::DiskError`]), so such
+//! an exit can be distinguished from a crash. When the fault ends, a dead daemon is restarted
+//! unless another fault keeps the node down.
 //!
-//! If the disk process has died, its mount is removed, and the daemon restarts on the last visible state in the underlying
-//! directory.
+//! If the disk process has died, its mount is removed, and the daemon restarts on the last visible
+//! state in the underlying directory.
 
 use labrys_seed::Seed;
 
@@ -59,7 +61,8 @@ impl Injector for Disk {
         if let Some(answer) = end_action(node)? {
             let operations = answer.operations.get(&node.fault_id()).copied().unwrap_or(0);
             node.record_once(Effect::DiskAffected { operations });
-            let is_slow = matches!(node.fault.resolved, Fault::Disk { fault: DiskFault::SlowSyncMs(_), .. });
+            let is_slow =
+                matches!(node.fault.resolved, Fault::Disk { fault: DiskFault::SlowSyncMs(_), .. });
             if operations > 0 && !is_slow {
                 wait_for_exit_or_progress(node, &answer)?;
             }
@@ -76,9 +79,9 @@ impl Injector for Disk {
     }
 }
 
-/// Waits until a daemon that got an error has either exited or completed another sync, so that undo knows whether to restart it.
-/// Gives up after a fifth of `settle_ms`, to avoid delaying other faults. Does not wait for a daemon that was not hit or is
-/// suspended.
+/// Waits until a daemon that got an error has either exited or completed another sync, so that undo
+/// knows whether to restart it. Gives up after a fifth of `settle_ms`, to avoid delaying other
+/// faults. Does not wait for a daemon that was not hit or is suspended.
 pub(super) fn wait_for_exit_or_progress(node: &Node<'_>, since: &DiskResponse) -> StepResult {
     let disk = remote(node)?;
     let hit_pids = disk.hit_pids(node.fault_id())?;
@@ -95,8 +98,8 @@ pub(super) fn wait_for_exit_or_progress(node: &Node<'_>, since: &DiskResponse) -
     Ok(())
 }
 
-/// Ends the fault's action on the disk. Returns `None` if the disk process has died. In that case the disk is unmounted, unless it is
-/// an ext4 disk on which the daemon is still running.
+/// Ends the fault's action on the disk. Returns `None` if the disk process has died. In that case
+/// the disk is unmounted, unless it is an ext4 disk on which the daemon is still running.
 pub(super) fn end_action(node: &Node<'_>) -> Result<Option<DiskResponse>, StepError> {
     let disk = remote(node)?;
     let answer = disk.change_actions(node.run.timeouts, |acts| {
@@ -115,7 +118,8 @@ pub(super) fn end_action(node: &Node<'_>) -> Result<Option<DiskResponse>, StepEr
 
 pub(super) fn remote<'a>(node: &Node<'a>) -> Result<DiskClient<'a>, StepError> {
     let command_file = node.daemon()?.disk_file.clone();
-    let command_file = command_file.ok_or("no fault-injecting disk is mounted over its directory")?;
+    let command_file =
+        command_file.ok_or("no fault-injecting disk is mounted over its directory")?;
     Ok(DiskClient { host: node.host, command_file })
 }
 

@@ -1,12 +1,12 @@
 //! Failpoints: make the daemon pause, fail or exit at a named point in its code.
 //!
-//! The fault takes effect if the daemon's hit counter is positive, or if the process exits while the failpoint is set. Such an
-//! exit has a dedicated status (14 in the reference store), which distinguishes it from a crash. The daemon is restarted when the
-//! fault ends.
+//! The fault takes effect if the daemon's hit counter is positive, or if the process exits while
+//! the failpoint is set. Such an exit has a dedicated status (14 in the reference store), which
+//! distinguishes it from a crash. The daemon is restarted when the fault ends.
 //!
-//! Failpoints live in the daemon's memory, so a restart clears them. If two faults set the same failpoint, the later fault's action
-//! applies, and the fault that ends last clears the failpoint. A paused daemon accepts no commands, so undo fails and is retried
-//! until the pause ends.
+//! Failpoints live in the daemon's memory, so a restart clears them. If two faults set the same
+//! failpoint, the later fault's action applies, and the fault that ends last clears the failpoint.
+//! A paused daemon accepts no commands, so undo fails and is retried until the pause ends.
 
 use labrys_host::{Failpoint, FailpointCommands, NodeCommandName, ProcessIdentity, ProcessState};
 use serde::Deserialize;
@@ -32,14 +32,15 @@ impl Injector for Failpoints {
 
     fn apply(&self, node: &Node<'_>) -> StepResult {
         let (failpoint, commands) = failpoint_and_commands(node)?;
-        let refused = |detail: String| Effect::CommandFailed { command: failpoint.to_string(), detail };
+        let refused =
+            |detail: String| Effect::CommandFailed { command: failpoint.to_string(), detail };
         let Some((process, ProcessState::Running)) = node.live_daemon()? else {
             node.record(refused("the daemon is not running".to_owned()));
             return Ok(());
         };
         node.record(match run(node.host, &commands.set.filled(&values(failpoint))) {
-            // An error does not always mean a refusal: the failpoint may have been set, and have killed the process before it could
-            // respond.
+            // An error does not always mean a refusal: the failpoint may have been set, and have
+            // killed the process before it could respond.
             Err(error) if !is_exiting(node, process)? => refused(error.to_string()),
             _ => Effect::FailpointSet { failpoint: failpoint.clone(), process },
         });
@@ -52,7 +53,8 @@ impl Injector for Failpoints {
             Ok(FailpointStatus { action: None, hits: 0, .. }) => {
                 return Err("the daemon does not list the failpoint as set".into());
             }
-            // The daemon did not list its failpoints. A slow daemon may have set this one anyway, which the hit counter will show.
+            // The daemon did not list its failpoints. A slow daemon may have set this one anyway,
+            // which the hit counter will show.
             Err(error) if !is_exiting(node, process)? => {
                 let description = format!("did not list its failpoints: {error}");
                 node.record(Effect::Other { description, is_effect: false });
@@ -67,7 +69,8 @@ impl Injector for Failpoints {
         if let Some((daemon, state)) = node.live_daemon()?
             && !is_used_by_another_fault(node)
         {
-            let is_paused = node.others().any(|other| matches!(other.resolved, Fault::Pause { .. }));
+            let is_paused =
+                node.others().any(|other| matches!(other.resolved, Fault::Pause { .. }));
             if state == ProcessState::Stopped && is_paused {
                 return Err(PAUSED.into());
             }
@@ -97,7 +100,9 @@ impl Injector for Failpoints {
             None if is_used_by_another_fault(node) => Ok(()),
             None => node.verify_running(),
             // A new process never had the failpoint, and may not be ready for commands.
-            Some((daemon, _)) if Some(daemon) != armed_process(node) || is_used_by_another_fault(node) => {
+            Some((daemon, _))
+                if Some(daemon) != armed_process(node) || is_used_by_another_fault(node) =>
+            {
                 Ok(())
             }
             Some(_) => match listed(node)?.action {
@@ -108,7 +113,9 @@ impl Injector for Failpoints {
     }
 }
 
-fn failpoint_and_commands<'a>(node: &Node<'a>) -> Result<(&'a Failpoint, &'a FailpointCommands), StepError> {
+fn failpoint_and_commands<'a>(
+    node: &Node<'a>,
+) -> Result<(&'a Failpoint, &'a FailpointCommands), StepError> {
     const UNKNOWN: &str = "the system does not define failpoint commands";
     let daemon = node.run.daemons.get(node.name);
     let commands = daemon.and_then(|daemon| daemon.commands.as_ref()?.failpoints.as_deref());
@@ -117,7 +124,9 @@ fn failpoint_and_commands<'a>(node: &Node<'a>) -> Result<(&'a Failpoint, &'a Fai
 
 fn failpoint(resolved: &Fault<Nodes>) -> Option<&Failpoint> {
     match resolved {
-        Fault::Application { command: NodeCommandName::Failpoint(failpoint), .. } => Some(failpoint),
+        Fault::Application { command: NodeCommandName::Failpoint(failpoint), .. } => {
+            Some(failpoint)
+        }
         _ => None,
     }
 }
@@ -142,7 +151,8 @@ fn is_used_by_another_fault(node: &Node<'_>) -> bool {
 
 const PAUSED: &str = "the daemon is paused and accepts no commands; this will be retried";
 
-/// Returns whether an unresponsive process has exited, or exits within a short time. Returns `false` at once for a stopped process.
+/// Returns whether an unresponsive process has exited, or exits within a short time. Returns
+/// `false` at once for a stopped process.
 fn is_exiting(node: &Node<'_>, process: ProcessIdentity) -> Result<bool, StepError> {
     let timeouts = Timeouts { settle_ms: node.run.timeouts.settle_ms / 5, ..node.run.timeouts };
     let has_exited = timeouts.wait_for(|| {
@@ -158,9 +168,12 @@ fn is_exiting(node: &Node<'_>, process: ProcessIdentity) -> Result<bool, StepErr
 fn listed(node: &Node<'_>) -> Result<FailpointStatus, StepError> {
     let (failpoint, commands) = failpoint_and_commands(node)?;
     let output = run(node.host, &commands.list.command)?;
-    let listed =
-        commands.list.find(&output).and_then(|list| serde_json::from_str::<Vec<FailpointStatus>>(&list).ok());
-    let found = listed.and_then(|listed| listed.into_iter().find(|listed| listed.name == failpoint.at));
+    let listed = commands
+        .list
+        .find(&output)
+        .and_then(|list| serde_json::from_str::<Vec<FailpointStatus>>(&list).ok());
+    let found =
+        listed.and_then(|listed| listed.into_iter().find(|listed| listed.name == failpoint.at));
     Ok(found.ok_or_else(|| format!("the daemon has no failpoint `{}`", failpoint.at))?)
 }
 

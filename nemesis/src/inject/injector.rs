@@ -1,8 +1,10 @@
 //! The [`Injector`] trait, and the per-node context in which it runs.
 //!
-//! Invariants: every step is idempotent. `undo` needs only the fault's description: it must work whether the fault was applied fully,
-//! partly or not at all, and whether or not there is evidence. A step on one node does not depend on other nodes. If overlapping faults
-//! share some state (a stopped process, a dead node, a chain of rules), that state is reverted only when the last of them is undone.
+//! Invariants: every step is idempotent. `undo` needs only the fault's description: it must work
+//! whether the fault was applied fully, partly or not at all, and whether or not there is evidence.
+//! A step on one node does not depend on other nodes. If overlapping faults share some state (a
+//! stopped process, a dead node, a chain of rules), that state is reverted only when the last of
+//! them is undone.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -57,7 +59,11 @@ pub(crate) struct Node<'a> {
 }
 
 impl<'a> Node<'a> {
-    pub fn new(run: &'a RunState, fault: &'a ActiveFault, name: &'a str) -> Result<Node<'a>, StepError> {
+    pub fn new(
+        run: &'a RunState,
+        fault: &'a ActiveFault,
+        name: &'a str,
+    ) -> Result<Node<'a>, StepError> {
         Ok(Node { run, fault, name, host: run.host(name)?, report: RefCell::default() })
     }
 
@@ -69,8 +75,8 @@ impl<'a> Node<'a> {
         self.record_on(self.name, effect);
     }
 
-    /// Records an effect unless an earlier step recorded one of the same variant on this node. This avoids duplicates when an undo is
-    /// retried.
+    /// Records an effect unless an earlier step recorded one of the same variant on this node. This
+    /// avoids duplicates when an undo is retried.
     pub fn record_once(&self, effect: Effect) {
         if !self.earlier().any(|seen| discriminant(seen) == discriminant(&effect)) {
             self.record(effect);
@@ -105,7 +111,9 @@ impl<'a> Node<'a> {
     /// Returns the effects that other active faults recorded on this node.
     pub fn effects_of_others(&self) -> impl Iterator<Item = &'a Effect> {
         let name = self.name;
-        self.run.active_except(self.fault_id()).flat_map(move |other| other.report.evidence.on(name))
+        self.run
+            .active_except(self.fault_id())
+            .flat_map(move |other| other.report.evidence.on(name))
     }
 
     pub fn daemon(&self) -> Result<&'a DaemonSpec, StepError> {
@@ -141,8 +149,8 @@ impl<'a> Node<'a> {
         Ok(self.unless_gone(process, self.host.signal(process, signal))?.is_some())
     }
 
-    /// Waits until the process's state satisfies `is_settled`. On a timeout, `otherwise` becomes part of the error message, e.g. "is
-    /// still stopped".
+    /// Waits until the process's state satisfies `is_settled`. On a timeout, `otherwise` becomes
+    /// part of the error message, e.g. "is still stopped".
     pub fn settled(
         &self,
         process: ProcessIdentity,
@@ -154,7 +162,8 @@ impl<'a> Node<'a> {
             let state = self.host.process_state(process)?;
             Ok::<_, HostError>(is_settled(state).then_some(state))
         })?;
-        let timed_out = || format!("process {} {otherwise} after {} ms", process.pid, timeouts.settle_ms);
+        let timed_out =
+            || format!("process {} {otherwise} after {} ms", process.pid, timeouts.settle_ms);
         Ok(settled.ok_or_else(timed_out)?)
     }
 
@@ -171,13 +180,16 @@ impl<'a> Node<'a> {
         self.settled(process, "is not gone", |state| state == ProcessState::Gone).map(drop)
     }
 
-    /// Returns whether the daemon has exited by itself or because of this fault, rather than because of another fault or the
-    /// shutdown.
+    /// Returns whether the daemon has exited by itself or because of this fault, rather than
+    /// because of another fault or the shutdown.
     pub fn has_exited(&self, process: ProcessIdentity) -> Result<bool, HostError> {
-        Ok(self.should_be_running() && self.is_gone(process)? && self.host.daemon()? == Some(process))
+        Ok(self.should_be_running()
+            && self.is_gone(process)?
+            && self.host.daemon()? == Some(process))
     }
 
-    /// Kills the node and waits until it is gone. Returns the daemon, or `None` if it was already dead.
+    /// Kills the node and waits until it is gone. Returns the daemon, or `None` if it was already
+    /// dead.
     pub fn kill(&self) -> Result<Option<ProcessIdentity>, StepError> {
         let Some((process, _)) = self.live_daemon()? else { return Ok(None) };
         if !self.signal(process, Signal::Kill)? {
@@ -188,16 +200,19 @@ impl<'a> Node<'a> {
         Ok(Some(process))
     }
 
-    /// Verifies that a kill or a pause has reached the server: the node's port must not be served by a process that the signal missed.
+    /// Verifies that a kill or a pause has reached the server: the node's port must not be served
+    /// by a process that the signal missed.
     pub fn verify_no_unknown_listener(&self) -> StepResult {
         let Some(port) = self.run.daemons.get(self.name).and_then(|daemon| daemon.port) else {
             return Ok(());
         };
-        let closed = || self.host.has_unknown_listener(port).map(|is_open| (!is_open).then_some(()));
+        let closed =
+            || self.host.has_unknown_listener(port).map(|is_open| (!is_open).then_some(()));
         let still_open = || {
             format!(
-                "port {port} still accepts connections: its server is not a process of this node. Run the server from the `start` command, not \
-                 through a service such as dockerd or systemd"
+                "port {port} still accepts connections: its server is not a process of this node. \
+                 Run the server from the `start` command, not through a service such as dockerd \
+                 or systemd"
             )
         };
         Ok(self.run.timeouts.wait_for(closed)?.ok_or_else(still_open)?)
@@ -208,25 +223,30 @@ impl<'a> Node<'a> {
         match self.live_daemon()? {
             None => self.verify_no_unknown_listener(),
             Some((process, _)) => {
-                Err(format!("something else restarted the daemon as process {}", process.pid).into())
+                Err(format!("something else restarted the daemon as process {}", process.pid)
+                    .into())
             }
         }
     }
 
-    /// Returns whether another fault requires the node to stay down. One at an I/O point does so only once it has fired.
+    /// Returns whether another fault requires the node to stay down. One at an I/O point does so
+    /// only once it has fired.
     pub fn is_held_down(&self) -> bool {
         let has_fired = |id| {
             let pids = super::disk::remote(self).ok().and_then(|disk| disk.hit_pids(id).ok());
             pids.is_none_or(|pids| !pids.is_empty())
         };
         let mut others = self.others().filter(|other| other.resolved.holds_down());
-        others
-            .any(|other| !matches!(other.resolved, Fault::IoPoint { .. }) || has_fired(other.report.fault_id))
+        others.any(|other| {
+            !matches!(other.resolved, Fault::IoPoint { .. }) || has_fired(other.report.fault_id)
+        })
     }
 
-    /// Returns whether another fault affects the node's disk, which may make a restarted daemon exit at once.
+    /// Returns whether another fault affects the node's disk, which may make a restarted daemon
+    /// exit at once.
     pub fn has_disk_fault(&self) -> bool {
-        self.others().any(|other| matches!(other.resolved, Fault::Disk { .. } | Fault::IoPoint { .. }))
+        self.others()
+            .any(|other| matches!(other.resolved, Fault::Disk { .. } | Fault::IoPoint { .. }))
     }
 
     /// Returns whether another fault may kill or stop the node at any moment.
@@ -239,7 +259,8 @@ impl<'a> Node<'a> {
         !self.is_held_down() && !self.has_disk_fault() && !self.run.is_shut_down
     }
 
-    /// Restarts the daemon, unless it is alive, another fault keeps the node down, or the nodes have been shut down.
+    /// Restarts the daemon, unless it is alive, another fault keeps the node down, or the nodes
+    /// have been shut down.
     pub fn restart(&self) -> StepResult {
         if self.run.is_shut_down {
             return Ok(());
@@ -256,7 +277,8 @@ impl<'a> Node<'a> {
 
     /// Verifies that the daemon is alive, if it should be.
     pub fn verify_running(&self) -> StepResult {
-        let may_be_dead = self.daemon().is_ok_and(|daemon| daemon.may_exit) || self.has_message_fault();
+        let may_be_dead =
+            self.daemon().is_ok_and(|daemon| daemon.may_exit) || self.has_message_fault();
         if self.should_be_running() && !may_be_dead && self.live_daemon()?.is_none() {
             return Err("the daemon exited right after it was started".into());
         }

@@ -1,8 +1,8 @@
-//! Faults at I/O points: the node's disk waits until the daemon performs a particular write, sync or rename, and injects the fault at
-//! exactly that operation.
+//! Faults at I/O points: the node's disk waits until the daemon performs a particular write, sync
+//! or rename, and injects the fault at exactly that operation.
 //!
-//! The fault fires at most once on each node, and has no effect on a node that does not reach the point while it is active. A daemon
-//! that the fault has killed stays down until the fault ends.
+//! The fault fires at most once on each node, and has no effect on a node that does not reach the
+//! point while it is active. A daemon that the fault has killed stays down until the fault ends.
 
 use std::time::Duration;
 
@@ -13,8 +13,8 @@ use super::injector::{Injector, Node, StepResult};
 use crate::disk::DiskAction;
 use crate::types::{DiskFault, Effect, Fault, PointAction};
 
-/// Upper limit of `restart-after-ms`. The engine sleeps for that time while it applies the fault, and cannot handle other faults
-/// meanwhile.
+/// Upper limit of `restart-after-ms`. The engine sleeps for that time while it applies the fault,
+/// and cannot handle other faults meanwhile.
 const MAX_DOWN_MS: u64 = 2_000;
 
 pub(super) struct IoPoint;
@@ -25,7 +25,9 @@ impl Injector for IoPoint {
     }
 
     fn apply(&self, node: &Node<'_>) -> StepResult {
-        let Fault::IoPoint { action, point: Some(point), restart_after_ms, .. } = &node.fault.resolved else {
+        let Fault::IoPoint { action, point: Some(point), restart_after_ms, .. } =
+            &node.fault.resolved
+        else {
             return Ok(());
         };
         let Some((mut process, _)) = node.live_daemon()? else {
@@ -37,7 +39,8 @@ impl Injector for IoPoint {
             #[allow(clippy::disallowed_methods, reason = "the outage is part of the fault")]
             std::thread::sleep(Duration::from_millis(MAX_DOWN_MS.min(*down_ms)));
             process = node.host.start_daemon(node.daemon()?)?;
-            // Stop the new daemon until the fault is armed, so that it cannot pass the point too early.
+            // Stop the new daemon until the fault is armed, so that it cannot pass the point too
+            // early.
             node.signal(process, Signal::Stop)?;
         }
         let seed = disk::seed(node);
@@ -56,10 +59,11 @@ impl Injector for IoPoint {
         Ok(answer?.map(drop).ok_or(disk::GONE)?)
     }
 
-    /// Checks the outcome that the disk reported to `apply`. Only a corruption leaves evidence this early; the other actions have no
-    /// effect until the daemon reaches the point.
+    /// Checks the outcome that the disk reported to `apply`. Only a corruption leaves evidence this
+    /// early; the other actions have no effect until the daemon reaches the point.
     fn verify(&self, node: &Node<'_>) -> StepResult {
-        let outcomes = disk::remote(node)?.answer()?.map(|answer| answer.outcomes).unwrap_or_default();
+        let outcomes =
+            disk::remote(node)?.answer()?.map(|answer| answer.outcomes).unwrap_or_default();
         if outcomes.contains_key(&node.fault_id()) { disk::Disk.verify(node) } else { Ok(()) }
     }
 
@@ -72,8 +76,9 @@ impl Injector for IoPoint {
                 disk::wait_for_exit_or_progress(node, &answer)?;
             }
             let killed = disk::remote(node)?.hit_pids(node.fault_id())?;
-            if let Some((process, _)) =
-                node.live_daemon()?.filter(|(process, _)| action.kills() && killed.contains(&process.pid))
+            if let Some((process, _)) = node
+                .live_daemon()?
+                .filter(|(process, _)| action.kills() && killed.contains(&process.pid))
             {
                 node.wait_for_exit(process)?;
             }

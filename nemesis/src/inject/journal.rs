@@ -1,13 +1,15 @@
 //! The journal: a write-ahead log of the faults that may be active.
 //!
-//! The format is JSON Lines. The first entry identifies the run. Each fault then gets three kinds of entries: *intent* (written
-//! before anything is changed), *applied* (with the evidence, which identifies the affected processes) and *undone*. An entry is
-//! durable when [`Journal::append`] returns. A fault is outstanding from its intent until it is undone. The journal and the hosts
+//! The format is JSON Lines. The first entry identifies the run. Each fault then gets three kinds
+//! of entries: *intent* (written before anything is changed), *applied* (with the evidence, which
+//! identifies the affected processes) and *undone*. An entry is durable when [`Journal::append`]
+//! returns. A fault is outstanding from its intent until it is undone. The journal and the hosts
 //! suffice to undo everything ([`crate::heal`]).
 //!
-//! A last line without a newline is a torn write: it is ignored, and truncated before the next append. That is safe, because the nemesis
-//! changes a host only after the intent entry has been written completely. Any other malformed line is an error, since it may hide an
-//! outstanding fault.
+//! A last line without a newline is a torn write: it is ignored, and truncated before the next
+//! append. That is safe, because the nemesis changes a host only after the intent entry has been
+//! written completely. Any other malformed line is an error, since it may hide an outstanding
+//! fault.
 //!
 //! A writer holds an exclusive `flock`, which the kernel releases when the process dies.
 
@@ -63,7 +65,8 @@ impl fmt::Display for RunTag {
 pub struct RunIdentity {
     /// The tag of everything that the run creates on hosts.
     pub run_tag: RunTag,
-    /// The testbed's configuration, with which the harness can reach the hosts again. Opaque to this crate.
+    /// The testbed's configuration, with which the harness can reach the hosts again. Opaque to
+    /// this crate.
     pub testbed: serde_json::Value,
 }
 
@@ -74,12 +77,13 @@ pub struct RunIdentity {
 pub enum Entry {
     /// The first entry.
     Run(RunIdentity),
-    /// New daemon specifications, by node. Nodes that are not listed keep their previous specification.
+    /// New daemon specifications, by node. Nodes that are not listed keep their previous
+    /// specification.
     Daemons { daemons: BTreeMap<String, DaemonSpec> },
     /// The fault is about to be applied. Its id is unique in the run.
     Intent { fault_id: u64, resolved: Fault<Nodes> },
-    /// The fault's evidence so far. It is written after the fault has been prepared, and again after it has been applied. A later entry
-    /// replaces an earlier one.
+    /// The fault's evidence so far. It is written after the fault has been prepared, and again
+    /// after it has been applied. A later entry replaces an earlier one.
     Applied { fault_id: u64, evidence: Evidence },
     /// The fault has been undone, and that has been verified.
     Undone { fault_id: u64 },
@@ -92,7 +96,8 @@ pub struct JournalState {
     pub run: Option<RunIdentity>,
     /// The daemon specifications, by node.
     pub daemons: BTreeMap<String, DaemonSpec>,
-    /// The faults that may still be active, by id. The evidence is empty if the nemesis died before recording it.
+    /// The faults that may still be active, by id. The evidence is empty if the nemesis died before
+    /// recording it.
     pub outstanding: BTreeMap<u64, ActiveFault>,
     /// The ids of the faults that are known to be gone.
     pub undone: Vec<u64>,
@@ -105,7 +110,9 @@ pub enum JournalError {
     #[error("{path}: {source}")]
     File { path: PathBuf, source: std::io::Error },
     /// Another process holds the lock. That process will undo the journal's faults itself.
-    #[error("{path}: in use by another process (a nemesis that is still alive undoes its faults itself)")]
+    #[error(
+        "{path}: in use by another process (a nemesis that is still alive undoes its faults itself)"
+    )]
     InUse { path: PathBuf },
     #[error(transparent)]
     Content(#[from] FileError),
@@ -116,7 +123,8 @@ pub enum JournalError {
 pub struct Journal {
     path: PathBuf,
     file: File,
-    /// End of the last complete line. Each append first truncates the file to this length, which removes the remains of a failed write.
+    /// End of the last complete line. Each append first truncates the file to this length, which
+    /// removes the remains of a failed write.
     end_bytes: u64,
 }
 
@@ -157,7 +165,8 @@ impl Journal {
 
     fn open_file(path: &Path, create: bool) -> Result<(Journal, JournalState), JournalError> {
         let failed = |source| JournalError::File { path: path.to_owned(), source };
-        let mut file = OpenOptions::new().read(true).write(true).create(create).open(path).map_err(failed)?;
+        let mut file =
+            OpenOptions::new().read(true).write(true).create(create).open(path).map_err(failed)?;
         file.try_lock().map_err(|error| match error {
             TryLockError::WouldBlock => JournalError::InUse { path: path.to_owned() },
             TryLockError::Error(source) => failed(source),
@@ -165,7 +174,10 @@ impl Journal {
         let mut content = Vec::new();
         file.read_to_end(&mut content).map_err(failed)?;
         let state = parse(path, &content)?;
-        Ok((Journal { path: path.to_owned(), file, end_bytes: lines::whole_bytes(&content) as u64 }, state))
+        Ok((
+            Journal { path: path.to_owned(), file, end_bytes: lines::whole_bytes(&content) as u64 },
+            state,
+        ))
     }
 
     /// Appends an entry and syncs it.
@@ -198,7 +210,8 @@ impl Journal {
 }
 
 impl Drop for Journal {
-    /// Releases the lock explicitly. Closing the file is not enough: a child forked by another thread shares the lock until it calls exec.
+    /// Releases the lock explicitly. Closing the file is not enough: a child forked by another
+    /// thread shares the lock until it calls exec.
     fn drop(&mut self) {
         let _ = self.file.unlock();
     }
@@ -209,12 +222,13 @@ impl Drop for Journal {
 /// # Errors
 /// The file is unreadable or corrupt.
 pub fn read_journal(path: &Path) -> Result<JournalState, JournalError> {
-    let content =
-        std::fs::read(path).map_err(|source| JournalError::File { path: path.to_owned(), source })?;
+    let content = std::fs::read(path)
+        .map_err(|source| JournalError::File { path: path.to_owned(), source })?;
     parse(path, &content)
 }
 
-/// Returns `entry` with `rewrite` applied to its strings. This conceals secrets when an entry is written, and reveals them when it is read.
+/// Returns `entry` with `rewrite` applied to its strings. This conceals secrets when an entry is
+/// written, and reveals them when it is read.
 fn rewritten(entry: &Entry, mut rewrite: impl FnMut(&str) -> String) -> serde_json::Result<Entry> {
     let original = serde_json::to_value(entry)?;
     let mut json = original.clone();
@@ -258,8 +272,10 @@ fn parse(path: &Path, content: &[u8]) -> Result<JournalState, JournalError> {
 
 /// Syncs the directory that contains `path`. A new file is not durable until then.
 fn sync_directory_of(path: &Path) -> std::io::Result<()> {
-    let directory =
-        path.parent().filter(|directory| !directory.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    let directory = path
+        .parent()
+        .filter(|directory| !directory.as_os_str().is_empty())
+        .unwrap_or(Path::new("."));
     File::open(directory)?.sync_all()
 }
 
@@ -317,7 +333,8 @@ mod tests {
             let whole_lines = whole[..length].iter().filter(|byte| **byte == b'\n').count();
             let (mut journal, state) = open(&path);
             assert_eq!(state.outstanding.len(), whole_lines.saturating_sub(1), "{length}");
-            // This entry is shorter than the torn one, so the test shows that no byte of the torn entry remains.
+            // This entry is shorter than the torn one, so the test shows that no byte of the torn
+            // entry remains.
             journal.append(&Entry::Undone { fault_id: 9 }).unwrap();
             drop(journal);
             assert_eq!(read_journal(&path).unwrap().undone, [9], "{length}");
@@ -343,7 +360,8 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("journal.jsonl");
         drop(open(&path));
-        let error = Journal::open(&path, &"run-2".parse().unwrap(), &serde_json::Value::Null).unwrap_err();
+        let error =
+            Journal::open(&path, &"run-2".parse().unwrap(), &serde_json::Value::Null).unwrap_err();
         assert!(error.to_string().contains("it belongs to run run-1"), "{error}");
         std::fs::write(&path, "{\"entry\":\"undone\",\"fault_id\":0}\n").unwrap();
         assert!(matches!(read_journal(&path), Err(JournalError::Content(_))));

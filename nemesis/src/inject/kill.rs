@@ -1,11 +1,15 @@
-//! Kills: the node's processes get SIGKILL, and the daemon is restarted on its data when the fault ends.
+//! Kills: the node's processes get SIGKILL, and the daemon is restarted on its data when the fault
+//! ends.
 //!
-//! A kill applies to the *node*, not to one particular process: the node stays down until the fault ends. If kills overlap, the one
-//! that ends last restarts the daemon. If the daemon was already dead, the kill has no effect, but it still keeps the node down and
-//! restarts it at the end. A paused daemon counts as alive. If a service manager restarts the daemon, the
-//! new process is [kept stopped](labrys_host::Host::hold_down) until the fault ends. Killing it again would exhaust the manager's patience.
+//! A kill applies to the *node*, not to one particular process: the node stays down until the fault
+//! ends. If kills overlap, the one that ends last restarts the daemon. If the daemon was already
+//! dead, the kill has no effect, but it still keeps the node down and restarts it at the end. A
+//! paused daemon counts as alive. If a service manager restarts the daemon, the new process is
+//! [kept stopped](labrys_host::Host::hold_down) until the fault ends. Killing it again would
+//! exhaust the manager's patience.
 //!
-//! A restart succeeds as soon as the process is seen alive. Checking that it is ready for clients is left to the harness.
+//! A restart succeeds as soon as the process is seen alive. Checking that it is ready for clients
+//! is left to the harness.
 
 use labrys_host::ProcessState;
 
@@ -46,7 +50,8 @@ impl Injector for Kill {
     }
 }
 
-/// Resumes the process that a service manager has started during the fault, unless another fault holds it.
+/// Resumes the process that a service manager has started during the fault, unless another fault
+/// holds it.
 fn resume_successor(node: &Node<'_>) -> StepResult {
     let Some((process, state)) = node.live_daemon()? else { return Ok(()) };
     if node.is_held_down() || is_paused(node, process) {

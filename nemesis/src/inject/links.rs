@@ -1,7 +1,9 @@
-//! The injector of partitions and network faults: [firewall](super::firewall) rules, usually on the receiving node.
+//! The injector of partitions and network faults: [firewall](super::firewall) rules, usually on the
+//! receiving node.
 //!
-//! One node thus controls each directed link. The counters of the [system's own packets](super::traffic) show that a fault took effect. On
-//! other people's machines, a packet can also get around the rules, so a partition has two more witnesses: a [`Tap`] on the system's
+//! One node thus controls each directed link. The counters of the [system's own
+//! packets](super::traffic) show that a fault took effect. On other people's machines, a packet can
+//! also get around the rules, so a partition has two more witnesses: a [`Tap`] on the system's
 //! ports, for as long as it lasts, and at its end the node's TCP connections, on any port.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,7 +24,8 @@ use crate::types::{Cut, Effect, Fault, Link, PartitionShape};
 
 pub(super) struct Links;
 
-/// Data that had passed the firewall before the cut may reach its socket this much later, on a busy machine.
+/// Data that had passed the firewall before the cut may reach its socket this much later, on a busy
+/// machine.
 const IN_FLIGHT_MS: u64 = 200;
 
 impl Injector for Links {
@@ -56,7 +59,9 @@ impl Injector for Links {
         let rules = link_rules(node)?;
         let installed_at_us = untouched_since_us(node);
         let stalled = match (&node.fault.resolved, installed_at_us) {
-            (Fault::Partition(cut), Some(at_us)) => examine_connections(node, cut, at_us, &mut crossed),
+            (Fault::Partition(cut), Some(at_us)) => {
+                examine_connections(node, cut, at_us, &mut crossed)
+            }
             _ => BTreeSet::new(),
         };
         for from in crossed {
@@ -98,7 +103,8 @@ fn in_firewall<'a>(node: &Node<'a>, rules: &[LinkRule]) -> Rules<'a> {
     }
 }
 
-/// Returns when the rules were installed in a shared network, unless an earlier undo or a reboot may have removed some.
+/// Returns when the rules were installed in a shared network, unless an earlier undo or a reboot
+/// may have removed some.
 fn untouched_since_us(node: &Node<'_>) -> Option<u64> {
     if !node.fault.report.failures.is_empty()
         || node.others().any(|other| matches!(other.resolved, Fault::Reboot { .. }))
@@ -118,7 +124,8 @@ fn serving_processes(node: &Node<'_>) -> Vec<i32> {
 
 /// Begins to watch the links over which the node should receive nothing at all.
 fn open_taps(node: &Node<'_>) {
-    let (Fault::Partition(cut), Some(network)) = (&node.fault.resolved, shared_network(node.run, node.name))
+    let (Fault::Partition(cut), Some(network)) =
+        (&node.fault.resolved, shared_network(node.run, node.name))
     else {
         return;
     };
@@ -149,7 +156,8 @@ fn close_taps(node: &Node<'_>) -> BTreeSet<String> {
     crossed
 }
 
-/// Adds to `crossed` each sender from which the node has data in spite of the cut. Returns those that no longer acknowledge its data.
+/// Adds to `crossed` each sender from which the node has data in spite of the cut. Returns those
+/// that no longer acknowledge its data.
 fn examine_connections<'c>(
     node: &Node<'_>,
     cut: &'c Cut,
@@ -161,7 +169,8 @@ fn examine_connections<'c>(
     let (connections, is_complete) = activity_of(serving_processes(node));
     if !is_complete {
         let description =
-            "was not checked for data past its firewall, which needs Linux 5.6 and ptrace".to_owned();
+            "was not checked for data past its firewall, which needs Linux 5.6 and ptrace"
+                .to_owned();
         node.record(Effect::Other { description, is_effect: false });
     }
     let is_of_client = |it: &Activity| {
@@ -170,12 +179,13 @@ fn examine_connections<'c>(
         })
     };
     let mut stalled = BTreeSet::new();
-    // Connections are still made through a cut of data, and a new one counts as having received some.
+    // Connections are still made through a cut of data, and a new one counts as having received
+    // some.
     for link in cut.links.iter().filter(|it| it.to == node.name && !cut.payload_only) {
         let addresses = addresses_of(node.run, &link.from);
-        let mut of_link = connections
-            .iter()
-            .filter(|it| if link.from == CLIENTS { is_of_client(it) } else { addresses.contains(&it.peer) });
+        let mut of_link = connections.iter().filter(|it| {
+            if link.from == CLIENTS { is_of_client(it) } else { addresses.contains(&it.peer) }
+        });
         if of_link.clone().any(|it| it.silent_ms + IN_FLIGHT_MS < cut_for_ms) {
             crossed.insert(link.from.clone());
         } else if of_link.any(|it| it.is_retransmitting) {
@@ -185,8 +195,9 @@ fn examine_connections<'c>(
     stalled
 }
 
-/// Records the counters of the fault's rules, by link. The rules of a queue keep counting if its process has died, although the packets pass
-/// unchanged. Other programs' packets count only if the system has `stalled` for lack of them, as when it uses a tunnel.
+/// Records the counters of the fault's rules, by link. The rules of a queue keep counting if its
+/// process has died, although the packets pass unchanged. Other programs' packets count only if the
+/// system has `stalled` for lack of them, as when it uses a tunnel.
 fn record_counters(
     node: &Node<'_>,
     rules: &[LinkRule],
@@ -207,7 +218,9 @@ fn record_counters(
             Action::Duplicate(_) => Some("duplicated"),
             Action::Reset => Some("answered by a reset"),
             Action::Queue(_) if !is_queue_bound => continue,
-            Action::Queue(number) if number == network::corrupt_queue_number(node) => Some("corrupted"),
+            Action::Queue(number) if number == network::corrupt_queue_number(node) => {
+                Some("corrupted")
+            }
             Action::Queue(_) => Some("held back"),
         };
         let sum = sums.entry((link, change)).or_default();
@@ -281,8 +294,9 @@ impl RuleKind {
         }
     }
 
-    /// Installs such rules on `host` for an address that nobody has (RFC 5737 and 3849), removes them, and verifies both. `shared` is the
-    /// firewall of a [shared network](labrys_host::SharedNetwork).
+    /// Installs such rules on `host` for an address that nobody has (RFC 5737 and 3849), removes
+    /// them, and verifies both. `shared` is the firewall of a [shared
+    /// network](labrys_host::SharedNetwork).
     ///
     /// # Errors
     /// A description of the failed step, with the program's output.
@@ -293,7 +307,9 @@ impl RuleKind {
         };
         let half = |action| vec![Rule { permille: Some(500), action, ..Rule::default() }];
         let mut rules = match self {
-            RuleKind::Drop | RuleKind::DropData => partition::dropped(unused, self == RuleKind::DropData),
+            RuleKind::Drop | RuleKind::DropData => {
+                partition::dropped(unused, self == RuleKind::DropData)
+            }
             RuleKind::Loss => half(Action::Drop),
             RuleKind::Reset => half(Action::Reset),
             RuleKind::Duplicate => half(Action::Duplicate(unused)),
@@ -301,11 +317,15 @@ impl RuleKind {
         };
         for rule in &mut rules {
             rule.source = Some(unused);
-            rule.ports =
-                shared.map(|_| Ports { protocol: Protocol::Tcp, end: End::Source, numbers: vec![1, 2] });
+            rule.ports = shared.map(|_| Ports {
+                protocol: Protocol::Tcp,
+                end: End::Source,
+                numbers: vec![1, 2],
+            });
         }
         let run_tag = &"trial".parse().expect("it is a valid tag");
-        try_rules(&Rules { host, shared, run_tag, fault_id: 0, rules }).map_err(|problem| problem.to_string())
+        try_rules(&Rules { host, shared, run_tag, fault_id: 0, rules })
+            .map_err(|problem| problem.to_string())
     }
 }
 

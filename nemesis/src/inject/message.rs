@@ -1,4 +1,5 @@
-//! Faults at messages, which the deterministic supervisor injects when one of the nodes sends that kind of message.
+//! Faults at messages, which the deterministic supervisor injects when one of the nodes sends that
+//! kind of message.
 
 use labrys_host::{DAEMON_FILE, Signal};
 use labrys_simulator::control::{Request, Trap, TrapAction, request};
@@ -8,27 +9,33 @@ use crate::types::{Effect, Fault, MessageAction, MessagePoint};
 
 pub(super) struct Message;
 
-/// Returns the PID of the daemon that the fault with this ID has hit, if it is a fault at a message and has fired.
+/// Returns the PID of the daemon that the fault with this ID has hit, if it is a fault at a message
+/// and has fired.
 pub fn daemon_hit_at_message(fault_id: u64) -> Option<i32> {
     request(&Request::Fired(fault_id.to_string())).ok()?.try_into().ok()
 }
 
 /// Says why a fault did not fire, as the rest of a sentence that begins with the name of `node`.
 fn describe_miss(node: &str, action: MessageAction, point: &MessagePoint) -> String {
-    let own = point.message.strip_prefix(&format!("{node} to ")).and_then(|rest| rest.split_once(": "));
+    let own =
+        point.message.strip_prefix(&format!("{node} to ")).and_then(|rest| rest.split_once(": "));
     let message = match own {
         Some((receiver, kind)) => format!("`{kind}` to {receiver}"),
         None => format!("`{}`", point.message),
     };
     match point.skipped {
         0 => format!("never sent {message}, so the {action} did not fire"),
-        skipped => format!("sent {message} fewer than {} times, so the {action} did not fire", skipped + 1),
+        skipped => {
+            format!("sent {message} fewer than {} times, so the {action} did not fire", skipped + 1)
+        }
     }
 }
 
 impl Injector for Message {
     fn apply(&self, node: &Node<'_>) -> StepResult {
-        let Fault::Message { action, point: Some(point), .. } = &node.fault.resolved else { return Ok(()) };
+        let Fault::Message { action, point: Some(point), .. } = &node.fault.resolved else {
+            return Ok(());
+        };
         let action = match action {
             MessageAction::Cut => TrapAction::Reset,
             MessageAction::Kill => TrapAction::Kill,
@@ -63,7 +70,9 @@ impl Injector for Message {
             messages: u64::from(node.fault.resolved.nodes()[0] == node.name),
         });
         // It may have hit another node, or a process that another fault has replaced since.
-        let Some(daemon) = node.host.daemon()?.filter(|daemon| daemon.pid == pid) else { return Ok(()) };
+        let Some(daemon) = node.host.daemon()?.filter(|daemon| daemon.pid == pid) else {
+            return Ok(());
+        };
         match action {
             MessageAction::Kill => node.restart(),
             MessageAction::Stall if !is_paused(node, daemon) => {

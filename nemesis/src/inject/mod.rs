@@ -1,7 +1,9 @@
-//! The third layer: turns a planned fault into nodes and links when it starts, applies it, and undoes it.
+//! The third layer: turns a planned fault into nodes and links when it starts, applies it, and
+//! undoes it.
 //!
-//! From the top: [`serve`](mod@serve) is the nemesis process and [`client`] its other end. The [`engine`] keeps the [`journal`], and runs each
-//! [`step`] of a fault with the [`injector`] of its family. Each family has a module, such as [`partition`] or [`pause`].
+//! From the top: [`serve`](mod@serve) is the nemesis process and [`client`] its other end. The
+//! [`engine`] keeps the [`journal`], and runs each [`step`] of a fault with the [`injector`] of its
+//! family. Each family has a module, such as [`partition`] or [`pause`].
 
 mod application;
 mod client;

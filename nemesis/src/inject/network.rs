@@ -1,22 +1,27 @@
-//! Network faults on the links between the target nodes and all other nodes, in both directions. Client links are not affected.
+//! Network faults on the links between the target nodes and all other nodes, in both directions.
+//! Client links are not affected.
 //!
 //! Each receiver applies rules to incoming packets ([`super::links`]):
 //!
 //! - *Loss*: random drops (`-m statistic`) in the `filter` table.
-//! - *Duplication*: the receiver sends itself a copy (`-j TEE`) in `mangle`. Copies arrive through `lo` and are not duplicated
-//!   again.
-//! - *Delay* and *reordering*: packets go to a queue (`-j NFQUEUE`) in `mangle`, and a process in the receiver's network releases
-//!   them later ([`crate::hold_packets`]). With a delay or a bandwidth limit, all packets are queued; otherwise, only the packets that
-//!   are to be reordered. Unlike netem, this is available in every kernel and can target single links.
+//! - *Duplication*: the receiver sends itself a copy (`-j TEE`) in `mangle`. Copies arrive through
+//!   `lo` and are not duplicated again.
+//! - *Delay* and *reordering*: packets go to a queue (`-j NFQUEUE`) in `mangle`, and a process in
+//!   the receiver's network releases them later ([`crate::hold_packets`]). With a delay or a
+//!   bandwidth limit, all packets are queued; otherwise, only the packets that are to be reordered.
+//!   Unlike netem, this is available in every kernel and can target single links.
 //! - *Corruption*: random packets go to a second queue of that process, which flips a bit.
-//! - *Bandwidth*: the queue that delays packets also limits their rate. All affected links of a receiver share one limit.
+//! - *Bandwidth*: the queue that delays packets also limits their rate. All affected links of a
+//!   receiver share one limit.
 //! - *Resets*: random packets are answered with a TCP reset (`-j REJECT`) in `filter`.
 //!
-//! Packets traverse `filter` after `mangle`, so a partition also drops delayed packets. If two faults delay the same link, only
-//! the first one's queue gets the packets, unless the firewall is `nft`.
+//! Packets traverse `filter` after `mangle`, so a partition also drops delayed packets. If two
+//! faults delay the same link, only the first one's queue gets the packets, unless the firewall is
+//! `nft`.
 //!
-//! The packet process runs as long as its command file exists. Undo removes the rules and the file, and waits until the queue is gone.
-//! If the process dies, the packets that it held are lost, and `--queue-bypass` lets later ones through.
+//! The packet process runs as long as its command file exists. Undo removes the rules and the file,
+//! and waits until the queue is gone. If the process dies, the packets that it held are lost, and
+//! `--queue-bypass` lets later ones through.
 
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
@@ -31,8 +36,8 @@ use crate::files::{read, remove, start_process};
 use crate::packets::PacketCommand;
 use crate::types::{Fault, Link, LinkFault, Nodes};
 
-/// Returns the receivers of the affected links. Every node is either a target or receives from one, so these are all nodes, unless the
-/// fault targets no node.
+/// Returns the receivers of the affected links. Every node is either a target or receives from one,
+/// so these are all nodes, unless the fault targets no node.
 pub(super) fn receivers<'a>(run: &'a RunState, fault: &Fault<Nodes>) -> Vec<&'a str> {
     let has_target = fault.nodes().iter().any(|node| run.hosts.contains_key(*node));
     let names = run.hosts.keys().map(String::as_str);
@@ -43,8 +48,12 @@ pub(super) fn receivers<'a>(run: &'a RunState, fault: &Fault<Nodes>) -> Vec<&'a 
 pub(super) fn senders<'a>(node: &Node<'a>) -> Vec<&'a str> {
     let targets = node.fault.resolved.nodes();
     let is_affected = |name: &&str| targets.contains(&node.name) || targets.contains(name);
-    let others =
-        node.run.hosts.keys().map(String::as_str).filter(|name| *name != CLIENTS && *name != node.name);
+    let others = node
+        .run
+        .hosts
+        .keys()
+        .map(String::as_str)
+        .filter(|name| *name != CLIENTS && *name != node.name);
     others.filter(is_affected).collect()
 }
 
@@ -60,7 +69,8 @@ pub(super) fn rules(node: &Node<'_>, fault: LinkFault) -> Result<Vec<LinkRule>, 
 
 fn actions(node: &Node<'_>, fault: LinkFault, source: IpAddr) -> Vec<Rule> {
     let some = |permille, action| Rule { permille: Some(permille), action, ..Rule::default() };
-    let mut rules = vec![some(fault.loss_permille, Action::Drop), some(fault.reset_permille, Action::Reset)];
+    let mut rules =
+        vec![some(fault.loss_permille, Action::Drop), some(fault.reset_permille, Action::Reset)];
     let copy_to = |address| some(fault.duplicate_permille, Action::Duplicate(address));
     match traffic::shared_network(node.run, node.name) {
         None => rules.push(copy_to(node.host.address())),
@@ -113,7 +123,8 @@ pub(super) fn check_packet_program(node: &Node<'_>) -> StepResult {
     if queued_fault(node).is_some() { command_file(node).map(drop) } else { Ok(()) }
 }
 
-/// Starts the packet process if it is needed and not running, and waits until it has bound its queue.
+/// Starts the packet process if it is needed and not running, and waits until it has bound its
+/// queue.
 pub(super) fn start_packet_process(node: &Node<'_>) -> StepResult {
     let Some(fault) = queued_fault(node) else { return Ok(()) };
     if has_queue(node)? {
@@ -135,13 +146,16 @@ pub(super) fn start_packet_process(node: &Node<'_>) -> StepResult {
     let started = timeouts.wait_for(|| -> Result<Option<()>, StepError> {
         let logged = read(node.host, &log)?.unwrap_or_default();
         if logged.ends_with(b"\n") {
-            let logged = String::from_utf8_lossy(&logged).replace(&format!("{}: ", file.display()), "");
+            let logged =
+                String::from_utf8_lossy(&logged).replace(&format!("{}: ", file.display()), "");
             return Err(format!("the process that delays packets failed: {}", logged.trim()).into());
         }
         Ok(has_queue(node)?.then_some(()))
     })?;
     let seconds = timeouts.settle_ms / 1_000;
-    Ok(started.ok_or_else(|| format!("the process that delays packets did not start within {seconds} s"))?)
+    Ok(started.ok_or_else(|| {
+        format!("the process that delays packets did not start within {seconds} s")
+    })?)
 }
 
 pub(super) fn stop_packet_process(node: &Node<'_>) -> StepResult {
@@ -160,7 +174,8 @@ pub(super) fn check_queue(node: &Node<'_>) -> StepResult {
 }
 
 pub(super) fn wait_for_queue_release(node: &Node<'_>) -> StepResult {
-    let gone = node.run.timeouts.wait_for(|| Ok::<_, StepError>((!has_queue(node)?).then_some(())))?;
+    let gone =
+        node.run.timeouts.wait_for(|| Ok::<_, StepError>((!has_queue(node)?).then_some(())))?;
     Ok(gone.ok_or("the packet queue is still bound")?)
 }
 

@@ -1,10 +1,11 @@
-//! Partitions: their topologies ([`cut`]), and the rules with which a receiver drops packets from a sender's address ([`rules`]).
-//! [`super::links`] installs the rules.
+//! Partitions: their topologies ([`cut`]), and the rules with which a receiver drops packets from a
+//! sender's address ([`rules`]). [`super::links`] installs the rules.
 //!
 //! The clients are a host called [`CLIENTS`].
 //!
-//! An `inbound-data` partition drops only TCP segments that carry a payload, and always lets SYNs through. The node can thus still
-//! connect, send data and get acknowledgements for it, but it receives no data.
+//! An `inbound-data` partition drops only TCP segments that carry a payload, and always lets SYNs
+//! through. The node can thus still connect, send data and get acknowledgements for it, but it
+//! receives no data.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -21,7 +22,8 @@ use crate::types::{Cut, Link, PartitionShape, Quantity, Target, largest_minority
 
 /// Chooses the links that a partition of this shape cuts. Pure; O(n²) for n nodes.
 pub(super) fn cut(shape: &PartitionShape, view: &View, rng: &mut Rng) -> Cut {
-    let payload_only = matches!(shape, PartitionShape::InboundData(_) | PartitionShape::DataLinks(_));
+    let payload_only =
+        matches!(shape, PartitionShape::InboundData(_) | PartitionShape::DataLinks(_));
     if let PartitionShape::Links(links) | PartitionShape::DataLinks(links) = shape {
         let exists = |name: &String| view.nodes.contains(name) || name == CLIENTS;
         let known = |link: &&Link| exists(&link.from) && exists(&link.to);
@@ -31,7 +33,11 @@ pub(super) fn cut(shape: &PartitionShape, view: &View, rng: &mut Rng) -> Cut {
         return Cut { description, links, payload_only };
     }
     let sides = sides(shape, view, rng);
-    Cut { description: sides.description(&view.nodes), links: sides.links(&view.nodes), payload_only }
+    Cut {
+        description: sides.description(&view.nodes),
+        links: sides.links(&view.nodes),
+        payload_only,
+    }
 }
 
 /// The topology of a resolved partition.
@@ -46,7 +52,8 @@ enum Sides {
     Ring(Vec<usize>, BTreeSet<usize>),
     /// Packets from the first side to the second are dropped.
     OneWay(Positions, Positions),
-    /// Client requests to the nodes in `requests` are dropped, and so are replies from the nodes in `replies`.
+    /// Client requests to the nodes in `requests` are dropped, and so are replies from the nodes in
+    /// `replies`.
     Clients { requests: Positions, replies: Positions },
 }
 
@@ -58,15 +65,21 @@ impl Sides {
         };
         match self {
             Sides::Nothing => {}
-            Sides::Two(left, right) | Sides::Bridge(left, _, right) => pairs(left, right, |one, other| {
-                add(one, other);
-                add(other, one);
-            }),
+            Sides::Two(left, right) | Sides::Bridge(left, _, right) => {
+                pairs(left, right, |one, other| {
+                    add(one, other);
+                    add(other, one);
+                })
+            }
             Sides::OneWay(left, right) => pairs(left, right, add),
             Sides::Clients { requests, replies } => {
                 let name = |position: &usize| nodes[*position].clone();
-                links.extend(requests.iter().map(|to| Link { from: CLIENTS.to_owned(), to: name(to) }));
-                links.extend(replies.iter().map(|from| Link { from: name(from), to: CLIENTS.to_owned() }));
+                links.extend(
+                    requests.iter().map(|to| Link { from: CLIENTS.to_owned(), to: name(to) }),
+                );
+                links.extend(
+                    replies.iter().map(|from| Link { from: name(from), to: CLIENTS.to_owned() }),
+                );
             }
             Sides::Ring(ring, distances) => {
                 for (from, from_node) in ring.iter().enumerate() {
@@ -91,14 +104,16 @@ impl Sides {
                 format!("{} | {} bridged by {}", side(left), side(right), nodes[*bridge])
             }
             Sides::OneWay(left, right) => format!("{} -x-> {}", side(left), side(right)),
-            Sides::Clients { requests, replies } => match (requests.is_empty(), replies.is_empty()) {
+            Sides::Clients { requests, replies } => match (requests.is_empty(), replies.is_empty())
+            {
                 (true, true) => "nothing to cut".to_owned(),
                 (false, true) => format!("{CLIENTS} -x-> {}", side(requests)),
                 (true, false) => format!("{} -x-> {CLIENTS}", side(replies)),
                 (false, false) => format!("{CLIENTS} | {}", side(requests)),
             },
             Sides::Ring(ring, distances) => {
-                let order: Vec<&str> = ring.iter().map(|position| nodes[*position].as_str()).collect();
+                let order: Vec<&str> =
+                    ring.iter().map(|position| nodes[*position].as_str()).collect();
                 let reach: Vec<String> = distances.iter().map(ToString::to_string).collect();
                 format!("ring {}, hearing at distance {}", order.join(" "), reach.join(" "))
             }
@@ -136,8 +151,11 @@ fn sides(shape: &PartitionShape, view: &View, rng: &mut Rng) -> Sides {
             if *shape == PartitionShape::LeaderMinority {
                 let names = order.iter().map(|position| view.nodes[*position].clone()).collect();
                 let of_group = Target::Of(Quantity::Leader, Box::new(Target::Named(names)));
-                let leader =
-                    targets(if count == view.nodes.len() { &Target::Leader } else { &of_group }, view, rng);
+                let leader = targets(
+                    if count == view.nodes.len() { &Target::Leader } else { &of_group },
+                    view,
+                    rng,
+                );
                 order.sort_by_key(|position| !leader.contains(position));
             }
             let largest = largest_minority(count);
@@ -155,7 +173,8 @@ fn sides(shape: &PartitionShape, view: &View, rng: &mut Rng) -> Sides {
         PartitionShape::MajoritiesRing if count == 3 => bridge(&order),
         PartitionShape::MajoritiesRing => Sides::Ring(order, ring_distances(count)),
         PartitionShape::OneWay => one_way(split(&order, rng.random_range(1..count)), false),
-        // Already handled: explicit links by the caller, and client links at the top of this function.
+        // Already handled: explicit links by the caller, and client links at the top of this
+        // function.
         PartitionShape::Links(_)
         | PartitionShape::DataLinks(_)
         | PartitionShape::ClientRequests(_)
@@ -176,8 +195,8 @@ fn clients_cut(shape: &PartitionShape, view: &View, rng: &mut Rng) -> Option<Sid
     Some(Sides::Clients { requests: nodes_if(requests), replies: nodes_if(replies) })
 }
 
-/// Makes a two-sided cut one-way. Drops the packets to the first side if `first_receives_nothing` is set, and otherwise the packets to the
-/// second side.
+/// Makes a two-sided cut one-way. Drops the packets to the first side if `first_receives_nothing`
+/// is set, and otherwise the packets to the second side.
 fn one_way(cut: Sides, first_receives_nothing: bool) -> Sides {
     match cut {
         Sides::Two(first, second) if first_receives_nothing => Sides::OneWay(second, first),
@@ -189,7 +208,8 @@ fn one_way(cut: Sides, first_receives_nothing: bool) -> Sides {
 /// Separates the target from the other nodes.
 fn apart(target: &Target, view: &View, rng: &mut Rng) -> Sides {
     let apart = targets(target, view, rng);
-    let rest: Positions = (0..view.nodes.len()).filter(|position| !apart.contains(position)).collect();
+    let rest: Positions =
+        (0..view.nodes.len()).filter(|position| !apart.contains(position)).collect();
     if apart.is_empty() || rest.is_empty() { Sides::Nothing } else { Sides::Two(apart, rest) }
 }
 
@@ -205,11 +225,12 @@ fn bridge(order: &[usize]) -> Sides {
     Sides::Bridge(left.iter().copied().collect(), order[0], right.iter().copied().collect())
 }
 
-/// Returns the distances at which nodes on a ring of `count >= 4` are connected, so that each node sees the smallest majority
-/// that symmetric links allow, and no two nodes see the same majority.
+/// Returns the distances at which nodes on a ring of `count >= 4` are connected, so that each node
+/// sees the smallest majority that symmetric links allow, and no two nodes see the same majority.
 ///
-/// An odd number of neighbours cannot be split evenly between both directions. If `count` is even, the remaining neighbour is the
-/// opposite node on the ring. If `count` is odd, each direction gets one more neighbour.
+/// An odd number of neighbours cannot be split evenly between both directions. If `count` is even,
+/// the remaining neighbour is the opposite node on the ring. If `count` is odd, each direction gets
+/// one more neighbour.
 fn ring_distances(count: usize) -> BTreeSet<usize> {
     let others = count / 2;
     let mut distances: BTreeSet<usize> = (1..=others / 2).collect();
@@ -223,7 +244,8 @@ fn ring_distances(count: usize) -> BTreeSet<usize> {
 pub(super) fn rules(node: &Node<'_>, cut: &Cut) -> Result<Vec<LinkRule>, StepError> {
     let actions = |address| dropped(address, cut.payload_only);
     let mut rules = Vec::new();
-    for link in cut.links.iter().filter(|link| traffic::filtering_host(node.run, link) == node.name) {
+    for link in cut.links.iter().filter(|link| traffic::filtering_host(node.run, link) == node.name)
+    {
         rules.extend(traffic::own(node, link, actions)?);
         rules.extend(traffic::others(node, link, actions)?);
     }
@@ -234,12 +256,13 @@ pub(super) fn rules(node: &Node<'_>, cut: &Cut) -> Result<Vec<LinkRule>, StepErr
 const IPV4_HEADER_BYTES: u16 = 20 + 32;
 const IPV6_HEADER_BYTES: u16 = 40 + 32;
 
-/// The TCP packets that count as data. Each entry has [`Payload::spares_sack`], and the minimum and maximum number of bytes after
-/// the headers.
+/// The TCP packets that count as data. Each entry has [`Payload::spares_sack`], and the minimum and
+/// maximum number of bytes after the headers.
 ///
-/// After a loss, acknowledgements are selective (option 5; RFC 2018), which adds 4 bytes plus 8 for each of one to three blocks.
-/// Such acknowledgements must pass: otherwise a sender that has lost two packets never learns that the first one has arrived, and
-/// retransmits it forever. A selective acknowledgement that also carries exactly 8 or 16 bytes of payload has the length of one with
+/// After a loss, acknowledgements are selective (option 5; RFC 2018), which adds 4 bytes plus 8 for
+/// each of one to three blocks. Such acknowledgements must pass: otherwise a sender that has lost
+/// two packets never learns that the first one has arrived, and retransmits it forever. A selective
+/// acknowledgement that also carries exactly 8 or 16 bytes of payload has the length of one with
 /// more blocks, and slips through. Such a payload is smaller than any message between our nodes.
 const PAYLOAD_RANGES: [(bool, u16, u16); 4] =
     [(true, 1, MAX_LENGTH), (false, 13, 19), (false, 21, 27), (false, 29, MAX_LENGTH)];

@@ -1,15 +1,17 @@
 //! Pauses: the node's processes are stopped with SIGSTOP and resumed with SIGCONT.
 //!
-//! A pause applies to the daemon *process* that it stopped, not to the node. For overlapping faults this means:
+//! A pause applies to the daemon *process* that it stopped, not to the node. For overlapping faults
+//! this means:
 //!
 //! - A process under two pauses resumes when both have ended.
 //! - SIGKILL works on a paused process. The pause then has nothing to resume.
-//! - A daemon that is restarted during a pause is a new process, and is not paused. A later pause of the new process is independent
-//!   of the earlier pause.
+//! - A daemon that is restarted during a pause is a new process, and is not paused. A later pause
+//!   of the new process is independent of the earlier pause.
 //! - A CPU limiter does not resume a process while it is paused.
 //! - Pausing a dead daemon has no effect and is not an error.
 //!
-//! If only the intent of a pause was journalled, because the nemesis died, undo resumes the node's current daemon.
+//! If only the intent of a pause was journalled, because the nemesis died, undo resumes the node's
+//! current daemon.
 
 use labrys_host::{HostError, ProcessIdentity, ProcessState, Signal};
 
@@ -34,7 +36,8 @@ impl Injector for Pause {
             node.record(Effect::NoProcess);
             return Ok(());
         };
-        let state = node.settled(process, "has not stopped", |state| state != ProcessState::Running)?;
+        let state =
+            node.settled(process, "has not stopped", |state| state != ProcessState::Running)?;
         node.verify_no_unknown_listener()?;
         node.record(match state {
             ProcessState::Stopped => Effect::ProcessStopped { process },
@@ -49,7 +52,8 @@ impl Injector for Pause {
                 node.record(Effect::StillHeld);
                 continue;
             }
-            // Send SIGCONT even if the process is not in state `T`, because a SIGSTOP may be pending.
+            // Send SIGCONT even if the process is not in state `T`, because a SIGSTOP may be
+            // pending.
             let found = node.host.process_state(process)?;
             if found != ProcessState::Gone {
                 node.signal(process, Signal::Continue)?;
@@ -76,9 +80,13 @@ impl Injector for Pause {
     }
 }
 
-/// Returns the processes that this pause stopped. If there is no evidence, returns the current daemon, which it may have stopped.
+/// Returns the processes that this pause stopped. If there is no evidence, returns the current
+/// daemon, which it may have stopped.
 fn stopped_by_this_pause(node: &Node<'_>) -> Result<Vec<ProcessIdentity>, HostError> {
-    if node.earlier().any(|effect| matches!(effect, Effect::ProcessStopped { .. } | Effect::NoProcess)) {
+    if node
+        .earlier()
+        .any(|effect| matches!(effect, Effect::ProcessStopped { .. } | Effect::NoProcess))
+    {
         return Ok(node.earlier().filter_map(stopped).collect());
     }
     Ok(node.live_daemon()?.map(|(process, _)| process).into_iter().collect())

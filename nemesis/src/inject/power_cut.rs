@@ -1,16 +1,20 @@
-//! Power cuts: the daemon is killed, its disk drops unsynced data as [`PowerLoss`] specifies, and it is restarted when the fault
-//! ends. Unlike a kill, it does not close the node's [connections](crate::connections).
+//! Power cuts: the daemon is killed, its disk drops unsynced data as [`PowerLoss`] specifies, and
+//! it is restarted when the fault ends. Unlike a kill, it does not close the node's
+//! [connections](crate::connections).
 //!
-//! With a FUSE disk, SIGKILL is sent first, so that the daemon cannot respond after data has been dropped. The cut then fails any
-//! sync in progress, which lets the daemon die, and the disk rejects all I/O until the fault ends. Overlaps work as for kills
-//! ([`super::kill`]): the last fault to end restarts the daemon.
+//! With a FUSE disk, SIGKILL is sent first, so that the daemon cannot respond after data has been
+//! dropped. The cut then fails any sync in progress, which lets the daemon die, and the disk
+//! rejects all I/O until the fault ends. Overlaps work as for kills ([`super::kill`]): the last
+//! fault to end restarts the daemon.
 //!
-//! ext4 would complete syncs in progress if given the time. For ext4, the disk process therefore sends SIGKILL itself and cuts the
-//! power immediately afterwards. The injector tells the host about that signal in advance, so that the daemon's exit is not reported as
-//! a crash. The lost data is measured once the daemon is dead.
+//! ext4 would complete syncs in progress if given the time. For ext4, the disk process therefore
+//! sends SIGKILL itself and cuts the power immediately afterwards. The injector tells the host
+//! about that signal in advance, so that the daemon's exit is not reported as a crash. The lost
+//! data is measured once the daemon is dead.
 //!
-//! A node whose daemon was already dead still loses its unsynced data. The cut counts as having taken effect if there was such data. A
-//! cut of a disk that was never written is only a kill, and does not count.
+//! A node whose daemon was already dead still loses its unsynced data. The cut counts as having
+//! taken effect if there was such data. A cut of a disk that was never written is only a kill, and
+//! does not count.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -26,8 +30,9 @@ use crate::types::{DiskKind, Effect, Fault};
 
 pub(super) struct PowerCut;
 
-/// How far ahead a simultaneous power cut of several ext4 disks is scheduled. Their commands arrive milliseconds apart. If each disk
-/// lost power at once, the cluster might stop writing after the first cut, and the other disks would have no unsynced data to lose.
+/// How far ahead a simultaneous power cut of several ext4 disks is scheduled. Their commands arrive
+/// milliseconds apart. If each disk lost power at once, the cluster might stop writing after the
+/// first cut, and the other disks would have no unsynced data to lose.
 const SIMULTANEOUS_CUT_DELAY_US: u64 = 60_000;
 
 impl Injector for PowerCut {
@@ -40,7 +45,8 @@ impl Injector for PowerCut {
         let disk = disk::remote(node)?;
         let daemon = node.live_daemon()?.map(|(process, _)| process);
         let at_us = (target.len() > 1).then(|| node.run.step_began_us + SIMULTANEOUS_CUT_DELAY_US);
-        let act = DiskAction::PowerCut { loss: *loss, seed: disk::seed(node), process: daemon, at_us };
+        let act =
+            DiskAction::PowerCut { loss: *loss, seed: disk::seed(node), process: daemon, at_us };
         let cut = |acts: &mut BTreeMap<u64, DiskAction>| {
             acts.insert(node.fault_id(), act);
         };
@@ -48,9 +54,11 @@ impl Injector for PowerCut {
         let timeouts = node.run.timeouts;
         let (killed, answer) = match kind {
             DiskKind::Fuse | DiskKind::Journaled => {
-                // Replies that arrive until the daemon is gone are still acknowledged, so they are not sent again.
+                // Replies that arrive until the daemon is gone are still acknowledged, so they are
+                // not sent again.
                 let _connections = daemon.map(|process| disconnect(node, process)).transpose()?;
-                let is_killed = daemon.map_or(Ok(false), |process| node.signal(process, Signal::Kill))?;
+                let is_killed =
+                    daemon.map_or(Ok(false), |process| node.signal(process, Signal::Kill))?;
                 let killed = if is_killed { daemon } else { None };
                 let answer = disk.change_actions(timeouts, cut)?;
                 killed.map_or(Ok(()), |process| node.wait_for_exit(process))?;
@@ -61,7 +69,8 @@ impl Injector for PowerCut {
                 if !disk.is_alive()? {
                     return Err(disk::GONE.into());
                 }
-                daemon.map_or(Ok(()), |process| node.host.announce_signal(process, Signal::Kill))?;
+                daemon
+                    .map_or(Ok(()), |process| node.host.announce_signal(process, Signal::Kill))?;
                 outcome(node, disk.change_actions(timeouts, cut)?)?;
                 daemon.map_or(Ok(()), |process| node.wait_for_exit(process))?;
                 (daemon, disk.change_actions(timeouts, |_| {})?)

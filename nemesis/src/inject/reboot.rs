@@ -1,7 +1,9 @@
-//! Hard reboots: the machine restarts without syncing its disks, and the daemon is started again when the fault ends.
+//! Hard reboots: the machine restarts without syncing its disks, and the daemon is started again
+//! when the fault ends.
 //!
-//! No process outlives a reboot to report it. So this injector only prepares one, and the harness then tells all targets to restart at once.
-//! The next agent on the machine finds the fault in the journal. The fault took effect if the kernel's boot ID has changed.
+//! No process outlives a reboot to report it. So this injector only prepares one, and the harness
+//! then tells all targets to restart at once. The next agent on the machine finds the fault in the
+//! journal. The fault took effect if the kernel's boot ID has changed.
 
 use std::path::Path;
 

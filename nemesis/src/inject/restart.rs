@@ -1,21 +1,26 @@
-//! Restarts with an empty or stale data directory, as when an operator replaces a disk or restores a VM snapshot under the old
-//! identity; and graceful restarts, as during a deployment.
+//! Restarts with an empty or stale data directory, as when an operator replaces a disk or restores
+//! a VM snapshot under the old identity; and graceful restarts, as during a deployment.
 //!
-//! - *intact*: the daemon gets SIGTERM when the fault starts, and SIGKILL if it does not exit in time. It is down until the fault ends.
-//! - *other version*: like *intact*, but the daemon restarts as the other of its two versions; see [`OTHER_VERSION`].
-//! - *empty*: the daemon is killed and its data directory is wiped when the fault starts. The node stays down until the fault
-//!   ends.
-//! - *stale*: when the fault starts, the daemon is paused while its data directory is copied. When it ends, the daemon is killed
-//!   and restarted on the copy.
+//! - *intact*: the daemon gets SIGTERM when the fault starts, and SIGKILL if it does not exit in
+//!   time. It is down until the fault ends.
+//! - *other version*: like *intact*, but the daemon restarts as the other of its two versions; see
+//!   [`OTHER_VERSION`].
+//! - *empty*: the daemon is killed and its data directory is wiped when the fault starts. The node
+//!   stays down until the fault ends.
+//! - *stale*: when the fault starts, the daemon is paused while its data directory is copied. When
+//!   it ends, the daemon is killed and restarted on the copy.
 //!
-//! The copy for *stale* is next to the data directory, is named after the run tag and the fault id, and is removed with the fault.
-//! Wiped data is not kept. The fault takes effect if there was data to wipe, or if the restored copy differs. Changes are synced so
-//! that a power cut cannot revert them, except during a disk fault, which may make syncs fail.
+//! The copy for *stale* is next to the data directory, is named after the run tag and the fault id,
+//! and is removed with the fault. Wiped data is not kept. The fault takes effect if there was data
+//! to wipe, or if the restored copy differs. Changes are synced so that a power cut cannot revert
+//! them, except during a disk fault, which may make syncs fail.
 //!
-//! The copy is restored only at the fault's scheduled end. If the fault is undone early, the copy is discarded, but a restore that has
-//! already begun is completed. The copy is renamed when a restore begins, so that a retried undo can tell that it has begun.
+//! The copy is restored only at the fault's scheduled end. If the fault is undone early, the copy
+//! is discarded, but a restore that has already begun is completed. The copy is renamed when a
+//! restore begins, so that a retried undo can tell that it has begun.
 //!
-//! If *empty* and *stale* overlap on a node, *empty* wins: nothing is copied or restored while it is active.
+//! If *empty* and *stale* overlap on a node, *empty* wins: nothing is copied or restored while it
+//! is active.
 
 use std::path::{Component, Path, PathBuf};
 use std::time::Duration;
@@ -27,8 +32,8 @@ use super::resource::notify_cpu_limiters;
 use crate::files::exists;
 use crate::types::{Effect, Fault, RestartData};
 
-/// A daemon with two versions is started through a symbolic link. A second link in the same directory, with this extension, points to
-/// the other version.
+/// A daemon with two versions is started through a symbolic link. A second link in the same
+/// directory, with this extension, points to the other version.
 pub const OTHER_VERSION: &str = "other-version";
 
 /// Exchanges the links to the daemon's two versions, if it has two.
@@ -38,7 +43,10 @@ fn switch_version(node: &Node<'_>) -> StepResult {
     let other = program.with_extension(OTHER_VERSION);
     if exists(node.host, &other) {
         let new = node.host.run("sh", &["-c", SWAP, "sh", &text(program), &text(&other)])?;
-        node.record(Effect::Other { description: format!("switched to {}", new.trim()), is_effect: true });
+        node.record(Effect::Other {
+            description: format!("switched to {}", new.trim()),
+            is_effect: true,
+        });
     }
     Ok(())
 }
@@ -65,8 +73,11 @@ impl Injector for GracefulRestart {
         let has_exited = state == ProcessState::Running
             && (!node.signal(process, Signal::Terminate)? || node.wait_for_exit(process).is_ok());
         node.kill()?;
-        let description =
-            if has_exited { "exited after SIGTERM" } else { "did not exit after SIGTERM, and was killed" };
+        let description = if has_exited {
+            "exited after SIGTERM"
+        } else {
+            "did not exit after SIGTERM, and was killed"
+        };
         node.record(Effect::Other { description: description.to_owned(), is_effect: true });
         switch_if_asked()
     }
@@ -142,8 +153,9 @@ impl Injector for Restart {
     }
 }
 
-const REFUSED: &str = "the daemon exited right after it was restarted on empty or stale data; see its log. A system may \
-     legitimately refuse such data, and then cannot be tested with this fault";
+const REFUSED: &str = "the daemon exited right after it was restarted on empty or stale data; see \
+    its log. A system may legitimately refuse such data, and then cannot be tested with this \
+    fault";
 
 const EMPTIED: &str = "another fault has emptied its data directory";
 
@@ -157,11 +169,12 @@ fn is_stale(node: &Node<'_>) -> bool {
 
 /// Returns whether another fault keeps the node's data directory empty.
 fn is_wiped(node: &Node<'_>) -> bool {
-    node.others().any(|other| matches!(other.resolved, Fault::Restart { data: RestartData::Empty, .. }))
+    node.others()
+        .any(|other| matches!(other.resolved, Fault::Restart { data: RestartData::Empty, .. }))
 }
 
-/// Restores or discards the copy. Restoring it kills the daemon. A daemon that is still alive is resumed, unless a pause keeps it
-/// stopped.
+/// Restores or discards the copy. Restoring it kills the daemon. A daemon that is still alive is
+/// resumed, unless a pause keeps it stopped.
 fn finish_stale_restart(node: &Node<'_>) -> StepResult {
     let paths = data_paths(node)?;
     let host = node.host;
@@ -177,7 +190,8 @@ fn finish_stale_restart(node: &Node<'_>) -> StepResult {
     if exists(host, &paths.restoring) {
         node.kill()?;
         paths.restore(node)?;
-        // `restore` has already recorded the evidence, so none is lost if this sync fails and undo is retried.
+        // `restore` has already recorded the evidence, so none is lost if this sync fails and undo
+        // is retried.
         sync_all(host, &paths.data)?;
         remove(host, &[&paths.restoring])?;
     }
@@ -204,13 +218,24 @@ fn data_paths(node: &Node<'_>) -> Result<DataPaths, StepError> {
     let is_normalized =
         data.components().all(|part| matches!(part, Component::RootDir | Component::Normal(_)));
     if !data.is_absolute() || !is_normalized || levels < 2 {
-        return Err(format!("{} is not a data directory that is safe to wipe", data.display()).into());
+        return Err(
+            format!("{} is not a data directory that is safe to wipe", data.display()).into()
+        );
     }
     let name = data.file_name().unwrap_or_default().to_string_lossy().into_owned();
     let sibling = |what: &str| {
-        data.with_file_name(format!("{name}.labrys-{what}-{}-{}", node.run.run_tag, node.fault_id()))
+        data.with_file_name(format!(
+            "{name}.labrys-{what}-{}-{}",
+            node.run.run_tag,
+            node.fault_id()
+        ))
     };
-    Ok(DataPaths { draft: sibling("draft"), image: sibling("old"), restoring: sibling("put-back"), data })
+    Ok(DataPaths {
+        draft: sibling("draft"),
+        image: sibling("old"),
+        restoring: sibling("put-back"),
+        data,
+    })
 }
 
 impl DataPaths {
@@ -231,8 +256,8 @@ impl DataPaths {
         Ok(())
     }
 
-    /// Replaces the content of the data directory with that of the copy. The directory itself stays in place, because it may be a mount
-    /// point. The copy is kept, so this is idempotent.
+    /// Replaces the content of the data directory with that of the copy. The directory itself stays
+    /// in place, because it may be a mount point. The copy is kept, so this is idempotent.
     fn restore(&self, node: &Node<'_>) -> StepResult {
         let host = node.host;
         let (_, bytes) = measure(host, &self.data)?;
@@ -286,13 +311,15 @@ fn measure(host: &dyn Host, directory: &Path) -> Result<(u64, u64), StepError> {
 /// Returns whether two directories differ. A failed comparison is an error.
 fn differ(host: &dyn Host, within: Duration, one: &Path, other: &Path) -> Result<bool, StepError> {
     // diff exits with 0 if they are equal, 1 if they differ, and 2 on error.
-    const COMPARE: &str = "diff -rq -- \"$1\" \"$2\" > /dev/null; code=$?; [ $code -le 1 ] && echo $code";
+    const COMPARE: &str =
+        "diff -rq -- \"$1\" \"$2\" > /dev/null; code=$?; [ $code -le 1 ] && echo $code";
     let arguments = ["-c", COMPARE, "sh", &text(one), &text(other)];
     Ok(host.run_within(within, "sh", &arguments)?.trim() == "1")
 }
 
-/// Returns the timeout for copying, comparing or syncing `bytes`: 5 s, plus 1 s per 8 MiB. It is capped at 14 s, because up to
-/// three such commands run in a step, and the harness waits 50 s for a step.
+/// Returns the timeout for copying, comparing or syncing `bytes`: 5 s, plus 1 s per 8 MiB. It is
+/// capped at 14 s, because up to three such commands run in a step, and the harness waits 50 s for
+/// a step.
 fn copy_timeout(bytes: u64) -> Duration {
     const BYTES_PER_SECOND: u64 = 8 << 20;
     Duration::from_secs((5 + bytes / BYTES_PER_SECOND).min(14))
@@ -301,7 +328,8 @@ fn copy_timeout(bytes: u64) -> Duration {
 /// Syncs every file and directory of a tree, and nothing else on its file system.
 fn sync_all(host: &dyn Host, directory: &Path) -> StepResult {
     let within = copy_timeout(measure(host, directory)?.1);
-    let arguments = ["-depth", "(", "-type", "f", "-o", "-type", "d", ")", "-exec", "sync", "--", "{}", "+"];
+    let arguments =
+        ["-depth", "(", "-type", "f", "-o", "-type", "d", ")", "-exec", "sync", "--", "{}", "+"];
     let directory = text(directory);
     host.run_within(within, "find", &[&[directory.as_str()][..], &arguments].concat())?;
     Ok(())

@@ -11,7 +11,8 @@ use crate::poll::Timeouts;
 use crate::tap::Tap;
 use crate::types::{ActiveFault, Link};
 
-/// The hosts and the active faults of a run. The engine changes it between steps; injectors read it.
+/// The hosts and the active faults of a run. The engine changes it between steps; injectors read
+/// it.
 #[derive(Clone)]
 pub(crate) struct RunState {
     pub run_tag: RunTag,
@@ -35,16 +36,18 @@ pub(crate) struct RunState {
     pub taps: Arc<Mutex<BTreeMap<(u64, Link), Tap>>>,
 }
 
-/// Command lines of helper processes. The path of a command file is appended to each. A fault is refused if the command line of the
-/// helper that it needs is empty. Packet and CPU faults can still be undone without their command lines.
+/// Command lines of helper processes. The path of a command file is appended to each. A fault is
+/// refused if the command line of the helper that it needs is empty. Packet and CPU faults can
+/// still be undone without their command lines.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Programs {
     /// Delays packets: [`hold_packets`](crate::hold_packets).
     pub packets: Vec<String>,
     /// Throttles CPU time: [`limit_cpu`](crate::limit_cpu).
     pub cpu: Vec<String>,
-    /// Changes the machine's clock: [`execute`](crate::machine_clock::execute). This helper takes its command as arguments instead of
-    /// in a file. If the command line is empty, clock faults affect only the daemons' clocks.
+    /// Changes the machine's clock: [`execute`](crate::machine_clock::execute). This helper takes
+    /// its command as arguments instead of in a file. If the command line is empty, clock faults
+    /// affect only the daemons' clocks.
     pub clock: Vec<String>,
 }
 
@@ -84,8 +87,8 @@ impl RunState {
         self.active.iter().filter(move |(id, _)| **id != fault_id).map(|(_, fault)| fault)
     }
 
-    /// Returns whether a fault is being undone ahead of schedule: in a rollback, at the end of the run, or by a nemesis that took it
-    /// over from a dead one.
+    /// Returns whether a fault is being undone ahead of schedule: in a rollback, at the end of the
+    /// run, or by a nemesis that took it over from a dead one.
     pub fn is_undone_early(&self, fault_id: u64) -> bool {
         self.is_early || self.inherited.contains(&fault_id)
     }

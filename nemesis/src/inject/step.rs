@@ -6,14 +6,18 @@ use super::injector::{Injector, Node, StepError, StepReport};
 use super::state::{NO_SUCH_NODE, RunState};
 use super::supervised;
 use super::{
-    application, clock, disk, failpoint, io_point, kill, links, membership, message, network, pause,
-    power_cut, reboot, resource, restart, traffic,
+    application, clock, disk, failpoint, io_point, kill, links, membership, message, network,
+    pause, power_cut, reboot, resource, restart, traffic,
 };
-use crate::types::{ActiveFault, Fault, InjectionPhase, NodeFailure, Nodes, ResourceFault, RestartData};
+use crate::types::{
+    ActiveFault, Fault, InjectionPhase, NodeFailure, Nodes, ResourceFault, RestartData,
+};
 
 fn injector_of(node: &Node<'_>) -> &'static dyn Injector {
     match &node.fault.resolved {
-        Fault::Partition(_) | Fault::Network { .. } if node.host.is_supervised() => &supervised::Links,
+        Fault::Partition(_) | Fault::Network { .. } if node.host.is_supervised() => {
+            &supervised::Links
+        }
         Fault::Partition(_) | Fault::Network { .. } => &links::Links,
         Fault::Pause { .. } => &pause::Pause,
         Fault::Kill { .. } => &kill::Kill,
@@ -82,12 +86,14 @@ pub(super) fn check_preconditions(run: &RunState, fault: &ActiveFault) -> Vec<No
 /// Runs a step on the affected nodes, one thread each.
 pub(super) fn take(run: &RunState, fault: &ActiveFault, step: InjectionPhase) -> StepReport {
     let only = run.only.as_deref();
-    let nodes =
-        nodes_of(run, &fault.resolved).into_iter().filter(|node| only.is_none_or(|only| only == *node));
+    let nodes = nodes_of(run, &fault.resolved)
+        .into_iter()
+        .filter(|node| only.is_none_or(|only| only == *node));
     let mut report = StepReport::default();
     std::thread::scope(|threads| {
-        let workers: Vec<_> =
-            nodes.map(|name| (name, threads.spawn(move || run_on_node(run, fault, name, step)))).collect();
+        let workers: Vec<_> = nodes
+            .map(|name| (name, threads.spawn(move || run_on_node(run, fault, name, step))))
+            .collect();
         for (name, worker) in workers {
             let node_report = worker.join().unwrap_or_else(|_| StepReport {
                 failures: vec![failure(name, step, &"the injector panicked".into())],
@@ -101,11 +107,19 @@ pub(super) fn take(run: &RunState, fault: &ActiveFault, step: InjectionPhase) ->
     report
 }
 
-fn run_on_node(run: &RunState, fault: &ActiveFault, name: &str, step: InjectionPhase) -> StepReport {
+fn run_on_node(
+    run: &RunState,
+    fault: &ActiveFault,
+    name: &str,
+    step: InjectionPhase,
+) -> StepReport {
     let node = match Node::new(run, fault, name) {
         Ok(node) => node,
         Err(error) => {
-            return StepReport { failures: vec![failure(name, step, &error)], ..StepReport::default() };
+            return StepReport {
+                failures: vec![failure(name, step, &error)],
+                ..StepReport::default()
+            };
         }
     };
     let injector = injector_of(&node);

@@ -1,7 +1,8 @@
-//! Partitions, network faults and clock faults of nodes that run under the deterministic supervisor.
+//! Partitions, network faults and clock faults of nodes that run under the deterministic
+//! supervisor.
 //!
-//! The supervisor simulates TCP, not packets, so a fault has the effect that a program would see: a cut holds bytes back, and a lost packet
-//! delays them.
+//! The supervisor simulates TCP, not packets, so a fault has the effect that a program would see: a
+//! cut holds bytes back, and a lost packet delays them.
 
 use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
@@ -35,8 +36,12 @@ fn impaired<'a>(node: &Node<'a>) -> Result<(Vec<&'a str>, Impairment), StepError
         let impairment = if cut.payload_only { Impairment::CutData } else { Impairment::Cut };
         return Ok((links.map(|link| link.from.as_str()).collect(), impairment));
     }
-    let Fault::Network { fault, .. } = node.fault.resolved else { return Err("not a fault of links".into()) };
-    let LinkFault { loss_permille, reorder_permille, corrupt_permille, delay_ms, growth_ms, .. } = fault;
+    let Fault::Network { fault, .. } = node.fault.resolved else {
+        return Err("not a fault of links".into());
+    };
+    let LinkFault {
+        loss_permille, reorder_permille, corrupt_permille, delay_ms, growth_ms, ..
+    } = fault;
     let impairment = Impairment::Degrade(Degradation {
         min_us: delay_ms * 1_000,
         // A growing delay has no jitter.
@@ -85,10 +90,14 @@ impl Injector for Links {
     fn undo(&self, node: &Node<'_>) -> StepResult {
         let (senders, impairment) = impaired(node)?;
         for sender in senders {
-            let (Some(packets), from) = (affected(node, sender)?, sender.to_owned()) else { continue };
+            let (Some(packets), from) = (affected(node, sender)?, sender.to_owned()) else {
+                continue;
+            };
             request(&Request::Repair(rule_name(node, sender)))?;
             node.record(match impairment {
-                Impairment::Cut | Impairment::CutData => Effect::PacketsDropped { from, packets, bytes: 0 },
+                Impairment::Cut | Impairment::CutData => {
+                    Effect::PacketsDropped { from, packets, bytes: 0 }
+                }
                 Impairment::Degrade(_) => {
                     Effect::PacketsChanged { from, how: "held back".to_owned(), packets }
                 }
@@ -107,10 +116,12 @@ impl Injector for Links {
     }
 }
 
-/// The clocks of the node's machine. A jump moves only the wall clock, as setting the time does in Linux. A drift affects all of them.
+/// The clocks of the node's machine. A jump moves only the wall clock, as setting the time does in
+/// Linux. A drift affects all of them.
 pub(super) struct Clock;
 
-/// Sets the rate that results from the node's other faults and `change`, and makes a jump. Returns the offset before.
+/// Sets the rate that results from the node's other faults and `change`, and makes a jump. Returns
+/// the offset before.
 fn set_clock(node: &Node<'_>, change: Option<ClockChange>, jump_ms: i64) -> Result<i64, StepError> {
     let machine = address_of(node.host)?;
     let before_ns = request(&Request::ClockOffset(machine))?;
@@ -123,7 +134,9 @@ fn set_clock(node: &Node<'_>, change: Option<ClockChange>, jump_ms: i64) -> Resu
 
 impl Injector for Clock {
     fn apply(&self, node: &Node<'_>) -> StepResult {
-        let Fault::Clock { change, .. } = node.fault.resolved else { return Err("not a clock fault".into()) };
+        let Fault::Clock { change, .. } = node.fault.resolved else {
+            return Err("not a clock fault".into());
+        };
         let from_us = set_clock(node, Some(change), change.jump_ms().unwrap_or(0))? / 1_000;
         let within = if change.jump_ms().is_some() { Duration::ZERO } else { MEASUREMENT };
         wait_until_us(u64::MAX, within);

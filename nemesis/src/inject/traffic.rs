@@ -1,7 +1,8 @@
 //! Which packets belong to a link.
 //!
-//! In a network namespace of its own, a node has one address, and every packet is the system's. A [`SharedNetwork`] has other programs,
-//! several addresses, and containers behind NAT. There, the system's packets are those from or to one of its ports.
+//! In a network namespace of its own, a node has one address, and every packet is the system's. A
+//! [`SharedNetwork`] has other programs, several addresses, and containers behind NAT. There, the
+//! system's packets are those from or to one of its ports.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -26,23 +27,33 @@ pub(super) fn shared_network<'r>(run: &'r RunState, node: &str) -> Option<&'r Sh
     run.daemons.get(node)?.network.as_deref()
 }
 
-/// Returns the host that has the rules of a link: the receiver, unless that is the controller of remote machines, which stays untouched.
+/// Returns the host that has the rules of a link: the receiver, unless that is the controller of
+/// remote machines, which stays untouched.
 pub(super) fn filtering_host<'l>(run: &RunState, link: &'l Link) -> &'l str {
-    if link.to == CLIENTS && shared_network(run, &link.from).is_some() { &link.from } else { &link.to }
+    if link.to == CLIENTS && shared_network(run, &link.from).is_some() {
+        &link.from
+    } else {
+        &link.to
+    }
 }
 
 /// Returns the addresses that only this node has. Each machine may have a container at 172.17.0.2.
 pub(super) fn addresses_of(run: &RunState, node: &str) -> BTreeSet<IpAddr> {
-    let mut addresses = shared_network(run, node).map(|it| it.addresses.clone()).unwrap_or_default();
-    for other in run.hosts.keys().filter(|other| *other != node).filter_map(|it| shared_network(run, it)) {
-        addresses.retain(|address| !other.addresses.contains(address) && !other.clients.contains(address));
+    let mut addresses =
+        shared_network(run, node).map(|it| it.addresses.clone()).unwrap_or_default();
+    for other in
+        run.hosts.keys().filter(|other| *other != node).filter_map(|it| shared_network(run, it))
+    {
+        addresses.retain(|address| {
+            !other.addresses.contains(address) && !other.clients.contains(address)
+        });
     }
     addresses.extend(run.hosts.get(node).map(|host| host.address()));
     addresses
 }
 
-/// Returns the rules with which `node` acts on the system's packets of `link`. `actions` returns rules without ports and sources, for the
-/// address of the other end.
+/// Returns the rules with which `node` acts on the system's packets of `link`. `actions` returns
+/// rules without ports and sources, for the address of the other end.
 pub(super) fn own(
     node: &Node<'_>,
     link: &Link,
@@ -92,18 +103,23 @@ pub(super) fn own(
     Ok(rules.into_iter().map(|rule| LinkRule { link: link.clone(), rule, is_own: true }).collect())
 }
 
-/// Returns each address of the clients, with that of the node where it matters: a tunnel may end on the node's machine, whose `address` alone
-/// would match packets to its peers too.
+/// Returns each address of the clients, with that of the node where it matters: a tunnel may end on
+/// the node's machine, whose `address` alone would match packets to its peers too.
 fn client_ends(network: &SharedNetwork, address: IpAddr) -> BTreeSet<(IpAddr, Option<IpAddr>)> {
     let mut ends: BTreeSet<_> = network.clients.iter().map(|client| (*client, None)).collect();
     if ends.remove(&(address, None)) {
-        let own = network.addresses.iter().chain([&address]).filter(|own| own.is_ipv4() == address.is_ipv4());
+        let own = network
+            .addresses
+            .iter()
+            .chain([&address])
+            .filter(|own| own.is_ipv4() == address.is_ipv4());
         ends.extend(own.map(|own| (address, Some(*own))));
     }
     ends
 }
 
-/// Like [`own`], for the remaining packets from the sender's address in the inventory. The system may have ports that are not known.
+/// Like [`own`], for the remaining packets from the sender's address in the inventory. The system
+/// may have ports that are not known.
 pub(super) fn others(
     node: &Node<'_>,
     link: &Link,
@@ -125,14 +141,16 @@ pub(super) fn others(
 /// Returns the system's packets that arrive over `link`, whose receiver has `network`.
 pub(super) fn incoming(run: &RunState, network: &SharedNetwork, link: &Link) -> Vec<Packets> {
     let is_from_clients = link.from == CLIENTS;
-    let sources = if is_from_clients { network.clients.clone() } else { addresses_of(run, &link.from) };
+    let sources =
+        if is_from_clients { network.clients.clone() } else { addresses_of(run, &link.from) };
     let mut packets = Vec::new();
     for source in sources {
         for (protocol, number) in
             [(Protocol::Tcp, socket2::Protocol::TCP), (Protocol::Udp, socket2::Protocol::UDP)]
         {
             let destination_ports = ports(run, protocol);
-            let source_ports = if is_from_clients { BTreeSet::new() } else { destination_ports.clone() };
+            let source_ports =
+                if is_from_clients { BTreeSet::new() } else { destination_ports.clone() };
             packets.push(Packets { source, protocol: number, source_ports, destination_ports });
         }
     }

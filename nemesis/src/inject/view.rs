@@ -1,4 +1,5 @@
-//! [`View`]: what is known about the cluster when a fault starts, and the nodes that a target selects in it. Pure.
+//! [`View`]: what is known about the cluster when a fault starts, and the nodes that a target
+//! selects in it. Pure.
 
 use std::collections::BTreeSet;
 
@@ -14,9 +15,11 @@ use crate::types::{Group, Link, Operator, Quantity, Target, largest_minority, se
 pub struct View {
     /// The node names, in display order.
     pub nodes: Vec<String>,
-    /// The nodes that claim to be leader, newest term first. There may be none or several. Unknown names are ignored.
+    /// The nodes that claim to be leader, newest term first. There may be none or several. Unknown
+    /// names are ignored.
     pub leaders: Vec<String>,
-    /// If the fault is a step of a sequence, the index in `nodes` of the node that was the leader when the sequence started.
+    /// If the fault is a step of a sequence, the index in `nodes` of the node that was the leader
+    /// when the sequence started.
     pub leader_of_sequence: Option<usize>,
     /// The names of the user-defined commands.
     pub commands: Vec<String>,
@@ -35,21 +38,27 @@ pub struct View {
 impl View {
     /// Returns the index of the leader for a new sequence.
     ///
-    /// If `sequence_groups` returns any groups, one of them is chosen at random, and the result is the leader of that group. Otherwise the
-    /// result is the leader of the cluster. If no leader is known, the result is a random node of that group or cluster.
+    /// If `sequence_groups` returns any groups, one of them is chosen at random, and the result is
+    /// the leader of that group. Otherwise the result is the leader of the cluster. If no leader is
+    /// known, the result is a random node of that group or cluster.
     pub(super) fn leader_for_sequence(&self, rng: &mut Rng) -> usize {
         let group = sequence_groups(&self.groups)
             .choose(rng)
             .map(|group| self.positions(group).into_iter().collect::<Vec<_>>());
         let nodes = group.unwrap_or_else(|| (0..self.nodes.len().max(1)).collect());
-        let position = |name| nodes.iter().copied().find(|position| self.nodes.get(*position) == Some(name));
-        self.leaders.iter().find_map(position).unwrap_or_else(|| nodes[rng.random_range(0..nodes.len())])
+        let position =
+            |name| nodes.iter().copied().find(|position| self.nodes.get(*position) == Some(name));
+        self.leaders
+            .iter()
+            .find_map(position)
+            .unwrap_or_else(|| nodes[rng.random_range(0..nodes.len())])
     }
 
     /// Returns the indices of the nodes that the targets `#1`, `#2`, … refer to.
     ///
-    /// `#1` is the sequence's leader or, outside a sequence, the first node. The other nodes follow in display order, wrapping around. If
-    /// `#1` is in a group, the nodes of that group come before all other nodes.
+    /// `#1` is the sequence's leader or, outside a sequence, the first node. The other nodes follow
+    /// in display order, wrapping around. If `#1` is in a group, the nodes of that group come
+    /// before all other nodes.
     pub(super) fn numbered(&self) -> Vec<usize> {
         let count = self.nodes.len();
         let first = self.leader_of_sequence.unwrap_or(0);
@@ -62,12 +71,16 @@ impl View {
     }
 
     fn positions(&self, group: &Group) -> Positions {
-        (0..self.nodes.len()).filter(|position| group.nodes.contains(&self.nodes[*position])).collect()
+        (0..self.nodes.len())
+            .filter(|position| group.nodes.contains(&self.nodes[*position]))
+            .collect()
     }
 
-    /// Returns the nodes of a random group with at least `size` nodes. Draws no random number in a system without groups.
+    /// Returns the nodes of a random group with at least `size` nodes. Draws no random number in a
+    /// system without groups.
     pub(super) fn random_group(&self, size: usize, rng: &mut Rng) -> Option<Positions> {
-        let groups: Vec<&Group> = self.groups.iter().filter(|group| group.nodes.len() >= size).collect();
+        let groups: Vec<&Group> =
+            self.groups.iter().filter(|group| group.nodes.len() >= size).collect();
         groups.choose(rng).map(|group| self.positions(group))
     }
 }
@@ -80,7 +93,8 @@ pub(super) fn targets(target: &Target, view: &View, rng: &mut Rng) -> Positions 
     if count == 0 {
         return Positions::new();
     }
-    let leaders = (0..count).filter(|position| view.leaders.contains(&view.nodes[*position])).collect();
+    let leaders =
+        (0..count).filter(|position| view.leaders.contains(&view.nodes[*position])).collect();
     let leader = view.leader_of_sequence;
     Choice { view, leaders, leader, rng }.of(target)
 }
@@ -102,7 +116,8 @@ impl Choice<'_> {
         if matches!(target, Target::Minority | Target::Majority)
             && let Some(group) = self.view.random_group(1, self.rng)
         {
-            let quantity = if *target == Target::Minority { Quantity::Minority } else { Quantity::Majority };
+            let quantity =
+                if *target == Target::Minority { Quantity::Minority } else { Quantity::Majority };
             return self.some_of(quantity, group);
         }
         match target {
@@ -117,20 +132,28 @@ impl Choice<'_> {
             }
             Target::Primaries if self.leaders.is_empty() => random_positions(1, count, self.rng),
             Target::Primaries => self.leaders.iter().copied().collect(),
-            Target::Followers if self.leaders.is_empty() => random_positions(count - 1, count, self.rng),
-            Target::Followers => (0..count).filter(|position| !self.leaders.contains(position)).collect(),
+            Target::Followers if self.leaders.is_empty() => {
+                random_positions(count - 1, count, self.rng)
+            }
+            Target::Followers => {
+                (0..count).filter(|position| !self.leaders.contains(position)).collect()
+            }
             Target::Named(named) => {
                 let groups = self
                     .view
                     .groups
                     .iter()
                     .filter(|group| named.contains(&group.name) || named.contains(&group.role));
-                let nodes = (0..count).filter(|position| named.contains(&self.view.nodes[*position]));
+                let nodes =
+                    (0..count).filter(|position| named.contains(&self.view.nodes[*position]));
                 nodes.chain(groups.flat_map(|group| self.view.positions(group))).collect()
             }
             Target::Numbers(numbers) => {
                 let order = self.view.numbered();
-                numbers.iter().filter_map(|number| order.get(number.checked_sub(1)?).copied()).collect()
+                numbers
+                    .iter()
+                    .filter_map(|number| order.get(number.checked_sub(1)?).copied())
+                    .collect()
             }
             Target::Of(quantity, of) => {
                 let of = self.of(of);
@@ -155,7 +178,9 @@ impl Choice<'_> {
         }
         let leader = match self.leaders.choose(self.rng) {
             Some(leader) => *leader,
-            None => random_positions(1, self.view.nodes.len(), self.rng).first().copied().unwrap_or(0),
+            None => {
+                random_positions(1, self.view.nodes.len(), self.rng).first().copied().unwrap_or(0)
+            }
         };
         self.leader = Some(leader);
         leader

@@ -1,15 +1,18 @@
 //! Shifts, drifts and restores a machine's real clock.
 //!
-//! This is for systems without a controllable clock of their own, and only on dedicated machines (`real-clock = true` in `hosts.toml`).
-//! Changes are made by a command that runs on the machine ([`execute`]), so that `labrys heal` can run the same command.
+//! This is for systems without a controllable clock of their own, and only on dedicated machines
+//! (`real-clock = true` in `hosts.toml`). Changes are made by a command that runs on the machine
+//! ([`execute`]), so that `labrys heal` can run the same command.
 //!
-//! Before any change, a state file is written to the node's directory. It records the clock's offset from `CLOCK_MONOTONIC_RAW`, the tick
-//! length, and the time services (such as chrony) that are running. Those services are then stopped. The raw clock is the reference
-//! because, unlike `CLOCK_MONOTONIC`, neither we nor NTP adjust it. Restoring needs only that file and is idempotent. The raw clock itself
-//! drifts by milliseconds per minute, which the time services correct afterwards.
+//! Before any change, a state file is written to the node's directory. It records the clock's
+//! offset from `CLOCK_MONOTONIC_RAW`, the tick length, and the time services (such as chrony) that
+//! are running. Those services are then stopped. The raw clock is the reference because, unlike
+//! `CLOCK_MONOTONIC`, neither we nor NTP adjust it. Restoring needs only that file and is
+//! idempotent. The raw clock itself drifts by milliseconds per minute, which the time services
+//! correct afterwards.
 //!
-//! A drift changes the tick length of `adjtimex(2)`, which is nominally 10 000 µs, by 100 µs per percent of drift, up to 10 %. A jump uses
-//! `ADJ_SETOFFSET`.
+//! A drift changes the tick length of `adjtimex(2)`, which is nominally 10 000 µs, by 100 µs per
+//! percent of drift, up to 10 %. A jump uses `ADJ_SETOFFSET`.
 //!
 //! Only the test on virtual machines changes a real clock; the others use a fake [`Machine`].
 
@@ -108,14 +111,16 @@ fn write_state(directory: &Path, state: &SavedState) -> io::Result<()> {
     File::open(directory)?.sync_all()
 }
 
-/// Applies a command, and returns readings from just before and after. If any step fails, the clock can still be restored.
+/// Applies a command, and returns readings from just before and after. If any step fails, the clock
+/// can still be restored.
 fn hold(
     directory: &Path,
     machine: &mut dyn Machine,
     command: ClockCommand,
 ) -> io::Result<(ClockStatus, ClockStatus)> {
     if command.drift_percent.abs() > MAX_DRIFT_PERCENT {
-        let detail = format!("a machine's clock can run {MAX_DRIFT_PERCENT} percent fast or slow at most");
+        let detail =
+            format!("a machine's clock can run {MAX_DRIFT_PERCENT} percent fast or slow at most");
         return Err(io::Error::new(ErrorKind::InvalidInput, detail));
     }
     let mut state = match read_state(directory)? {
@@ -133,7 +138,9 @@ fn hold(
         }
     };
     if state.boot_id != machine.boot_id()? {
-        return Err(io::Error::other("the machine was restarted since its clock was moved: heal it first"));
+        return Err(io::Error::other(
+            "the machine was restarted since its clock was moved: heal it first",
+        ));
     }
     // Stop the time services on every call, because something may have restarted one.
     for service in &state.stopped {
@@ -147,7 +154,9 @@ fn hold(
         write_state(directory, &state)?;
     }
     let original_tick_us = state.tick_us;
-    machine.set_tick_us(original_tick_us + original_tick_us * i64::from(command.drift_percent) / 100)?;
+    machine.set_tick_us(
+        original_tick_us + original_tick_us * i64::from(command.drift_percent) / 100,
+    )?;
     Ok((before, read_status(machine, Some(&state))?))
 }
 
@@ -159,8 +168,9 @@ fn read_status(machine: &dyn Machine, state: Option<&SavedState>) -> io::Result<
     })
 }
 
-/// Restores the clock from the directory's state file, removes the file, and returns the offset that was corrected, in
-/// nanoseconds. Without a state file, does nothing and returns `None`. Idempotent.
+/// Restores the clock from the directory's state file, removes the file, and returns the offset
+/// that was corrected, in nanoseconds. Without a state file, does nothing and returns `None`.
+/// Idempotent.
 ///
 /// # Errors
 /// A system call failed, or the clock is still off. The state file is kept.
@@ -175,7 +185,8 @@ pub fn restore(directory: &Path, machine: &mut dyn Machine) -> io::Result<Option
         let still_off_ns = machine.read()?.offset_ns().saturating_sub(state.offset_ns);
         if still_off_ns.abs() > RESTORE_TOLERANCE_NS || machine.tick_us()? != state.tick_us {
             return Err(io::Error::other(format!(
-                "after restoring it, the machine's clock is still off by {still_off_ns} ns, with a tick of {} us",
+                "after restoring it, the machine's clock is still off by {still_off_ns} ns, with \
+                 a tick of {} us",
                 machine.tick_us()?
             )));
         }
@@ -188,14 +199,23 @@ pub fn restore(directory: &Path, machine: &mut dyn Machine) -> io::Result<Option
 }
 
 /// Executes `hold AHEAD_MS DRIFT_PERCENT`, `read` or `restore`, and returns the result as JSON.
-pub fn execute(directory: &Path, machine: &mut dyn Machine, arguments: &[String]) -> io::Result<String> {
+pub fn execute(
+    directory: &Path,
+    machine: &mut dyn Machine,
+    arguments: &[String],
+) -> io::Result<String> {
     let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
-    let unknown = || io::Error::new(ErrorKind::InvalidInput, format!("unknown command {arguments:?}"));
+    let unknown =
+        || io::Error::new(ErrorKind::InvalidInput, format!("unknown command {arguments:?}"));
     let answer = match arguments[..] {
         ["hold", ahead_ms, drift_percent] => {
             let ahead_ms = ahead_ms.parse().map_err(|_| unknown())?;
             let drift_percent = drift_percent.parse().map_err(|_| unknown())?;
-            serde_json::to_string(&hold(directory, machine, ClockCommand { ahead_ms, drift_percent })?)
+            serde_json::to_string(&hold(
+                directory,
+                machine,
+                ClockCommand { ahead_ms, drift_percent },
+            )?)
         }
         ["read"] => serde_json::to_string(&read_status(machine, read_state(directory)?.as_ref())?),
         ["restore"] => serde_json::to_string(&restore(directory, machine)?),

@@ -23,7 +23,11 @@ fn an_interrupted_change_is_undone_from_the_state_file_alone() {
         machine.pass(1_000_000_000);
         machine.fails_after = usize::MAX;
         restore(directory.path(), &mut machine).unwrap();
-        assert_eq!((machine.offset_ns(), machine.tick_us), (offset_ns, 10_000), "after {fails_after}");
+        assert_eq!(
+            (machine.offset_ns(), machine.tick_us),
+            (offset_ns, 10_000),
+            "after {fails_after}"
+        );
         time_services.sort();
         machine.running.sort();
         assert_eq!(machine.running, time_services, "after {fails_after}");
@@ -41,9 +45,14 @@ fn a_change_that_cannot_be_recorded_is_refused() {
     let mut machine = FakeMachine::new();
     let missing = directory.path().join("missing");
     hold(&missing, &mut machine, JUMP).unwrap_err();
-    let too_fast = hold(directory.path(), &mut machine, ClockCommand { ahead_ms: 0, drift_percent: 11 });
+    let too_fast =
+        hold(directory.path(), &mut machine, ClockCommand { ahead_ms: 0, drift_percent: 11 });
     assert!(too_fast.unwrap_err().to_string().contains("10 percent"));
-    assert_eq!(restore(directory.path(), &mut machine).unwrap(), None, "there is nothing to restore");
+    assert_eq!(
+        restore(directory.path(), &mut machine).unwrap(),
+        None,
+        "there is nothing to restore"
+    );
     assert_eq!(machine.done, Vec::<String>::new());
 }
 
@@ -53,7 +62,10 @@ fn after_a_boot_only_the_services_are_started_again() {
     let mut machine = FakeMachine::new();
     hold(directory.path(), &mut machine, JUMP).unwrap();
     machine.boot = "second".to_owned();
-    assert!(hold(directory.path(), &mut machine, JUMP).is_err(), "the state file is from another boot");
+    assert!(
+        hold(directory.path(), &mut machine, JUMP).is_err(),
+        "the state file is from another boot"
+    );
     machine.done.clear();
     assert_eq!(restore(directory.path(), &mut machine).unwrap(), Some(0));
     assert_eq!(machine.done, ["chrony true", "systemd-timesyncd true"]);

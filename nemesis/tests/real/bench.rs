@@ -47,8 +47,12 @@ impl Bench {
         let node_directory = directory.path().join("n1");
         let daemon = daemon(&node_directory);
         let address = [127, 0, 0, 1].into();
-        let host =
-            LocalHost { name: "n1".to_owned(), address, namespace_of: None, directory: node_directory };
+        let host = LocalHost {
+            name: "n1".to_owned(),
+            address,
+            namespace_of: None,
+            directory: node_directory,
+        };
         let config = ServeConfig {
             daemons: [("n1".to_owned(), daemon)].into(),
             ..config(directory.path(), std::slice::from_ref(&host))
@@ -77,7 +81,9 @@ impl Bench {
 
     /// Heals from a journal, and returns the number of faults undone.
     pub fn heal(&self, journal: &Path) -> usize {
-        heal(as_hosts(std::slice::from_ref(&self.host)), journal, Timeouts::default()).unwrap().len()
+        heal(as_hosts(std::slice::from_ref(&self.host)), journal, Timeouts::default())
+            .unwrap()
+            .len()
     }
 
     pub fn daemon(&self) -> ProcessIdentity {
@@ -95,7 +101,10 @@ pub fn config(directory: &Path, hosts: &[LocalHost]) -> ServeConfig {
         run_tag: "real-test".parse().unwrap(),
         journal: directory.join("journal.jsonl"),
         testbed: serde_json::Value::Null,
-        daemons: hosts.iter().map(|host| (host.name.clone(), idle_daemon(&host.directory))).collect(),
+        daemons: hosts
+            .iter()
+            .map(|host| (host.name.clone(), idle_daemon(&host.directory)))
+            .collect(),
         programs: Programs { packets: role("packets"), cpu: role("cpu"), clock: Vec::new() },
         timeouts: Timeouts::default(),
     }
@@ -110,7 +119,8 @@ pub fn with_nemesis(config: &ServeConfig, hosts: &[LocalHost], body: impl FnOnce
     let (ours, theirs) = UnixStream::pair().unwrap();
     let served = config.clone();
     let hosts = as_hosts(hosts);
-    let nemesis = std::thread::spawn(move || serve(served, hosts, theirs.try_clone().unwrap(), theirs));
+    let nemesis =
+        std::thread::spawn(move || serve(served, hosts, theirs.try_clone().unwrap(), theirs));
     let mut client = NemesisClient::new(BufReader::new(ours.try_clone().unwrap()), ours);
     body(&mut client);
     drop(client);

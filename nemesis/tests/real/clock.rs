@@ -82,7 +82,10 @@ impl Bench {
     /// Asserts that the clock's offset is within these bounds.
     fn assert_ahead(&self, at_least_us: i64, at_most_us: i64) {
         let printed = self.printed();
-        assert!(printed.reading_us >= printed.earliest_us + at_least_us - PRECISION_US, "{printed:?}");
+        assert!(
+            printed.reading_us >= printed.earliest_us + at_least_us - PRECISION_US,
+            "{printed:?}"
+        );
         assert!(printed.reading_us <= printed.latest_us + at_most_us + PRECISION_US, "{printed:?}");
     }
 }
@@ -91,10 +94,13 @@ fn clock(change: ClockChange) -> Fault<Nodes> {
     Fault::Clock { target: vec!["n1".to_owned()], change }
 }
 
-/// Returns the clock's offset at the report's first and second measurement, and the time between the two.
+/// Returns the clock's offset at the report's first and second measurement, and the time between
+/// the two.
 fn measured_offsets(report: &FaultReport) -> (i64, i64, i64) {
     let found = effects(report).into_iter().find_map(|effect| match effect {
-        Effect::ClockWrong { from_us, to_us, within_us } => Some((*from_us, *to_us, within_us.cast_signed())),
+        Effect::ClockWrong { from_us, to_us, within_us } => {
+            Some((*from_us, *to_us, within_us.cast_signed()))
+        }
         _ => None,
     });
     assert!(report.evidence.took_effect, "{report:?}");
@@ -165,8 +171,13 @@ fn the_stronger_clock_fault_wins_until_it_is_undone() {
         let jump_us = jumped.reading_us - frozen.reading_us;
         assert!((jump_us - 500_000).abs() <= PRECISION_US, "{jump_us}");
         let report = nemesis.undo(1).unwrap();
-        assert!(matches!(effects(&report).last(), Some(Effect::ClockStillWrong { .. })), "{report:?}");
-        wait_for("the clock to advance", || (bench.printed().reading_us > jumped.reading_us).then_some(()));
+        assert!(
+            matches!(effects(&report).last(), Some(Effect::ClockStillWrong { .. })),
+            "{report:?}"
+        );
+        wait_for("the clock to advance", || {
+            (bench.printed().reading_us > jumped.reading_us).then_some(())
+        });
         nemesis.undo_all().unwrap();
     });
     let setting = bench.setting();
@@ -188,7 +199,10 @@ fn a_restarted_program_keeps_its_clock_and_a_killed_one_shows_no_effect() {
         nemesis.undo(1).unwrap();
         let first = bench.printed();
         let second = bench.printed();
-        assert_eq!(first.reading_us, second.reading_us, "the restarted daemon starts with a frozen clock");
+        assert_eq!(
+            first.reading_us, second.reading_us,
+            "the restarted daemon starts with a frozen clock"
+        );
         nemesis.undo(2).unwrap();
         let remaining_offset_us = remaining_offset_us(&nemesis.undo(0).unwrap());
         assert!(
@@ -205,7 +219,9 @@ fn a_program_that_has_not_loaded_the_library_is_refused_and_nothing_is_changed()
     // `env -i` clears `LD_PRELOAD`.
     let mut bench = under_libfaketime("env", &["-i", "sleep", "3600"]);
     let process = bench.daemon();
-    let name = || std::fs::read_to_string(Path::new("/proc").join(process.pid.to_string()).join("comm")).ok();
+    let name = || {
+        std::fs::read_to_string(Path::new("/proc").join(process.pid.to_string()).join("comm")).ok()
+    };
     wait_for("the program to start", || name().filter(|name| name.trim() == "sleep"));
     bench.config.timeouts.settle_ms = 1_000;
     let before = bench.setting();

@@ -7,8 +7,8 @@ use std::path::{Path, PathBuf};
 
 use labrys_host::{DaemonSpec, Host, ProcessState, Signal};
 use labrys_nemesis::{
-    ClientError, DiskFault, DiskKind, Effect, Fault, FaultReport, Lost, Nodes, PowerLoss, RestartData,
-    Timeouts, start_disk, stop_disk,
+    ClientError, DiskFault, DiskKind, Effect, Fault, FaultReport, Lost, Nodes, PowerLoss,
+    RestartData, Timeouts, start_disk, stop_disk,
 };
 
 use crate::bench::{Bench, Nemesis, effects, processes_with};
@@ -60,8 +60,11 @@ impl Stage<'_> {
         let text = std::fs::read(self.host.directory.join("disk.json.answer")).unwrap();
         let answer: serde_json::Value = serde_json::from_slice(&text).unwrap();
         let disk = i32::try_from(answer["process"]["pid"].as_i64().unwrap()).unwrap();
-        nix::sys::signal::kill(nix::unistd::Pid::from_raw(disk), nix::sys::signal::Signal::SIGKILL).unwrap();
-        wait_for("the disk to be dead", || matches!(stat_of(disk), None | Some(('Z', _))).then_some(()));
+        nix::sys::signal::kill(nix::unistd::Pid::from_raw(disk), nix::sys::signal::Signal::SIGKILL)
+            .unwrap();
+        wait_for("the disk to be dead", || {
+            matches!(stat_of(disk), None | Some(('Z', _))).then_some(())
+        });
     }
 }
 
@@ -71,7 +74,11 @@ pub fn on_a_disk(body: impl FnOnce(&mut Stage<'_>)) {
 }
 
 /// Sets up a node with a disk and a daemon, and asserts afterwards that the disk is gone.
-pub fn stage(kind: DiskKind, daemon: impl FnOnce(&Path) -> DaemonSpec, body: impl FnOnce(&mut Stage<'_>)) {
+pub fn stage(
+    kind: DiskKind,
+    daemon: impl FnOnce(&Path) -> DaemonSpec,
+    body: impl FnOnce(&mut Stage<'_>),
+) {
     let mut bench = Bench::new(daemon);
     let host = bench.host.clone();
     let command_file = host.directory.join("disk.json");
@@ -85,7 +92,9 @@ pub fn stage(kind: DiskKind, daemon: impl FnOnce(&Path) -> DaemonSpec, body: imp
     }
     host.start_daemon(&bench.config.daemons["n1"]).unwrap();
     bench.config.timeouts = timeouts;
-    bench.with_nemesis(|nemesis| body(&mut Stage { host: &host, directory: mount.clone(), nemesis }));
+    bench.with_nemesis(|nemesis| {
+        body(&mut Stage { host: &host, directory: mount.clone(), nemesis })
+    });
     let daemon = bench.daemon();
     // A test may have killed it.
     let _ = host.signal(daemon, Signal::Kill);
@@ -94,8 +103,10 @@ pub fn stage(kind: DiskKind, daemon: impl FnOnce(&Path) -> DaemonSpec, body: imp
     });
     stop_disk(&host, &command_file, &mount, timeouts).unwrap();
     assert!(!mounts().contains("labrys-disk") && !is_mounted(&mount), "{}", mounts());
-    let left: Vec<_> =
-        std::fs::read_dir(&host.directory).unwrap().map(|entry| entry.unwrap().file_name()).collect();
+    let left: Vec<_> = std::fs::read_dir(&host.directory)
+        .unwrap()
+        .map(|entry| entry.unwrap().file_name())
+        .collect();
     let is_left = |name: &std::ffi::OsString| {
         [
             "disk.json",
@@ -116,7 +127,9 @@ pub fn stage(kind: DiskKind, daemon: impl FnOnce(&Path) -> DaemonSpec, body: imp
 }
 
 pub fn is_mounted(mount_point: &Path) -> bool {
-    mounts().lines().any(|line| line.split(' ').nth(4).is_some_and(|point| Path::new(point) == mount_point))
+    mounts()
+        .lines()
+        .any(|line| line.split(' ').nth(4).is_some_and(|point| Path::new(point) == mount_point))
 }
 
 pub fn mounts() -> String {
@@ -126,7 +139,9 @@ pub fn mounts() -> String {
 fn affected(report: &FaultReport) -> u64 {
     effects(report)
         .into_iter()
-        .map(|effect| if let Effect::DiskAffected { operations } = effect { *operations } else { 0 })
+        .map(
+            |effect| if let Effect::DiskAffected { operations } = effect { *operations } else { 0 },
+        )
         .sum()
 }
 
@@ -145,8 +160,8 @@ pub fn errno<T: std::fmt::Debug>(result: std::io::Result<T>) -> i32 {
     result.unwrap_err().raw_os_error().unwrap()
 }
 
-/// Asserts that a power cut loses exactly the unsynced state. With `is_new_synced`, a new file's content is synced but its name
-/// is not.
+/// Asserts that a power cut loses exactly the unsynced state. With `is_new_synced`, a new file's
+/// content is synced but its name is not.
 pub fn expect_loss(stage: &mut Stage<'_>, is_new_synced: bool, expected: Lost) {
     let mut log = write_durably(&stage.path("log"), b"synced");
     // A cut counts only after several writes.
@@ -187,7 +202,8 @@ pub fn lost(report: &FaultReport) -> Lost {
     lost.unwrap_or_else(|| panic!("{report:?}"))
 }
 
-/// Kills the disk process while the power is off, and asserts that the node still restarts with its durable data.
+/// Kills the disk process while the power is off, and asserts that the node still restarts with its
+/// durable data.
 pub fn expect_start_without_disk(stage: &mut Stage<'_>) {
     let mut log = write_durably(&stage.path("log"), b"durable");
     log.write_all(b" and not").unwrap();
@@ -224,11 +240,15 @@ fn a_power_cut_restores_a_replaced_directory_whose_file_kept_its_path() {
 #[test]
 fn a_write_to_a_file_opened_with_o_sync_survives_a_power_cut() {
     on_a_disk(|stage| {
-        let files =
-            [("plain", 0, ""), ("sync", nix::libc::O_SYNC, "data"), ("dsync", nix::libc::O_DSYNC, "data")];
+        let files = [
+            ("plain", 0, ""),
+            ("sync", nix::libc::O_SYNC, "data"),
+            ("dsync", nix::libc::O_DSYNC, "data"),
+        ];
         for (name, flags, _) in files {
             write_durably(&stage.path(name), b"");
-            let mut file = OpenOptions::new().write(true).custom_flags(flags).open(stage.path(name)).unwrap();
+            let mut file =
+                OpenOptions::new().write(true).custom_flags(flags).open(stage.path(name)).unwrap();
             file.write_all(b"data").unwrap();
         }
         stage.cut_power(0, PowerLoss::Everything);
@@ -252,21 +272,24 @@ fn a_power_cut_loses_what_was_not_synced_and_kills_only_the_process_of_the_node(
 
 #[test]
 fn with_a_journal_a_synced_file_keeps_its_name_and_without_one_it_may_not() {
-    inside_namespaces("disk::with_a_journal_a_synced_file_keeps_its_name_and_without_one_it_may_not", || {
-        for (kind, survives) in [(DiskKind::Fuse, false), (DiskKind::Journaled, true)] {
-            stage(kind, idle_daemon, |stage| {
-                std::fs::create_dir(stage.path("new")).unwrap();
-                let file = File::create(stage.path("new/file")).unwrap();
-                file.write_all_at(b"synced", 0).unwrap();
-                file.sync_all().unwrap();
-                drop(file);
-                stage.cut_power(0, PowerLoss::Everything);
-                stage.undo(0);
-                let found = std::fs::read(stage.path("new/file")).ok();
-                assert_eq!(found, survives.then(|| b"synced".to_vec()), "{kind}");
-            });
-        }
-    });
+    inside_namespaces(
+        "disk::with_a_journal_a_synced_file_keeps_its_name_and_without_one_it_may_not",
+        || {
+            for (kind, survives) in [(DiskKind::Fuse, false), (DiskKind::Journaled, true)] {
+                stage(kind, idle_daemon, |stage| {
+                    std::fs::create_dir(stage.path("new")).unwrap();
+                    let file = File::create(stage.path("new/file")).unwrap();
+                    file.write_all_at(b"synced", 0).unwrap();
+                    file.sync_all().unwrap();
+                    drop(file);
+                    stage.cut_power(0, PowerLoss::Everything);
+                    stage.undo(0);
+                    let found = std::fs::read(stage.path("new/file")).ok();
+                    assert_eq!(found, survives.then(|| b"synced".to_vec()), "{kind}");
+                });
+            }
+        },
+    );
 }
 
 #[test]
@@ -314,9 +337,15 @@ fn io_errors_hit_every_call_or_only_the_next() {
     });
 }
 
-/// Checks what is left of a write after `fail_sync`, a later append and a power cut. It also runs on ext4.
-pub fn expect_only_rewritten_pages(stage: &mut Stage<'_>, fail_sync: impl Fn(&mut Stage<'_>, u64, &File)) {
-    for (id, (start, length)) in (0..).step_by(2).zip([(7, 600), (1000, 5000), (4000, 96), (4000, 9000)]) {
+/// Checks what is left of a write after `fail_sync`, a later append and a power cut. It also runs
+/// on ext4.
+pub fn expect_only_rewritten_pages(
+    stage: &mut Stage<'_>,
+    fail_sync: impl Fn(&mut Stage<'_>, u64, &File),
+) {
+    for (id, (start, length)) in
+        (0..).step_by(2).zip([(7, 600), (1000, 5000), (4000, 96), (4000, 9000)])
+    {
         let path = stage.path(&format!("log-{id}"));
         let end = start + length;
         // With all blocks allocated, a failed sync does not break ext4's journal.
@@ -411,13 +440,14 @@ fn durable_bytes_are_corrupted_and_restored_afterwards() {
         drop(log);
         let original = std::fs::read(&path).unwrap();
         let last_sync = 19 * 600;
-        let faults = [DiskFault::FlipBit, DiskFault::StaleChunk, DiskFault::SwapChunks, DiskFault::Truncate];
+        let faults =
+            [DiskFault::FlipBit, DiskFault::StaleChunk, DiskFault::SwapChunks, DiskFault::Truncate];
         for (id, fault) in (0..).zip(faults) {
             let report = stage.apply(id, fault);
             assert!(!report.evidence.took_effect, "the corrupted data has not been read yet");
-            let corrupted = effects(&report)
-                .into_iter()
-                .any(|effect| matches!(effect, Effect::DiskCorrupted { file, .. } if file == "log"));
+            let corrupted = effects(&report).into_iter().any(
+                |effect| matches!(effect, Effect::DiskCorrupted { file, .. } if file == "log"),
+            );
             assert!(corrupted, "{fault}: {report:?}");
             let damaged = std::fs::read(&path).unwrap();
             let differing: Vec<usize> =
@@ -429,9 +459,13 @@ fn durable_bytes_are_corrupted_and_restored_afterwards() {
                 _ => assert!(differing.len() > 100, "{}", differing.len()),
             }
             assert!(
-                fault == DiskFault::Truncate || (!differing.is_empty() && damaged.len() == original.len())
+                fault == DiskFault::Truncate
+                    || (!differing.is_empty() && damaged.len() == original.len())
             );
-            assert!(differing.iter().all(|at| *at < last_sync), "the data of the last sync is not corrupted");
+            assert!(
+                differing.iter().all(|at| *at < last_sync),
+                "the data of the last sync is not corrupted"
+            );
             let report = stage.undo(id);
             assert!(
                 affected(&report) > 0 && report.evidence.took_effect,
@@ -502,7 +536,8 @@ fn a_power_cut_does_not_undo_a_restart_on_other_data() {
         stage.cut_power(2, PowerLoss::Everything);
         stage.undo(2);
         assert_eq!(std::fs::read(&log).unwrap(), b"old");
-        let names = std::fs::read_dir(&stage.directory).unwrap().map(|entry| entry.unwrap().file_name());
+        let names =
+            std::fs::read_dir(&stage.directory).unwrap().map(|entry| entry.unwrap().file_name());
         assert_eq!(names.collect::<Vec<_>>(), ["data"]);
 
         stage.nemesis.apply(3, restart(RestartData::Empty)).unwrap();

@@ -1,4 +1,5 @@
-//! Power cuts on a real ext4, as observed by a program that reads and writes files. The tests also check that nothing is left behind.
+//! Power cuts on a real ext4, as observed by a program that reads and writes files. The tests also
+//! check that nothing is left behind.
 
 use std::fs::{File, OpenOptions};
 use std::io::Write as _;
@@ -12,8 +13,8 @@ use rustix::fs::{IFlags, ioctl_getflags, ioctl_setflags};
 
 use crate::bench::effects;
 use crate::disk::{
-    Stage, errno, expect_loss, expect_only_rewritten_pages, expect_start_without_disk, is_mounted, lost,
-    mounts, stage, write_durably,
+    Stage, errno, expect_loss, expect_only_rewritten_pages, expect_start_without_disk, is_mounted,
+    lost, mounts, stage, write_durably,
 };
 use crate::local_host::idle_daemon;
 use crate::namespaces::{inside_root_namespaces, loop_files, role, test_of, wait_for};
@@ -47,16 +48,21 @@ fn ext4_loses_what_was_not_synced_and_only_the_process_of_the_node_is_killed() {
         append(&stage.path("log"), b", and loses again");
         let report = stage.cut_power(1, PowerLoss::Everything);
         assert_eq!(lost(&report).bytes, 17);
-        assert!(report.evidence.to_string().contains("17 unsynced bytes lost by ext4"), "{report:?}");
+        assert!(
+            report.evidence.to_string().contains("17 unsynced bytes lost by ext4"),
+            "{report:?}"
+        );
         stage.undo(1);
         assert_eq!(std::fs::read(stage.path("log")).unwrap(), b"it works again");
         assert_eq!(loop_files(&stage.host.directory).len(), 1);
     });
 }
 
-/// Runs a daemon that forever appends to a log, syncs it, and writes the synced length to a file that is not on the faulty disk.
+/// Runs a daemon that forever appends to a log, syncs it, and writes the synced length to a file
+/// that is not on the faulty disk.
 pub fn write_forever(directory: &Path) {
-    let log = OpenOptions::new().create(true).append(true).open(directory.join("disk/log")).unwrap();
+    let log =
+        OpenOptions::new().create(true).append(true).open(directory.join("disk/log")).unwrap();
     let last_synced = File::create(directory.join("told")).unwrap();
     for number in 1_u64.. {
         (&log).write_all(&[7; 4096]).unwrap();
@@ -87,7 +93,10 @@ fn acknowledged_syncs_survive_a_power_cut_in_the_middle_of_another_sync() {
                 wait_for("some syncs", || (last_synced(stage) > 8 * 4096).then_some(()));
                 let report = stage.cut_power(2 * round, PowerLoss::Everything);
                 let last_synced = last_synced(stage);
-                assert!(lost(&report).bytes <= 4096, "no more than one write was not synced: {report:?}");
+                assert!(
+                    lost(&report).bytes <= 4096,
+                    "no more than one write was not synced: {report:?}"
+                );
                 // Keep the daemon down until the log has been inspected.
                 let kill = Fault::Kill { target: vec!["n1".to_owned()] };
                 stage.nemesis.apply(2 * round + 1, kill).unwrap();
@@ -134,7 +143,8 @@ fn unsupported_faults_are_refused_and_change_nothing() {
         for (id, fault) in (0..).zip([full, without_power(PowerLoss::Torn)]) {
             let report = stage.refused(id, fault);
             let why = "an ext4 disk supports only the fault `power-cut-plain`";
-            let is_refused_with_reason = report.failures.iter().any(|failure| failure.detail.contains(why));
+            let is_refused_with_reason =
+                report.failures.iter().any(|failure| failure.detail.contains(why));
             assert!(is_refused_with_reason && !report.evidence.took_effect, "{report:?}");
         }
         assert_eq!(stage.host.daemon().unwrap(), daemon);
@@ -150,7 +160,10 @@ fn a_disk_without_its_process_still_works_and_is_removed_with_its_evidence() {
         stage.kill_the_disk();
         append(&stage.path("log"), b" seen");
         let report = stage.refused(0, without_power(PowerLoss::Everything));
-        assert!(effects(&report).contains(&&Effect::DiskGone) && !report.evidence.took_effect, "{report:?}");
+        assert!(
+            effects(&report).contains(&&Effect::DiskGone) && !report.evidence.took_effect,
+            "{report:?}"
+        );
         assert!(is_mounted(&stage.directory), "the daemon may have files open");
         let daemon = stage.host.daemon().unwrap().unwrap();
         stage.host.signal(daemon, Signal::Kill).unwrap();
@@ -160,7 +173,9 @@ fn a_disk_without_its_process_still_works_and_is_removed_with_its_evidence() {
         stage.refused(1, without_power(PowerLoss::Everything));
         assert!(!is_mounted(&stage.directory), "{}", mounts());
         assert_eq!(std::fs::read(stage.path("log")).unwrap(), b"what was seen");
-        assert!(stage.command_file().exists() && !stage.host.directory.join("disk.json.ext4").exists());
+        assert!(
+            stage.command_file().exists() && !stage.host.directory.join("disk.json.ext4").exists()
+        );
     });
 }
 

@@ -1,4 +1,5 @@
-//! The FUSE disk as a file system: what each kind of sync covers, and the demands of large programs.
+//! The FUSE disk as a file system: what each kind of sync covers, and the demands of large
+//! programs.
 
 use std::fs::{self, File, OpenOptions};
 use std::os::fd::AsRawFd as _;
@@ -26,7 +27,14 @@ impl Mapping {
         let offset = page.cast_signed() * 4096;
         // SAFETY: the kernel chooses an unused address.
         let address = unsafe {
-            libc::mmap(std::ptr::null_mut(), 4096, access, libc::MAP_SHARED, file.as_raw_fd(), offset)
+            libc::mmap(
+                std::ptr::null_mut(),
+                4096,
+                access,
+                libc::MAP_SHARED,
+                file.as_raw_fd(),
+                offset,
+            )
         };
         assert_ne!(address, libc::MAP_FAILED, "{}", std::io::Error::last_os_error());
         Mapping(address)
@@ -58,7 +66,11 @@ fn two_pages(stage: &Stage<'_>, name: &str) -> File {
 }
 
 /// Cuts the power, and returns the first byte of each page of the files.
-fn left_after_a_cut<const N: usize>(stage: &mut Stage<'_>, id: u64, names: [&str; N]) -> [Vec<u8>; N] {
+fn left_after_a_cut<const N: usize>(
+    stage: &mut Stage<'_>,
+    id: u64,
+    names: [&str; N],
+) -> [Vec<u8>; N] {
     stage.cut_power(id, PowerLoss::Everything);
     stage.undo(id);
     names.map(|name| fs::read(stage.path(name)).unwrap().into_iter().step_by(4096).collect())
@@ -90,11 +102,13 @@ fn sync_and_syncfs_of_a_descendant_make_names_data_and_mapped_pages_durable() {
             let new_name = format!("new-{id}");
             let file = two_pages(stage, &name);
             fs::write(stage.path(&new_name), "data").unwrap();
-            // The shell starts first: when a child closes its copy of a descriptor, the kernel writes the mapped pages.
+            // The shell starts first: when a child closes its copy of a descriptor, the kernel
+            // writes the mapped pages.
             let mut shell = Command::new("sh");
             shell.args(["-c", &format!("read _; {script}")]).arg(&stage.directory);
             shell.stdin(std::process::Stdio::piped());
-            let mut shell = with_syncs_reported(&stage.command_file(), || shell.spawn()).unwrap().unwrap();
+            let mut shell =
+                with_syncs_reported(&stage.command_file(), || shell.spawn()).unwrap().unwrap();
             file.write_all_at(&[1], 0).unwrap();
             let page = Mapping::of_page(&file, 1);
             page.fill(2);
@@ -136,7 +150,9 @@ fn unsynced_and_removed_files_need_no_descriptors() {
             let paths: Vec<_> = (0..FILES).map(|number| stage.path(&number.to_string())).collect();
             paths.iter().for_each(|path| fs::write(path, "data").unwrap());
             let root = File::open(&stage.directory).unwrap();
-            with_syncs_reported(&stage.command_file(), || rustix::fs::syncfs(&root)).unwrap().unwrap();
+            with_syncs_reported(&stage.command_file(), || rustix::fs::syncfs(&root))
+                .unwrap()
+                .unwrap();
             paths.iter().for_each(|path| fs::remove_file(path).unwrap());
             assert_eq!(lost(&stage.cut_power(0, PowerLoss::Everything)).names, FILES);
             stage.undo(0);
@@ -149,14 +165,23 @@ fn unsynced_and_removed_files_need_no_descriptors() {
 #[test]
 #[ignore = "slow: runs each stressor for a second"]
 fn stress_ng_finds_no_fault() {
-    const STRESSORS: &str = "access chmod copy-file dentry dir dirdeep fallocate filename flock fpunch fsize getdent hdd \
-        iomix link lockf mknod msync open readahead rename seek symlink sync-file touch utime xattr";
+    const STRESSORS: &str = "access chmod copy-file dentry dir dirdeep fallocate filename flock \
+        fpunch fsize getdent hdd iomix link lockf mknod msync open readahead rename seek symlink \
+        sync-file touch utime xattr";
     on_a_disk(|stage| {
         for stressor in STRESSORS.split_whitespace() {
             let mut stress = Command::new("stress-ng");
-            stress.args([&format!("--{stressor}"), "1", "--verify", "--timeout", "1", "--temp-path"]);
+            stress.args([
+                &format!("--{stressor}"),
+                "1",
+                "--verify",
+                "--timeout",
+                "1",
+                "--temp-path",
+            ]);
             stress.arg(&stage.directory);
-            let output = with_syncs_reported(&stage.command_file(), || stress.output()).unwrap().unwrap();
+            let output =
+                with_syncs_reported(&stage.command_file(), || stress.output()).unwrap().unwrap();
             assert!(output.status.success(), "{stressor}: {output:?}");
         }
     });

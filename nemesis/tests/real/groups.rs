@@ -1,5 +1,6 @@
-//! Memory faults with cgroup v1 and v2, on a host whose cgroups are plain directories, so that both can be tested on any machine.
-//! The shell commands are the real ones; only the kernel's side is faked.
+//! Memory faults with cgroup v1 and v2, on a host whose cgroups are plain directories, so that both
+//! can be tested on any machine. The shell commands are the real ones; only the kernel's side is
+//! faked.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -12,8 +13,8 @@ use tempfile::TempDir;
 
 use labrys_host::{DaemonSpec, Host, HostError, ProcessIdentity, ProcessState, Signal};
 use labrys_nemesis::{
-    Effect, Engine, Fault, FaultReport, Journal, LimitMechanism, MemoryLimitRecord, Nodes, ResourceFault,
-    Timeouts, may_have_run_out_of_memory, memory_limits_file,
+    Effect, Engine, Fault, FaultReport, Journal, LimitMechanism, MemoryLimitRecord, Nodes,
+    ResourceFault, Timeouts, may_have_run_out_of_memory, memory_limits_file,
 };
 
 use crate::bench::effects;
@@ -33,7 +34,8 @@ struct GroupHost {
 }
 
 impl GroupHost {
-    /// Creates a cgroup hierarchy of version `by`. With v2, only `controller` is enabled. The daemon is in the cgroup `app`.
+    /// Creates a cgroup hierarchy of version `by`. With v2, only `controller` is enabled. The
+    /// daemon is in the cgroup `app`.
     fn new(by: LimitMechanism, controller: &str) -> Arc<GroupHost> {
         let directory = Arc::new(tempfile::tempdir().unwrap());
         let host = GroupHost { directory, pid_namespace: 1, by, is_alive: AtomicBool::new(true) };
@@ -60,7 +62,8 @@ impl GroupHost {
 
     fn engine(self: &Arc<Self>) -> Engine {
         let tag = "groups".parse().unwrap();
-        let journal_file = self.directory.path().join(format!("journal-{}.jsonl", self.pid_namespace));
+        let journal_file =
+            self.directory.path().join(format!("journal-{}.jsonl", self.pid_namespace));
         let journal = Journal::open(&journal_file, &tag, &serde_json::Value::Null);
         let mut engine =
             Engine::new(tag, vec![Arc::clone(self) as Arc<dyn Host>], TIMEOUTS, journal.unwrap());
@@ -75,14 +78,18 @@ impl GroupHost {
 
     fn new_cgroup(&self) -> PathBuf {
         let above = if self.by == LimitMechanism::CgroupV2 { "groups" } else { "groups/app" };
-        self.directory.path().join(above).join(format!("labrys-groups-n1-{}-7-9", self.pid_namespace))
+        self.directory
+            .path()
+            .join(above)
+            .join(format!("labrys-groups-n1-{}-7-9", self.pid_namespace))
     }
 
     /// Simulates the daemon's death, by an OOM kill or otherwise.
     fn kill_daemon(&self, is_oom_kill: bool) {
         if is_oom_kill {
             let v2 = self.by == LimitMechanism::CgroupV2;
-            let file = self.new_cgroup().join(if v2 { "memory.events" } else { "memory.oom_control" });
+            let file =
+                self.new_cgroup().join(if v2 { "memory.events" } else { "memory.oom_control" });
             std::fs::write(file, "max 0\noom_kill 1").unwrap();
         }
         self.is_alive.store(false, Ordering::Relaxed);
@@ -145,7 +152,9 @@ impl Host for GroupHost {
         }
         let output = Command::new(program).args(words).output().unwrap();
         if let ("mkdir", [.., group]) = (program, args) {
-            for (name, text) in FILES.iter().filter(|(name, _)| !Path::new(group).join(name).exists()) {
+            for (name, text) in
+                FILES.iter().filter(|(name, _)| !Path::new(group).join(name).exists())
+            {
                 std::fs::write(Path::new(group).join(name), text).unwrap();
             }
         }
@@ -171,7 +180,11 @@ impl Host for GroupHost {
     }
 
     fn process_state(&self, _: ProcessIdentity) -> Result<ProcessState, HostError> {
-        Ok(if self.is_alive.load(Ordering::Relaxed) { ProcessState::Running } else { ProcessState::Gone })
+        Ok(if self.is_alive.load(Ordering::Relaxed) {
+            ProcessState::Running
+        } else {
+            ProcessState::Gone
+        })
     }
 
     fn signal(&self, _: ProcessIdentity, _: Signal) -> Result<(), HostError> {
@@ -197,7 +210,8 @@ const BOTH: [LimitMechanism; 2] = [LimitMechanism::CgroupV1, LimitMechanism::Cgr
 fn the_last_memory_fault_moves_the_process_back_and_removes_its_cgroup() {
     for by in BOTH {
         let host = GroupHost::new(by, "memory");
-        let processes = |group: PathBuf| std::fs::read_to_string(group.join("cgroup.procs")).unwrap();
+        let processes =
+            |group: PathBuf| std::fs::read_to_string(group.join("cgroup.procs")).unwrap();
         let mut engine = host.engine();
         engine.apply(1, short_of_memory()).unwrap();
         engine.apply(2, short_of_memory()).unwrap();
@@ -205,9 +219,17 @@ fn the_last_memory_fault_moves_the_process_back_and_removes_its_cgroup() {
         std::fs::write(host.app().join("cgroup.procs"), "").unwrap();
         assert_eq!(processes(host.new_cgroup()), "7\n", "{by:?}");
         engine.undo(1).unwrap();
-        assert_eq!(processes(host.new_cgroup()), "7\n", "{by:?}: another fault still needs the cgroup");
+        assert_eq!(
+            processes(host.new_cgroup()),
+            "7\n",
+            "{by:?}: another fault still needs the cgroup"
+        );
         engine.undo(2).unwrap();
-        assert_eq!((host.new_cgroup().exists(), processes(host.app())), (false, "7\n".to_owned()), "{by:?}");
+        assert_eq!(
+            (host.new_cgroup().exists(), processes(host.app())),
+            (false, "7\n".to_owned()),
+            "{by:?}"
+        );
     }
 }
 
@@ -221,7 +243,11 @@ fn concurrent_runs_of_one_seed_do_not_share_a_cgroup() {
         first_engine.apply(1, short_of_memory()).unwrap();
         second_engine.apply(1, short_of_memory()).unwrap();
         first_engine.undo(1).unwrap();
-        assert_eq!((first.new_cgroup().exists(), second.new_cgroup().exists()), (false, true), "{by:?}");
+        assert_eq!(
+            (first.new_cgroup().exists(), second.new_cgroup().exists()),
+            (false, true),
+            "{by:?}"
+        );
         second_engine.undo(1).unwrap();
         assert!(!second.new_cgroup().exists(), "{by:?}");
     }
@@ -235,7 +261,8 @@ fn no_cgroup_is_created_if_the_parent_lacks_the_memory_controller() {
     assert!(error.contains("its limits are unknown") && !host.new_cgroup().exists(), "{error}");
 }
 
-/// Returns whether, according to the log of memory limits, a memory fault may explain an exit of the daemon at `ended_unix_ms`.
+/// Returns whether, according to the log of memory limits, a memory fault may explain an exit of
+/// the daemon at `ended_unix_ms`.
 fn is_excused(host: &GroupHost, ended_unix_ms: u64) -> bool {
     let text = std::fs::read_to_string(memory_limits_file(host.directory.path())).unwrap();
     let lines: Vec<MemoryLimitRecord> =

@@ -7,7 +7,8 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use labrys_host::{
-    ClockMechanism, DaemonSpec, Host, HostError, NETWORK_FILES, ProcessIdentity, ProcessState, Signal,
+    ClockMechanism, DaemonSpec, Host, HostError, NETWORK_FILES, ProcessIdentity, ProcessState,
+    Signal,
 };
 use nix::sys::signal as system;
 use nix::unistd::Pid;
@@ -17,7 +18,8 @@ use serde::{Deserialize, Serialize};
 pub struct LocalHost {
     pub name: String,
     pub address: IpAddr,
-    /// The pid of a process in the host's network namespace; `None` if the host uses the caller's namespace.
+    /// The pid of a process in the host's network namespace; `None` if the host uses the caller's
+    /// namespace.
     pub namespace_of: Option<u32>,
     /// The directory of the file that shares the daemon's identity with other processes.
     pub directory: PathBuf,
@@ -29,7 +31,12 @@ impl LocalHost {
     }
 
     fn command_error(&self, command: &str, detail: String) -> HostError {
-        HostError::Command { host: self.name.clone(), exit_code: None, command: command.to_owned(), detail }
+        HostError::Command {
+            host: self.name.clone(),
+            exit_code: None,
+            command: command.to_owned(),
+            detail,
+        }
     }
 }
 
@@ -83,7 +90,8 @@ impl Host for LocalHost {
             .stdin(Stdio::null())
             .stdout(log.try_clone().unwrap())
             .stderr(log);
-        let child = command.spawn().map_err(|error| self.command_error("start", error.to_string()))?;
+        let child =
+            command.spawn().map_err(|error| self.command_error("start", error.to_string()))?;
         let pid = i32::try_from(child.id()).unwrap();
         let (_, start_ticks) = stat_of(pid).expect("an unreaped child is in /proc");
         let identity = ProcessIdentity { pid, start_ticks };
@@ -108,8 +116,11 @@ impl Host for LocalHost {
     }
 
     fn signal(&self, process: ProcessIdentity, signal: Signal) -> Result<(), HostError> {
-        let failed =
-            |detail: String| HostError::Process { host: self.name.clone(), pid: process.pid, detail };
+        let failed = |detail: String| HostError::Process {
+            host: self.name.clone(),
+            pid: process.pid,
+            detail,
+        };
         if self.process_state(process)? == ProcessState::Gone {
             return Err(failed("it is gone".to_owned()));
         }
@@ -124,7 +135,8 @@ impl Host for LocalHost {
 
     fn read_file(&self, path: &Path) -> Result<Vec<u8>, HostError> {
         let in_network = self.namespace_of.zip(path.strip_prefix(NETWORK_FILES).ok());
-        let in_network = in_network.map(|(pid, name)| Path::new(&format!("/proc/{pid}/net")).join(name));
+        let in_network =
+            in_network.map(|(pid, name)| Path::new(&format!("/proc/{pid}/net")).join(name));
         std::fs::read(in_network.as_deref().unwrap_or(path)).map_err(|source| HostError::File {
             host: self.name.clone(),
             path: path.to_owned(),
@@ -139,7 +151,11 @@ impl Host for LocalHost {
             std::fs::File::create(&draft)?.write_all(content)?;
             std::fs::rename(draft, path)
         };
-        write().map_err(|source| HostError::File { host: self.name.clone(), path: path.to_owned(), source })
+        write().map_err(|source| HostError::File {
+            host: self.name.clone(),
+            path: path.to_owned(),
+            source,
+        })
     }
 }
 

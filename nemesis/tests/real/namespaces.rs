@@ -1,4 +1,5 @@
-//! Helpers: re-executing a test in new namespaces, a second network namespace, helper roles of this binary, and polling.
+//! Helpers: re-executing a test in new namespaces, a second network namespace, helper roles of this
+//! binary, and polling.
 
 use std::net::IpAddr;
 use std::path::Path;
@@ -24,7 +25,8 @@ const ROLES: [(&str, fn(&str)); 5] = [
     ("nemesis", survival::run_nemesis),
 ];
 
-/// Returns the command line of a role; the caller appends its argument. The test runner's output is discarded.
+/// Returns the command line of a role; the caller appends its argument. The test runner's output is
+/// discarded.
 pub fn role(name: &str) -> Vec<String> {
     let program = std::env::current_exe().unwrap();
     let command = format!(
@@ -46,14 +48,17 @@ fn this_is_a_role() {
 /// Set inside the namespaces. Names a file that the test removes, to prove that it ran.
 const INSIDE: &str = "LABRYS_TEST_INSIDE_NAMESPACES";
 
-const NAMESPACES: [&str; 6] = ["--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"];
+const NAMESPACES: [&str; 6] =
+    ["--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"];
 
 /// Probes the prerequisites of the tests: iptables and a veth pair.
-const PROBE: &str = "iptables-save -t filter >/dev/null && ip link add probe0 type veth peer name probe1";
+const PROBE: &str =
+    "iptables-save -t filter >/dev/null && ip link add probe0 type veth peer name probe1";
 
 /// Probes whether an ext4 image can be created, mounted and unmounted.
-const EXT4_PROBE: &str = "d=$(mktemp -d) && truncate -s 8M $d/image && PATH=$PATH:/usr/sbin:/sbin && mkfs.ext4 -q -F $d/image && \
-    mkdir $d/mount && mount -t ext4 -o loop $d/image $d/mount && umount $d/mount && rm -r $d";
+const EXT4_PROBE: &str = "d=$(mktemp -d) && truncate -s 8M $d/image && PATH=$PATH:/usr/sbin:/sbin \
+    && mkfs.ext4 -q -F $d/image && mkdir $d/mount && mount -t ext4 -o loop $d/image $d/mount && \
+    umount $d/mount && rm -r $d";
 
 /// Returns the name, with its module, of the test in which a closure is defined.
 pub fn test_of<F>(_closure: &F) -> &'static str {
@@ -76,8 +81,8 @@ pub fn inside_namespaces(name: &str, body: impl FnOnce()) {
     run_inside(working_unshare().expect("namespaces with iptables and veth can be created"), name);
 }
 
-/// Like [`inside_namespaces`], but without a user namespace, so that a real file system can be mounted.
-/// Asserts that no loop device is left behind.
+/// Like [`inside_namespaces`], but without a user namespace, so that a real file system can be
+/// mounted. Asserts that no loop device is left behind.
 pub fn inside_root_namespaces(name: &str, body: impl FnOnce()) {
     if is_inside() {
         return body();
@@ -85,24 +90,33 @@ pub fn inside_root_namespaces(name: &str, body: impl FnOnce()) {
     let directory = tempfile::tempdir().unwrap();
     let mut unshare = unshare(&[]);
     unshare.env("TMPDIR", directory.path());
-    assert!(works(&mut unshare, EXT4_PROBE), "mounting ext4 requires root, mkfs.ext4 and loop devices");
+    assert!(
+        works(&mut unshare, EXT4_PROBE),
+        "mounting ext4 requires root, mkfs.ext4 and loop devices"
+    );
     let mut inside = self::unshare(&[]);
     inside.env("TMPDIR", directory.path());
     run_inside(inside, name);
-    wait_for("the loop devices to be free", || loop_files(directory.path()).is_empty().then_some(()));
+    wait_for("the loop devices to be free", || {
+        loop_files(directory.path()).is_empty().then_some(())
+    });
 }
 
 /// Returns the backing files of loop devices that lie below `directory`.
 pub fn loop_files(directory: &Path) -> Vec<String> {
     let devices = std::fs::read_dir("/sys/block").unwrap().map(|device| device.unwrap().path());
-    let files = devices.filter_map(|device| std::fs::read_to_string(device.join("loop/backing_file")).ok());
+    let files =
+        devices.filter_map(|device| std::fs::read_to_string(device.join("loop/backing_file")).ok());
     files.filter(|file| Path::new(file).starts_with(directory)).collect()
 }
 
 fn run_inside(mut unshare: Command, name: &str) {
     let test = std::env::current_exe().unwrap();
     let begun = NamedTempFile::new().unwrap();
-    unshare.arg(test).args([name, "--exact", "--nocapture", "--include-ignored"]).env(INSIDE, begun.path());
+    unshare
+        .arg(test)
+        .args([name, "--exact", "--nocapture", "--include-ignored"])
+        .env(INSIDE, begun.path());
     let status = unshare.status().unwrap();
     assert!(status.success(), "inside the namespaces the test failed: {status}");
     assert!(!begun.path().exists(), "there is no test {name}");
@@ -115,7 +129,8 @@ fn unshare(user: &[&str]) -> Command {
 }
 
 fn works(unshare: &mut Command, probe: &str) -> bool {
-    let probe = unshare.args(["sh", "-c", probe]).stdout(Stdio::null()).stderr(Stdio::null()).status();
+    let probe =
+        unshare.args(["sh", "-c", probe]).stdout(Stdio::null()).stderr(Stdio::null()).status();
     probe.is_ok_and(|status| status.success())
 }
 
@@ -137,7 +152,8 @@ impl TwoHosts {
     /// Creates the hosts with IPv4 or IPv6 addresses. Call it once, inside namespaces.
     pub fn new(version_6: bool) -> TwoHosts {
         let directory = tempfile::tempdir().unwrap();
-        let (first, second) = if version_6 { ("fd77::1", "fd77::2") } else { ("10.77.0.1", "10.77.0.2") };
+        let (first, second) =
+            if version_6 { ("fd77::1", "fd77::2") } else { ("10.77.0.1", "10.77.0.2") };
         let holder = Command::new("unshare").args(["--net", "sleep", "3600"]).spawn().unwrap();
         let other = holder.id();
         let own_namespace = std::fs::read_link("/proc/self/ns/net").unwrap();
@@ -156,7 +172,10 @@ impl TwoHosts {
         let hosts = TwoHosts { directory, first, second, holder };
         let other = other.to_string();
         let length = if version_6 { "64" } else { "24" };
-        ip(&hosts.first, &["link", "add", "left", "type", "veth", "peer", "name", "right", "netns", &other]);
+        ip(
+            &hosts.first,
+            &["link", "add", "left", "type", "veth", "peer", "name", "right", "netns", &other],
+        );
         for (host, link) in [(&hosts.first, "left"), (&hosts.second, "right")] {
             let address = format!("{}/{length}", host.address);
             let mut arguments = vec!["address", "add", &address, "dev", link];

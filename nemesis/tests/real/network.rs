@@ -38,7 +38,8 @@ fn in_test(name: &str, version_6: bool, body: impl FnOnce(&TwoHosts)) {
     });
 }
 
-/// Runs `body` with a nemesis and a socket on each of two hosts, and asserts that delivery is normal afterwards.
+/// Runs `body` with a nemesis and a socket on each of two hosts, and asserts that delivery is
+/// normal afterwards.
 fn with_sockets(body: impl FnOnce(&TwoHosts, &UdpSocket, &UdpSocket, &mut Nemesis)) {
     in_test(test_of(&body), false, |hosts| {
         let first = udp_socket_on(&hosts.first);
@@ -108,7 +109,8 @@ fn send_numbered(from: &UdpSocket, to: &UdpSocket, count: u32) {
     }
 }
 
-/// Returns the packets that have arrived so far. To find their end, the receiver sends itself a marker, which no fault affects.
+/// Returns the packets that have arrived so far. To find their end, the receiver sends itself a
+/// marker, which no fault affects.
 fn received(socket: &UdpSocket) -> Vec<u32> {
     send(socket, socket, "end");
     let texts = std::iter::repeat_with(|| receive(socket)).take_while(|text| text != "end");
@@ -201,10 +203,11 @@ fn corrupted_packets_are_seen_by_the_receivers_kernel_and_never_by_the_receiver(
         assert!(report.evidence.took_effect && corrupted > 0);
         assert_eq!(arrived.len() as u64 + corrupted, 100, "{arrived:?}");
         assert!(arrived.iter().all(|number| *number < 100), "{arrived:?}");
-        // A flipped length bit is not counted as a checksum error, and some kernels drop a modified packet before it reaches UDP.
+        // A flipped length bit is not counted as a checksum error, and some kernels drop a modified
+        // packet before it reaches UDP.
         let count = |protocol, name| counter(&hosts.second, protocol, name);
-        let refused =
-            count("Udp", "InCsumErrors") + count("Ip", "InReceives").abs_diff(count("Ip", "InDelivers"));
+        let refused = count("Udp", "InCsumErrors")
+            + count("Ip", "InReceives").abs_diff(count("Ip", "InDelivers"));
         assert!((1..=corrupted).contains(&refused), "{refused} of {corrupted}");
     });
 }
@@ -244,7 +247,8 @@ fn every_message_over_ipv6_is_affected_in_the_same_way() {
 fn every_message(hosts: &TwoHosts) {
     let first = udp_socket_on(&hosts.first);
     let second = udp_socket_on(&hosts.second);
-    let listener = in_network_of(&hosts.second, || TcpListener::bind((hosts.second.address, 0)).unwrap());
+    let listener =
+        in_network_of(&hosts.second, || TcpListener::bind((hosts.second.address, 0)).unwrap());
     let address = listener.local_addr().unwrap();
     let connect = || {
         let outgoing = in_network_of(&hosts.first, || TcpStream::connect(address).unwrap());
@@ -273,9 +277,16 @@ fn every_message(hosts: &TwoHosts) {
 
         // Longer than any wait of this test.
         nemesis.apply(2, fault(LinkFault { delay_ms: 600_000, ..all })).unwrap();
-        assert_eq!((queues_of(&hosts.first).len(), packet_processes_of(&hosts.second).len()), (1, 1));
+        assert_eq!(
+            (queues_of(&hosts.first).len(), packet_processes_of(&hosts.second).len()),
+            (1, 1)
+        );
         send_numbered(&first, &second, 20);
-        assert_eq!(received(&second), Vec::<u32>::new(), "the marker overtakes the delayed packets");
+        assert_eq!(
+            received(&second),
+            Vec::<u32>::new(),
+            "the marker overtakes the delayed packets"
+        );
         assert_eq!(counted(&nemesis.undo(2).unwrap()), BTreeMap::from([("held back", 20)]));
         assert_eq!(sorted(&second, 20), once, "delayed packets are released when the fault ends");
 
@@ -284,7 +295,9 @@ fn every_message(hosts: &TwoHosts) {
         outgoing.write_all(b"lost").unwrap();
         assert_eq!(outgoing.read(&mut [0; 10]).unwrap_err().kind(), ErrorKind::ConnectionReset);
         let report = nemesis.undo(3).unwrap();
-        assert!(counted(&report).contains_key("answered by a reset") && report.evidence.took_effect);
+        assert!(
+            counted(&report).contains_key("answered by a reset") && report.evidence.took_effect
+        );
     });
     // The other end learns of the reset when it sends.
     let refused = incoming.write_all(b"?").and_then(|()| incoming.read(&mut [0; 10]));

@@ -53,11 +53,13 @@ fn assert_nothing_has_arrived(socket: &UdpSocket) {
 /// Returns the number of packets that a fault's rules have dropped on a host.
 fn dropped_on(host: &LocalHost, save: &str, comment: &str) -> u64 {
     let saved = host.run(save, &["-c"]).unwrap();
-    let rules = saved.lines().filter(|line| line.split(' ').any(|word| word.trim_matches('"') == comment));
+    let rules =
+        saved.lines().filter(|line| line.split(' ').any(|word| word.trim_matches('"') == comment));
     rules.map(|line| line[1..line.find(':').unwrap()].parse::<u64>().unwrap()).sum()
 }
 
-/// Returns all filter rules and Labrys's chains, without the timestamps and the counters of the built-in chains.
+/// Returns all filter rules and Labrys's chains, without the timestamps and the counters of the
+/// built-in chains.
 fn filter_of(host: &LocalHost, save: &str) -> Vec<String> {
     let saved = host.run(save, &["-t", "filter"]).unwrap();
     saved
@@ -128,15 +130,19 @@ fn a_host_without_inbound_data_receives_acknowledgements_only_and_can_still_send
     /// Far more than a sender may have in flight without an acknowledgement.
     const TRANSFER_BYTES: usize = 32 << 20;
     on_two_hosts(|hosts| {
-        let listener = in_network_of(&hosts.second, || TcpListener::bind((hosts.second.address, 0)).unwrap());
+        let listener =
+            in_network_of(&hosts.second, || TcpListener::bind((hosts.second.address, 0)).unwrap());
         let address = listener.local_addr().unwrap();
         let mut first = in_network_of(&hosts.first, || TcpStream::connect(address).unwrap());
         let mut second = listener.accept().unwrap().0;
         hosts.with_nemesis(|nemesis| {
-            let Fault::Partition(Cut { description, links, .. }) = cut(&hosts.first, &hosts.second) else {
+            let Fault::Partition(Cut { description, links, .. }) = cut(&hosts.first, &hosts.second)
+            else {
                 unreachable!("a cut is a partition")
             };
-            nemesis.apply(0, Fault::Partition(Cut { description, links, payload_only: true })).unwrap();
+            nemesis
+                .apply(0, Fault::Partition(Cut { description, links, payload_only: true }))
+                .unwrap();
             lose_each_tenth(&hosts.first);
             first.set_read_timeout(Some(TIMEOUT)).unwrap();
             second.set_write_timeout(Some(TIMEOUT)).unwrap();
@@ -151,7 +157,10 @@ fn a_host_without_inbound_data_receives_acknowledgements_only_and_can_still_send
             assert_eq!(second.read(&mut [0; 10]).unwrap_err().kind(), ErrorKind::WouldBlock);
             second.set_nonblocking(false).unwrap();
             let report = nemesis.undo(0).unwrap();
-            assert!(report.evidence.took_effect && report.evidence.packets_dropped() > 0, "{report:?}");
+            assert!(
+                report.evidence.took_effect && report.evidence.packets_dropped() > 0,
+                "{report:?}"
+            );
         });
         let mut received = [0; 7];
         second.read_exact(&mut received).unwrap();
@@ -162,6 +171,9 @@ fn a_host_without_inbound_data_receives_acknowledgements_only_and_can_still_send
 /// Drops every tenth packet, as an overloaded machine might, to provoke selective acknowledgements.
 fn lose_each_tenth(host: &LocalHost) {
     let each_tenth = ["-m", "statistic", "--mode", "nth", "--every", "10", "--packet", "5"];
-    host.run("iptables", &[&["-A", "INPUT", "-p", "tcp"], &each_tenth[..], &["-j", "DROP"]].concat())
-        .unwrap();
+    host.run(
+        "iptables",
+        &[&["-A", "INPUT", "-p", "tcp"], &each_tenth[..], &["-j", "DROP"]].concat(),
+    )
+    .unwrap();
 }

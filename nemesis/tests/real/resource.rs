@@ -17,15 +17,17 @@ use crate::namespaces::{inside_namespaces, test_of, wait_for};
 
 /// Daemons: a busy loop, and one that allocates without bound once the file `go` exists.
 const BUSY: &str = "while :; do :; done";
-const GROWING: &str = "while [ ! -e go ]; do sleep 0.01; done; x=0123456789abcdef; while :; do x=$x$x; done";
+const GROWING: &str =
+    "while [ ! -e go ]; do sleep 0.01; done; x=0123456789abcdef; while :; do x=$x$x; done";
 
-/// Runs `body` on a node that keeps allocating memory, with or without control groups. `body` must be a closure defined in the test,
-/// because the test's name is derived from it.
+/// Runs `body` on a node that keeps allocating memory, with or without control groups. `body` must
+/// be a closure defined in the test, because the test's name is derived from it.
 fn with_growing_process(has_groups: bool, body: impl Fn(&Bench)) {
     inside_namespaces(test_of(&body), || {
         if !has_groups {
             // Hides the control groups from this process and its children.
-            let status = std::process::Command::new("mount").args(["-t", "tmpfs", "none", "/sys"]).status();
+            let status =
+                std::process::Command::new("mount").args(["-t", "tmpfs", "none", "/sys"]).status();
             assert!(status.unwrap().success());
         }
         run(GROWING, body);
@@ -40,7 +42,11 @@ fn with_busy_process(body: impl Fn(&Bench)) {
 fn run(script: &str, body: impl FnOnce(&Bench)) {
     let mut bench = Bench::running(|directory| {
         let script = format!("cd '{}' && {script}", directory.display());
-        DaemonSpec { program: "sh".into(), args: vec!["-c".to_owned(), script], ..idle_daemon(directory) }
+        DaemonSpec {
+            program: "sh".into(),
+            args: vec!["-c".to_owned(), script],
+            ..idle_daemon(directory)
+        }
     });
     bench.config.run_tag = run_tag().parse().unwrap();
     body(&bench);
@@ -59,8 +65,10 @@ impl Bench {
         while let Some(directory) = directories.pop() {
             for entry in std::fs::read_dir(directory).into_iter().flatten().flatten() {
                 if entry.file_type().is_ok_and(|kind| kind.is_dir()) {
-                    let is_ours =
-                        entry.file_name().to_string_lossy().starts_with(&format!("labrys-{}-n1-", run_tag()));
+                    let is_ours = entry
+                        .file_name()
+                        .to_string_lossy()
+                        .starts_with(&format!("labrys-{}-n1-", run_tag()));
                     if is_ours { found.push(entry.path()) } else { directories.push(entry.path()) }
                 }
             }
@@ -92,10 +100,12 @@ impl Bench {
     }
 }
 
-/// Returns a tag that is unique to the test: cgroups are not namespaced, and tests run concurrently.
+/// Returns a tag that is unique to the test: cgroups are not namespaced, and tests run
+/// concurrently.
 fn run_tag() -> String {
     let namespace = std::fs::read_link("/proc/self/ns/pid").unwrap();
-    let number = namespace.to_string_lossy().chars().filter(char::is_ascii_digit).collect::<String>();
+    let number =
+        namespace.to_string_lossy().chars().filter(char::is_ascii_digit).collect::<String>();
     format!("t{number}")
 }
 
@@ -114,7 +124,9 @@ fn paused() -> Fault<Nodes> {
 /// Returns the number of stops, the CPU time used, and the elapsed time.
 fn throttled(report: &FaultReport) -> (u64, u64, u64) {
     let throttled = effects(report).into_iter().find_map(|effect| match effect {
-        Effect::CpuThrottled { times, used_ms, within_ms, .. } => Some((*times, *used_ms, *within_ms)),
+        Effect::CpuThrottled { times, used_ms, within_ms, .. } => {
+            Some((*times, *used_ms, *within_ms))
+        }
         _ => None,
     });
     throttled.expect("the report has a `CpuThrottled` effect")
@@ -127,12 +139,16 @@ fn a_busy_process_is_throttled_until_the_undo() {
         bench.with_nemesis(|nemesis| {
             let report = nemesis.apply(0, cpu(10)).unwrap();
             assert_eq!(bench.cpu_limiters().len(), 1);
-            assert!(!report.evidence.took_effect, "the process has not been throttled yet: {report:?}");
+            assert!(
+                !report.evidence.took_effect,
+                "the process has not been throttled yet: {report:?}"
+            );
             bench.uses(5);
             let report = nemesis.undo(0).unwrap();
             assert!(report.evidence.took_effect, "{report:?}");
             let (times, used_ms, within_ms) = throttled(&report);
-            // The limit is 10 %. If it works, the daemon runs less than half of the time, however busy the machine is.
+            // The limit is 10 %. If it works, the daemon runs less than half of the time, however
+            // busy the machine is.
             assert!(times > 0 && used_ms * 2 < within_ms, "{times} {used_ms} {within_ms}");
             assert_eq!(bench.cpu_limiters(), Vec::<i32>::new());
             bench.uses(5);
@@ -231,11 +247,15 @@ fn a_cpu_limit_is_undone_from_the_journal_alone_even_if_its_process_was_killed()
         bench.with_nemesis(|nemesis| {
             nemesis.apply(0, cpu(2)).unwrap();
             let journal = bench.kept_journal("killed.jsonl");
-            let [cpu_limiter] = bench.cpu_limiters()[..] else { panic!("{:?}", bench.cpu_limiters()) };
+            let [cpu_limiter] = bench.cpu_limiters()[..] else {
+                panic!("{:?}", bench.cpu_limiters())
+            };
             let send = |signal| kill(Pid::from_raw(cpu_limiter), signal).unwrap();
             wait_for("the daemon to be stopped", || {
                 send(System::SIGSTOP);
-                wait_for("the limiter to be stopped", || (stat_of(cpu_limiter)?.0 == 'T').then_some(()));
+                wait_for("the limiter to be stopped", || {
+                    (stat_of(cpu_limiter)?.0 == 'T').then_some(())
+                });
                 let is_stopped = stat_of(bench.daemon().pid)?.0 == 'T';
                 if !is_stopped {
                     send(System::SIGCONT);
@@ -270,8 +290,9 @@ fn exceed_memory_limit(bench: &Bench, has_groups: bool) {
     let go = bench.host.directory.join("go");
     bench.with_nemesis(|nemesis| {
         let report = nemesis.apply(0, short_of(ResourceFault::MemoryMarginKib(4_096))).unwrap();
-        let is_by_rlimit =
-            |effect: &&Effect| matches!(effect, Effect::MemoryLimited { by: LimitMechanism::Rlimit, .. });
+        let is_by_rlimit = |effect: &&Effect| {
+            matches!(effect, Effect::MemoryLimited { by: LimitMechanism::Rlimit, .. })
+        };
         assert_eq!(effects(&report).iter().any(is_by_rlimit), !has_groups, "{report:?}");
         assert!(!report.evidence.took_effect, "{report:?}");
         let first = bench.daemon();
@@ -307,13 +328,17 @@ fn a_process_within_its_memory_limit_survives_without_cgroups() {
 
 fn stay_within_memory_limit(bench: &Bench, has_groups: bool) {
     bench.with_nemesis(|nemesis| {
-        let limits = || std::fs::read_to_string(format!("/proc/{}/limits", bench.daemon().pid)).unwrap();
+        let limits =
+            || std::fs::read_to_string(format!("/proc/{}/limits", bench.daemon().pid)).unwrap();
         let first = bench.daemon();
         let before = limits();
         for (id, kib) in [(0, 65_536), (1, 131_072)] {
             nemesis.apply(id, short_of(ResourceFault::MemoryMarginKib(kib))).unwrap();
         }
-        assert_eq!((bench.groups().len(), limits() == before), (usize::from(has_groups), has_groups));
+        assert_eq!(
+            (bench.groups().len(), limits() == before),
+            (usize::from(has_groups), has_groups)
+        );
         nemesis.undo(0).unwrap();
         assert_eq!(
             bench.groups().len() + usize::from(limits() != before),
@@ -331,11 +356,17 @@ fn undo_restores_the_original_rlimits() {
     let bench = Bench::running(|directory| {
         // A limit that differs from the node's default.
         let script = "ulimit -S -n 512; exec sleep 3600".to_owned();
-        DaemonSpec { program: "sh".into(), args: vec!["-c".to_owned(), script], ..idle_daemon(directory) }
+        DaemonSpec {
+            program: "sh".into(),
+            args: vec!["-c".to_owned(), script],
+            ..idle_daemon(directory)
+        }
     });
     let open_files = || {
-        let limits = std::fs::read_to_string(format!("/proc/{}/limits", bench.daemon().pid)).unwrap();
-        let line = limits.lines().find_map(|line| line.strip_prefix("Max open files")).unwrap().to_owned();
+        let limits =
+            std::fs::read_to_string(format!("/proc/{}/limits", bench.daemon().pid)).unwrap();
+        let line =
+            limits.lines().find_map(|line| line.strip_prefix("Max open files")).unwrap().to_owned();
         line.split_whitespace().next().unwrap().parse::<u64>().unwrap()
     };
     wait_for("the daemon to have its limit", || (open_files() == 512).then_some(()));

@@ -9,8 +9,8 @@ use crate::bench::{Bench, effects};
 use crate::local_host::{LocalHost, idle_daemon};
 use crate::namespaces::wait_for;
 
-/// A daemon that logs its start and counts by appending to a file. The shell writes the file itself, not through a child process, so writes
-/// stop when the shell is killed.
+/// A daemon that logs its start and counts by appending to a file. The shell writes the file
+/// itself, not through a child process, so writes stop when the shell is killed.
 const COUNTING: &str = "mkdir -p data/below; echo start >> starts; \
     while :; do echo >> data/below/count; sleep 0.002; done";
 
@@ -103,7 +103,11 @@ fn a_node_on_stale_data_continues_from_the_beginning_of_the_fault() {
         let before = bench.counts();
         let report = nemesis.apply(0, restart(RestartData::Stale)).unwrap();
         assert!(!report.evidence.took_effect && bench.copies().len() == 1, "{report:?}");
-        assert_eq!((bench.state(), bench.starts()), (ProcessState::Running, 1), "the daemon keeps running");
+        assert_eq!(
+            (bench.state(), bench.starts()),
+            (ProcessState::Running, 1),
+            "the daemon keeps running"
+        );
         // Far enough that a daemon restarted on the copy cannot catch up before the check.
         let copied = bench.count().unwrap();
         wait_for("the count to grow by 50", || (bench.count()? > copied + 50).then_some(()));
@@ -111,7 +115,8 @@ fn a_node_on_stale_data_continues_from_the_beginning_of_the_fault() {
         let last = bench.count().unwrap();
         let report = nemesis.undo(0).unwrap();
         assert!(
-            descriptions_in(&report)[0].starts_with("started again on ") && report.evidence.took_effect,
+            descriptions_in(&report)[0].starts_with("started again on ")
+                && report.evidence.took_effect,
             "{report:?}"
         );
         let old = bench.count().unwrap();
@@ -155,10 +160,12 @@ fn heal_removes_the_copy_and_leaves_the_data_unless_it_was_being_restored() {
         // Simulate a nemesis that died while emptying the directory.
         let copy = bench.host.directory.join(&bench.copies()[0]);
         let old = std::fs::metadata(copy.join("below/count")).unwrap().len();
-        std::fs::rename(&copy, bench.host.directory.join("data.labrys-put-back-real-test-1")).unwrap();
+        std::fs::rename(&copy, bench.host.directory.join("data.labrys-put-back-real-test-1"))
+            .unwrap();
         nemesis.apply(2, Fault::Kill { target: vec!["n1".to_owned()] }).unwrap();
         std::fs::remove_dir_all(bench.host.directory.join("data/below")).unwrap();
-        // The journal was copied before the kill, so it has no entry for it. Heal restarts the daemon anyway.
+        // The journal was copied before the kill, so it has no entry for it. Heal restarts the
+        // daemon anyway.
         assert_eq!(bench.heal(&journal), 1);
         // The daemon logs its start before it counts.
         assert!(bench.counts() > old);
@@ -188,16 +195,24 @@ fn a_restart_that_fails_on_one_node_restores_no_data_on_another() {
     let mut bench = counting(data_below);
     // The other node has no directory to copy.
     let node_directory = bench.directory.path().join("n2");
-    let other = LocalHost { name: "n2".to_owned(), directory: node_directory.clone(), ..bench.host.clone() };
-    let spec =
-        DaemonSpec { data_directory: Some(node_directory.join("missing")), ..idle_daemon(&node_directory) };
+    let other = LocalHost {
+        name: "n2".to_owned(),
+        directory: node_directory.clone(),
+        ..bench.host.clone()
+    };
+    let spec = DaemonSpec {
+        data_directory: Some(node_directory.join("missing")),
+        ..idle_daemon(&node_directory)
+    };
     let idle = other.start_daemon(&spec).unwrap();
     bench.config.daemons.insert("n2".to_owned(), spec);
     bench.others.push(other.clone());
     bench.with_nemesis(|nemesis| {
         let before = bench.counts();
         let nodes = vec!["n1".to_owned(), "n2".to_owned()];
-        let error = nemesis.apply(0, Fault::Restart { target: nodes, data: RestartData::Stale }).unwrap_err();
+        let error = nemesis
+            .apply(0, Fault::Restart { target: nodes, data: RestartData::Stale })
+            .unwrap_err();
         assert!(error.to_string().contains("was rolled back"), "{error}");
         assert_eq!((bench.copies(), bench.starts()), (Vec::new(), 1), "n1 was not touched");
         assert!(bench.counts() > before);

@@ -1,4 +1,5 @@
-//! The nemesis survives signals, and exits only when its input ends, as it does when its parent dies.
+//! The nemesis survives signals, and exits only when its input ends, as it does when its parent
+//! dies.
 
 use std::collections::BTreeMap;
 use std::io::BufReader;
@@ -21,7 +22,10 @@ fn the_nemesis_survives_signals_and_undoes_everything_at_eof() {
     let (ours, theirs) = UnixStream::pair().unwrap();
     let words = role("nemesis");
     let mut command = Command::new(&words[0]);
-    command.args(&words[1..]).arg(serde_json::to_string(&bench.host).unwrap()).stdin(OwnedFd::from(theirs));
+    command
+        .args(&words[1..])
+        .arg(serde_json::to_string(&bench.host).unwrap())
+        .stdin(OwnedFd::from(theirs));
     let mut nemesis = command.spawn().unwrap();
     // The command holds the other end of the socket pair.
     drop(command);

@@ -19,7 +19,8 @@ pub fn annotations(suites: &[Suite]) -> String {
 
 fn annotation(suite: &Suite) -> String {
     let level = if suite.validity() == Some(Validity::Unknown) { "warning" } else { "error" };
-    let mut lines: Vec<String> = suite.problems().take(CASES_SHOWN).map(|case| case.reason.clone()).collect();
+    let mut lines: Vec<String> =
+        suite.problems().take(CASES_SHOWN).map(|case| case.reason.clone()).collect();
     if !suite.report.is_empty() {
         lines.push(format!("report  {}", text::line(&suite.report)));
     }

@@ -1,11 +1,11 @@
 //! JUnit XML, for GitLab, Jenkins and others.
 //!
 //! The mapping follows from how these tools display results:
-//! - A test case with an unknown verdict is an `error`. As `skipped` it would look harmless, although
-//!   Labrys's exit code for that verdict fails the job.
+//! - A test case with an unknown verdict is an `error`. As `skipped` it would look harmless,
+//!   although Labrys's exit code for that verdict fails the job.
 //! - A known violation is `skipped`: it does not fail the job, but it has not passed.
-//! - The reason goes into both an element's text and its `message`, because GitLab shows only the text.
-//!   Jenkins shows both.
+//! - The reason goes into both an element's text and its `message`, because GitLab shows only the
+//!   text. Jenkins shows both.
 //! - GitLab ignores a test whose name it has already seen, so names are made unique.
 
 use std::collections::BTreeMap;
@@ -53,7 +53,9 @@ fn problem(suite: &Suite, case: &Case) -> Markup {
             html! { skipped message=(case.reason) { (case.reason) } }
         }
         Some(Validity::Valid) => html! {},
-        Some(Validity::Invalid) => html! { failure type="invalid" message=(case.reason) { (text) } },
+        Some(Validity::Invalid) => {
+            html! { failure type="invalid" message=(case.reason) { (text) } }
+        }
         Some(Validity::Unknown) => html! { error type="unknown" message=(case.reason) { (text) } },
         None => html! { error type="environment" message=(case.reason) { (text) } },
     }

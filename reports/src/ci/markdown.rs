@@ -1,4 +1,5 @@
-//! Markdown for a GitHub job summary or a comment. The length is bounded, because GitHub rejects summaries above 1 MiB.
+//! Markdown for a GitHub job summary or a comment. The length is bounded, because GitHub rejects
+//! summaries above 1 MiB.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -10,8 +11,8 @@ use super::{Case, Suite, definition};
 use crate::describe::{clean, plural};
 use crate::summary;
 
-/// Maximum number of suites in each of two lists: the suites that passed, and those that are not valid or
-/// have known violations.
+/// Maximum number of suites in each of two lists: the suites that passed, and those that are not
+/// valid or have known violations.
 const SUITES_SHOWN: usize = 10;
 /// Maximum number of cases explained per suite.
 const CASES_SHOWN: usize = 5;
@@ -30,13 +31,15 @@ pub fn markdown(suites: &[Suite]) -> String {
         section(&mut text, suite);
     }
     for (what, are_valid) in [("not valid", false), ("with known violations", true)] {
-        let hidden = others.iter().skip(SUITES_SHOWN).filter(|suite| is_valid(suite) == are_valid).count();
+        let hidden =
+            others.iter().skip(SUITES_SHOWN).filter(|suite| is_valid(suite) == are_valid).count();
         if hidden > 0 {
             let _ = writeln!(text, "… and {hidden} more {what}.\n");
         }
     }
     let problems = others.iter().flat_map(|suite| suite.problems());
-    let definitions: BTreeSet<&str> = problems.filter_map(|case| definition(&case.checker)).collect();
+    let definitions: BTreeSet<&str> =
+        problems.filter_map(|case| definition(&case.checker)).collect();
     for definition in definitions {
         let _ = writeln!(text, "{definition}\n");
     }
@@ -90,7 +93,8 @@ fn scope(suite: &Suite, indent: &str) -> String {
 
 /// Joins valid cases into one line, using each case's reason or else its name.
 fn joined<'c>(cases: impl Iterator<Item = &'c Case>) -> String {
-    let text = cases.map(|case| if case.reason.is_empty() { case.name() } else { case.reason.clone() });
+    let text =
+        cases.map(|case| if case.reason.is_empty() { case.name() } else { case.reason.clone() });
     text.map(|text| escape(&text)).collect::<Vec<_>>().join(", ")
 }
 
@@ -103,8 +107,8 @@ fn links(suite: &Suite, separator: &str) -> String {
         .collect()
 }
 
-/// Escapes text so that Markdown displays it literally. `#4` and `@name` are formatted as inline code, because GitHub would otherwise
-/// link to an issue or notify a user.
+/// Escapes text so that Markdown displays it literally. `#4` and `@name` are formatted as inline
+/// code, because GitHub would otherwise link to an issue or notify a user.
 pub(crate) fn escape(text: &str) -> String {
     let text = text::line(text);
     let mut escaped = String::with_capacity(text.len());
@@ -112,7 +116,9 @@ pub(crate) fn escape(text: &str) -> String {
     while let Some(c) = chars.next() {
         if starts_reference(c) {
             escaped.extend(['`', c]);
-            while let Some(next) = chars.next_if(|next| next.is_alphanumeric() || starts_reference(*next)) {
+            while let Some(next) =
+                chars.next_if(|next| next.is_alphanumeric() || starts_reference(*next))
+            {
                 escaped.push(next);
             }
             escaped.push('`');

@@ -1,7 +1,8 @@
 //! Results for CI pipelines: JUnit XML, Markdown and GitHub annotations.
 //!
-//! A [`Suite`] represents a run, a file, or many simulated seeds, and has one test case ([`Case`]) per checker. If a checker checks keys
-//! independently, each key that is not valid gets its own case, and the valid keys share one.
+//! A [`Suite`] represents a run, a file, or many simulated seeds, and has one test case ([`Case`])
+//! per checker. If a checker checks keys independently, each key that is not valid gets its own
+//! case, and the valid keys share one.
 
 mod github;
 mod junit;
@@ -43,8 +44,8 @@ pub struct Suite {
     pub name: String,
     /// Path of the report's page; empty if there is no report.
     pub report: String,
-    /// Seed of the run; empty if there is none. It is reported separately from `command`, because that command may name paths that do not
-    /// exist on the reader's machine.
+    /// Seed of the run; empty if there is none. It is reported separately from `command`, because
+    /// that command may name paths that do not exist on the reader's machine.
     pub seed: String,
     /// Command line that repeats the run; empty if unknown.
     pub command: String,
@@ -68,8 +69,8 @@ pub struct Case {
     pub reason: String,
     /// The evidence, as lines of plain text; may be empty.
     pub evidence: String,
-    /// Whether this is a violation that the campaign already knows about. Its `validity` is valid, so that it
-    /// does not fail the job, but it is not displayed as a success.
+    /// Whether this is a violation that the campaign already knows about. Its `validity` is valid,
+    /// so that it does not fail the job, but it is not displayed as a success.
     pub is_known_violation: bool,
 }
 
@@ -91,11 +92,13 @@ impl Suite {
         }
     }
 
-    /// Builds the suite for a run or file that has no verdict. The first line of `error` becomes the reason.
+    /// Builds the suite for a run or file that has no verdict. The first line of `error` becomes
+    /// the reason.
     #[must_use]
     pub fn failed(name: &str, error: &str) -> Suite {
         // The suite's name already identifies the file.
-        let error = error.strip_prefix(name).and_then(|rest| rest.strip_prefix(": ")).unwrap_or(error);
+        let error =
+            error.strip_prefix(name).and_then(|rest| rest.strip_prefix(": ")).unwrap_or(error);
         let (reason, more) = error.split_once('\n').unwrap_or((error, ""));
         Suite {
             name: text::line(name),
@@ -156,7 +159,13 @@ impl Suite {
 impl Case {
     /// Creates a case. Its text is sanitized and shortened, so that it is safe in every format.
     #[must_use]
-    pub fn new(checker: &str, part: &str, validity: Option<Validity>, reason: &str, evidence: &str) -> Case {
+    pub fn new(
+        checker: &str,
+        part: &str,
+        validity: Option<Validity>,
+        reason: &str,
+        evidence: &str,
+    ) -> Case {
         let is_unexplained = reason.is_empty() && validity != Some(Validity::Valid);
         let reason = if is_unexplained { "The checker gave no reason." } else { reason };
         let evidence: Vec<String> = evidence.lines().map(text::line).collect();
@@ -172,7 +181,11 @@ impl Case {
 
     /// Returns the checker and the part that it checked: `linearizable, key 3`.
     fn name(&self) -> String {
-        if self.part.is_empty() { self.checker.clone() } else { format!("{}, {}", self.checker, self.part) }
+        if self.part.is_empty() {
+            self.checker.clone()
+        } else {
+            format!("{}, {}", self.checker, self.part)
+        }
     }
 }
 
@@ -197,16 +210,18 @@ fn cases(check: &CheckVerdict, inputs: &Inputs<'_>) -> Vec<Case> {
     let mut cases = Vec::new();
     let worst = keys.iter().position(|key| key.validity == check.validity);
     if worst.is_none() || !check.evidence.is_empty() {
-        // The per-key cases do not fully explain the verdict, so add a case for the check as a whole.
-        let evidence = check.evidence.iter().chain(rest.iter().flat_map(|partition| &partition.evidence));
+        // The per-key cases do not fully explain the verdict, so add a case for the check as a
+        // whole.
+        let evidence =
+            check.evidence.iter().chain(rest.iter().flat_map(|partition| &partition.evidence));
         cases.push(case("", check.validity, &check.reason, &evidence.collect::<Vec<_>>()));
     } else if !rest.is_empty() {
         cases.push(case("other keys", Validity::Valid, "", &[]));
     }
     for (position, key) in keys.iter().enumerate().take(KEYS_SHOWN) {
         let part = format!("key {}", key_text(&key.key).unwrap_or_default());
-        // The first key with the worst result gets the reason of the whole check. That repeats the key's own reason, and adds how many
-        // keys were not checked.
+        // The first key with the worst result gets the reason of the whole check. That repeats the
+        // key's own reason, and adds how many keys were not checked.
         let reason = if Some(position) == worst { &check.reason } else { &key.reason };
         cases.push(case(&part, key.validity, reason, &key.evidence.iter().collect::<Vec<_>>()));
     }
@@ -224,11 +239,21 @@ pub fn evidence(evidence: &Evidence, inputs: &Inputs<'_>) -> String {
     let _notation = inputs.history.notation().enter();
     let location = event_of(evidence).and_then(|event| describe_location(event, inputs));
     let text = evidence_text(std::iter::once(evidence), inputs.history);
-    location.iter().map(String::as_str).chain(text.lines()).map(text::line).collect::<Vec<_>>().join("\n")
+    location
+        .iter()
+        .map(String::as_str)
+        .chain(text.lines())
+        .map(text::line)
+        .collect::<Vec<_>>()
+        .join("\n")
 }
 
-/// Formats evidence as plain text: minimal counterexamples, transactional anomalies and violated invariants.
-pub(crate) fn evidence_text<'e>(evidence: impl Iterator<Item = &'e Evidence>, history: &History) -> String {
+/// Formats evidence as plain text: minimal counterexamples, transactional anomalies and violated
+/// invariants.
+pub(crate) fn evidence_text<'e>(
+    evidence: impl Iterator<Item = &'e Evidence>,
+    history: &History,
+) -> String {
     let mut text = String::new();
     for evidence in evidence.take(EVIDENCE_SHOWN) {
         match evidence {
@@ -240,9 +265,12 @@ pub(crate) fn evidence_text<'e>(evidence: impl Iterator<Item = &'e Evidence>, hi
                 summary::anomaly_lines(&mut text, anomaly);
             }
             Evidence::NonLinearizable(proof) => {
-                let Some((caption, diagram)) = counterexample::abridged(proof, history) else { continue };
+                let Some((caption, diagram)) = counterexample::abridged(proof, history) else {
+                    continue;
+                };
                 let _ = write!(text, "{caption}\n{diagram}");
-                if let Some(faults) = faults_before(proof, &history.operations(), &faults(history)) {
+                if let Some(faults) = faults_before(proof, &history.operations(), &faults(history))
+                {
                     let _ = writeln!(text, "{faults}");
                 }
             }

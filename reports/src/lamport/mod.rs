@@ -1,11 +1,14 @@
-//! Draws messages as a space-time diagram (Lamport, *Time, Clocks, and the Ordering of Events in a Distributed System*, CACM 1978, figure
-//! 1): one vertical line per node, time running downwards, and messages as arrows.
+//! Draws messages as a space-time diagram (Lamport, *Time, Clocks, and the Ordering of Events in a
+//! Distributed System*, CACM 1978, figure 1): one vertical line per node, time running downwards,
+//! and messages as arrows.
 //!
-//! Time is not to scale, because a round of messages may take only a millisecond, while the pause before it lasts a second. Each instant
-//! gets the space that its labels need, a long pause gets a little more, and timestamps appear in the margin. A lost message ends in a
-//! cross. Routine messages, such as heartbeats that change nothing, are counted but not drawn.
+//! Time is not to scale, because a round of messages may take only a millisecond, while the pause
+//! before it lasts a second. Each instant gets the space that its labels need, a long pause gets a
+//! little more, and timestamps appear in the margin. A lost message ends in a cross. Routine
+//! messages, such as heartbeats that change nothing, are counted but not drawn.
 //!
-//! The output is deterministic and takes O(n log n) for n elements. It contains no script, and maud escapes all text.
+//! The output is deterministic and takes O(n log n) for n elements. It contains no script, and maud
+//! escapes all text.
 
 mod rows;
 
@@ -110,7 +113,8 @@ const MARK_CHARACTER_PX: f64 = 6.8;
 const TITLE_CHARACTER_PX: f64 = 9.6;
 /// Distance from the receiver's line at which a lost message ends.
 const LOST_PX: f64 = 14.0;
-/// An arrow with its layout. Labels at the same instant and between the same two lines are stacked in rows.
+/// An arrow with its layout. Labels at the same instant and between the same two lines are stacked
+/// in rows.
 struct Placed<'a> {
     arrow: &'a Arrow,
     /// Time at which the arrowhead is drawn. For a lost message, that is right after it was sent.
@@ -140,14 +144,17 @@ impl<'a> Scene<'a> {
         let is_in_window = |at_ns: u64| (window.from_ns..=window.to_ns).contains(&at_ns);
         let mut arrows: Vec<&Arrow> = diagram.messages.iter().collect();
         arrows.retain(|arrow| {
-            is_in_window(arrow.sent_ns) && arrow.from.max(arrow.to) < lines && arrow.from != arrow.to
+            is_in_window(arrow.sent_ns)
+                && arrow.from.max(arrow.to) < lines
+                && arrow.from != arrow.to
         });
         let in_window = arrows.len();
         arrows.retain(|arrow| !arrow.is_routine);
         let routine = in_window - arrows.len();
         let over_limit = arrows.len().saturating_sub(window.messages);
         arrows.drain(..over_limit);
-        let marks = diagram.marks.iter().filter(|mark| is_in_window(mark.at_ns) && mark.line < lines);
+        let marks =
+            diagram.marks.iter().filter(|mark| is_in_window(mark.at_ns) && mark.line < lines);
         let overlaps = |span: &&Span| {
             span.line < lines
                 && span.from_ns <= window.to_ns
@@ -161,10 +168,15 @@ impl<'a> Scene<'a> {
             .into_iter()
             .map(|arrow| {
                 rows.touch(arrow.sent_ns);
-                let head_ns = arrow.arrived_ns.unwrap_or(arrow.sent_ns.saturating_add(1)).min(window.to_ns);
+                let head_ns =
+                    arrow.arrived_ns.unwrap_or(arrow.sent_ns.saturating_add(1)).min(window.to_ns);
                 let gap = if arrow.from < arrow.to { arrow.to } else { arrow.to + 1 };
                 // An unlabelled arrow needs no row of its own.
-                let row = if arrow.label.is_empty() { rows.touch(head_ns) } else { rows.take(head_ns, gap) };
+                let row = if arrow.label.is_empty() {
+                    rows.touch(head_ns)
+                } else {
+                    rows.take(head_ns, gap)
+                };
                 Placed { arrow, head_ns, row }
             })
             .collect();
@@ -257,7 +269,8 @@ impl<'a> Scene<'a> {
     }
 
     fn spans(&self) -> Markup {
-        let mut kinds: Vec<&str> = self.diagram.spans.iter().map(|span| span.label.as_str()).collect();
+        let mut kinds: Vec<&str> =
+            self.diagram.spans.iter().map(|span| span.label.as_str()).collect();
         kinds.sort_unstable();
         kinds.dedup();
         html! {
@@ -272,7 +285,10 @@ impl<'a> Scene<'a> {
 
     fn extent(&self, span: &Span) -> (f64, f64) {
         let top = self.moments.y(span.from_ns);
-        (top, span.to_ns.map_or(self.moments.bottom, |to_ns| self.moments.y(to_ns)).max(top + ROW_PX))
+        (
+            top,
+            span.to_ns.map_or(self.moments.bottom, |to_ns| self.moments.y(to_ns)).max(top + ROW_PX),
+        )
     }
 
     /// Labels the spans along their lines. Labels that would overlap are stacked.
@@ -327,7 +343,8 @@ impl<'a> Scene<'a> {
     fn mark(&self, mark: &Mark, row: usize) -> Markup {
         let x = self.x(mark.line);
         let y = self.moments.y(mark.at_ns) + row as f64 * ROW_PX;
-        let room_px = if mark.line + 1 == self.diagram.lines.len() { RIGHT_PX } else { self.column() };
+        let room_px =
+            if mark.line + 1 == self.diagram.lines.len() { RIGHT_PX } else { self.column() };
         html! {
             circle.ll-dot cx=(px(x)) cy=(px(y)) r="4" {}
             text.ll-mark.lt-halo x=(px(x + 8.0)) y=(px(y + 4.0)) { (fitted(&mark.label, room_px + self.column() / 2.0 - 16.0, MARK_CHARACTER_PX)) }
@@ -342,7 +359,8 @@ pub(crate) fn head((x1, y1): (f64, f64), (x2, y2): (f64, f64)) -> String {
     let dy = (y2 - y1) / length;
     let back_x = x2 - 8.0 * dx;
     let back_y = y2 - 8.0 * dy;
-    let corner = |sign: f64| format!("{} {}", px(back_x - sign * 3.5 * dy), px(back_y + sign * 3.5 * dx));
+    let corner =
+        |sign: f64| format!("{} {}", px(back_x - sign * 3.5 * dy), px(back_y + sign * 3.5 * dx));
     format!("M{} {}L{}L{}Z", px(x2), px(y2), corner(1.0), corner(-1.0))
 }
 

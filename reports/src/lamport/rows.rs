@@ -1,4 +1,5 @@
-//! Vertical layout of a space-time diagram: assigns a y coordinate to each instant so that labels do not overlap.
+//! Vertical layout of a space-time diagram: assigns a y coordinate to each instant so that labels
+//! do not overlap.
 
 use std::collections::BTreeMap;
 
@@ -29,8 +30,8 @@ impl Rows {
         0
     }
 
-    /// Reserves the next free row for a label at an instant, and returns it. `gap` is the space between two vertical lines that holds the
-    /// label: gap 1 lies between lines 0 and 1.
+    /// Reserves the next free row for a label at an instant, and returns it. `gap` is the space
+    /// between two vertical lines that holds the label: gap 1 lies between lines 0 and 1.
     pub(super) fn take(&mut self, at_ns: u64, gap: usize) -> usize {
         let taken = self.taken.entry((at_ns, gap)).or_default();
         let row = *taken;

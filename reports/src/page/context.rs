@@ -1,4 +1,5 @@
-//! The context of a violation: the nodes that served its operations, the faults active then, and what those nodes logged.
+//! The context of a violation: the nodes that served its operations, the faults active then, and
+//! what those nodes logged.
 
 use std::collections::BTreeSet;
 
@@ -21,7 +22,8 @@ const LINES_BEFORE: usize = 4;
 /// Number of log lines shown per node after the violation.
 const LINES_AFTER: usize = 2;
 
-/// Renders the context of `proof`. `events` are further events of the evidence, which may name nodes.
+/// Renders the context of `proof`. `events` are further events of the evidence, which may name
+/// nodes.
 pub(super) fn html(facts: &Facts<'_>, logs: &Logs<'_>, proof: &Proof, events: &[u64]) -> Markup {
     let nodes = facts.nodes_of(proof, events);
     html! {
@@ -31,22 +33,25 @@ pub(super) fn html(facts: &Facts<'_>, logs: &Logs<'_>, proof: &Proof, events: &[
     }
 }
 
-/// If two nodes of a group were leaders at once while the proof's operations ran, points out the last interval in which that happened.
+/// If two nodes of a group were leaders at once while the proof's operations ran, points out the
+/// last interval in which that happened.
 fn two_leaders(facts: &Facts<'_>, proof: &Proof) -> Markup {
     let mut leaderships: Vec<(&str, &Span)> = Vec::new();
     for node in &facts.nodes.list {
-        let spans = node.during(proof.from_ns, proof.at_ns).filter(|span| span.state == State::Leader);
+        let spans =
+            node.during(proof.from_ns, proof.at_ns).filter(|span| span.state == State::Leader);
         leaderships.extend(spans.map(|span| (node.name.as_str(), span)));
     }
     leaderships.sort_by_key(|(_, span)| span.from_ns);
-    let overlap = leaderships.iter().enumerate().rev().take(100).find_map(|(position, (new, second))| {
-        let group = |node: &str| facts.nodes.groups.get(node);
-        let overlaps = |(old, first): &&(&str, &Span)| {
-            old != new && group(old) == group(new) && first.to_ns > second.from_ns
-        };
-        let (old, first) = leaderships[..position].iter().rev().find(overlaps)?;
-        Some((old, new, second.from_ns, first.to_ns.min(second.to_ns)))
-    });
+    let overlap =
+        leaderships.iter().enumerate().rev().take(100).find_map(|(position, (new, second))| {
+            let group = |node: &str| facts.nodes.groups.get(node);
+            let overlaps = |(old, first): &&(&str, &Span)| {
+                old != new && group(old) == group(new) && first.to_ns > second.from_ns
+            };
+            let (old, first) = leaderships[..position].iter().rev().find(overlaps)?;
+            Some((old, new, second.from_ns, first.to_ns.min(second.to_ns)))
+        });
     html! {
         @if let Some((old, new, from_ns, to_ns)) = overlap {
             p.leaders {
@@ -58,7 +63,8 @@ fn two_leaders(facts: &Facts<'_>, proof: &Proof) -> Markup {
 }
 
 fn operations(facts: &Facts<'_>, proof: &Proof) -> Markup {
-    let has_nodes = proof.operations.iter().any(|shown| facts.nodes.serving(shown.position).is_some());
+    let has_nodes =
+        proof.operations.iter().any(|shown| facts.nodes.serving(shown.position).is_some());
     let columns = ["operation", "call", "interval", "node", "state of the node"];
     html! {
         @if !proof.operations.is_empty() {
@@ -85,12 +91,14 @@ fn operations(facts: &Facts<'_>, proof: &Proof) -> Markup {
     }
 }
 
-/// Lists the faults that were active while the proof's operations ran. If there were none, lists the last earlier fault. Then lists the
-/// last other faults that hit `nodes`.
+/// Lists the faults that were active while the proof's operations ran. If there were none, lists
+/// the last earlier fault. Then lists the last other faults that hit `nodes`.
 fn faults(facts: &Facts<'_>, proof: &Proof, nodes: &BTreeSet<String>) -> Markup {
     let during = facts.faults_during(proof.from_ns, proof.at_ns);
-    let earlier =
-        facts.faults_during(0, proof.from_ns).into_iter().max_by_key(|fault| fault.end_ns(facts.end_ns));
+    let earlier = facts
+        .faults_during(0, proof.from_ns)
+        .into_iter()
+        .max_by_key(|fault| fault.end_ns(facts.end_ns));
     let (caption, listed) = if !during.is_empty() {
         ("Faults during these operations", during)
     } else if earlier.is_some() {

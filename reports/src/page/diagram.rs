@@ -1,8 +1,9 @@
-//! Draws a proof, the few operations that demonstrate a violation. The operations are bars, and the rows above them show the faults and
-//! the node states of that time.
+//! Draws a proof, the few operations that demonstrate a violation. The operations are bars, and the
+//! rows above them show the faults and the node states of that time.
 //!
-//! The diagram is a CSS grid with one column between each pair of consecutive events. The browser widens the columns until every label
-//! fits, which warps time as Porcupine does: the order of events is exact, and distances mean nothing.
+//! The diagram is a CSS grid with one column between each pair of consecutive events. The browser
+//! widens the columns until every label fits, which warps time as Porcupine does: the order of
+//! events is exact, and distances mean nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,7 +23,8 @@ const FAULTS_LIMIT: usize = 5;
 const NODE_STATES_LIMIT: usize = 10;
 /// Maximum length of a label, in characters.
 const LABEL_LIMIT: usize = 70;
-/// The model's states are listed below the diagram only if none of their descriptions is longer than this.
+/// The model's states are listed below the diagram only if none of their descriptions is longer
+/// than this.
 const MODEL_STATE_BYTES_LIMIT: usize = 40;
 
 /// A position on the warped axis: (time, the history's own order of events, tie-breaker).
@@ -34,8 +36,9 @@ fn invocation(operation: &Operation) -> Point {
     (operation.invoke_time_ns(), operation.invoked_at(), 1)
 }
 
-/// Returns the end of an operation, which is `END` if its outcome is unknown. At equal times, completions come after invocations, so
-/// that an operation that ends as another begins overlaps it.
+/// Returns the end of an operation, which is `END` if its outcome is unknown. At equal times,
+/// completions come after invocations, so that an operation that ends as another begins overlaps
+/// it.
 fn completion(operation: &Operation) -> Point {
     match (operation.completion(), operation.completed_at()) {
         (Completion::Ok { time_ns, .. } | Completion::Fail { time_ns, .. }, Some(at)) => {
@@ -70,8 +73,8 @@ impl Columns {
     }
 }
 
-/// Draws `proof`. If `found` is given, also marks the linearization point of each drawn operation in the order of its counterexample,
-/// or else in its longest linearization.
+/// Draws `proof`. If `found` is given, also marks the linearization point of each drawn operation
+/// in the order of its counterexample, or else in its longest linearization.
 pub(super) fn html(facts: &Facts<'_>, proof: &Proof, found: Option<&NonLinearizable>) -> Markup {
     let bands = bands(facts, proof);
     let dots = found.map(|found| dots(facts, proof, found)).unwrap_or_default();
@@ -91,7 +94,8 @@ pub(super) fn html(facts: &Facts<'_>, proof: &Proof, found: Option<&NonLineariza
     .chain([START, END])
     .collect();
     let columns = Columns(points.into_iter().zip(2..).collect());
-    let template = format!("grid-template-columns:max-content repeat({},auto)", columns.0.len() - 1);
+    let template =
+        format!("grid-template-columns:max-content repeat({},auto)", columns.0.len() - 1);
     html! {
         @if !rows.is_empty() || !bands.is_empty() {
             div.scroll tabindex="0" role="group" aria-label="Diagram of the violation" { div.diagram style=(template) {
@@ -133,12 +137,15 @@ fn bar(facts: &Facts<'_>, shown: &Shown, row: usize, columns: &Columns) -> Marku
     }
 }
 
-/// Places each linearization point as early as possible: right after the latest invocation among its own operation and those linearized
-/// before it.
+/// Places each linearization point as early as possible: right after the latest invocation among
+/// its own operation and those linearized before it.
 fn dots(facts: &Facts<'_>, proof: &Proof, found: &NonLinearizable) -> Vec<Dot> {
     let mut dots = Vec::new();
     let mut latest = START;
-    for step in found.minimal.as_ref().map_or(&found.longest_linearization, |minimal| &minimal.linearization)
+    for step in found
+        .minimal
+        .as_ref()
+        .map_or(&found.longest_linearization, |minimal| &minimal.linearization)
     {
         let Some(position) = find(&facts.operations, step.operation) else { continue };
         let operation = &facts.operations[position];
@@ -152,7 +159,8 @@ fn dots(facts: &Facts<'_>, proof: &Proof, found: &NonLinearizable) -> Vec<Dot> {
     dots
 }
 
-/// Returns the named rows above the operations: one per fault, then one per node that was the leader or had crashed.
+/// Returns the named rows above the operations: one per fault, then one per node that was the
+/// leader or had crashed.
 fn bands(facts: &Facts<'_>, proof: &Proof) -> Vec<(String, Vec<Band>)> {
     let band = |from_ns: u64, to_ns: u64, class: String, label: &str| Band {
         from: if from_ns < proof.from_ns { START } else { (from_ns, 0, 0) },
@@ -169,7 +177,8 @@ fn bands(facts: &Facts<'_>, proof: &Proof) -> Vec<(String, Vec<Band>)> {
             vec![band(fault.apply_ns, fault.end_ns(u64::MAX), class, &fault.what)],
         ));
     }
-    // Leave out the states that faults cause (down, paused, cut off), because the fault rows already show them.
+    // Leave out the states that faults cause (down, paused, cut off), because the fault rows
+    // already show them.
     let is_shown = |span: &&Span| span.state == State::Leader || span.label == "crashed";
     let spans = facts.nodes.list.iter().flat_map(|node| node.during(proof.from_ns, proof.at_ns));
     let mut ends: Vec<u64> = spans.filter(is_shown).map(|span| span.to_ns).collect();

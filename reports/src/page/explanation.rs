@@ -1,8 +1,10 @@
-//! The section that explains the verdict. Each violation starts with its diagram and its context. A collapsed part follows, with the
-//! longest linearization and the model's reason for rejecting each pending operation.
+//! The section that explains the verdict. Each violation starts with its diagram and its context. A
+//! collapsed part follows, with the longest linearization and the model's reason for rejecting each
+//! pending operation.
 
 use labrys_checker::verdict::{
-    Candidate, CheckVerdict, Evidence, IsolationAnomaly, LinearizedOperation, NonLinearizable, Validity,
+    Candidate, CheckVerdict, Evidence, IsolationAnomaly, LinearizedOperation, NonLinearizable,
+    Validity,
 };
 use labrys_history::Completion;
 use maud::{Markup, html};
@@ -35,7 +37,8 @@ const ARTICLES_BYTES: usize = 600_000;
 /// Maximum number of operations in flight, or of transactions of an anomaly, that are listed.
 const STEPS_LIMIT: usize = 2_000;
 /// Column headings of the linearization table.
-const STEP_COLUMNS: [&str; 6] = ["position", "operation", "process", "call", "interval", "resulting state"];
+const STEP_COLUMNS: [&str; 6] =
+    ["position", "operation", "process", "call", "interval", "resulting state"];
 /// Maximum length of untrusted text, in characters.
 const TEXT_LIMIT: usize = 300;
 
@@ -89,9 +92,15 @@ fn within_budget(articles: impl Iterator<Item = Markup>) -> Vec<Markup> {
     taken
 }
 
-/// Renders a collapsible article for the violation at position `number` of the timeline's list. Only the leading one is
-/// expanded.
-fn article(number: usize, is_violation: bool, leads: bool, title: &Markup, body: &Markup) -> Markup {
+/// Renders a collapsible article for the violation at position `number` of the timeline's list.
+/// Only the leading one is expanded.
+fn article(
+    number: usize,
+    is_violation: bool,
+    leads: bool,
+    title: &Markup,
+    body: &Markup,
+) -> Markup {
     html! {
         details.violation.allowed[!is_violation] open[leads] {
             summary { (title) " " a.show href={ "#violation=" (number) } { "show in the timeline" } }
@@ -100,7 +109,12 @@ fn article(number: usize, is_violation: bool, leads: bool, title: &Markup, body:
     }
 }
 
-fn violation_article(facts: &Facts<'_>, logs: &Logs<'_>, violation: &Violation<'_>, number: usize) -> Markup {
+fn violation_article(
+    facts: &Facts<'_>,
+    logs: &Logs<'_>,
+    violation: &Violation<'_>,
+    number: usize,
+) -> Markup {
     let found = violation.proof;
     let reason = &violation.proof.what;
     let title = html! {
@@ -239,8 +253,8 @@ fn candidates(facts: &Facts<'_>, proof: &NonLinearizable) -> Markup {
     }
 }
 
-/// Renders the other configurations that were possible just before the violation. A configuration is a state of the model together with
-/// the pending operations that were linearized to reach it.
+/// Renders the other configurations that were possible just before the violation. A configuration
+/// is a state of the model together with the pending operations that were linearized to reach it.
 fn configurations(proof: &NonLinearizable) -> Markup {
     let surviving = &proof.surviving;
     let others = surviving.configurations.get(1..).unwrap_or_default();
@@ -282,12 +296,18 @@ fn statements(facts: &Facts<'_>, logs: &Logs<'_>) -> Markup {
         let is_detailed = position < STATEMENTS_DETAILED;
         let (title, evidence) = match statement.evidence {
             Evidence::Anomaly(anomaly) => {
-                let named = anomaly.transactions.iter().take(6).map(|it| format!("#{}", it.operation));
-                let title =
-                    format!("{}: {}", summary::anomaly_title(anomaly), Vec::from_iter(named).join(", "));
+                let named =
+                    anomaly.transactions.iter().take(6).map(|it| format!("#{}", it.operation));
+                let title = format!(
+                    "{}: {}",
+                    summary::anomaly_title(anomaly),
+                    Vec::from_iter(named).join(", ")
+                );
                 (title, anomaly_body(facts, anomaly))
             }
-            Evidence::Broken(_) | Evidence::NonLinearizable(_) => broken_invariant(facts, statement),
+            Evidence::Broken(_) | Evidence::NonLinearizable(_) => {
+                broken_invariant(facts, statement)
+            }
         };
         let body = html! {
             div.evidence {
@@ -297,7 +317,8 @@ fn statements(facts: &Facts<'_>, logs: &Logs<'_>) -> Markup {
                     @if !statement.proof.operations.is_empty() {
                         figcaption {
                             @if statement.proof.operations.iter().any(|shown| shown.part == Part::Context) {
-                                "Dotted bars are not part of the violation; the explanation mentions them. "
+                                "Dotted bars are not part of the violation; the explanation \
+                                 mentions them. "
                             }
                             (NOT_TO_SCALE)
                         }
@@ -321,7 +342,8 @@ fn statements(facts: &Facts<'_>, logs: &Logs<'_>) -> Markup {
     }
 }
 
-/// Returns the title of a violated invariant, and a list of links to its events. The list is empty if the diagram shows all of them.
+/// Returns the title of a violated invariant, and a list of links to its events. The list is empty
+/// if the diagram shows all of them.
 fn broken_invariant(facts: &Facts<'_>, statement: &Statement<'_>) -> (String, Markup) {
     let title = shortened(&statement.evidence.summary(), 600);
     let events = &statement.events;
@@ -336,7 +358,8 @@ fn broken_invariant(facts: &Facts<'_>, statement: &Statement<'_>) -> (String, Ma
 /// Renders a transactional anomaly as a cycle, or else as text.
 fn anomaly_body(facts: &Facts<'_>, anomaly: &IsolationAnomaly) -> Markup {
     let describe_node = |index: u64| {
-        let node = find(&facts.operations, index).and_then(|position| facts.nodes.serving(position));
+        let node =
+            find(&facts.operations, index).and_then(|position| facts.nodes.serving(position));
         node.map(|node| format!("on {}", node.name)).unwrap_or_default()
     };
     html! {
@@ -368,8 +391,13 @@ fn event_link(facts: &Facts<'_>, index: u64) -> Markup {
 }
 
 fn undecided(facts: &Facts<'_>) -> Markup {
-    let checks: Vec<&CheckVerdict> =
-        facts.inputs.verdict.checks.iter().filter(|check| check.validity == Validity::Unknown).collect();
+    let checks: Vec<&CheckVerdict> = facts
+        .inputs
+        .verdict
+        .checks
+        .iter()
+        .filter(|check| check.validity == Validity::Unknown)
+        .collect();
     html! {
         @for check in checks {
             div.undecided {

@@ -53,9 +53,13 @@ pub(crate) fn properties(facts: &Facts<'_>) -> Markup {
         None => run.system.clone(),
     };
     let is_run = !run.system.is_empty();
-    let nodes =
-        if run.nodes.is_empty() { String::new() } else { format!("{}, {}", run.nodes.len(), run.testbed) };
-    let faults = if run.faults.is_empty() && is_run { "none".to_owned() } else { run.faults.join(", ") };
+    let nodes = if run.nodes.is_empty() {
+        String::new()
+    } else {
+        format!("{}, {}", run.nodes.len(), run.testbed)
+    };
+    let faults =
+        if run.faults.is_empty() && is_run { "none".to_owned() } else { run.faults.join(", ") };
     let checks = &facts.inputs.verdict.checks;
     let levels = checks.iter().filter_map(|check| Some(check.levels.as_ref()?.requested.as_str()));
     let properties = [

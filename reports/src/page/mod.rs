@@ -1,8 +1,10 @@
-//! Renders `index.html`, a self-contained page that needs no network and is readable without JavaScript.
+//! Renders `index.html`, a self-contained page that needs no network and is readable without
+//! JavaScript.
 //!
-//! The verdict comes first, followed by the counterexample of an invalid run or by a summary of what a valid run exercised. Then come
-//! the timeline, the logs and the details. Empty sections are omitted. The scripts in `assets/` draw the interactive timeline from the
-//! data of [`crate::columns`].
+//! The verdict comes first, followed by the counterexample of an invalid run or by a summary of
+//! what a valid run exercised. Then come the timeline, the logs and the details. Empty sections are
+//! omitted. The scripts in `assets/` draw the interactive timeline from the data of
+//! [`crate::columns`].
 
 mod context;
 mod diagram;
@@ -34,16 +36,19 @@ const SCRIPT: [&str; 7] = [
 
 /// The characters that are percent-encoded in a part of a URL.
 const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~');
-/// The pages run their own inline scripts and styles, and can load nothing. Only the live view connects to its server.
+/// The pages run their own inline scripts and styles, and can load nothing. Only the live view
+/// connects to its server.
 const POLICY: &str =
     "default-src 'none'; connect-src 'self'; script-src 'unsafe-inline'; style-src 'unsafe-inline'";
 
-/// Renders the page. The SVGs in `pictures` come from this crate, so they are embedded without escaping.
+/// Renders the page. The SVGs in `pictures` come from this crate, so they are embedded without
+/// escaping.
 pub(crate) fn html(facts: &Facts<'_>, pictures: &Rendered) -> String {
     let validity = facts.inputs.verdict.validity;
     let run = facts.inputs.run;
     let subject = if run.system.is_empty() { &run.name } else { &run.system };
-    let title = format!("{} {} · {}", summary::word(validity), facts.headline(), shortened(subject, 200));
+    let title =
+        format!("{} {} · {}", summary::word(validity), facts.headline(), shortened(subject, 200));
     let logs = Logs::of(facts);
     let held = columns::Held::of(facts);
     let is_explained = explanation::is_needed(facts);

@@ -24,8 +24,8 @@ const ROWS_SHOWN: usize = 30;
 const KEYS_SHOWN: usize = 200;
 /// Maximum number of links to valid keys, and to other keys.
 const KEYS_LIMIT: usize = 1_000;
-/// Only this many faults, the closest to the violations, get a graph of the network partition that they
-/// caused.
+/// Only this many faults, the closest to the violations, get a graph of the network partition that
+/// they caused.
 const GRAPHS_LIMIT: usize = 150;
 /// Maximum number of observations listed, and of terms.
 const OBSERVATIONS_LIMIT: usize = 500;
@@ -61,19 +61,22 @@ pub(super) fn exercised(facts: &Facts<'_>) -> Markup {
 
 fn functions(facts: &Facts<'_>) -> Markup {
     let measured = facts.times == Times::Measured;
-    let row = |name: &str, outcomes: [u64; 3], latency_us: Option<&hdrhistogram::Histogram<u64>>| {
-        let duration = |quantile: f64| match latency_us {
-            Some(latency) if !latency.is_empty() => format_latency(latency.value_at_quantile(quantile)),
-            _ => "–".to_owned(),
-        };
-        html! {
-            tr {
-                th scope="row" { (shortened(name, 60)) }
-                @for number in outcomes { td.number { (count(number)) } }
-                @for quantile in [0.5, 0.99, 1.0] { td.number { (duration(quantile)) } }
+    let row =
+        |name: &str, outcomes: [u64; 3], latency_us: Option<&hdrhistogram::Histogram<u64>>| {
+            let duration = |quantile: f64| match latency_us {
+                Some(latency) if !latency.is_empty() => {
+                    format_latency(latency.value_at_quantile(quantile))
+                }
+                _ => "–".to_owned(),
+            };
+            html! {
+                tr {
+                    th scope="row" { (shortened(name, 60)) }
+                    @for number in outcomes { td.number { (count(number)) } }
+                    @for quantile in [0.5, 0.99, 1.0] { td.number { (duration(quantile)) } }
+                }
             }
-        }
-    };
+        };
     html! {
         table {
             caption { "Operation counts, and latency of successful operations" }
@@ -87,7 +90,8 @@ fn functions(facts: &Facts<'_>) -> Markup {
 
 fn checks(facts: &Facts<'_>) -> Markup {
     let row = |check: &CheckVerdict| {
-        let invalid = check.partitions.iter().filter(|p| p.validity == Validity::Invalid).count() as u64;
+        let invalid =
+            check.partitions.iter().filter(|p| p.validity == Validity::Invalid).count() as u64;
         html! {
             tr {
                 th scope="row" { (display_name(&check.checker)) }
@@ -185,7 +189,10 @@ fn left_out(facts: &Facts<'_>, kept: usize, all: usize, things: &str) -> Markup 
 
 fn coverage(facts: &Facts<'_>) -> Markup {
     let Some(coverage) = &facts.inputs.verdict.coverage else { return html! {} };
-    let function = |(name, FunctionCoverage { before, during, after }): (&String, &FunctionCoverage)| {
+    let function = |(name, FunctionCoverage { before, during, after }): (
+        &String,
+        &FunctionCoverage,
+    )| {
         html! { tr { th scope="row" { (display_name(name)) } @for tally in [before, during, after] { td { (shortened(&tally_text(tally), TEXT_LIMIT)) } } } }
     };
     let family = |(name, faults): (&String, &FaultCoverage)| {
@@ -201,9 +208,9 @@ fn coverage(facts: &Facts<'_>) -> Markup {
     };
     let functions: Vec<Markup> = coverage.functions.iter().map(function).collect();
     let families: Vec<Markup> = coverage.faults.iter().map(family).collect();
-    let property =
-        |cells: [String; 3]| html! { tr { @for cell in cells { td { (shortened(&cell, TEXT_LIMIT)) } } } };
-    let properties: Vec<Markup> = crate::coverage::properties(facts).into_iter().map(property).collect();
+    let property = |cells: [String; 3]| html! { tr { @for cell in cells { td { (shortened(&cell, TEXT_LIMIT)) } } } };
+    let properties: Vec<Markup> =
+        crate::coverage::properties(facts).into_iter().map(property).collect();
     html! {
         @if !properties.is_empty() { (table("Properties", &["property", "kind", "outcome"], &properties)) }
         @if !functions.is_empty() {
@@ -237,7 +244,8 @@ fn table(caption: &str, columns: &[&str], rows: &[Markup]) -> Markup {
     }
 }
 
-/// Renders the container of the interactive timeline, with the static SVG as a fallback for print and for browsers without JavaScript.
+/// Renders the container of the interactive timeline, with the static SVG as a fallback for print
+/// and for browsers without JavaScript.
 pub(super) fn timeline(facts: &Facts<'_>, held: &Held, svg: &str) -> Markup {
     html! {
         section #timeline {
@@ -248,7 +256,8 @@ pub(super) fn timeline(facts: &Facts<'_>, held: &Held, svg: &str) -> Markup {
                 (PreEscaped(svg))
                 figcaption {
                     "The " @if facts.violations.is_empty() { "beginning of the run" } @else { "first violation" }
-                    " as a static picture, with only the counterexample if it would be crowded. The interactive timeline needs JavaScript."
+                    " as a static picture, with only the counterexample if it would be crowded. \
+                     The interactive timeline needs JavaScript."
                 }
             }
         }
@@ -356,7 +365,8 @@ pub(super) fn observer(facts: &Facts<'_>) -> Markup {
             nodes.push(&seen.node);
         }
     }
-    let terms = Focus::of(facts).closest(&by_term, OBSERVATIONS_LIMIT, |(_, (at_ns, _))| (*at_ns, *at_ns));
+    let terms =
+        Focus::of(facts).closest(&by_term, OBSERVATIONS_LIMIT, |(_, (at_ns, _))| (*at_ns, *at_ns));
     let rows: Vec<Markup> = terms.kept
         .iter()
         .map(|((group, term), (first_ns, nodes))| {

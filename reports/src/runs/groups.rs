@@ -1,4 +1,5 @@
-//! Groups runs by their violations. A run is in one group for each of its violations, so that a frequent one hides no other.
+//! Groups runs by their violations. A run is in one group for each of its violations, so that a
+//! frequent one hides no other.
 
 use std::collections::BTreeMap;
 
@@ -26,18 +27,22 @@ pub fn groups(runs: &[RunSummary]) -> Vec<Group<'_>> {
         *totals.entry((&run.system, &run.defects)).or_insert(0) += 1;
     }
     let mut by_size: Vec<_> = runs.iter().enumerate().collect();
-    by_size.sort_by_key(|(_, run)| (run.fault_count.unwrap_or(usize::MAX), run.duration_ms, run.seed));
+    by_size
+        .sort_by_key(|(_, run)| (run.fault_count.unwrap_or(usize::MAX), run.duration_ms, run.seed));
     let mut groups = BTreeMap::new();
     for (position, run) in by_size {
         let subject = (&run.system, &run.defects);
         for violation in &run.violations {
             let group = groups.entry((subject, violation.identity()));
-            let empty = Group { violation, smallest: run, members: Vec::new(), out_of: totals[&subject] };
+            let empty =
+                Group { violation, smallest: run, members: Vec::new(), out_of: totals[&subject] };
             group.or_insert(empty).members.push(position);
         }
     }
     let mut groups: Vec<_> = groups.into_values().collect();
-    groups.sort_by_key(|group| (group.violation.is_undecided, std::cmp::Reverse(group.members.len())));
+    groups.sort_by_key(|group| {
+        (group.violation.is_undecided, std::cmp::Reverse(group.members.len()))
+    });
     groups
 }
 
@@ -51,12 +56,16 @@ mod tests {
             system: system.to_owned(),
             violations: names
                 .split_whitespace()
-                .map(|name| ViolationSummary { name: name.to_owned(), ..ViolationSummary::default() })
+                .map(|name| ViolationSummary {
+                    name: name.to_owned(),
+                    ..ViolationSummary::default()
+                })
                 .collect(),
             fault_count: Some(faults),
             ..RunSummary::default()
         };
-        let runs = [("a", "crash loss", 9), ("a", "crash", 2), ("a", "", 1), ("b", "crash", 5)].map(run);
+        let runs =
+            [("a", "crash loss", 9), ("a", "crash", 2), ("a", "", 1), ("b", "crash", 5)].map(run);
         let found = groups(&runs)
             .into_iter()
             .map(|it| (&*it.violation.name, it.smallest.fault_count, it.members, it.out_of));

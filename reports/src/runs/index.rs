@@ -1,4 +1,5 @@
-//! Renders the index of many runs: their distinct violations, and a table that `assets/index.js` sorts and filters.
+//! Renders the index of many runs: their distinct violations, and a table that `assets/index.js`
+//! sorts and filters.
 
 use labrys_checker::verdict::Validity;
 use maud::{Markup, PreEscaped, html};
@@ -24,7 +25,8 @@ const GROUPS_ON_A_SCREEN: usize = 8;
 pub enum Links {
     /// Only the runs' HTML reports.
     Files,
-    /// The reports, and the pages that the local server generates at URLs below `-/`, such as the live view.
+    /// The reports, and the pages that the local server generates at URLs below `-/`, such as the
+    /// live view.
     Server,
 }
 
@@ -36,10 +38,14 @@ pub fn index(title: &str, runs: &[RunSummary], links: Links) -> String {
     for (number, group) in groups.iter().enumerate() {
         group.members.iter().for_each(|position| group_of[*position].push(number));
     }
-    let rows: Vec<Value> = runs.iter().zip(&group_of).map(|(run, group)| row(run, group, links)).collect();
+    let rows: Vec<Value> =
+        runs.iter().zip(&group_of).map(|(run, group)| row(run, group, links)).collect();
     let data = json!({ "served": links == Links::Server, "runs": rows });
-    let validity =
-        runs.iter().map(|run| run.validity.unwrap_or(Validity::Unknown)).max().unwrap_or(Validity::Unknown);
+    let validity = runs
+        .iter()
+        .map(|run| run.validity.unwrap_or(Validity::Unknown))
+        .max()
+        .unwrap_or(Validity::Unknown);
     let title = format!("{} in {}", plural(runs.len() as u64, "run"), shortened(title, 200));
     let body = html! {
         body {
@@ -61,22 +67,26 @@ pub fn index(title: &str, runs: &[RunSummary], links: Links) -> String {
     document(&title, &body)
 }
 
-/// Summarizes the index for the terminal: the number of runs with each verdict, and their [`violations`].
+/// Summarizes the index for the terminal: the number of runs with each verdict, and their
+/// [`violations`].
 #[must_use]
 pub fn text(runs: &[RunSummary]) -> String {
     format!("{}: {}\n{}", plural(runs.len() as u64, "run"), counts(runs), violations(runs))
 }
 
-/// Lists the distinct violations of `runs` for the terminal: how many runs show each, and the smallest of those.
+/// Lists the distinct violations of `runs` for the terminal: how many runs show each, and the
+/// smallest of those.
 #[must_use]
 pub fn violations(runs: &[RunSummary]) -> String {
     let groups = groups(runs);
     let mut text = String::new();
     for Group { violation, smallest, members, out_of } in groups.iter().take(GROUPS_ON_A_SCREEN) {
         let share = format!("{} of {out_of}", members.len());
-        let of = if *out_of < runs.len() { format!("{}: ", subject(smallest)) } else { String::new() };
+        let of =
+            if *out_of < runs.len() { format!("{}: ", subject(smallest)) } else { String::new() };
         text += &format!("{share:>10}  {of}{}\n", headline(violation, 200));
-        let example = format!("smallest: {}: {}", size(smallest), shortened(&smallest.command, TEXT_LIMIT));
+        let example =
+            format!("smallest: {}: {}", size(smallest), shortened(&smallest.command, TEXT_LIMIT));
         text.extend(violation.labels().chain([example]).map(|line| format!("{:12}{line}\n", "")));
     }
     if groups.len() > GROUPS_ON_A_SCREEN {
@@ -122,7 +132,9 @@ fn counts(runs: &[RunSummary]) -> String {
     let counted = names.into_iter().filter_map(|(validity, is_running, name)| {
         let number = runs
             .iter()
-            .filter(|run| run.validity == validity && (validity.is_some() || run.is_running == is_running))
+            .filter(|run| {
+                run.validity == validity && (validity.is_some() || run.is_running == is_running)
+            })
             .count();
         (number > 0).then(|| format!("{} {name}", count(number as u64)))
     });
@@ -140,8 +152,11 @@ fn link(run: &RunSummary, links: Links) -> String {
 }
 
 fn subject(run: &RunSummary) -> String {
-    let defects =
-        if run.defects.is_empty() { String::new() } else { format!(" with {}", run.defects.join(", ")) };
+    let defects = if run.defects.is_empty() {
+        String::new()
+    } else {
+        format!(" with {}", run.defects.join(", "))
+    };
     shortened(&format!("{}{defects}", run.system), 200)
 }
 

@@ -1,4 +1,5 @@
-//! Renders a run that has no report yet. `assets/live.js` fetches the page periodically, and replaces its `main` element.
+//! Renders a run that has no report yet. `assets/live.js` fetches the page periodically, and
+//! replaces its `main` element.
 
 use labrys_checker::verdict::Validity;
 use maud::{Markup, PreEscaped, html};
@@ -14,9 +15,10 @@ const SCRIPT: [&str; 2] = [include_str!("../assets/dom.js"), include_str!("../as
 /// The window over which the current rate is averaged. It spans about two refreshes of the page.
 const RECENT_NS: u64 = 2_000_000_000;
 
-/// Renders the live view, which the local server shows for a run without a report. `inputs` holds the history so far and its verdict. The
-/// verdict is shown only if it is invalid; otherwise the page says that no violation was found so far or, if the verdict has no checks,
-/// that nothing was checked.
+/// Renders the live view, which the local server shows for a run without a report. `inputs` holds
+/// the history so far and its verdict. The verdict is shown only if it is invalid; otherwise the
+/// page says that no violation was found so far or, if the verdict has no checks, that nothing was
+/// checked.
 pub fn live(inputs: &Inputs<'_>, is_running: bool) -> Result<String, ReportError> {
     let _notation = inputs.history.notation().enter();
     let facts = Facts::of(*inputs);
@@ -52,8 +54,12 @@ pub fn live(inputs: &Inputs<'_>, is_running: bool) -> Result<String, ReportError
 fn tiles(facts: &Facts<'_>) -> Markup {
     let [ok, fail, info] = facts.outcomes();
     let since_ns = facts.end_ns.saturating_sub(RECENT_NS);
-    let recent =
-        facts.operations.iter().rev().take_while(|operation| operation.invoke_time_ns() >= since_ns).count();
+    let recent = facts
+        .operations
+        .iter()
+        .rev()
+        .take_while(|operation| operation.invoke_time_ns() >= since_ns)
+        .count();
     let rate = recent as f64 * 1e9 / (facts.end_ns - since_ns).max(1) as f64;
     let faults = facts.faults.iter().filter(|fault| fault.undone_ns.is_none());
     let faults: Vec<String> = faults.map(|fault| shortened(&fault.what, 200)).take(20).collect();

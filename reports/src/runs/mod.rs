@@ -1,4 +1,5 @@
-//! Pages about several runs, or about a run that has not finished: the [`index`] and the [`live`] view.
+//! Pages about several runs, or about a run that has not finished: the [`index`] and the [`live`]
+//! view.
 
 mod groups;
 mod index;
@@ -77,7 +78,8 @@ impl RunSummary {
     }
 }
 
-/// Returns the name of the first anomaly in a verdict, or an empty string unless the verdict is invalid.
+/// Returns the name of the first anomaly in a verdict, or an empty string unless the verdict is
+/// invalid.
 #[must_use]
 pub fn anomaly(verdict: &Verdict) -> String {
     let Some(check) = crate::proof::leading_check(verdict) else { return String::new() };

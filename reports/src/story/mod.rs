@@ -1,8 +1,8 @@
-//! [`Story`]: the few steps of a simulated run, such as messages, writes and log lines, that explain its
-//! violation.
+//! [`Story`]: the few steps of a simulated run, such as messages, writes and log lines, that
+//! explain its violation.
 //!
-//! `select` chooses them from everything that the nodes did, and `pattern` recognizes the violation's data in
-//! a step. The choice is a heuristic, and no verdict depends on it.
+//! `select` chooses them from everything that the nodes did, and `pattern` recognizes the
+//! violation's data in a step. The choice is a heuristic, and no verdict depends on it.
 
 mod pattern;
 mod requests;
@@ -115,7 +115,11 @@ pub enum Access {
 
 impl StoryStep {
     fn receiver(&self) -> Option<&str> {
-        if let StepKind::Message { to, .. } | StepKind::Blocked(to) = &self.kind { Some(to) } else { None }
+        if let StepKind::Message { to, .. } | StepKind::Blocked(to) = &self.kind {
+            Some(to)
+        } else {
+            None
+        }
     }
 
     /// Returns the nodes that it involves.
@@ -135,7 +139,9 @@ impl StoryStep {
         match &self.kind {
             StepKind::Log => format!("{node} log"),
             StepKind::Disk | StepKind::Sync | StepKind::Error => format!("{node} disk"),
-            StepKind::Message { to, .. } | StepKind::Blocked(to) => format!("{node} → {}", display_name(to)),
+            StepKind::Message { to, .. } | StepKind::Blocked(to) => {
+                format!("{node} → {}", display_name(to))
+            }
             StepKind::Stall { .. } | StepKind::Event => node,
             StepKind::Fault(_) => "fault".to_owned(),
         }
@@ -143,7 +149,9 @@ impl StoryStep {
 
     fn text(&self, limit: usize) -> String {
         let data = match self.binary_bytes {
-            Some(size) => format!("{} (binary){}", plural(size as u64, "byte"), readable_parts(&self.data)),
+            Some(size) => {
+                format!("{} (binary){}", plural(size as u64, "byte"), readable_parts(&self.data))
+            }
             None => self.data.clone(),
         };
         let colon = if self.what.is_empty() || data.is_empty() { "" } else { ": " };
@@ -154,12 +162,15 @@ impl StoryStep {
     }
 }
 
-/// Returns the words and identifiers in binary data, such as the query in a message to PostgreSQL, each after a space.
+/// Returns the words and identifiers in binary data, such as the query in a message to PostgreSQL,
+/// each after a space.
 fn readable_parts(data: &str) -> String {
-    // Random bytes have five letters of one case, or seven hexadecimal digits, in a row about once in 50,000 positions.
+    // Random bytes have five letters of one case, or seven hexadecimal digits, in a row about once
+    // in 50,000 positions.
     let has_word = |part: &&str| {
-        let has_run =
-            |length, class: fn(&u8) -> bool| part.as_bytes().windows(length).any(|run| run.iter().all(class));
+        let has_run = |length, class: fn(&u8) -> bool| {
+            part.as_bytes().windows(length).any(|run| run.iter().all(class))
+        };
         has_run(5, u8::is_ascii_lowercase)
             || has_run(5, u8::is_ascii_uppercase)
             || has_run(7, u8::is_ascii_hexdigit)
@@ -179,7 +190,8 @@ impl Story {
     /// Formats it for the terminal.
     #[must_use]
     pub fn text(&self) -> String {
-        let mut out = "Story: the steps related to this violation (the report has more)\n".to_owned();
+        let mut out =
+            "Story: the steps related to this violation (the report has more)\n".to_owned();
         let width = self.brief.iter().map(|step| step.who().chars().count()).max().unwrap_or(0);
         for step in &self.brief {
             let time_s = seconds(step.time_ns);
@@ -193,7 +205,8 @@ impl Story {
     pub(crate) fn section(&self) -> Markup {
         html! { section #story {
             h2 { "Story" }
-            p.soft { "The steps related to the violation. A message is drawn when it is sent. The run's internal/steps.txt lists the others too." }
+            p.soft { "The steps related to the violation. A message is drawn when it is sent. The \
+                      run's internal/steps.txt lists the others too." }
             (diagram(&self.brief))
             @if self.full.len() > self.brief.len() {
                 details { summary { "The same with more steps" } (diagram(&self.full)) }
@@ -202,12 +215,15 @@ impl Story {
     }
 }
 
-/// Draws a sequence diagram: a vertical line for each node, and a row for each step, with its text beside it.
+/// Draws a sequence diagram: a vertical line for each node, and a row for each step, with its text
+/// beside it.
 fn diagram(steps: &[StoryStep]) -> Markup {
     let nodes: BTreeSet<&str> =
         steps.iter().flat_map(StoryStep::nodes).filter(|name| *name != CLIENTS).collect();
     let lines: Vec<&str> = [CLIENTS].into_iter().chain(nodes).take(MAX_LINES).collect();
-    let x = |name: &str| lines.iter().position(|line| *line == name).unwrap_or(0) * COLUMN_PX + COLUMN_PX / 2;
+    let x = |name: &str| {
+        lines.iter().position(|line| *line == name).unwrap_or(0) * COLUMN_PX + COLUMN_PX / 2
+    };
     let width = lines.len() * COLUMN_PX;
     html! { div.scroll { table.log.sequence {
         thead { tr {

@@ -1,5 +1,6 @@
-//! Ranks the requests between the roles of a service, for the story of a command that has failed. A command has no operations that
-//! would say when things went wrong, so the story begins at the fault.
+//! Ranks the requests between the roles of a service, for the story of a command that has failed. A
+//! command has no operations that would say when things went wrong, so the story begins at the
+//! fault.
 
 use std::collections::BTreeMap;
 
@@ -8,24 +9,33 @@ use labrys_checker::violation::slug;
 use super::pattern::Pattern;
 use super::{Access, CLIENTS, StepKind, StoryStep};
 
-/// Number of a node's requests that are shown before its fault. A few show what it was doing; more would
-/// crowd out the fault's effects.
+/// Number of a node's requests that are shown before its fault. A few show what it was doing; more
+/// would crowd out the fault's effects.
 const REQUESTS_BEFORE_FAULT: usize = 3;
 
-/// Returns the positions of the requests that explain most, the best first. O(steps × patterns), apart from sorting.
+/// Returns the positions of the requests that explain most, the best first. O(steps × patterns),
+/// apart from sorting.
 pub(super) fn ranked(steps: &[StoryStep], patterns: &[Pattern]) -> Vec<usize> {
     let access = |at: usize| match steps[at].kind {
-        StepKind::Message { access, .. } if steps[at].node != CLIENTS && !steps[at].is_unreadable() => access,
+        StepKind::Message { access, .. }
+            if steps[at].node != CLIENTS && !steps[at].is_unreadable() =>
+        {
+            access
+        }
         _ => None,
     };
-    let is_followed = |at: usize| patterns.iter().any(|pattern| pattern.find(&steps[at].data).is_some());
+    let is_followed =
+        |at: usize| patterns.iter().any(|pattern| pattern.find(&steps[at].data).is_some());
     let requests: Vec<_> = (0..steps.len()).filter(|at| access(*at).is_some()).collect();
     let followed: Vec<_> = requests.iter().copied().filter(|at| is_followed(*at)).collect();
     let faults: Vec<_> =
         (0..steps.len()).filter(|at| matches!(steps[*at].kind, StepKind::Fault(_))).collect();
     // The first fault since the data appeared, or else the last one.
-    let fault =
-        faults.iter().find(|at| followed.first().is_some_and(|first| first < at)).or(faults.last()).copied();
+    let fault = faults
+        .iter()
+        .find(|at| followed.first().is_some_and(|first| first < at))
+        .or(faults.last())
+        .copied();
     let anchor = fault.unwrap_or(steps.len());
     let is_faulty =
         |at: &usize| fault.is_some_and(|fault| *at < fault && steps[*at].node == steps[fault].node);
@@ -41,7 +51,8 @@ pub(super) fn ranked(steps: &[StoryStep], patterns: &[Pattern]) -> Vec<usize> {
     for at in others {
         let count = counts.entry((steps[at].who(), slug(&steps[at].data))).or_insert(0);
         *count += 1;
-        // Show a write twice, because the duplicate may be the bug. More repetitions suggest a loop.
+        // Show a write twice, because the duplicate may be the bug. More repetitions suggest a
+        // loop.
         if *count <= if access(at) == Some(Access::Read) { 1 } else { 2 } {
             ranks.push((access(at), ranks.len(), at));
         }

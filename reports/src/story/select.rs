@@ -1,5 +1,6 @@
-//! Chooses the steps of a [`Story`]. Each reason to show a step has its own ranking and its own share of the lines, so that a flood of one
-//! kind cannot hide the others. Steps are identified by their position among all steps.
+//! Chooses the steps of a [`Story`]. Each reason to show a step has its own ranking and its own
+//! share of the lines, so that a flood of one kind cannot hide the others. Steps are identified by
+//! their position among all steps.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,9 +18,9 @@ use crate::facts::Facts;
 use crate::faults::{Family, Fault, unquoted};
 use crate::proof::{Proof, Shown, leading_check};
 
-/// Quotas of lines in a brief story, which must fit a screen. In order: steps that contain the violation's
-/// data, other work for its operations, stalls, unusual steps with and without [`ALARMS`], and faults. The
-/// data gets the most, as the most direct evidence.
+/// Quotas of lines in a brief story, which must fit a screen. In order: steps that contain the
+/// violation's data, other work for its operations, stalls, unusual steps with and without
+/// [`ALARMS`], and faults. The data gets the most, as the most direct evidence.
 const DATA_STEPS: usize = 12;
 const WORK: usize = 4;
 const STALLS: usize = 2;
@@ -29,30 +30,30 @@ const FAULTS: usize = 3;
 /// Factor by which the quotas grow for the HTML report, which need not fit a screen.
 const FULL_SCALE: usize = 8;
 
-/// A step that recurs more often than this during a violation is routine. A lower limit would hide retries,
-/// and a higher one would show heartbeats.
+/// A step that recurs more often than this during a violation is routine. A lower limit would hide
+/// retries, and a higher one would show heartbeats.
 const ROUTINE: usize = 5;
-/// Number of characters kept at the start of long data, and before the matched words. Both parts and the
-/// match must fit one step on the terminal.
+/// Number of characters kept at the start of long data, and before the matched words. Both parts
+/// and the match must fit one step on the terminal.
 const CONTEXT: usize = 45;
 
-/// Minimum length for a word with digits to count as an identifier. Shorter ones, such as status codes and
-/// ports, would match unrelated steps.
+/// Minimum length for a word with digits to count as an identifier. Shorter ones, such as status
+/// codes and ports, would match unrelated steps.
 const IDENTIFIER_CHARS: usize = 8;
 
 /// How far the clock that the harness reads may be ahead of the times of steps.
 const SKEW_NS: u64 = 10_000;
-/// A request and its reply match an operation only if they begin or end within this time of it. A larger
-/// tolerance would match other clients' requests.
+/// A request and its reply match an operation only if they begin or end within this time of it. A
+/// larger tolerance would match other clients' requests.
 const MATCH_TOLERANCE_NS: u64 = 2_000_000;
 
-/// How long before a violation's first operation steps are recorded. A longer time would catch earlier
-/// causes, at the cost of a larger recording.
+/// How long before a violation's first operation steps are recorded. A longer time would catch
+/// earlier causes, at the cost of a larger recording.
 const LOOKBACK_NS: u64 = 60_000_000_000;
 
 /// Parts of the words with which logs announce trouble, a loss of data, or a change of roles.
-const ALARMS: &str = "error fail fatal panic warn corrupt lost drop discard flush truncat compact evict expir rollback \
-    leader master primary promot elect switch";
+const ALARMS: &str = "error fail fatal panic warn corrupt lost drop discard flush truncat compact \
+    evict expir rollback leader master primary promot elect switch";
 
 /// The violation that a story is about.
 pub struct Subject<'a> {
@@ -67,25 +68,29 @@ pub struct Subject<'a> {
 }
 
 impl<'a> Subject<'a> {
-    /// Takes the first violation with the `wanted` identity, or by default the one that reports lead with. If there is no evidence, the
-    /// story is about the end of the run.
+    /// Takes the first violation with the `wanted` identity, or by default the one that reports
+    /// lead with. If there is no evidence, the story is about the end of the run.
     #[must_use]
     pub fn of(inputs: Inputs<'a>, wanted: Option<&ViolationId>) -> Subject<'a> {
         let _notation = inputs.history.notation().enter();
         let facts = Facts::of(inputs);
         let checks = leading_check(inputs.verdict).into_iter().chain(&inputs.verdict.checks);
-        let mut all = checks
-            .flat_map(|check| check.violations().map(move |it| (ViolationId::of_evidence(check, it), it)));
-        let (violation, evidence) = all.find(|(id, _)| wanted.is_none_or(|wanted| wanted == id)).unzip();
+        let mut all = checks.flat_map(|check| {
+            check.violations().map(move |it| (ViolationId::of_evidence(check, it), it))
+        });
+        let (violation, evidence) =
+            all.find(|(id, _)| wanted.is_none_or(|wanted| wanted == id)).unzip();
         let proof = if let Some(Evidence::NonLinearizable(found)) = evidence {
             facts.violations.iter().find(|it| it.proof == found).map(|it| &it.shown)
         } else {
             facts.statements.iter().find(|it| Some(it.evidence) == evidence).map(|it| &it.proof)
         };
         let proof = proof.cloned().unwrap_or(Proof { at_ns: facts.end_ns, ..Proof::default() });
-        let events = evidence.and_then(Evidence::statement).map_or(Vec::new(), |(_, events)| events);
+        let events =
+            evidence.and_then(Evidence::statement).map_or(Vec::new(), |(_, events)| events);
         let phase = events.iter().find_map(|index| {
-            let Observation::Command { phase, .. } = Observation::of(inputs.history.event(*index)?).ok()?
+            let Observation::Command { phase, .. } =
+                Observation::of(inputs.history.event(*index)?).ok()?
             else {
                 return None;
             };
@@ -99,13 +104,19 @@ impl<'a> Subject<'a> {
             Some(Evidence::Broken(broken)) if phase.is_some() => {
                 let words = broken.what.split(|it: char| !it.is_alphanumeric());
                 words
-                    .filter(|word| word.len() >= IDENTIFIER_CHARS && word.contains(char::is_numeric))
+                    .filter(|word| {
+                        word.len() >= IDENTIFIER_CHARS && word.contains(char::is_numeric)
+                    })
                     .map(Pattern::named)
                     .collect()
             }
             Some(_) | None => {
                 let all = &facts.operations;
-                proof.operations.iter().flat_map(|shown| Pattern::of(&all[shown.position], all)).collect()
+                proof
+                    .operations
+                    .iter()
+                    .flat_map(|shown| Pattern::of(&all[shown.position], all))
+                    .collect()
             }
         };
         Subject { nodes: facts.nodes_of(&proof, &events), facts, violation, proof, patterns, phase }
@@ -121,7 +132,9 @@ impl<'a> Subject<'a> {
     fn last_message_fault(&self) -> Option<&Fault> {
         self.phase?;
         self.facts.faults.iter().rfind(|it| {
-            it.family == Family::Message && it.took_effect == Some(true) && it.apply_ns <= self.proof.at_ns
+            it.family == Family::Message
+                && it.took_effect == Some(true)
+                && it.apply_ns <= self.proof.at_ns
         })
     }
 
@@ -133,7 +146,8 @@ impl<'a> Subject<'a> {
         self.last_message_fault().map_or(from_ns, |fault| from_ns.min(fault.apply_ns))..=end_ns
     }
 
-    /// Returns the periods whose stalls it needs: those of the operations, or else that of the violation.
+    /// Returns the periods whose stalls it needs: those of the operations, or else that of the
+    /// violation.
     #[must_use]
     pub fn moments_ns(&self) -> Vec<RangeInclusive<u64>> {
         if self.proof.operations.is_empty() {
@@ -147,7 +161,8 @@ impl<'a> Subject<'a> {
         operation.invoke_time_ns()..=operation.completion().time_ns().unwrap_or(self.proof.at_ns)
     }
 
-    /// Chooses from the `steps` of nodes and clients, which are in order. O(steps × operations of the violation), apart from sorting.
+    /// Chooses from the `steps` of nodes and clients, which are in order. O(steps × operations of
+    /// the violation), apart from sorting.
     #[must_use]
     pub fn story(&self, steps: &[StoryStep]) -> Story {
         let call = |shown| {
@@ -157,13 +172,20 @@ impl<'a> Subject<'a> {
             let reply = if is_answered { reply_in(steps, &period_ns) } else { None };
             Call { shown, operation, period_ns, reply }
         };
-        let selector =
-            Selector { subject: self, steps, calls: self.proof.operations.iter().map(call).collect() };
+        let selector = Selector {
+            subject: self,
+            steps,
+            calls: self.proof.operations.iter().map(call).collect(),
+        };
         let data_steps = selector.data_steps();
         let work = selector.work(data_steps.is_empty());
-        let requests =
-            if self.phase.is_some() { super::requests::ranked(steps, &self.patterns) } else { Vec::new() };
-        // Prefer requests: a database's replies and files have the same data in a less readable form.
+        let requests = if self.phase.is_some() {
+            super::requests::ranked(steps, &self.patterns)
+        } else {
+            Vec::new()
+        };
+        // Prefer requests: a database's replies and files have the same data in a less readable
+        // form.
         let data_steps = if requests.is_empty() { data_steps } else { requests };
         let unusual = selector.unusual();
         let alarming = unusual.iter().copied().filter(|at| is_alarming(&steps[*at])).collect();
@@ -177,7 +199,8 @@ impl<'a> Subject<'a> {
         let tell = |scale: usize| {
             let mut chosen = BTreeSet::new();
             for (ranking, share) in &rankings {
-                let new: Vec<usize> = ranking.iter().copied().filter(|at| !chosen.contains(at)).collect();
+                let new: Vec<usize> =
+                    ranking.iter().copied().filter(|at| !chosen.contains(at)).collect();
                 chosen.extend(new.into_iter().take(share * scale));
             }
             selector.tell(&chosen, FAULTS * scale)
@@ -198,7 +221,8 @@ impl Call<'_> {
     /// Returns whether the node that replied took this step while the operation was waiting for it.
     fn waits_for(&self, step: &StoryStep) -> bool {
         self.reply.is_some_and(|reply| {
-            reply.node == step.node && (*self.period_ns.start()..=reply.time_ns).contains(&step.time_ns)
+            reply.node == step.node
+                && (*self.period_ns.start()..=reply.time_ns).contains(&step.time_ns)
         })
     }
 
@@ -210,13 +234,15 @@ impl Call<'_> {
     fn steps(&self, names_thread: bool) -> [StoryStep; 2] {
         let index = self.operation.invoke_index();
         let description = &self.shown.description;
-        let request = if self.operation.value().is_nil() { self.operation.f() } else { description };
+        let request =
+            if self.operation.value().is_nil() { self.operation.f() } else { description };
         let outcome = match self.operation.completion().kind() {
             EventKind::Ok => "succeeds",
             EventKind::Fail => "fails",
             EventKind::Info | EventKind::Invoke => "has no known outcome",
         };
-        let mut start = event(*self.period_ns.start(), CLIENTS, format!("#{index} begins: {request}"));
+        let mut start =
+            event(*self.period_ns.start(), CLIENTS, format!("#{index} begins: {request}"));
         let mut end = event(*self.period_ns.end(), CLIENTS, format!("#{index} {outcome}"));
         if let Some(reply) = self.reply {
             start.kind = StepKind::Message { to: reply.node.clone(), client: None, access: None };
@@ -244,8 +270,9 @@ fn event(time_ns: u64, node: &str, what: String) -> StoryStep {
     }
 }
 
-/// Returns the reply to the operation with this period: the last message on the connection whose exchange fits the period best. A request
-/// follows its invocation at once, whereas a reply has to travel, so the start counts for more.
+/// Returns the reply to the operation with this period: the last message on the connection whose
+/// exchange fits the period best. A request follows its invocation at once, whereas a reply has to
+/// travel, so the start counts for more.
 fn reply_in<'a>(steps: &'a [StoryStep], period_ns: &RangeInclusive<u64>) -> Option<&'a StoryStep> {
     let mut asked_ns = BTreeMap::new();
     let mut replies = Vec::new();
@@ -283,8 +310,8 @@ struct Selector<'a> {
 }
 
 impl Selector<'_> {
-    /// Returns the positions of the steps that have a rank, the lowest first. Skips messages from and to
-    /// clients, which the history already shows.
+    /// Returns the positions of the steps that have a rank, the lowest first. Skips messages from
+    /// and to clients, which the history already shows.
     fn ranked<Rank: Ord>(&self, mut rank: impl FnMut(&StoryStep) -> Option<Rank>) -> Vec<usize> {
         let of_nodes = self
             .steps
@@ -308,22 +335,27 @@ impl Selector<'_> {
                 if !(is_in_time || pattern.is_unique) || pattern.find(&step.data).is_none() {
                     return false;
                 }
-                // If steps of this shape contained the words before any client sent them, the match is a
-                // coincidence.
+                // If steps of this shape contained the words before any client sent them, the match
+                // is a coincidence.
                 if !is_in_time {
                     by_chance.insert((*number, shape(step)));
                 }
                 !by_chance.contains(&(*number, shape(step)))
             })?;
-            // Unreadable data shows only that it was sent or written, so show it once, unless a fault
-            // affected it.
-            let is_lost = || step.kind == StepKind::Error || self.is_blocked(step) || self.is_unsynced(step);
-            if step.is_unreadable() && !unreadable.insert((number, step.receiver().is_some())) && !is_lost() {
+            // Unreadable data shows only that it was sent or written, so show it once, unless a
+            // fault affected it.
+            let is_lost =
+                || step.kind == StepKind::Error || self.is_blocked(step) || self.is_unsynced(step);
+            if step.is_unreadable()
+                && !unreadable.insert((number, step.receiver().is_some()))
+                && !is_lost()
+            {
                 return None;
             }
-            let count = *counts.entry((number, shape(step))).and_modify(|count| *count += 1).or_insert(0);
-            // Keep the second occurrence, which may be the bug. Drop later ones, which suggest a test that
-            // polls.
+            let count =
+                *counts.entry((number, shape(step))).and_modify(|count| *count += 1).or_insert(0);
+            // Keep the second occurrence, which may be the bug. Drop later ones, which suggest a
+            // test that polls.
             if count > 1 && self.calls.is_empty() {
                 return None;
             }
@@ -331,7 +363,8 @@ impl Selector<'_> {
         })
     }
 
-    /// Ranks what the nodes logged, wrote, and perhaps sent before they replied. This needs no readable data.
+    /// Ranks what the nodes logged, wrote, and perhaps sent before they replied. This needs no
+    /// readable data.
     fn work(&self, with_messages: bool) -> Vec<usize> {
         self.ranked(|step| {
             let call = self.calls.iter().find(|call| call.waits_for(step))?;
@@ -361,11 +394,13 @@ impl Selector<'_> {
         self.calls.iter().filter_map(overtaker).collect()
     }
 
-    /// Ranks the stalls during which something else of the violation happened: another operation, a fault, or the violation itself.
+    /// Ranks the stalls during which something else of the violation happened: another operation, a
+    /// fault, or the violation itself.
     fn stalls(&self) -> Vec<usize> {
         let is_serving = |step: &StoryStep| self.calls.iter().any(|call| call.is_served_by(step));
         // If one operation has overtaken another, the stalls of further threads only distract.
-        let is_clear = self.steps.iter().any(|step| !self.overtakers(step).is_empty() && is_serving(step));
+        let is_clear =
+            self.steps.iter().any(|step| !self.overtakers(step).is_empty() && is_serving(step));
         self.ranked(|step| {
             let StepKind::Stall { length_ns, library_frames } = step.kind else { return None };
             let period_ns = step.time_ns..=step.time_ns + length_ns;
@@ -375,7 +410,8 @@ impl Selector<'_> {
                     && period_ns.start() <= call.period_ns.end()
             };
             let is_serving = is_serving(step);
-            let is_hit = self.subject.facts.faults.iter().any(|fault| period_ns.contains(&fault.apply_ns));
+            let is_hit =
+                self.subject.facts.faults.iter().any(|fault| period_ns.contains(&fault.apply_ns));
             let is_overtaken = !self.overtakers(step).is_empty();
             let is_raced = is_hit || self.calls.iter().any(is_concurrent);
             let matters = (is_overtaken && !is_clear)
@@ -383,14 +419,16 @@ impl Selector<'_> {
                 || (self.calls.is_empty()
                     && self.subject.patterns.is_empty()
                     && self.subject.last_message_fault().is_none());
-            // With nothing else to go by, a stall close to a line of the program itself is the best guess.
+            // With nothing else to go by, a stall close to a line of the program itself is the best
+            // guess.
             let depth = if self.calls.is_empty() { library_frames } else { 0 };
             matters.then_some((depth, Reverse((is_serving, is_overtaken, length_ns))))
         })
     }
 
-    /// Ranks failed calls, and unusual log lines and file changes since the start of the faults that were
-    /// active when the violation began. Of steps with the same shape, only the last counts.
+    /// Ranks failed calls, and unusual log lines and file changes since the start of the faults
+    /// that were active when the violation began. Of steps with the same shape, only the last
+    /// counts.
     fn unusual(&self) -> Vec<usize> {
         let Subject { facts, proof, nodes, .. } = self.subject;
         let active = facts.faults_during(proof.from_ns, proof.from_ns);
@@ -417,12 +455,16 @@ impl Selector<'_> {
                 return None;
             }
             let times = &times[&shape(step)];
-            let is_routine = times.len() - times.partition_point(|time_ns| *time_ns < from_ns) > ROUTINE;
+            let is_routine =
+                times.len() - times.partition_point(|time_ns| *time_ns < from_ns) > ROUTINE;
             if times.last() != Some(&step.time_ns) || (is_routine && !is_error) {
                 return None;
             }
-            let has_replied =
-                self.calls.iter().filter_map(|call| call.reply).any(|reply| reply.node == step.node);
+            let has_replied = self
+                .calls
+                .iter()
+                .filter_map(|call| call.reply)
+                .any(|reply| reply.node == step.node);
             let signs = [
                 has_replied || nodes.contains(&step.node),
                 step.kind == StepKind::Log,
@@ -439,7 +481,8 @@ impl Selector<'_> {
     /// `max_faults` faults.
     fn tell(&self, chosen: &BTreeSet<usize>, max_faults: usize) -> Vec<StoryStep> {
         let Subject { facts, proof, nodes, patterns, .. } = self.subject;
-        let mut told: Vec<StoryStep> = chosen.iter().map(|at| self.explained(&self.steps[*at])).collect();
+        let mut told: Vec<StoryStep> =
+            chosen.iter().map(|at| self.explained(&self.steps[*at])).collect();
         let has_stalls = told.iter().any(|step| matches!(step.kind, StepKind::Stall { .. }));
         let carried: Vec<u64> = told
             .iter()
@@ -456,10 +499,12 @@ impl Selector<'_> {
         // A fault at a message is a step of its own, at the moment when it fires.
         faults.retain(|fault| fault.family != Family::Message);
         let fired = self.ranked(|step| {
-            // A command spans a long time, so its start does not say when it went wrong. Prefer faults near
-            // the data, or near its end.
-            let moment_ns = if self.subject.phase.is_some() { &proof.at_ns } else { &proof.from_ns };
-            let distances_ns = carried.iter().chain([moment_ns]).map(|at_ns| at_ns.abs_diff(step.time_ns));
+            // A command spans a long time, so its start does not say when it went wrong. Prefer
+            // faults near the data, or near its end.
+            let moment_ns =
+                if self.subject.phase.is_some() { &proof.at_ns } else { &proof.from_ns };
+            let distances_ns =
+                carried.iter().chain([moment_ns]).map(|at_ns| at_ns.abs_diff(step.time_ns));
             if let StepKind::Fault(_) = step.kind { distances_ns.min() } else { None }
         });
         let mut around: BTreeSet<_> = fired.iter().copied().take(max_faults).collect();
@@ -467,8 +512,9 @@ impl Selector<'_> {
         told.extend(around.difference(chosen).map(|at| self.explained(&self.steps[*at])));
         let distance_ns = |fault: &Fault| {
             let period_ns = fault.apply_ns..=fault.end_ns(u64::MAX);
-            let distance_ns =
-                |at_ns: &u64| if period_ns.contains(at_ns) { 0 } else { at_ns.abs_diff(fault.apply_ns) };
+            let distance_ns = |at_ns: &u64| {
+                if period_ns.contains(at_ns) { 0 } else { at_ns.abs_diff(fault.apply_ns) }
+            };
             carried.iter().chain([&proof.from_ns, &proof.at_ns]).map(distance_ns).min()
         };
         faults.sort_by_key(|fault| distance_ns(fault));
@@ -479,23 +525,31 @@ impl Selector<'_> {
             };
             told.push(step(fault.apply_ns, "begins"));
             told.extend(
-                fault.undo_ns.filter(|time_ns| *time_ns <= proof.at_ns).map(|time_ns| step(time_ns, "ends")),
+                fault
+                    .undo_ns
+                    .filter(|time_ns| *time_ns <= proof.at_ns)
+                    .map(|time_ns| step(time_ns, "ends")),
             );
         }
         let period_ns = told.iter().map(|step| step.time_ns).min().unwrap_or(0)..=proof.at_ns;
         let changes = facts.nodes.leader_changes(&facts.leaders);
-        for leader in changes.iter().rev().filter(|it| period_ns.contains(&it.time_ns)).take(max_faults) {
+        for leader in
+            changes.iter().rev().filter(|it| period_ns.contains(&it.time_ns)).take(max_faults)
+        {
             told.push(event(leader.time_ns, &leader.node, "is seen to lead".to_owned()));
         }
         told.sort_by_key(|step| step.time_ns);
         told
     }
 
-    /// Returns the last message that a node sent just before a fault hit it. That step has happened, and the next one has not.
+    /// Returns the last message that a node sent just before a fault hit it. That step has
+    /// happened, and the next one has not.
     fn sent_before(&self, fault: usize) -> Option<usize> {
         /// An older message is unlikely to belong to the work that the fault interrupted.
         const JUST_BEFORE_NS: u64 = 100_000_000;
-        let StoryStep { kind: StepKind::Fault(nodes), time_ns, .. } = &self.steps[fault] else { return None };
+        let StoryStep { kind: StepKind::Fault(nodes), time_ns, .. } = &self.steps[fault] else {
+            return None;
+        };
         let at = self.steps[..fault]
             .iter()
             .rposition(|step| step.receiver().is_some() && nodes.contains(&step.node))?;
@@ -508,12 +562,15 @@ impl Selector<'_> {
         step.receiver().is_some_and(|to| faults.iter().any(|fault| fault.drops(&step.node, to)))
     }
 
-    /// Returns whether a step changes a file that is not synced until a power cut, in which the disk loses data of that file.
+    /// Returns whether a step changes a file that is not synced until a power cut, in which the
+    /// disk loses data of that file.
     fn is_unsynced(&self, step: &StoryStep) -> bool {
         let (StepKind::Disk, Some(file)) = (&step.kind, &step.file) else { return false };
         let later = self.subject.facts.faults_during(step.time_ns, self.subject.proof.at_ns);
         let is_cut = |it: &&Fault| {
-            it.family == Family::PowerCut && it.nodes.contains(&step.node) && it.apply_ns >= step.time_ns
+            it.family == Family::PowerCut
+                && it.nodes.contains(&step.node)
+                && it.apply_ns >= step.time_ns
         };
         let Some(cut) = later.into_iter().find(is_cut) else { return false };
         let period_ns = step.time_ns..=cut.applied_ns.unwrap_or(cut.apply_ns);
@@ -524,8 +581,8 @@ impl Selector<'_> {
             && !self.steps.iter().any(is_sync)
     }
 
-    /// Annotates a step with its effect on the violation, and elides data that lies far before the matched
-    /// words.
+    /// Annotates a step with its effect on the violation, and elides data that lies far before the
+    /// matched words.
     fn explained(&self, step: &StoryStep) -> StoryStep {
         let mut told = step.clone();
         // Drop a query's binary framing and quotes to save space.
@@ -538,9 +595,11 @@ impl Selector<'_> {
             let is_length = |word: &&str| {
                 word.strip_prefix(['*', '$']).is_some_and(|number| number.parse::<u32>().is_ok())
             };
-            told.data = told.data.split(' ').filter(|word| !is_length(word)).collect::<Vec<_>>().join(" ");
+            told.data =
+                told.data.split(' ').filter(|word| !is_length(word)).collect::<Vec<_>>().join(" ");
         }
-        if let Some(at) = self.subject.patterns.iter().find_map(|pattern| pattern.find(&told.data)) {
+        if let Some(at) = self.subject.patterns.iter().find_map(|pattern| pattern.find(&told.data))
+        {
             let before: Vec<char> = told.data[..at].chars().collect();
             if before.len() > 2 * CONTEXT {
                 let [head, tail] =
@@ -559,7 +618,8 @@ impl Selector<'_> {
         }
         if let StepKind::Stall { .. } = step.kind {
             if let Some(call) = self.calls.iter().find(|call| call.is_served_by(step)) {
-                told.what = format!("before it answers #{}, {}", call.operation.invoke_index(), step.what);
+                told.what =
+                    format!("before it answers #{}, {}", call.operation.invoke_index(), step.what);
             }
             let others: Vec<String> = self
                 .overtakers(step)

@@ -1,11 +1,12 @@
-//! Tests the CI formats. The relevant rules of `junit-10.xsd`, the schema of Jenkins's xUnit plugin, are restated here as assertions.
+//! Tests the CI formats. The relevant rules of `junit-10.xsd`, the schema of Jenkins's xUnit
+//! plugin, are restated here as assertions.
 
 use std::collections::BTreeSet;
 use std::path::Path;
 
 use labrys_checker::verdict::{
-    Anomaly, CheckVerdict, Evidence, InvolvedTransaction, IsolationAnomaly, PartitionVerdict, Validity,
-    Verdict,
+    Anomaly, CheckVerdict, Evidence, InvolvedTransaction, IsolationAnomaly, PartitionVerdict,
+    Validity, Verdict,
 };
 use labrys_history::History;
 use labrys_reports::ci::{Case, Suite, annotations, junit, markdown};
@@ -38,8 +39,18 @@ fn suites() -> Vec<Suite> {
     let reason = "Key 3 is not linearizable: #4 read 7 & not 8.";
     let keys = vec![key(3, reason), key(4, "")];
     let invalid = vec![
-        check("linearizable", Validity::Invalid, &format!("{reason} Another key is not checked."), keys),
-        check("one-leader-per-term", Validity::Unknown, "The time limit of 1s ran out.", Vec::new()),
+        check(
+            "linearizable",
+            Validity::Invalid,
+            &format!("{reason} Another key is not checked."),
+            keys,
+        ),
+        check(
+            "one-leader-per-term",
+            Validity::Unknown,
+            "The time limit of 1s ran out.",
+            Vec::new(),
+        ),
     ];
     let valid = vec![check("linearizable", Validity::Valid, "", vec![key(Value::Null, "")])];
     vec![
@@ -146,7 +157,10 @@ fn an_anomaly_says_what_its_transactions_did() {
         is_allowed: false,
         violates: vec!["cursor-stability".to_owned()],
         what: "2 transactions read 1 from key x, and each overwrote it".to_owned(),
-        transactions: vec![transaction(0, "read x → 1, write x 2"), transaction(4, "read x → 1, write x 3")],
+        transactions: vec![
+            transaction(0, "read x → 1, write x 2"),
+            transaction(4, "read x → 1, write x 3"),
+        ],
         dependencies: Vec::new(),
         is_shortest: true,
     };
@@ -155,7 +169,8 @@ fn an_anomaly_says_what_its_transactions_did() {
         ..check("isolation", Validity::Invalid, "T1 and T2 replaced the same value.", Vec::new())
     };
     let text = markdown(&[suite("a.edn", None, vec![isolation])]);
-    let expected = "lost-update violates cursor-stability\n  T1 = #0  read x → 1, write x 2\n  T2 = #4  read x → 1, write x 3\n";
+    let expected = "lost-update violates cursor-stability\n  T1 = #0  read x → 1, write x 2\n  T2 \
+        = #4  read x → 1, write x 3\n";
     assert!(text.contains(expected), "{text}");
 }
 
@@ -175,14 +190,18 @@ fn a_violation_of_a_run_is_explained_with_its_key() {
     let suite = Suite::of(&run().inputs(), None);
     let names: Vec<(&str, &str)> =
         suite.cases.iter().map(|case| (case.checker.as_str(), case.part.as_str())).collect();
-    assert_eq!(names[..3], [("linearizable", "other keys"), ("linearizable", "key 3"), ("statistics", "")]);
+    assert_eq!(
+        names[..3],
+        [("linearizable", "other keys"), ("linearizable", "key 3"), ("statistics", "")]
+    );
     assert!(!suite.cases[1].evidence.is_empty());
 }
 
 #[test]
 fn many_invalid_keys_share_a_case() {
     let keys: Vec<PartitionVerdict> = (0..50).map(|number| key(number, "stale")).collect();
-    let cases = suite("a.edn", None, vec![check("linearizable", Validity::Invalid, "stale", keys)]).cases;
+    let cases =
+        suite("a.edn", None, vec![check("linearizable", Validity::Invalid, "stale", keys)]).cases;
     assert_eq!(cases.len(), 21);
     assert_eq!(cases[20].reason, "… and 30 more keys not valid.");
     assert!(cases.iter().all(|case| case.validity == Some(Validity::Invalid)));

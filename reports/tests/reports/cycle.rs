@@ -10,14 +10,16 @@ use labrys_reports::{Inputs, RunDescription};
 
 use crate::support::check;
 
-/// Renders a cycle of transactions with these descriptions, each of which misses a write of the next.
+/// Renders a cycle of transactions with these descriptions, each of which misses a write of the
+/// next.
 fn page(descriptions: &[&str]) -> String {
     let number = descriptions.len();
-    let transactions = (0..).zip(descriptions).map(|(operation, description)| InvolvedTransaction {
-        operation,
-        completion: None,
-        steps: description.split(", ").map(str::to_owned).collect(),
-    });
+    let transactions =
+        (0..).zip(descriptions).map(|(operation, description)| InvolvedTransaction {
+            operation,
+            completion: None,
+            steps: description.split(", ").map(str::to_owned).collect(),
+        });
     let dependencies = (1..=number).map(|earlier| {
         let later = earlier % number + 1;
         let why = format!("T{earlier} did not see T{later}'s append of 1 to key 7");
@@ -61,11 +63,13 @@ fn picture(page: &str) -> Option<String> {
 #[test]
 fn each_edge_joins_the_micro_operations_that_cause_it() {
     let picture =
-        picture(&page(&["append 7 1, read 8 → [], read 7 → []", "read 7 → [], append 7 2"])).unwrap();
+        picture(&page(&["append 7 1, read 8 → [], read 7 → []", "read 7 → [], append 7 2"]))
+            .unwrap();
     let y_of = |element: &str| -> f64 {
         element.split(" y=\"").nth(1).unwrap().split('"').next().unwrap().parse().unwrap()
     };
-    let texts: Vec<&str> = picture.lines().filter(|line| line.starts_with("<text class=\"what\"")).collect();
+    let texts: Vec<&str> =
+        picture.lines().filter(|line| line.starts_with("<text class=\"what\"")).collect();
     let marked = picture.lines().filter(|line| line.starts_with("<rect class=\"step\""));
     let marked: Vec<_> =
         marked.map(|mark| texts.iter().position(|text| y_of(text) > y_of(mark)).unwrap()).collect();

@@ -1,6 +1,7 @@
 //! Every output stays well formed and bounded when each string and number of its inputs is hostile.
 //!
-//! The tests serialize the inputs to JSON and replace the leaves with hostile values, so new fields are covered without a change here.
+//! The tests serialize the inputs to JSON and replace the leaves with hostile values, so new fields
+//! are covered without a change here.
 
 use std::path::Path;
 
@@ -28,17 +29,25 @@ fn leaves(value: &Value, pointer: &str) -> Vec<String> {
         leaves(child, &format!("{pointer}/{}", name.replace('~', "~0").replace('/', "~1")))
     };
     match value {
-        Value::Array(items) => {
-            items.iter().enumerate().take(3).flat_map(|(n, item)| below(n.to_string(), item)).collect()
+        Value::Array(items) => items
+            .iter()
+            .enumerate()
+            .take(3)
+            .flat_map(|(n, item)| below(n.to_string(), item))
+            .collect(),
+        Value::Object(fields) => {
+            fields.iter().flat_map(|(name, field)| below(name.clone(), field)).collect()
         }
-        Value::Object(fields) => fields.iter().flat_map(|(name, field)| below(name.clone(), field)).collect(),
         _ => vec![pointer.to_owned()],
     }
 }
 
-/// Replaces each JSON leaf of `input` for which `hostile` returns a replacement. A leaf is left alone if `T` could not be deserialized
-/// with the replacement, as happens with an enum's tag.
-fn poisoned<T: Serialize + DeserializeOwned>(input: &T, hostile: impl Fn(&Value) -> Option<Value>) -> T {
+/// Replaces each JSON leaf of `input` for which `hostile` returns a replacement. A leaf is left
+/// alone if `T` could not be deserialized with the replacement, as happens with an enum's tag.
+fn poisoned<T: Serialize + DeserializeOwned>(
+    input: &T,
+    hostile: impl Fn(&Value) -> Option<Value>,
+) -> T {
     let original = serde_json::to_value(input).unwrap();
     let mut all = original.clone();
     for pointer in leaves(&original, "") {
@@ -88,14 +97,16 @@ fn assert_safe(inputs: &Inputs<'_>) {
         ("annotations", annotations(&suites)),
     ];
     for (name, text) in &outputs {
-        let is_unsafe = |c: char| (c.is_control() && c != '\n') || matches!(c, '\u{ffff}' | '\u{202e}');
+        let is_unsafe =
+            |c: char| (c.is_control() && c != '\n') || matches!(c, '\u{ffff}' | '\u{202e}');
         assert_eq!(text.chars().find(|c| is_unsafe(*c)), None, "{name}");
         assert!(!text.contains("\n::x"), "{name} has an injected line");
         assert!(!text.contains(&"Z".repeat(2_000)), "{name} has a long value");
         assert!(!text.starts_with('<') || !text.contains("<b>"), "{name} has injected markup");
     }
-    let page =
-        counterexample::markdown(&poison(), inputs.verdict, inputs.history).unwrap().unwrap_or_default();
+    let page = counterexample::markdown(&poison(), inputs.verdict, inputs.history)
+        .unwrap()
+        .unwrap_or_default();
     assert!(!page.contains('\u{1b}') && !page.contains("\n::x"));
 }
 
@@ -130,7 +141,8 @@ fn hostile_names_values_and_times_in_a_history() {
     let hostile = |event: &Event| {
         let mut event = event.clone();
         event.time_ns += u64::MAX - end_ns;
-        // Poison the nemesis and observer events, and the operations around the violation, since those appear in every output.
+        // Poison the nemesis and observer events, and the operations around the violation, since
+        // those appear in every output.
         if !event.process.is_client() || (495..510).contains(&event.index) {
             (event.f, event.value) = (poison().into(), value.clone());
             event = event.with_error(Some(value.clone()));
@@ -141,7 +153,8 @@ fn hostile_names_values_and_times_in_a_history() {
         }
         event
     };
-    let events = run.history.events().iter().filter(|event| !event.process.is_client() || event.index > 470);
+    let events =
+        run.history.events().iter().filter(|event| !event.process.is_client() || event.index > 470);
     let history = History::from_validated(events.take(80).map(hostile).collect());
     assert_safe(&Inputs { history: &history, ..run.inputs() });
 }
@@ -157,5 +170,8 @@ fn a_huge_minimal_counterexample_is_drawn_in_part() {
     };
     let operations = (0..LENGTH as u64).map(operation).collect();
     let minimal = labrys_checker::verdict::MinimalHistory { operations, ..Default::default() };
-    assert!(counterexample::diagram(&minimal, &History::default()).ends_with("and 65,800 more operations\n"));
+    assert!(
+        counterexample::diagram(&minimal, &History::default())
+            .ends_with("and 65,800 more operations\n")
+    );
 }

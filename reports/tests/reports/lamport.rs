@@ -2,8 +2,21 @@
 
 use labrys_reports::lamport::{Arrow, Diagram, Mark, Span, Window, svg};
 
-fn arrow(from: usize, to: usize, sent_ns: u64, arrived_ns: impl Into<Option<u64>>, label: &str) -> Arrow {
-    Arrow { from, to, sent_ns, arrived_ns: arrived_ns.into(), label: label.to_owned(), is_routine: false }
+fn arrow(
+    from: usize,
+    to: usize,
+    sent_ns: u64,
+    arrived_ns: impl Into<Option<u64>>,
+    label: &str,
+) -> Arrow {
+    Arrow {
+        from,
+        to,
+        sent_ns,
+        arrived_ns: arrived_ns.into(),
+        label: label.to_owned(),
+        is_routine: false,
+    }
 }
 
 fn diagram() -> Diagram {
@@ -23,7 +36,12 @@ fn diagram() -> Diagram {
             Mark { line: 0, at_ns: 0, label: "starts".to_owned() },
             Mark { line: 0, at_ns: 3 * ms, label: "leads term 1".to_owned() },
         ],
-        spans: vec![Span { line: 2, from_ns: 0, to_ns: Some(100 * ms), label: "cut <off>".to_owned() }],
+        spans: vec![Span {
+            line: 2,
+            from_ns: 0,
+            to_ns: Some(100 * ms),
+            label: "cut <off>".to_owned(),
+        }],
         origin_ns: 0,
     }
 }
@@ -60,7 +78,8 @@ fn an_unlabelled_arrow_takes_no_row() {
         diagram.messages = vec![arrow(0, 1, 1, 5, "first"), arrow(2, 1, 1, 5, label)];
         diagram.marks = vec![Mark { line: 1, at_ns: 5, label: "done".to_owned() }];
         let drawn = svg(&diagram, Window::whole(9));
-        let y2 = drawn.split("class=\"ll-arrow\"").skip(1).filter_map(|line| line.split("y2=\"").nth(1));
+        let y2 =
+            drawn.split("class=\"ll-arrow\"").skip(1).filter_map(|line| line.split("y2=\"").nth(1));
         y2.filter_map(|rest| rest.split('"').next()).map(str::to_owned).collect::<Vec<_>>()
     };
     let without = heads("");
@@ -73,7 +92,9 @@ fn an_unlabelled_arrow_takes_no_row() {
 fn labels_are_escaped_and_an_empty_diagram_renders() {
     let svg_of = |diagram: &Diagram| svg(diagram, Window::whole(9));
     let drawn = svg_of(&diagram());
-    assert!(drawn.contains("lost &lt;votes&gt; &amp; &quot;others&quot;") && !drawn.contains("<votes>"));
+    assert!(
+        drawn.contains("lost &lt;votes&gt; &amp; &quot;others&quot;") && !drawn.contains("<votes>")
+    );
     assert!(drawn.contains("cut &lt;off&gt;"));
     assert!(svg_of(&Diagram::default()).ends_with("</svg>"));
 }

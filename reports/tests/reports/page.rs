@@ -1,4 +1,5 @@
-//! Tests the source text of the page and the SVGs, without a browser: snapshots of sections, escaping, unusual inputs, and size.
+//! Tests the source text of the page and the SVGs, without a browser: snapshots of sections,
+//! escaping, unusual inputs, and size.
 
 use labrys_checker::verdict::{Validity, Verdict};
 use labrys_history::{Event, EventKind, History, Process, Value};
@@ -26,7 +27,11 @@ fn section<'a>(page: &'a str, id: &str) -> &'a str {
 
 /// Inserts line breaks to make a snapshot readable.
 fn lines(html: &str) -> String {
-    let rows = html.replace("<tr", "\n<tr").replace("<p", "\n<p").replace("<d", "\n<d").replace("<h", "\n<h");
+    let rows = html
+        .replace("<tr", "\n<tr")
+        .replace("<p", "\n<p")
+        .replace("<d", "\n<d")
+        .replace("<h", "\n<h");
     rows.replace("</table>", "\n</table>").replace("<summary", "\n<summary")
 }
 
@@ -53,10 +58,15 @@ fn the_reasons_and_the_timeline_come_first_and_empty_sections_are_left_out() {
     let page = run().rendered().index_html;
     let (before, after) = page.split_once("<section id=\"timeline\"").expect("a timeline");
     assert!(
-        before.contains("<main><section id=\"explanation\"") && after.contains("<section id=\"exercised\"")
+        before.contains("<main><section id=\"explanation\"")
+            && after.contains("<section id=\"exercised\"")
     );
     let reason = "after write 1 (#367) had completed";
-    assert_eq!(before.matches(reason).count(), 1, "the header has it, so the explanation does not repeat it");
+    assert_eq!(
+        before.matches(reason).count(),
+        1,
+        "the header has it, so the explanation does not repeat it"
+    );
     let empty = render(&History::default(), &nothing_checked()).index_html;
     for left_out in ["#configuration", "id=\"configuration\"", "#observer", "id=\"observer\""] {
         assert!(!empty.contains(left_out), "{left_out}");
@@ -73,7 +83,10 @@ fn what_was_exercised_is_counted() {
 fn observed_clocks_have_a_picture() {
     let rendered = run().rendered();
     let svg = rendered.clock_svg.expect("clocks were observed");
-    assert!(svg.contains("\nn1\n") && svg.contains("\nn2\n") && svg.contains("clock-plot"), "{svg}");
+    assert!(
+        svg.contains("\nn1\n") && svg.contains("\nn2\n") && svg.contains("clock-plot"),
+        "{svg}"
+    );
     assert!(rendered.index_html.contains("clock-plot"));
 }
 
@@ -164,33 +177,56 @@ fn unknown_fields_of_a_newer_verdict_are_ignored() {
 #[test]
 fn a_hundred_thousand_operations_fit_into_five_megabytes() {
     let rendered = large_run().rendered();
-    assert!(rendered.index_html.len() < 5_000_000, "the page has {} bytes", rendered.index_html.len());
-    assert!(rendered.latency_svg.len() < 1_500_000, "the plot has {} bytes", rendered.latency_svg.len());
-    assert!(rendered.timeline_svg.len() < 500_000, "the picture has {} bytes", rendered.timeline_svg.len());
+    assert!(
+        rendered.index_html.len() < 5_000_000,
+        "the page has {} bytes",
+        rendered.index_html.len()
+    );
+    assert!(
+        rendered.latency_svg.len() < 1_500_000,
+        "the plot has {} bytes",
+        rendered.latency_svg.len()
+    );
+    assert!(
+        rendered.timeline_svg.len() < 500_000,
+        "the picture has {} bytes",
+        rendered.timeline_svg.len()
+    );
 }
 
 #[test]
 fn growing_values_are_truncated_to_bound_the_page() {
     let event = |index: u64| {
         let number = index.cast_signed() / 2;
-        let list = || Value::Vector((0..number).map(|n| Value::Int(1_000_000 * number + n)).collect());
+        let list =
+            || Value::Vector((0..number).map(|n| Value::Int(1_000_000 * number + n)).collect());
         let is_invocation = index.is_multiple_of(2);
         let (kind, value) =
             if is_invocation { (EventKind::Invoke, Value::Nil) } else { (EventKind::Ok, list()) };
         Event::new(index, index * 500, Process::Client(0), kind, "read", value)
     };
-    let rendered = render(&History::from_validated((0..4_000).map(event).collect()), &nothing_checked());
-    assert!(rendered.index_html.len() < 5_000_000, "the page has {} bytes", rendered.index_html.len());
+    let rendered =
+        render(&History::from_validated((0..4_000).map(event).collect()), &nothing_checked());
+    assert!(
+        rendered.index_html.len() < 5_000_000,
+        "the page has {} bytes",
+        rendered.index_html.len()
+    );
     assert!(rendered.index_html.contains("more characters)"));
 }
 
 #[test]
 fn a_history_without_times_is_shown_by_the_order_of_its_events() {
-    let event = |index, kind, value| Event::new(index, index, Process::Client(0), kind, "read", value);
-    let events = vec![event(0, EventKind::Invoke, Value::Nil), event(1, EventKind::Ok, Value::Int(3))];
+    let event =
+        |index, kind, value| Event::new(index, index, Process::Client(0), kind, "read", value);
+    let events =
+        vec![event(0, EventKind::Invoke, Value::Nil), event(1, EventKind::Ok, Value::Int(3))];
     let rendered = render(&History::from_validated(events), &nothing_checked());
     for plot in ["latency", "rate"] {
         assert!(section(&rendered.index_html, plot).contains("no times, only an order"));
     }
-    assert!(rendered.index_html.contains("\"measured\":false") && rendered.index_html.contains("1 event"));
+    assert!(
+        rendered.index_html.contains("\"measured\":false")
+            && rendered.index_html.contains("1 event")
+    );
 }

@@ -51,8 +51,8 @@ fn faults_just_before_the_violation_are_named() {
     let verdict = config.check(&history).expect("a history of a register");
     let run = RunDescription::default();
     let inputs = Inputs { history: &history, verdict: &verdict, run: &run };
-    let sentence =
-        "Faults between the last consistent operation #5 (read → 4) and #9 (read → 0): pause n1, kill n1.";
+    let sentence = "Faults between the last consistent operation #5 (read → 4) and #9 (read → 0): \
+        pause n1, kill n1.";
     let text = text(&inputs, None, Colour::Never);
     assert!(text.contains(sentence), "{text}");
     let page = labrys_reports::report::render(&inputs).expect("a report").index_html;
@@ -71,13 +71,18 @@ fn effects_of_faults_that_a_history_does_not_record_are_not_counted() {
     let mut run = valid_run();
     let without_effect = |event: &Event| match &event.value {
         Value::Map(entries) if event.process == Process::nemesis() => {
-            let is_kept =
-                |(name, _): &&(Value, Value)| matches!(name.as_text(), Some("fault" | "action" | "what"));
-            Event { value: Value::Map(entries.iter().filter(is_kept).cloned().collect()), ..event.clone() }
+            let is_kept = |(name, _): &&(Value, Value)| {
+                matches!(name.as_text(), Some("fault" | "action" | "what"))
+            };
+            Event {
+                value: Value::Map(entries.iter().filter(is_kept).cloned().collect()),
+                ..event.clone()
+            }
         }
         _ => event.clone(),
     };
-    run.history = History::from_validated(run.history.events().iter().map(without_effect).collect());
+    run.history =
+        History::from_validated(run.history.events().iter().map(without_effect).collect());
     run.verdict = Verdict::of(vec![check("linearizable", Validity::Valid, "", vec![])]);
     let page = run.rendered().index_html;
     let (visible, _) = page.split_once("<script").expect("a script");
@@ -95,10 +100,18 @@ fn a_valid_run_says_what_was_exercised() {
 fn the_terminal_and_the_page_show_the_verdicts_account() {
     let mut run = valid_run();
     let after = Tally { attempts: 9, succeeded: 7, nodes: ["n2".to_owned()].into() };
-    let kills =
-        FaultCoverage { applied: 1, skipped: 2, operations: after.clone(), ..FaultCoverage::default() };
+    let kills = FaultCoverage {
+        applied: 1,
+        skipped: 2,
+        operations: after.clone(),
+        ..FaultCoverage::default()
+    };
     run.verdict.coverage = Some(Coverage {
-        functions: [("write".to_owned(), FunctionCoverage { after, ..FunctionCoverage::default() })].into(),
+        functions: [(
+            "write".to_owned(),
+            FunctionCoverage { after, ..FunctionCoverage::default() },
+        )]
+        .into(),
         faults: [("kill".to_owned(), kills)].into(),
         recovery_ms: Some(41),
         retried_writes: Some(3),
@@ -122,8 +135,12 @@ fn the_terminal_and_the_page_show_the_verdicts_account() {
 fn an_empty_history_is_unknown_and_says_so() {
     let history = History::default();
     let run = RunDescription::default();
-    let verdict =
-        Verdict::of(vec![check("statistics", Validity::Unknown, "No operation succeeded.", vec![])]);
+    let verdict = Verdict::of(vec![check(
+        "statistics",
+        Validity::Unknown,
+        "No operation succeeded.",
+        vec![],
+    )]);
     let inputs = Inputs { history: &history, verdict: &verdict, run: &run };
     insta::assert_snapshot!(text(&inputs, None, Colour::Never), @r"
     ? UNKNOWN
@@ -139,7 +156,8 @@ fn an_empty_history_is_unknown_and_says_so() {
 fn a_broken_invariant_names_its_events_and_escape_sequences_are_disarmed() {
     let history = History::default();
     let run = RunDescription::default();
-    let mut leaders = check("one-leader-per-term", Validity::Invalid, "Term 4 had two leaders.", vec![]);
+    let mut leaders =
+        check("one-leader-per-term", Validity::Invalid, "Term 4 had two leaders.", vec![]);
     let what = "n1 and \u{1b}[31mn2\u{1b}[0m led term 4".to_owned();
     leaders.evidence.push(Evidence::broken(Anomaly::TwoLeaders, what, vec![12, 31]));
     let verdict = Verdict::of(vec![leaders]);
@@ -161,8 +179,9 @@ fn an_anomaly_of_transactions_is_explained_dependency_by_dependency() {
         };
         Value::vector(steps.iter().map(step).collect::<Vec<Value>>())
     };
-    let event =
-        |index, process, kind, value| Event::new(index, index, Process::Client(process), kind, "txn", value);
+    let event = |index, process, kind, value| {
+        Event::new(index, index, Process::Client(process), kind, "txn", value)
+    };
     let first = steps(&[("append", "x", Value::Int(1)), ("r", "y", Value::Nil)]);
     let second = steps(&[("append", "y", Value::Int(2)), ("r", "x", Value::Nil)]);
     let history = History::from_validated(vec![
@@ -185,10 +204,13 @@ G2-item violates repeatable-read
 ";
     assert!(text.contains(explanation), "{text}");
     let page = labrys_reports::report::render(&inputs).expect("a report").index_html;
-    assert!(page.contains("G2-item (write skew)") && page.contains("rw: T2 did not see T1's append"));
+    assert!(
+        page.contains("G2-item (write skew)") && page.contains("rw: T2 did not see T1's append")
+    );
 
     let level = Level::named("snapshot-isolation").expect("a level");
-    let config = CheckConfig::default().with(Isolation { level, ..Isolation::of(DataModel::ListAppend) });
+    let config =
+        CheckConfig::default().with(Isolation { level, ..Isolation::of(DataModel::ListAppend) });
     let verdict = config.check(&history).expect("transactions");
     let valid = self::text(&Inputs { verdict: &verdict, ..inputs }, None, Colour::Never);
     assert!(valid.contains("level allows: G2-item.") && !valid.contains("comes before"), "{valid}");

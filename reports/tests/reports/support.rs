@@ -1,5 +1,5 @@
-//! A synthetic run of ten clients and five registers under faults and leader changes, with one stale read. Its verdict is that of
-//! `labrys check --all --initial 0 --json history.jsonl`.
+//! A synthetic run of ten clients and five registers under faults and leader changes, with one
+//! stale read. Its verdict is that of `labrys check --all --initial 0 --json history.jsonl`.
 
 #![allow(dead_code, reason = "each of the two test programs uses a part of this")]
 
@@ -36,14 +36,17 @@ impl Run {
 pub fn run() -> Run {
     let history = include_bytes!("recorded/history.jsonl");
     Run {
-        history: read_bytes(history, "history.jsonl", &ReadOptions::default()).expect("a history").history,
+        history: read_bytes(history, "history.jsonl", &ReadOptions::default())
+            .expect("a history")
+            .history,
         verdict: serde_json::from_str(include_str!("recorded/verdict.json")).expect("a verdict"),
         description: RunDescription {
             name: "register".to_owned(),
             history: "history.jsonl".to_owned(),
             started: "2026-11-21T03:33:56Z".to_owned(),
             seed: Some(42),
-            command: "labrys test --workload register --nemesis partition,pause,kill --seed 42".to_owned(),
+            command: "labrys test --workload register --nemesis partition,pause,kill --seed 42"
+                .to_owned(),
             concurrency: Some(10),
             ..RunDescription::default()
         },
@@ -80,9 +83,10 @@ pub fn large_run() -> Run {
 /// The clients of [`busy_run`].
 pub const CLIENTS: [&str; 4] = ["alice", "bob", "carol", "dave"];
 
-/// A run of eight hours, in which [`CLIENTS`] work concurrently on two registers. In each of the `rounds`, two write new values,
-/// and two read. Operations take between no time at all and 2 µs. Every tenth round has a fault and a new leader. The last read in
-/// each of the `stale` rounds returns an old value.
+/// A run of eight hours, in which [`CLIENTS`] work concurrently on two registers. In each of the
+/// `rounds`, two write new values, and two read. Operations take between no time at all and 2 µs.
+/// Every tenth round has a fault and a new leader. The last read in each of the `stale` rounds
+/// returns an old value.
 pub fn busy_run(rounds: u64, stale: &[u64]) -> Run {
     let mut lines = String::new();
     for round in 0..rounds {
@@ -111,12 +115,19 @@ pub fn busy_run(rounds: u64, stale: &[u64]) -> Run {
         };
         for phase in ["invoke", "complete"] {
             let fault = json!({ "fault": number, "action": action, "phase": phase, "what": format!("pause {node}"), "nodes": [node] });
-            push(3_000, json!({ "process": "nemesis", "kind": "info", "f": "pause", "value": fault }));
+            push(
+                3_000,
+                json!({ "process": "nemesis", "kind": "info", "f": "pause", "value": fault }),
+            );
         }
         let leader = json!({ "node": node, "term": number });
-        push(3_000, json!({ "process": "observer", "kind": "info", "f": "leader", "value": leader }));
+        push(
+            3_000,
+            json!({ "process": "observer", "kind": "info", "f": "leader", "value": leader }),
+        );
     }
-    let history = read_bytes(lines.as_bytes(), "history.jsonl", &ReadOptions::default()).unwrap().history;
+    let history =
+        read_bytes(lines.as_bytes(), "history.jsonl", &ReadOptions::default()).unwrap().history;
     let mut config = CheckConfig::linearizable("register", None).unwrap();
     config.context.all = true;
     let verdict = config.check(&history).unwrap();
@@ -144,7 +155,11 @@ pub fn check(
 }
 
 /// The result for a key: valid if `evidence` is empty, otherwise invalid.
-pub fn key(key: impl Into<serde_json::Value>, reason: &str, evidence: Vec<Evidence>) -> PartitionVerdict {
+pub fn key(
+    key: impl Into<serde_json::Value>,
+    reason: &str,
+    evidence: Vec<Evidence>,
+) -> PartitionVerdict {
     PartitionVerdict {
         key: key.into(),
         validity: if evidence.is_empty() { Validity::Valid } else { Validity::Invalid },
@@ -157,23 +172,32 @@ pub fn key(key: impl Into<serde_json::Value>, reason: &str, evidence: Vec<Eviden
     }
 }
 
-/// A run of ten seconds in which n1 is cut off from the other nodes, still considers itself the leader, and serves a stale read five
-/// seconds into the run. n1 logs `tick N` every 100 ms.
+/// A run of ten seconds in which n1 is cut off from the other nodes, still considers itself the
+/// leader, and serves a stale read five seconds into the run. n1 logs `tick N` every 100 ms.
 pub fn split_brain() -> Run {
-    let observed =
-        |ms, f, value| (ms, json!({ "process": "observer", "type": "info", "f": f, "value": value }));
+    let observed = |ms, f, value| {
+        (ms, json!({ "process": "observer", "type": "info", "f": f, "value": value }))
+    };
     let client = |ms, process: u64, kind, f, value: u64, node| {
         let value = if (kind, f) == ("invoke", "read") { json!(null) } else { json!(value) };
         (ms, json!({ "process": process, "type": kind, "f": f, "value": value, "node": node }))
     };
     let cut = [["n1", "n2"], ["n2", "n1"], ["n1", "n3"], ["n3", "n1"]];
-    let partition = json!({ "fault": 1, "action": "apply", "what": "partition n1 | n2 n3", "cut": cut });
+    let partition =
+        json!({ "fault": 1, "action": "apply", "what": "partition n1 | n2 n3", "cut": cut });
     let events = [
-        observed(0_u64, "run-started", json!({ "unix-us": 1_795_232_040_000_000_u64, "version": "1.2.3" })),
+        observed(
+            0_u64,
+            "run-started",
+            json!({ "unix-us": 1_795_232_040_000_000_u64, "version": "1.2.3" }),
+        ),
         observed(1, "role", json!({ "node": "n1", "leads": true, "term": 1 })),
         client(3_000, 0, "invoke", "write", 1, "n1"),
         client(3_010, 0, "ok", "write", 1, "n1"),
-        (3_500, json!({ "process": "nemesis", "type": "info", "f": "partition", "value": partition })),
+        (
+            3_500,
+            json!({ "process": "nemesis", "type": "info", "f": "partition", "value": partition }),
+        ),
         observed(4_000, "role", json!({ "node": "n2", "leads": true, "term": 2 })),
         client(4_500, 1, "invoke", "write", 2, "n2"),
         client(4_510, 1, "ok", "write", 2, "n2"),
@@ -206,17 +230,22 @@ pub fn split_brain() -> Run {
     Run { history, verdict, description }
 }
 
-pub const HOSTILE: &str = "</script><script>alert(\"1\")</script><!-- ' & \u{2028} ü \u{1f480} \u{0} ]]>";
+pub const HOSTILE: &str =
+    "</script><script>alert(\"1\")</script><!-- ' & \u{2028} ü \u{1f480} \u{0} ]]>";
 
 /// A run in which every string is hostile.
 pub fn hostile_run() -> (History, Verdict, RunDescription) {
     let text = || Value::from(HOSTILE);
     let mut invoke = Event::new(0, 1_000, Process::Client(0), EventKind::Invoke, HOSTILE, text());
     invoke.key = Some(text());
-    let end = Draft::new(Process::Client(0), EventKind::Fail, HOSTILE, text()).with_key(Some(text()));
+    let end =
+        Draft::new(Process::Client(0), EventKind::Fail, HOSTILE, text()).with_key(Some(text()));
     let end = end.with_node(Some(HOSTILE.into())).at(1, 9_000).with_error(Some(text()));
-    let fault =
-        Value::map(vec![("what".into(), text()), ("evidence".into(), text()), ("error".into(), text())]);
+    let fault = Value::map(vec![
+        ("what".into(), text()),
+        ("evidence".into(), text()),
+        ("error".into(), text()),
+    ]);
     let leader = Value::map(vec![("node".into(), text()), ("term".into(), 1.into())]);
     let nemesis = Event::new(2, 10_000, Process::nemesis(), EventKind::Info, HOSTILE, fault);
     let observer = Event::new(3, 11_000, Process::observer(), EventKind::Info, "leader", leader);
@@ -257,7 +286,10 @@ pub fn hostile_run() -> (History, Verdict, RunDescription) {
             is_all: false,
         },
         minimal: None,
-        cut_short: vec![CutShort { part: ExplanationPart::MinimalHistory, reason: hostile_text.clone() }],
+        cut_short: vec![CutShort {
+            part: ExplanationPart::MinimalHistory,
+            reason: hostile_text.clone(),
+        }],
     };
     let broken = Evidence::broken(Anomaly::StaleRead, hostile_text.clone(), vec![0, 2, 77]);
     let partition = key(HOSTILE, HOSTILE, vec![Evidence::NonLinearizable(proof), broken]);

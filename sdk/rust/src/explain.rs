@@ -7,8 +7,8 @@ use labrys_search::{Machine, State, differing};
 use crate::partition::{Partition, Typed};
 use crate::{Model, Operation, Validity, Verdict};
 
-/// Returns the verdict for a partition in which the operation at position `blocked` has no place. See
-/// [`crate::partition::Answer::NonLinearizable`].
+/// Returns the verdict for a partition in which the operation at position `blocked` has no place.
+/// See [`crate::partition::Answer::NonLinearizable`].
 pub(crate) fn invalid<M: Model>(
     machine: &Typed<'_, M>,
     partition: &Partition,
@@ -19,21 +19,26 @@ pub(crate) fn invalid<M: Model>(
     let model = machine.checker.model;
     let intervals = &partition.intervals;
     let position_of = |number: u32| intervals[number as usize].operation as usize;
-    let place = partition.name.as_ref().map_or_else(String::new, |name| format!(" in partition {name:?}"));
+    let place =
+        partition.name.as_ref().map_or_else(String::new, |name| format!(" in partition {name:?}"));
     let position = position_of(blocked);
     let mut text = format!(
-        "The history is not linearizable{place}: no order of the operations explains #{position}, {}",
+        "The history is not linearizable{place}: no order of the operations explains #{position}, \
+         {}",
         model.describe_op(&machine.history[position].op)
     );
     let mut positions = vec![position];
-    let found =
-        order.map(|order| counterexample::find(Violation { machine, intervals, order, blocked }, meter));
+    let found = order
+        .map(|order| counterexample::find(Violation { machine, intervals, order, blocked }, meter));
     match found {
         Some(Ok(Some(found))) => {
             positions = found.positions.into_iter().map(position_of).collect();
             let describe = |state: &State| model.describe_state(state.typed());
             let from = found.start.map_or_else(String::new, |start| {
-                format!(", starting from {}", differing(&describe(&start), &describe(&machine.init())))
+                format!(
+                    ", starting from {}",
+                    differing(&describe(&start), &describe(&machine.init()))
+                )
             });
             text += &format!(
                 ".\n\nThese operations show it{from}:\n\n{}",
@@ -48,7 +53,8 @@ pub(crate) fn invalid<M: Model>(
     Verdict { validity: Validity::Invalid, text, counterexample: positions }
 }
 
-/// Draws one line for each operation at `positions`. The columns show the order of the times, not their distance.
+/// Draws one line for each operation at `positions`. The columns show the order of the times, not
+/// their distance.
 fn diagram<M: Model>(model: &M, history: &[Operation<M::Op>], positions: &[usize]) -> String {
     let operations = || positions.iter().map(|&position| (position, &history[position]));
     let mut times: Vec<u64> =

@@ -24,16 +24,19 @@ pub use timeline::write_timeline;
 pub trait Model: Sync {
     /// The object's state. The search clones and hashes it often. Equal states must behave alike.
     type State: Clone + Eq + Hash + Debug + Send + Sync + 'static;
-    /// An operation with its arguments and its result. If an operation can have an unknown outcome, make its result an `Option`.
+    /// An operation with its arguments and its result. If an operation can have an unknown outcome,
+    /// make its result an `Option`.
     type Op: Eq + Hash + Debug + Sync;
 
     /// Returns the initial state. If the model has partitions, each starts in this state.
     fn init(&self) -> Self::State;
 
-    /// Returns the state after `op`, or `None` if `op` cannot have its result in `state`. Must depend only on its arguments.
+    /// Returns the state after `op`, or `None` if `op` cannot have its result in `state`. Must
+    /// depend only on its arguments.
     fn step(&self, state: &Self::State, op: &Self::Op) -> Option<Self::State>;
 
-    /// Names the independent part of the object that `op` acts on, usually its key. Either all operations have a partition, or none.
+    /// Names the independent part of the object that `op` acts on, usually its key. Either all
+    /// operations have a partition, or none.
     fn partition(&self, op: &Self::Op) -> Option<String> {
         let _ = op;
         None
@@ -50,33 +53,38 @@ pub trait Model: Sync {
     }
 }
 
-/// Facts about a [`Model`] that speed up the search. Pass the model to [`Checker::with_hints`] to use them.
+/// Facts about a [`Model`] that speed up the search. Pass the model to [`Checker::with_hints`] to
+/// use them.
 ///
-/// A wrong hint can cause a linearizable history to be reported as invalid or unknown. It can never cause a non-linearizable history to
-/// be reported as valid, because every linearization is verified with [`Model::step`] alone.
+/// A wrong hint can cause a linearizable history to be reported as invalid or unknown. It can never
+/// cause a non-linearizable history to be reported as valid, because every linearization is
+/// verified with [`Model::step`] alone.
 pub trait Hints: Model {
-    /// Returns whether `op` never changes the state: in every state, `step` either rejects it or returns the same state. A write
-    /// is not read-only, even if it happens to write the current value.
+    /// Returns whether `op` never changes the state: in every state, `step` either rejects it or
+    /// returns the same state. A write is not read-only, even if it happens to write the current
+    /// value.
     fn is_read_only(&self, op: &Self::Op) -> bool {
         let _ = op;
         false
     }
 
-    /// Given that `op` is impossible in `state`, returns whether it is also impossible in every state reachable from `state`. An example
-    /// is a read of an old version, if versions only increase.
+    /// Given that `op` is impossible in `state`, returns whether it is also impossible in every
+    /// state reachable from `state`. An example is a read of an old version, if versions only
+    /// increase.
     fn is_unreachable(&self, state: &Self::State, op: &Self::Op) -> bool {
         let _ = (state, op);
         false
     }
 
-    /// Returns whether repeating a finite set of operations can reach only finitely many states. This is true of a register, but not of a
-    /// counter.
+    /// Returns whether repeating a finite set of operations can reach only finitely many states.
+    /// This is true of a register, but not of a counter.
     fn is_finite(&self) -> bool {
         false
     }
 
-    /// Returns what an operation with an `unknown` outcome can mean to a `later` one, or `None` if that is not known. An operation that
-    /// nothing observes is then never tried, which matters for invalid histories with many timeouts. Answer for all pairs or for none.
+    /// Returns what an operation with an `unknown` outcome can mean to a `later` one, or `None` if
+    /// that is not known. An operation that nothing observes is then never tried, which matters for
+    /// invalid histories with many timeouts. Answer for all pairs or for none.
     fn influence(&self, unknown: &Self::Op, later: &Self::Op) -> Option<Influence> {
         let _ = (unknown, later);
         None
@@ -91,8 +99,8 @@ pub trait Hints: Model {
 
 /// An operation of a history.
 ///
-/// One operation precedes another if it ends strictly before the other starts. Consecutive operations of one client in one
-/// partition keep their order even if the times are equal.
+/// One operation precedes another if it ends strictly before the other starts. Consecutive
+/// operations of one client in one partition keep their order even if the times are equal.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Operation<Op> {
     /// The client or thread that ran it.
@@ -117,8 +125,8 @@ impl<Op> Operation<Op> {
     }
 }
 
-/// Checks `history`, which may be in any order, without hints or limits. The worst case is exponential in the number of concurrent
-/// operations. A panic of the model is passed on.
+/// Checks `history`, which may be in any order, without hints or limits. The worst case is
+/// exponential in the number of concurrent operations. A panic of the model is passed on.
 pub fn check<M: Model>(model: &M, history: &[Operation<M::Op>]) -> Verdict {
     Checker::new(model).check(history)
 }
@@ -174,7 +182,8 @@ impl<'m, M: Model> Checker<'m, M> {
         Checker { time_limit: Some(limit), ..self }
     }
 
-    /// Sets the memory limit of the search, in bytes, beyond which the verdict is [`Validity::Unknown`].
+    /// Sets the memory limit of the search, in bytes, beyond which the verdict is
+    /// [`Validity::Unknown`].
     #[must_use]
     pub fn memory_limit(self, bytes: usize) -> Self {
         Checker { memory_limit_bytes: Some(bytes), ..self }
@@ -183,9 +192,9 @@ impl<'m, M: Model> Checker<'m, M> {
     /// Checks `history`, which may be in any order.
     pub fn check(&self, history: &[Operation<M::Op>]) -> Verdict {
         match partition::split(self.model, history) {
-            Ok(partitions) => {
-                self.within_budget(|budget| self.check_partitions(&partitions, history, &Meter::new(budget)))
-            }
+            Ok(partitions) => self.within_budget(|budget| {
+                self.check_partitions(&partitions, history, &Meter::new(budget))
+            }),
             Err(reason) => Verdict::unknown(&reason),
         }
     }
@@ -197,16 +206,22 @@ impl<'m, M: Model> Checker<'m, M> {
         meter: &Meter<'_>,
     ) -> Verdict {
         let machine = Typed { checker: self, history };
-        let sizes: Vec<usize> = partitions.iter().map(|partition| partition.intervals.len()).collect();
+        let sizes: Vec<usize> =
+            partitions.iter().map(|partition| partition.intervals.len()).collect();
         let on_all_threads = |work: &(dyn Fn() + Sync)| {
             let threads = std::thread::available_parallelism().map_or(1, usize::from);
             std::thread::scope(|scope| (0..threads).for_each(|_| drop(scope.spawn(work))));
         };
-        let answers =
-            Turns { sizes: &sizes, is_well_known: false, all: false, on_all_threads: &on_all_threads }.run(
-                |position, turn| partitions[position].check(&machine, meter, turn),
-                |answer| matches!(answer, Answer::NonLinearizable { .. }),
-            );
+        let answers = Turns {
+            sizes: &sizes,
+            is_well_known: false,
+            all: false,
+            on_all_threads: &on_all_threads,
+        }
+        .run(
+            |position, turn| partitions[position].check(&machine, meter, turn),
+            |answer| matches!(answer, Answer::NonLinearizable { .. }),
+        );
         let mut unknown = None;
         for (position, answer) in answers {
             match answer {
@@ -268,9 +283,10 @@ impl Verdict {
         self.validity
     }
 
-    /// Returns the positions in the history of a small set of operations that is not linearizable, from the initial state or from the
-    /// one that the text of the verdict gives. If the checker found no such set,
-    /// returns only the position of the first operation that cannot be linearized. Empty unless the verdict is [`Validity::Invalid`].
+    /// Returns the positions in the history of a small set of operations that is not linearizable,
+    /// from the initial state or from the one that the text of the verdict gives. If the checker
+    /// found no such set, returns only the position of the first operation that cannot be
+    /// linearized. Empty unless the verdict is [`Validity::Invalid`].
     #[must_use]
     pub fn counterexample(&self) -> &[usize] {
         &self.counterexample

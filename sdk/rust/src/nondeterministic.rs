@@ -10,8 +10,8 @@ use crate::Model;
 /// Maximum number of possible states in a description.
 const STATES_DESCRIBED: usize = 5;
 
-/// A sequential specification that leaves choices to the object, e.g. a cache that may evict an entry at any time. Wrap it in
-/// [`Nondeterministic`] to check a history.
+/// A sequential specification that leaves choices to the object, e.g. a cache that may evict an
+/// entry at any time. Wrap it in [`Nondeterministic`] to check a history.
 ///
 /// ```
 /// # use labrys_linearizability::*;
@@ -48,7 +48,8 @@ pub trait NondeterministicModel: Sync {
     /// Returns the possible initial states.
     fn init(&self) -> Vec<Self::State>;
 
-    /// Returns the states that `op` can lead to, in any order. There are none if `op` cannot have its result in `state`.
+    /// Returns the states that `op` can lead to, in any order. There are none if `op` cannot have
+    /// its result in `state`.
     fn step(&self, state: &Self::State, op: &Self::Op) -> Vec<Self::State>;
 
     /// See [`Model::partition`].
@@ -68,7 +69,8 @@ pub trait NondeterministicModel: Sync {
     }
 }
 
-/// The [`Model`] whose state is the set of states that a [`NondeterministicModel`] may be in (the subset construction).
+/// The [`Model`] whose state is the set of states that a [`NondeterministicModel`] may be in (the
+/// subset construction).
 #[derive(Clone, Copy, Debug)]
 pub struct Nondeterministic<M>(pub M);
 
@@ -82,7 +84,10 @@ pub struct States<S: Eq>(
 impl<S: Eq> States<S> {
     fn contains(&self, hash: u64, state: &S) -> bool {
         let from = self.0.partition_point(|&(other, _)| other < hash);
-        self.0[from..].iter().take_while(|&&(other, _)| other == hash).any(|(_, other)| other == state)
+        self.0[from..]
+            .iter()
+            .take_while(|&&(other, _)| other == hash)
+            .any(|(_, other)| other == state)
     }
 }
 
@@ -103,7 +108,8 @@ impl<S: Eq + Hash> FromIterator<S> for States<S> {
 
 impl<S: Eq> PartialEq for States<S> {
     fn eq(&self, other: &Self) -> bool {
-        self.0.len() == other.0.len() && self.0.iter().all(|(hash, state)| other.contains(*hash, state))
+        self.0.len() == other.0.len()
+            && self.0.iter().all(|(hash, state)| other.contains(*hash, state))
     }
 }
 
@@ -122,7 +128,8 @@ impl<M: NondeterministicModel> Model for Nondeterministic<M> {
     }
 
     fn step(&self, states: &Self::State, op: &M::Op) -> Option<Self::State> {
-        let next: Self::State = states.0.iter().flat_map(|(_, state)| self.0.step(state, op)).collect();
+        let next: Self::State =
+            states.0.iter().flat_map(|(_, state)| self.0.step(state, op)).collect();
         (!next.0.is_empty()).then_some(next)
     }
 
@@ -135,7 +142,8 @@ impl<M: NondeterministicModel> Model for Nondeterministic<M> {
     }
 
     fn describe_state(&self, states: &Self::State) -> String {
-        let mut texts: Vec<String> = states.0.iter().map(|(_, state)| self.0.describe_state(state)).collect();
+        let mut texts: Vec<String> =
+            states.0.iter().map(|(_, state)| self.0.describe_state(state)).collect();
         texts.sort_unstable();
         if texts.len() > STATES_DESCRIBED {
             let more = texts.split_off(STATES_DESCRIBED).len();

@@ -14,7 +14,8 @@ use crate::{Checker, Model, Operation};
 /// The operations of one partition, in order of their start.
 pub(crate) struct Partition {
     pub name: Option<String>,
-    /// An interval's ID is the position of its operation in the history, and its call that of the first equal operation.
+    /// An interval's ID is the position of its operation in the history, and its call that of the
+    /// first equal operation.
     pub intervals: Vec<Interval<Call>>,
     touching: Vec<Touching>,
 }
@@ -25,16 +26,21 @@ pub(crate) enum Answer {
     /// The operation at position `blocked` of the partition has no place in any order.
     NonLinearizable {
         blocked: u32,
-        /// A legal order of all operations that ended before it. `None` if the search found none within its limits, or if the violation
-        /// depends on the order of a client's operations whose times are equal.
+        /// A legal order of all operations that ended before it. `None` if the search found none
+        /// within its limits, or if the violation depends on the order of a client's operations
+        /// whose times are equal.
         order: Option<Vec<u32>>,
     },
     Unknown(String),
 }
 
 /// Returns the partitions, sorted by name. Fails with the reason if the history cannot be checked.
-pub(crate) fn split<M: Model>(model: &M, history: &[Operation<M::Op>]) -> Result<Vec<Partition>, String> {
-    let is_reversed = |operation: &Operation<M::Op>| operation.end.is_some_and(|end| end < operation.start);
+pub(crate) fn split<M: Model>(
+    model: &M,
+    history: &[Operation<M::Op>],
+) -> Result<Vec<Partition>, String> {
+    let is_reversed =
+        |operation: &Operation<M::Op>| operation.end.is_some_and(|end| end < operation.start);
     if let Some(position) = history.iter().position(is_reversed) {
         return Err(format!("operation {position} ends before it starts"));
     }
@@ -48,7 +54,10 @@ pub(crate) fn split<M: Model>(model: &M, history: &[Operation<M::Op>]) -> Result
     if let (Some(unnamed), 2..) = (by_name.get(&None), by_name.len()) {
         return Err(format!("operation {} has no partition, but others have one", unnamed[0]));
     }
-    Ok(by_name.into_iter().map(|(name, positions)| Partition::of::<M>(name, positions, history)).collect())
+    Ok(by_name
+        .into_iter()
+        .map(|(name, positions)| Partition::of::<M>(name, positions, history))
+        .collect())
 }
 
 impl Partition {
@@ -57,8 +66,9 @@ impl Partition {
         mut positions: Vec<usize>,
         history: &[Operation<M::Op>],
     ) -> Partition {
-        positions
-            .sort_by_key(|&position| (history[position].start, history[position].end.unwrap_or(u64::MAX)));
+        positions.sort_by_key(|&position| {
+            (history[position].start, history[position].end.unwrap_or(u64::MAX))
+        });
         let mut calls: FxHashMap<&M::Op, Call> = FxHashMap::default();
         let mut last_of_client: FxHashMap<u64, (u32, Option<u64>)> = FxHashMap::default();
         let mut intervals = Vec::with_capacity(positions.len());
@@ -72,7 +82,12 @@ impl Partition {
             }
             let call = *calls.entry(op).or_insert(Call(position as u32));
             let completed = end.map(|at| Completed { at, index: u64::from(number) });
-            intervals.push(Interval { call, operation: position as u64, invoked_at: start, completed });
+            intervals.push(Interval {
+                call,
+                operation: position as u64,
+                invoked_at: start,
+                completed,
+            });
         }
         Partition { name, intervals, touching }
     }
@@ -97,7 +112,10 @@ impl Partition {
             Ok(order) => order,
             Err(answer) => return Some(answer),
         };
-        Some(self.verify(machine, &order, meter).map_or_else(Answer::Unknown, |()| Answer::Linearizable))
+        Some(
+            self.verify(machine, &order, meter)
+                .map_or_else(Answer::Unknown, |()| Answer::Linearizable),
+        )
     }
 
     fn search_in_sequence(
@@ -116,15 +134,16 @@ impl Partition {
         search(&InSequence { inner: machine, links: &links }, &intervals, meter, turn)
     }
 
-    /// Checks a linearization against the definition, with the model's `step` alone. So no hint and no bug in the search can cause a
-    /// false `Valid`.
+    /// Checks a linearization against the definition, with the model's `step` alone. So no hint and
+    /// no bug in the search can cause a false `Valid`.
     fn verify<M: Model>(
         &self,
         machine: &Typed<'_, M>,
         order: &[u32],
         meter: &Meter<'_>,
     ) -> Result<(), String> {
-        order::verify(&self.intervals, order).map_err(|problem| format!("bug in the checker: {problem}"))?;
+        order::verify(&self.intervals, order)
+            .map_err(|problem| format!("bug in the checker: {problem}"))?;
         assert!(order::is_kept(&self.touching, order), "the linearization violates program order");
         let model = machine.checker.model;
         let mut pace = Pace::new(meter);
@@ -133,7 +152,10 @@ impl Partition {
             pace.step().map_err(|exhausted| exhausted.to_string())?;
             let Interval { call, operation, .. } = &self.intervals[number as usize];
             state = model.step(&state, machine.op(call)).ok_or_else(|| {
-                format!("operation {operation} is illegal in the linearization; check the hints, and that `step` depends only on its arguments")
+                format!(
+                    "operation {operation} is illegal in the linearization; check the hints, and \
+                     that `step` depends only on its arguments"
+                )
             })?;
         }
         Ok(())
@@ -195,7 +217,8 @@ impl<M: Model> Machine for Typed<'_, M> {
 
     fn heap_bytes(&self, state: &State) -> usize {
         // 16 bytes for the reference counts.
-        16 + size_of::<M::State>() + self.checker.hints.map_or(0, |hints| hints.heap_bytes(state.typed()))
+        16 + size_of::<M::State>()
+            + self.checker.hints.map_or(0, |hints| hints.heap_bytes(state.typed()))
     }
 
     fn is_pure(&self, call: &Call) -> bool {
@@ -215,7 +238,8 @@ impl<M: Model> Machine for Typed<'_, M> {
     }
 }
 
-/// A model that also enforces the order of each client's operations. A call is a position in `links`.
+/// A model that also enforces the order of each client's operations. A call is a position in
+/// `links`.
 struct InSequence<'s> {
     inner: &'s dyn Machine,
     links: &'s [Link],

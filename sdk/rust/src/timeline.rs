@@ -1,6 +1,7 @@
 //! Draws a history as an HTML page. Needs the feature `timeline`.
 //!
-//! The page shows the evidence of `labrys-checker`, so this module translates a user's model and operations for it.
+//! The page shows the evidence of `labrys-checker`, so this module translates a user's model and
+//! operations for it.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -26,7 +27,8 @@ pub fn write_timeline<M: Model>(
 }
 
 impl<M: Model> Checker<'_, M> {
-    /// Checks `history`, writes an interactive timeline of it and its verdict into `directory`, and returns the path of the HTML page.
+    /// Checks `history`, writes an interactive timeline of it and its verdict into `directory`, and
+    /// returns the path of the HTML page.
     ///
     /// # Errors
     /// Fails if a file cannot be written, or the history is empty or malformed.
@@ -37,10 +39,18 @@ impl<M: Model> Checker<'_, M> {
     ) -> std::io::Result<PathBuf> {
         partition::split(self.model, history).map_err(std::io::Error::other)?;
         let recorded = Recorded::of(self.model, history);
-        let adapter =
-            Adapter { model: self.model, hints: self.hints, history, positions: &recorded.positions };
+        let adapter = Adapter {
+            model: self.model,
+            hints: self.hints,
+            history,
+            positions: &recorded.positions,
+        };
         let checked = self.within_budget(|budget| {
-            check_with(&adapter, &recorded.history.operations(), &Context { budget, ..Context::default() })
+            check_with(
+                &adapter,
+                &recorded.history.operations(),
+                &Context { budget, ..Context::default() },
+            )
         });
         let verdict = Verdict::of(vec![checked.map_err(std::io::Error::other)?]);
         let run = RunDescription { name: "history".to_owned(), ..RunDescription::default() };
@@ -58,8 +68,10 @@ struct Recorded {
 
 impl Recorded {
     fn of<M: Model>(model: &M, operations: &[Operation<M::Op>]) -> Recorded {
-        let keys: Vec<Option<Value>> =
-            operations.iter().map(|operation| model.partition(&operation.op).map(Value::from)).collect();
+        let keys: Vec<Option<Value>> = operations
+            .iter()
+            .map(|operation| model.partition(&operation.op).map(Value::from))
+            .collect();
         let mut by_start: Vec<usize> = (0..operations.len()).collect();
         by_start.sort_by_key(|&at| (operations[at].start, operations[at].end.unwrap_or(u64::MAX)));
         let mut events: Vec<(usize, Event)> = Vec::with_capacity(2 * operations.len());
@@ -69,8 +81,11 @@ impl Recorded {
             let process = processes.assign(operation);
             let f = Text::from(model.describe_op(&operation.op));
             let completion = operation.end.map(|end| (EventKind::Ok, end));
-            for (kind, time) in std::iter::once((EventKind::Invoke, operation.start)).chain(completion) {
-                let mut event = Event::new(0, time, Process::Client(process), kind, f.clone(), Value::Nil);
+            for (kind, time) in
+                std::iter::once((EventKind::Invoke, operation.start)).chain(completion)
+            {
+                let mut event =
+                    Event::new(0, time, Process::Client(process), kind, f.clone(), Value::Nil);
                 event.key.clone_from(&keys[position]);
                 events.push((position, event));
             }
@@ -83,8 +98,8 @@ impl Recorded {
     }
 }
 
-/// Maps clients to processes. A process can have only one open operation, so a client that starts an operation while its previous one is
-/// still open continues as a new process.
+/// Maps clients to processes. A process can have only one open operation, so a client that starts
+/// an operation while its previous one is still open continues as a new process.
 struct Processes {
     /// By client: its current process, and the end of that process's last operation.
     current: BTreeMap<u64, (u64, Option<u64>)>,
@@ -133,8 +148,12 @@ impl<'a, M: Model> labrys_checker::Model for Adapter<'a, M> {
         self.model.init()
     }
 
-    fn meaning(&self, recorded: &labrys_history::Operation) -> Result<Meaning<Self::Call>, ModelError> {
-        let Operation { op, end, .. } = &self.history[self.positions[recorded.invoke_index() as usize]];
+    fn meaning(
+        &self,
+        recorded: &labrys_history::Operation,
+    ) -> Result<Meaning<Self::Call>, ModelError> {
+        let Operation { op, end, .. } =
+            &self.history[self.positions[recorded.invoke_index() as usize]];
         Ok(if end.is_some() { Meaning::Completed(op) } else { Meaning::Crashed(op) })
     }
 

@@ -61,8 +61,14 @@ fn real_time_orders_operations_within_a_partition() {
 
 #[test]
 fn a_client_keeps_its_order_when_times_are_equal() {
-    assert_eq!(validity(&[done(0, Write("x", 1), 5, 5), done(0, Read("x", 0), 5, 5)]), Validity::Invalid);
-    assert_eq!(validity(&[done(0, Write("x", 1), 5, 5), done(1, Read("x", 0), 5, 5)]), Validity::Valid);
+    assert_eq!(
+        validity(&[done(0, Write("x", 1), 5, 5), done(0, Read("x", 0), 5, 5)]),
+        Validity::Invalid
+    );
+    assert_eq!(
+        validity(&[done(0, Write("x", 1), 5, 5), done(1, Read("x", 0), 5, 5)]),
+        Validity::Valid
+    );
 }
 
 #[test]
@@ -97,7 +103,10 @@ fn malformed_histories_limits_and_false_hints_are_never_valid() {
     let verdicts = [
         (check(&Registers, &[]), "no completed operation"),
         (check(&Registers, &[done(0, Write("x", 1), 2, 1)]), "operation 0 ends before it starts"),
-        (check(&Registers, &[done(0, Write("", 1), 0, 1), done(0, Read("x", 0), 2, 3)]), "no partition"),
+        (
+            check(&Registers, &[done(0, Write("", 1), 0, 1), done(0, Read("x", 0), 2, 3)]),
+            "no partition",
+        ),
         (Checker::new(&Registers).time_limit(Duration::ZERO).check(&stale), "time limit"),
         (Checker::new(&Registers).memory_limit(1).check(&stale), "memory limit"),
         (Checker::with_hints(&Registers).check(&stale), "is illegal in the linearization"),
@@ -118,8 +127,9 @@ fn a_history_is_read_from_a_file() {
         (1, "invoke", "read", "nil"),
         (1, "ok", "read", "1"),
     ];
-    let line =
-        |(process, kind, f, value)| format!("{{:process {process} :type :{kind} :f :{f} :value {value}}}\n");
+    let line = |(process, kind, f, value)| {
+        format!("{{:process {process} :type :{kind} :f :{f} :value {value}}}\n")
+    };
     std::fs::write(&path, events.map(line).concat()).unwrap();
     let interpret = |record: &Record| match (record.f(), record.completion()) {
         ("write", _) => Some(Write("x", record.value().as_int()? as u32)),

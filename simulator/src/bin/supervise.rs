@@ -1,7 +1,7 @@
 //! Runs a command deterministically: `supervise SEED DIRECTORY /absolute/program ARGUMENTS…`.
 //!
-//! The command runs in a copy of `DIRECTORY`, which afterwards also has its output and its trace. The result
-//! is printed as JSON.
+//! The command runs in a copy of `DIRECTORY`, which afterwards also has its output and its trace.
+//! The result is printed as JSON.
 
 #[cfg(not(target_os = "linux"))]
 fn main() -> Result<(), &'static str> {

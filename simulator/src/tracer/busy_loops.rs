@@ -1,13 +1,14 @@
-//! [`BusyLoops`]: deterministic preemption of loops such as `while !stop { count += 1 }` in a standalone
-//! command.
+//! [`BusyLoops`]: deterministic preemption of loops such as `while !stop { count += 1 }` in a
+//! standalone command.
 //!
-//! Such a loop makes no system call, so virtual time stands still and the thread that would set `stop` never
-//! runs. Only real time reveals this. A first, nondeterministic execution therefore finds the loops and
-//! measures their CPU time. Later executions put a hardware breakpoint in each loop, and stall the thread
-//! after a fixed number of iterations, until the stalls add up to a little more than the measured time.
+//! Such a loop makes no system call, so virtual time stands still and the thread that would set
+//! `stop` never runs. Only real time reveals this. A first, nondeterministic execution therefore
+//! finds the loops and measures their CPU time. Later executions put a hardware breakpoint in each
+//! loop, and stall the thread after a fixed number of iterations, until the stalls add up to a
+//! little more than the measured time.
 //!
-//! The loops then complete far fewer iterations, which a program may notice. So a later execution counts only
-//! if it ends as the first did.
+//! The loops then complete far fewer iterations, which a program may notice. So a later execution
+//! counts only if it ends as the first did.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -15,22 +16,23 @@ use std::time::Duration;
 use super::clock::MICROSECOND;
 use crate::BusyLoop;
 
-/// The CPU time without a system call after which a thread is considered to be in a busy loop. A lower value
-/// would find loops sooner, but mistake more ordinary computations for them. Measurements are rounded up to a
-/// multiple of it.
+/// The CPU time without a system call after which a thread is considered to be in a busy loop. A
+/// lower value would find loops sooner, but mistake more ordinary computations for them.
+/// Measurements are rounded up to a multiple of it.
 pub const MIN_CPU_TIME: Duration = Duration::from_millis(500);
 
-/// The maximum number of loops in a program. x86 has four hardware breakpoints, and a replay needs one for
-/// its stalls.
+/// The maximum number of loops in a program. x86 has four hardware breakpoints, and a replay needs
+/// one for its stalls.
 pub const MAX_LOOPS: usize = 3;
 
-/// The number of iterations between two stalls. Each iteration costs a ptrace stop. With this constant and
-/// the next two, the first virtual second takes about 8,000 stops.
+/// The number of iterations between two stalls. Each iteration costs a ptrace stop. With this
+/// constant and the next two, the first virtual second takes about 8,000 stops.
 pub const ITERATIONS_PER_STALL: u32 = 64;
-/// The length of the first stalls, which is short so that a brief loop still interleaves with other threads.
+/// The length of the first stalls, which is short so that a brief loop still interleaves with other
+/// threads.
 const MIN_STALL_NS: i64 = 50 * MICROSECOND;
-/// A later stall lasts the total so far divided by this, so the number of stops grows only logarithmically
-/// with time.
+/// A later stall lasts the total so far divided by this, so the number of stops grows only
+/// logarithmically with time.
 const STALL_GROWTH_DIVISOR: i64 = 16;
 
 pub struct BusyLoops {
@@ -61,12 +63,15 @@ impl BusyLoops {
     /// Notes the first start of a program.
     pub fn add_program(&mut self, name: &str, cost_index: usize) {
         if let Some(measured) = self.known.as_ref().and_then(|known| known.get(name)) {
-            self.active.insert(cost_index, Active { measured: measured.clone(), stalled_ns: 0, until_ns: 0 });
+            self.active.insert(
+                cost_index,
+                Active { measured: measured.clone(), stalled_ns: 0, until_ns: 0 },
+            );
         }
     }
 
-    /// Returns the addresses of a program's loops, if it has any. The list is empty once the stalls exceed
-    /// the measured time.
+    /// Returns the addresses of a program's loops, if it has any. The list is empty once the stalls
+    /// exceed the measured time.
     pub fn of(&self, cost_index: usize) -> Option<&[u64]> {
         let Active { measured, stalled_ns, .. } = self.active.get(&cost_index)?;
         let is_spent = Duration::from_nanos(stalled_ns.cast_unsigned()) > measured.cpu_time;
@@ -101,7 +106,8 @@ impl BusyLoops {
 
     pub fn into_found(mut self) -> BTreeMap<String, BusyLoop> {
         for found in self.found.values_mut() {
-            found.cpu_time = MIN_CPU_TIME * found.cpu_time.div_duration_f64(MIN_CPU_TIME).ceil() as u32;
+            found.cpu_time =
+                MIN_CPU_TIME * found.cpu_time.div_duration_f64(MIN_CPU_TIME).ceil() as u32;
         }
         self.found
     }

@@ -1,5 +1,5 @@
-//! Virtual time. The *true time* counts nanoseconds from the start of the run. Each machine's [`Clock`]
-//! derives from it.
+//! Virtual time. The *true time* counts nanoseconds from the start of the run. Each machine's
+//! [`Clock`] derives from it.
 
 pub const MICROSECOND: i64 = 1_000;
 pub const MILLISECOND: i64 = 1_000_000;
@@ -9,8 +9,8 @@ pub const SECOND: i64 = 1_000_000_000;
 pub const TICK_NS: i64 = 4 * MILLISECOND;
 
 /// Returns the monotonic clock at the start of a run: one to thirteen days, derived from the random
-/// sub-second part of `epoch_ns`. It is large because programs subtract timeouts from it and expect a
-/// positive result.
+/// sub-second part of `epoch_ns`. It is large because programs subtract timeouts from it and expect
+/// a positive result.
 pub fn first_uptime_ns(epoch_ns: i64) -> i64 {
     100_000 * SECOND + epoch_ns % SECOND * 999_983
 }
@@ -28,7 +28,9 @@ impl ClockKind {
     /// Returns the kind of a `clockid_t`, or `None` if it measures CPU time or is unknown.
     pub fn of(clock: i32) -> Option<ClockKind> {
         match clock {
-            libc::CLOCK_REALTIME | libc::CLOCK_REALTIME_COARSE | libc::CLOCK_TAI => Some(ClockKind::Wall),
+            libc::CLOCK_REALTIME | libc::CLOCK_REALTIME_COARSE | libc::CLOCK_TAI => {
+                Some(ClockKind::Wall)
+            }
             libc::CLOCK_MONOTONIC
             | libc::CLOCK_MONOTONIC_RAW
             | libc::CLOCK_MONOTONIC_COARSE
@@ -38,8 +40,8 @@ impl ClockKind {
     }
 }
 
-/// A reading of one of a machine's clocks. If the wall clock jumps, a deadline on it moves in true time, as
-/// in Linux.
+/// A reading of one of a machine's clocks. If the wall clock jumps, a deadline on it moves in true
+/// time, as in Linux.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Deadline {
     pub clock_kind: ClockKind,
@@ -86,12 +88,16 @@ impl Clock {
 
     /// Returns the earliest true time at which the clock has reached `deadline`.
     pub fn reaches(&self, deadline: Deadline) -> i64 {
-        let ahead_ns = (i128::from(deadline.at_ns) - i128::from(self.origin_ns(deadline.clock_kind))).max(0);
-        saturated(i128::from(self.since_ns) + (ahead_ns * MILLION + self.rate_ppm - 1) / self.rate_ppm)
+        let ahead_ns =
+            (i128::from(deadline.at_ns) - i128::from(self.origin_ns(deadline.clock_kind))).max(0);
+        saturated(
+            i128::from(self.since_ns) + (ahead_ns * MILLION + self.rate_ppm - 1) / self.rate_ppm,
+        )
     }
 
-    /// Returns the clock with its wall time set to the true one plus `offset_ns`, and with a new drift.
-    /// Returns `None` if it would stand still, run backwards, or show a time before 1970 or beyond an `i64`.
+    /// Returns the clock with its wall time set to the true one plus `offset_ns`, and with a new
+    /// drift. Returns `None` if it would stand still, run backwards, or show a time before 1970 or
+    /// beyond an `i64`.
     pub fn adjusted(&self, now_ns: i64, offset_ns: i64, drift_ppm: i64) -> Option<Clock> {
         let monotonic_ns = self.read(ClockKind::Monotonic, now_ns);
         let wall_ns = (self.epoch_ns + now_ns).checked_add(offset_ns)?;
@@ -129,8 +135,9 @@ mod tests {
     #[test]
     fn a_deadline_is_reached_at_the_first_true_time_that_shows_it() {
         for drift_ppm in [-999_999, -333_333, -1, 0, 7, 2_000_000] {
-            let clock =
-                Clock::new(1_900_000_000 * SECOND).adjusted(5 * SECOND, -3 * SECOND, drift_ppm).unwrap();
+            let clock = Clock::new(1_900_000_000 * SECOND)
+                .adjusted(5 * SECOND, -3 * SECOND, drift_ppm)
+                .unwrap();
             for clock_kind in [ClockKind::Monotonic, ClockKind::Wall] {
                 for ahead_ns in [1, 2, 999, SECOND + 1] {
                     let at_ns = clock.read(clock_kind, 6 * SECOND) + ahead_ns;

@@ -1,5 +1,5 @@
-//! Deadlock detection for a standalone command. It needs no timeout, because the supervisor knows what each
-//! thread waits for.
+//! Deadlock detection for a standalone command. It needs no timeout, because the supervisor knows
+//! what each thread waits for.
 
 use std::collections::BTreeSet;
 
@@ -11,8 +11,8 @@ use super::world::{Queued, State, Thread, World};
 use crate::Error;
 use crate::error::Doing;
 
-/// If the [watched](crate::control::Request::WatchForDeadlock) threads are in a deadlock, notes their stacks
-/// and kills them.
+/// If the [watched](crate::control::Request::WatchForDeadlock) threads are in a deadlock, notes
+/// their stacks and kills them.
 ///
 /// No thread may be ready, no timer set, and nothing under way in the network. O(threads).
 pub fn end_if_found(world: &mut World, stacks: &mut Stacks) -> Result<bool, Error> {
@@ -23,7 +23,8 @@ pub fn end_if_found(world: &mut World, stacks: &mut Stacks) -> Result<bool, Erro
             && !matches!(thread.state, State::Exited)
     };
     let watched = || world.threads.iter().filter(is_watched);
-    let is_stuck = |thread: &Thread| waits_for_ever(thread) && !world.processes[&thread.process].is_stopped;
+    let is_stuck =
+        |thread: &Thread| waits_for_ever(thread) && !world.processes[&thread.process].is_stopped;
     if !watched().all(|(_, thread)| is_stuck(thread))
         || !watched().any(|(_, thread)| waits_for_a_thread(thread))
     {
@@ -45,8 +46,8 @@ fn waits_for_ever(thread: &Thread) -> bool {
     matches!(&thread.state, State::Blocked(wait) if wait.deadline.is_none())
 }
 
-/// Returns whether it waits on a futex, or for room to write. Threads that only wait for input do not wait
-/// for each other.
+/// Returns whether it waits on a futex, or for room to write. Threads that only wait for input do
+/// not wait for each other.
 fn waits_for_a_thread(thread: &Thread) -> bool {
     let (State::Blocked(wait), Some(call)) = (&thread.state, &thread.call) else { return false };
     matches!(call.futex, Queued::Waiting { .. })

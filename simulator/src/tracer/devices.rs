@@ -62,7 +62,8 @@ impl Devices {
         is_due
     }
 
-    /// Tells the devices that the run has ended, and waits for them. They unmount their file systems.
+    /// Tells the devices that the run has ended, and waits for them. They unmount their file
+    /// systems.
     pub fn stop(&mut self) {
         for (mut child, socket) in self.running.drain(..) {
             drop(socket);

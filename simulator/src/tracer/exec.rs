@@ -1,4 +1,5 @@
-//! Prepares a program that has just been executed, and emulates the instructions that would reveal the host.
+//! Prepares a program that has just been executed, and emulates the instructions that would reveal
+//! the host.
 
 use std::ffi::OsString;
 use std::io::Read;
@@ -23,12 +24,13 @@ const PREPARING: &str = "preparing a new program";
 /// The `syscall` instruction.
 const SYSCALL: u64 = 0x050f;
 
-/// The initial stack pointer is rounded down to a multiple of this, so that the size of the environment does
-/// not shift stack addresses. Linux maps 128 KiB of stack at exec, which leaves room for that.
+/// The initial stack pointer is rounded down to a multiple of this, so that the size of the
+/// environment does not shift stack addresses. Linux maps 128 KiB of stack at exec, which leaves
+/// room for that.
 const STACK_ALIGNMENT: u64 = 64 << 10;
 
-/// Gives a thread that is about to run its first instruction the virtual clocks and seeded random bytes, and
-/// lowers its [`Trust`].
+/// Gives a thread that is about to run its first instruction the virtual clocks and seeded random
+/// bytes, and lowers its [`Trust`].
 pub fn prepare(world: &mut World, tid: Tid) -> Result<(), Error> {
     let program = format!("/proc/{tid}/exe");
     let file = identity(&program).doing(PREPARING)?;
@@ -52,9 +54,10 @@ pub fn prepare(world: &mut World, tid: Tid) -> Result<(), Error> {
     sys::poke(tid, registers.rip, SYSCALL).doing(PREPARING)?;
     map_vdso(world, tid, registers)?;
     world.process_of(tid).layout = move_addresses(world, tid, registers)?;
-    // Make `cpuid` fault. Where the processor cannot, only repeating a run shows that a program uses
-    // `rdrand`.
-    let _ = inject(world, tid, registers, libc::SYS_arch_prctl, [sys::ARCH_SET_CPUID, 0, 0, 0, 0, 0])?;
+    // Make `cpuid` fault. Where the processor cannot, only repeating a run shows that a program
+    // uses `rdrand`.
+    let _ =
+        inject(world, tid, registers, libc::SYS_arch_prctl, [sys::ARCH_SET_CPUID, 0, 0, 0, 0, 0])?;
     sys::poke(tid, registers.rip, code).doing(PREPARING)?;
     sys::swap_signal_mask(tid, mask).doing(PREPARING)?;
     let end = rewrite_auxiliary_vector(world, tid, registers.rsp).doing(PREPARING)?;
@@ -75,14 +78,15 @@ fn is_go(path: &str) -> bool {
 fn map_vdso(world: &mut World, tid: Tid, registers: Registers) -> Result<(), Error> {
     let path_at = registers.rsp - 256;
     Memory(tid).write(path_at, format!("{CLOCK_FILE}\0").as_bytes()).doing(PREPARING)?;
-    let mut call =
-        |number, arguments| inject(world, tid, registers, number, arguments)?.doing("mapping the vDSO");
+    let mut call = |number, arguments| {
+        inject(world, tid, registers, number, arguments)?.doing("mapping the vDSO")
+    };
     let file = call(libc::SYS_open, [path_at, libc::O_RDWR as u64, 0, 0, 0, 0])?;
     let writable = (libc::PROT_READ | libc::PROT_WRITE) as u64;
     let shared = (libc::MAP_SHARED | libc::MAP_FIXED) as u64;
     call(libc::SYS_mmap, [CLOCK_PAGE, PAGE_BYTES, writable, shared, file, 0])?;
-    // Each program gets its own copy of the code. Through a shared one, a container could run code in every
-    // process.
+    // Each program gets its own copy of the code. Through a shared one, a container could run code
+    // in every process.
     let private = (libc::MAP_PRIVATE | libc::MAP_ANONYMOUS | libc::MAP_FIXED) as u64;
     call(libc::SYS_mmap, [vdso::ADDRESS, PAGE_BYTES, writable, private, u64::MAX, 0])?;
     Memory(tid).write(vdso::ADDRESS, &vdso::image()).doing(PREPARING)?;
@@ -91,17 +95,21 @@ fn map_vdso(world: &mut World, tid: Tid, registers: Registers) -> Result<(), Err
     call(libc::SYS_close, [file, 0, 0, 0, 0, 0]).map(drop)
 }
 
-/// Emulates ASLR: shifts the heap and all later mappings by seeded offsets, so that a saved pointer is
-/// invalid after a restart.
+/// Emulates ASLR: shifts the heap and all later mappings by seeded offsets, so that a saved pointer
+/// is invalid after a restart.
 fn move_addresses(world: &mut World, tid: Tid, registers: Registers) -> Result<Layout, Error> {
     // These give 4,096 layouts, so two starts seldom get the same one. The gap uses no memory.
     const MAX_HEAP_PAGES: u64 = 256;
     const MAX_GAP_UNITS: u64 = 16;
     let mut random = world.thread(tid).random.for_addresses();
-    let mut call =
-        |number, arguments| inject(world, tid, registers, number, arguments)?.doing("moving addresses");
+    let mut call = |number, arguments| {
+        inject(world, tid, registers, number, arguments)?.doing("moving addresses")
+    };
     let heap = call(libc::SYS_brk, [0; 6])?;
-    call(libc::SYS_brk, [heap + random.random_range(0..MAX_HEAP_PAGES) * PAGE_BYTES, 0, 0, 0, 0, 0])?;
+    call(
+        libc::SYS_brk,
+        [heap + random.random_range(0..MAX_HEAP_PAGES) * PAGE_BYTES, 0, 0, 0, 0, 0],
+    )?;
 
     // The gap would count against `ulimit -v`.
     let limit_at = registers.rsp - 256;
@@ -109,8 +117,8 @@ fn move_addresses(world: &mut World, tid: Tid, registers: Registers) -> Result<L
     if Memory(tid).word(limit_at).doing(PREPARING)? != libc::RLIM_INFINITY {
         return Ok(Layout::default());
     }
-    // Some kernels would align a large mapping, and leave room above it. So a single page shows where the gap
-    // must end.
+    // Some kernels would align a large mapping, and leave room above it. So a single page shows
+    // where the gap must end.
     let unused = (libc::MAP_PRIVATE | libc::MAP_ANONYMOUS | libc::MAP_NORESERVE) as u64;
     let gap_end = call(libc::SYS_mmap, [0, PAGE_BYTES, 0, unused, u64::MAX, 0])?;
     let gap_bytes = random.random_range(1..=MAX_GAP_UNITS) * GAP_UNIT_BYTES;
@@ -120,12 +128,13 @@ fn move_addresses(world: &mut World, tid: Tid, registers: Registers) -> Result<L
     Ok(Layout { gap_end: mapped_at + gap_bytes, gap_bytes, is_gap_mapped: true })
 }
 
-/// Installs a program's handler of SIGTRAP again, in a thread that is about to receive that signal. The
-/// kernel removes the handler if one of the supervisor's own breakpoints or steps finds the signal blocked or
-/// ignored. Returns whether to deliver it.
+/// Installs a program's handler of SIGTRAP again, in a thread that is about to receive that signal.
+/// The kernel removes the handler if one of the supervisor's own breakpoints or steps finds the
+/// signal blocked or ignored. Returns whether to deliver it.
 pub fn restore_trap_handler(world: &mut World, tid: Tid) -> Result<bool, Error> {
     const RESTORING: &str = "restoring a handler of SIGTRAP";
-    // The `int3` after the call brings the thread back to a stop at which a signal can be delivered.
+    // The `int3` after the call brings the thread back to a stop at which a signal can be
+    // delivered.
     const SYSCALL_AND_TRAP: u64 = SYSCALL | 0xcc << 16;
     let Some(action) = world.process_of(tid).trap_action else { return Ok(true) };
     if i32::from_bytes(&action[8..]).is_some_and(|flags| flags & libc::SA_RESETHAND != 0) {
@@ -154,7 +163,8 @@ pub fn restore_trap_handler(world: &mut World, tid: Tid) -> Result<bool, Error> 
     sys::set_registers(tid, registers).doing(RESTORING).map(|()| true)
 }
 
-/// Makes the thread execute the `syscall` instruction at which it stands, and returns the call's result.
+/// Makes the thread execute the `syscall` instruction at which it stands, and returns the call's
+/// result.
 fn inject(
     world: &mut World,
     tid: Tid,
@@ -162,15 +172,21 @@ fn inject(
     number: i64,
     [rdi, rsi, rdx, r10, r8, r9]: [u64; 6],
 ) -> Result<Result<u64, Errno>, Error> {
-    sys::set_registers(tid, Registers { rax: number as u64, rdi, rsi, rdx, r10, r8, r9, ..at_entry })
-        .doing(PREPARING)?;
+    sys::set_registers(
+        tid,
+        Registers { rax: number as u64, rdi, rsi, rdx, r10, r8, r9, ..at_entry },
+    )
+    .doing(PREPARING)?;
     let mut boundaries = 0;
     while boundaries < 2 {
         sys::resume(tid, Until::Boundary, 0).doing(PREPARING)?;
         match world.next_event(tid)? {
             Event::Boundary => boundaries += 1,
             Event::Call => {}
-            event @ (Event::Spawned { .. } | Event::Executed | Event::Signal(_) | Event::Ended(_)) => {
+            event @ (Event::Spawned { .. }
+            | Event::Executed
+            | Event::Signal(_)
+            | Event::Ended(_)) => {
                 return Err(format!("unexpected {event:?}")).doing(PREPARING);
             }
         }
@@ -179,13 +195,14 @@ fn inject(
     Ok(u64::try_from(result).map_err(|_| Errno::from_raw_os_error(-result as i32)))
 }
 
-/// Points the auxiliary vector (getauxval(3)) to our vDSO, and replaces its random bytes. Returns its end.
+/// Points the auxiliary vector (getauxval(3)) to our vDSO, and replaces its random bytes. Returns
+/// its end.
 fn rewrite_auxiliary_vector(world: &mut World, tid: Tid, stack: u64) -> rustix::io::Result<u64> {
     let memory = Memory(tid);
     let mut random = [0; 16];
     world.thread(tid).random.bytes.fill_bytes(&mut random);
-    // The vector follows the number of arguments, the arguments and the environment. A null pointer ends each
-    // list.
+    // The vector follows the number of arguments, the arguments and the environment. A null pointer
+    // ends each list.
     let mut at = stack + 8 * (memory.word(stack)? + 2);
     while memory.word(at)? != 0 {
         at += 8;
@@ -235,7 +252,8 @@ pub fn emulate_instruction(world: &mut World, tid: Tid) -> rustix::io::Result<Op
         }
         [0x0f, 0xa2, _] => {
             trapped = Trapped::Cpuid;
-            let result = world.processor.cpuid(registers.rax as u32, registers.rcx as u32).map(u64::from);
+            let result =
+                world.processor.cpuid(registers.rax as u32, registers.rcx as u32).map(u64::from);
             [registers.rax, registers.rbx, registers.rcx, registers.rdx] = result;
             registers.rip += 2;
         }

@@ -23,7 +23,9 @@ pub enum Instruction {
 
 impl Instruction {
     pub fn at(tid: Tid, address: u64) -> Instruction {
-        Memory(tid).array::<4>(address).map_or(Instruction::Unsteppable, |code| Instruction::decode(&code))
+        Memory(tid)
+            .array::<4>(address)
+            .map_or(Instruction::Unsteppable, |code| Instruction::decode(&code))
     }
 
     fn decode(code: &[u8]) -> Instruction {
@@ -35,7 +37,9 @@ impl Instruction {
             [0x86 | 0x87, operands, ..] if operands >> 6 != 3 => Instruction::Atomic,
             [0x0f, 0x05, ..] | [0x9c | 0xcc, ..] => Instruction::Unsteppable,
             [0xe8 | 0xc2 | 0xc3, ..] => Instruction::FarTransfer,
-            [0xff, operands, ..] if (2..=5).contains(&(operands >> 3 & 7)) => Instruction::FarTransfer,
+            [0xff, operands, ..] if (2..=5).contains(&(operands >> 3 & 7)) => {
+                Instruction::FarTransfer
+            }
             _ => Instruction::Other,
         }
     }
@@ -52,8 +56,8 @@ pub enum Stepped {
     Stopped(Event),
 }
 
-/// Lets a thread execute the instruction at `address`, where it is stopped. If it is in a call, that is
-/// completed first. A string instruction may need many steps.
+/// Lets a thread execute the instruction at `address`, where it is stopped. If it is in a call,
+/// that is completed first. A string instruction may need many steps.
 pub fn step(world: &mut World, tid: Tid, address: u64) -> Result<Stepped, Error> {
     loop {
         sys::resume(tid, Until::Step, 0).doing(STEPPING)?;
@@ -62,7 +66,9 @@ pub fn step(world: &mut World, tid: Tid, address: u64) -> Result<Stepped, Error>
             return Ok(Stepped::Stopped(event));
         }
         // A device may have killed the thread during its call.
-        let Ok(registers) = sys::registers(tid) else { return world.next_event(tid).map(Stepped::Stopped) };
+        let Ok(registers) = sys::registers(tid) else {
+            return world.next_event(tid).map(Stepped::Stopped);
+        };
         if registers.rip != address {
             return Ok(Stepped::To(registers));
         }

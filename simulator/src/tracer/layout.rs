@@ -1,14 +1,14 @@
 //! [`Layout`]: where a process has its libraries and other mappings.
 //!
-//! The kernel's own randomization is off, since no seed could repeat it. In its place, each new program gets
-//! an unused gap of a seeded size, below which the kernel puts all further mappings. The executable, the
-//! dynamic linker and the first stack do not move.
+//! The kernel's own randomization is off, since no seed could repeat it. In its place, each new
+//! program gets an unused gap of a seeded size, below which the kernel puts all further mappings.
+//! The executable, the dynamic linker and the first stack do not move.
 
 use super::memory::Address;
 use super::sys::CLOCK_PAGE;
 
-/// Gaps are multiples of this. It is the alignment of glibc's arenas, so the mappings keep their distances
-/// from each other.
+/// Gaps are multiples of this. It is the alignment of glibc's arenas, so the mappings keep their
+/// distances from each other.
 pub const GAP_UNIT_BYTES: u64 = 64 << 20;
 
 #[derive(Clone, Copy, Default)]
@@ -20,8 +20,8 @@ pub struct Layout {
 }
 
 impl Layout {
-    /// Returns what an address of this process would be without the gap. That is the same in all processes of
-    /// a program.
+    /// Returns what an address of this process would be without the gap. That is the same in all
+    /// processes of a program.
     pub fn without_gap(self, address: Address) -> Address {
         let has_moved = (CLOCK_PAGE..self.gap_end - self.gap_bytes).contains(&address);
         if has_moved { address + self.gap_bytes } else { address }

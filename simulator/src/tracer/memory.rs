@@ -1,5 +1,5 @@
-//! [`Memory`]: typed access to the memory of a stopped thread. A bad address gives `EFAULT`, as it would in
-//! the kernel.
+//! [`Memory`]: typed access to the memory of a stopped thread. A bad address gives `EFAULT`, as it
+//! would in the kernel.
 
 use std::marker::PhantomData;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -69,7 +69,8 @@ impl Time for libc::timeval {
     }
 
     fn to_ns(self) -> Result<i64> {
-        libc::timespec { tv_sec: self.tv_sec, tv_nsec: self.tv_usec.saturating_mul(MICROSECOND) }.to_ns()
+        libc::timespec { tv_sec: self.tv_sec, tv_nsec: self.tv_usec.saturating_mul(MICROSECOND) }
+            .to_ns()
     }
 }
 
@@ -101,7 +102,8 @@ impl Memory {
     }
 
     pub fn write(self, address: u64, bytes: &[u8]) -> Result<()> {
-        let is_whole = bytes.is_empty() || sys::write_memory(self.0, address, bytes)? == bytes.len();
+        let is_whole =
+            bytes.is_empty() || sys::write_memory(self.0, address, bytes)? == bytes.len();
         if is_whole { Ok(()) } else { Err(Errno::FAULT) }
     }
 
@@ -151,8 +153,10 @@ impl Memory {
         if count > libc::UIO_MAXIOV as u64 {
             return Err(Errno::INVAL);
         }
-        let buffer =
-            |vector: libc::iovec| Buffer { address: vector.iov_base as u64, length: vector.iov_len as u64 };
+        let buffer = |vector: libc::iovec| Buffer {
+            address: vector.iov_base as u64,
+            length: vector.iov_len as u64,
+        };
         Ok(self.get_all(first, count as u32)?.into_iter().map(buffer).collect())
     }
 
@@ -179,11 +183,15 @@ impl Memory {
 
     /// Reads a `sockaddr_in` or a `sockaddr_in6`.
     pub fn socket_address(self, name: Buffer) -> Result<SocketAddr> {
-        let bytes = self.read(name.address, name.length.min(size_of::<libc::sockaddr_in6>() as u64))?;
+        let bytes =
+            self.read(name.address, name.length.min(size_of::<libc::sockaddr_in6>() as u64))?;
         match u16::from_bytes(&bytes).ok_or(Errno::INVAL)?.into() {
             libc::AF_INET => {
                 let raw = libc::sockaddr_in::from_bytes(&bytes).ok_or(Errno::INVAL)?;
-                Ok((Ipv4Addr::from_bits(u32::from_be(raw.sin_addr.s_addr)), u16::from_be(raw.sin_port))
+                Ok((
+                    Ipv4Addr::from_bits(u32::from_be(raw.sin_addr.s_addr)),
+                    u16::from_be(raw.sin_port),
+                )
                     .into())
             }
             libc::AF_INET6 => {
@@ -194,8 +202,8 @@ impl Memory {
         }
     }
 
-    /// Writes as much of `bytes` as `length` allows, and sets that to their whole length, unless `address` is
-    /// null.
+    /// Writes as much of `bytes` as `length` allows, and sets that to their whole length, unless
+    /// `address` is null.
     pub fn write_sized(self, address: Address, length: Pointer<u32>, bytes: &[u8]) -> Result<()> {
         if address == 0 {
             return Ok(());

@@ -1,5 +1,5 @@
-//! [`Messages`]: the kinds of messages that roles send to each other over TCP, and the [traps](Trap) that are
-//! armed at them.
+//! [`Messages`]: the kinds of messages that roles send to each other over TCP, and the
+//! [traps](Trap) that are armed at them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
@@ -12,8 +12,8 @@ use super::sys::Tid;
 use crate::control::{Trap, TrapAction};
 use crate::message::{Message, kind_of, matches};
 
-/// The number of kinds at which the tables are cleared. It bounds memory if payloads look like words, so that
-/// each message is of a new kind.
+/// The number of kinds at which the tables are cleared. It bounds memory if payloads look like
+/// words, so that each message is of a new kind.
 const MAX_KINDS: usize = 10_000;
 
 #[derive(Default)]
@@ -43,7 +43,8 @@ impl Messages {
         bytes: &[u8],
         now_ns: i64,
     ) -> io::Result<Vec<Trap>> {
-        let (Some((sender, log)), Some((receiver, _))) = (self.roles.get(from.ip()), self.roles.get(to.ip()))
+        let (Some((sender, log)), Some((receiver, _))) =
+            (self.roles.get(from.ip()), self.roles.get(to.ip()))
         else {
             return Ok(Vec::new());
         };
@@ -60,7 +61,11 @@ impl Messages {
             time_ns: now_ns,
         };
         if let Some(journal) = &self.journal {
-            writeln!(File::options().append(true).open(journal)?, "{}", serde_json::to_string(&message)?)?;
+            writeln!(
+                File::options().append(true).open(journal)?,
+                "{}",
+                serde_json::to_string(&message)?
+            )?;
         }
         let Some(log) = log else { return Ok(Vec::new()) };
         if self.seen.len() >= MAX_KINDS {
@@ -69,7 +74,8 @@ impl Messages {
         }
         let message = message.name();
         if !self.seen.insert(message.clone()) {
-            let logged_ns = self.logged_ns.entry((*from.ip(), message.clone())).or_insert(now_ns - SECOND);
+            let logged_ns =
+                self.logged_ns.entry((*from.ip(), message.clone())).or_insert(now_ns - SECOND);
             if now_ns - *logged_ns >= SECOND {
                 *logged_ns = now_ns;
                 writeln!(File::options().append(true).open(log)?, "{message}")?;

@@ -42,12 +42,15 @@ use crate::error::Doing;
 use crate::{Config, Error, Summary};
 
 pub fn run(config: &Config, inspector: impl FnOnce(&Path)) -> Result<Summary, Error> {
-    let trace = File::create(&config.trace).doing(&format!("creating {}", config.trace.display()))?;
+    let trace =
+        File::create(&config.trace).doing(&format!("creating {}", config.trace.display()))?;
     let started = std::time::SystemTime::now();
     let _claim = sandbox::stay_on_one_cpu().doing("choosing a CPU")?;
     sandbox::run_as_init(
         config,
-        |mirror, await_inspection| scheduler::supervise(config, trace, started, mirror, await_inspection),
+        |mirror, await_inspection| {
+            scheduler::supervise(config, trace, started, mirror, await_inspection)
+        },
         inspector,
     )
 }
@@ -57,8 +60,8 @@ pub fn run_untraced(config: &Config) -> Result<(), Error> {
         config,
         |mirror, _| {
             let ended = await_program(config, mirror).doing("running the program");
-            // Without a tracer, the remaining processes are still running. Kill them before their files are
-            // copied.
+            // Without a tracer, the remaining processes are still running. Kill them before their
+            // files are copied.
             sandbox::reap_all();
             ended
         },

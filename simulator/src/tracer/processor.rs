@@ -1,8 +1,8 @@
 //! [`Processor`]: what `cpuid` tells programs.
 //!
-//! Libraries choose their code by the model, the caches and the features. So every machine shows the same
-//! Intel Haswell (x86-64-v3), less the features that it really lacks, and less those whose results vary, such
-//! as `rdrand`.
+//! Libraries choose their code by the model, the caches and the features. So every machine shows
+//! the same Intel Haswell (x86-64-v3), less the features that it really lacks, and less those whose
+//! results vary, such as `rdrand`.
 
 use super::sys;
 
@@ -12,8 +12,8 @@ type Answer = [u32; 4];
 const LAST_LEAF: u32 = 0xd;
 const EXTENDED: u32 = 0x8000_0000;
 
-/// The features that programs may use: the leaf, the register, and the bit and the name in `/proc/cpuinfo` of
-/// each.
+/// The features that programs may use: the leaf, the register, and the bit and the name in
+/// `/proc/cpuinfo` of each.
 #[rustfmt::skip]
 const FEATURES: [(u32, usize, &[(u32, &str)]); 5] = [
     (1, 3, &[(0, "fpu"), (4, "tsc"), (8, "cx8"), (15, "cmov"), (19, "clflush"), (23, "mmx"), (24, "fxsr"), (25, "sse"), (26, "sse2")]),
@@ -24,8 +24,8 @@ const FEATURES: [(u32, usize, &[(u32, &str)]); 5] = [
     (EXTENDED + 1, 3, &[(11, "syscall"), (20, "nx"), (27, "rdtscp"), (29, "lm")]),
 ];
 
-/// Leaf 4: 32 KiB each for data and instructions, 256 KiB at level 2 and 8 MiB at level 3, with lines of 64
-/// bytes.
+/// Leaf 4: 32 KiB each for data and instructions, 256 KiB at level 2 and 8 MiB at level 3, with
+/// lines of 64 bytes.
 const CACHES: [Answer; 4] = [
     [0x121, 0x1c0_003f, 63, 0],
     [0x122, 0x1c0_003f, 63, 0],
@@ -43,8 +43,9 @@ pub struct Processor {
 }
 
 impl Processor {
-    /// Reads the real processor. Afterwards `cpuid` faults in this process too, as it does in the tracees.
-    /// Otherwise the kernel would write a register at each switch, which is slow on a virtual machine.
+    /// Reads the real processor. Afterwards `cpuid` faults in this process too, as it does in the
+    /// tracees. Otherwise the kernel would write a register at each switch, which is slow on a
+    /// virtual machine.
     pub fn take_over() -> Processor {
         let present = FEATURES.map(|(leaf, register, bits)| {
             sys::cpuid(leaf, 0)[register] & bits.iter().map(|(bit, _)| 1 << bit).sum::<u32>()
@@ -86,12 +87,15 @@ impl Processor {
     pub fn flags(&self) -> String {
         let mut names = Vec::new();
         for ((_, _, bits), present) in FEATURES.into_iter().zip(self.present) {
-            names.extend(bits.iter().filter(|(bit, _)| present >> bit & 1 == 1).map(|(_, name)| *name));
+            names.extend(
+                bits.iter().filter(|(bit, _)| present >> bit & 1 == 1).map(|(_, name)| *name),
+            );
         }
         names.join(" ")
     }
 
-    /// Returns a text that differs between two machines if programs can tell their processors apart.
+    /// Returns a text that differs between two machines if programs can tell their processors
+    /// apart.
     pub fn identity(&self) -> String {
         let model = if self.is_hidden { self.cpuid(1, 0) } else { sys::cpuid(1, 0) }[0];
         format!("model {model:x}, {} bytes of registers, {}", self.saved_state[0][1], self.flags())

@@ -1,15 +1,16 @@
 //! The random numbers of a thread.
 //!
-//! A decision follows from the seed, the thread, and the occasion, such as the thread's 17th `write`. It does
-//! not depend on what other threads do, or on how many calls of other kinds came before. A small change to a
-//! program thus changes few decisions.
+//! A decision follows from the seed, the thread, and the occasion, such as the thread's 17th
+//! `write`. It does not depend on what other threads do, or on how many calls of other kinds came
+//! before. A small change to a program thus changes few decisions.
 
 use std::collections::BTreeMap;
 
 use labrys_seed::{Rng, Seed};
 use rand::RngCore;
 
-/// A generator for the few random numbers of one decision. Unlike an [`Rng`], it costs nothing to create.
+/// A generator for the few random numbers of one decision. Unlike an [`Rng`], it costs nothing to
+/// create.
 pub struct CheapRng(pub Seed);
 
 impl RngCore for CheapRng {
@@ -28,8 +29,8 @@ impl RngCore for CheapRng {
 }
 
 pub struct Streams {
-    /// A stable identity of the thread, derived from its parent's and from its index among that parent's
-    /// children.
+    /// A stable identity of the thread, derived from its parent's and from its index among that
+    /// parent's children.
     lineage: Seed,
     children: u64,
     own: Seed,
@@ -70,15 +71,16 @@ impl Streams {
         CheapRng(self.own.fork("addresses"))
     }
 
-    /// Reseeds `schedule` from the system call's number and how often the thread has made that call.
+    /// Reseeds `schedule` from the system call's number and how often the thread has made that
+    /// call.
     pub fn begin_call(&mut self, number: u64) {
         let count = self.calls.entry(number).or_default();
         *count += 1;
         self.schedule = CheapRng(self.own.fork_index(number).fork_index(*count));
     }
 
-    /// Returns the ID of the thread's current interval: the span of its execution until virtual time next
-    /// advances.
+    /// Returns the ID of the thread's current interval: the span of its execution until virtual
+    /// time next advances.
     pub fn interval_id(&self) -> u64 {
         self.schedule.0.0
     }
@@ -87,8 +89,8 @@ impl Streams {
         self.schedule.next_u64();
     }
 
-    /// Returns an independent generator for a decision between two system calls. Using it changes no other
-    /// decision.
+    /// Returns an independent generator for a decision between two system calls. Using it changes
+    /// no other decision.
     pub fn independent(&self, occasion: u64) -> CheapRng {
         CheapRng(self.schedule.0.fork_index(occasion))
     }

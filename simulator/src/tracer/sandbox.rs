@@ -1,8 +1,8 @@
 //! The namespaces and the file system of a run.
 //!
-//! Programs see the machine's files read-only, and write to file systems in memory that start empty. Process
-//! IDs, paths and the order of directory entries are thus the same in every run. The tracer is PID 1, so the
-//! kernel kills everything inside when it ends.
+//! Programs see the machine's files read-only, and write to file systems in memory that start
+//! empty. Process IDs, paths and the order of directory entries are thus the same in every run. The
+//! tracer is PID 1, so the kernel kills everything inside when it ends.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -16,10 +16,16 @@ use std::process::Command;
 
 use rand::Rng as _;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
-use rustix::fs::{CWD, FileType, Mode, OFlags, ResolveFlags, SeekFrom, fstat, mknodat, openat2, seek};
+use rustix::fs::{
+    CWD, FileType, Mode, OFlags, ResolveFlags, SeekFrom, fstat, mknodat, openat2, seek,
+};
 use rustix::io::Errno;
-use rustix::mount::{MountFlags, MoveMountFlags, OpenTreeFlags, mount, mount_bind, move_mount, open_tree};
-use rustix::process::{PidfdFlags, Resource, Rlimit, Signal, getpid, getrlimit, pidfd_open, setrlimit};
+use rustix::mount::{
+    MountFlags, MoveMountFlags, OpenTreeFlags, mount, mount_bind, move_mount, open_tree,
+};
+use rustix::process::{
+    PidfdFlags, Resource, Rlimit, Signal, getpid, getrlimit, pidfd_open, setrlimit,
+};
 use rustix::thread::{CpuSet, sched_getaffinity, sched_getcpu, sched_setaffinity};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -33,14 +39,14 @@ use crate::{Config, DIRECTORY, Error, OUTPUT, places};
 /// The directories that are replaced with empty ones. `/sys` describes the host.
 pub const REPLACED: [&str; 5] = ["/tmp", "/var/tmp", "/run", "/dev/shm", "/sys"];
 
-/// The byte with which init asks its parent to inspect the stopped run. The parent echoes it when done. No
-/// JSON result begins with it.
+/// The byte with which init asks its parent to inspect the stopped run. The parent echoes it when
+/// done. No JSON result begins with it.
 const INSPECT: [u8; 1] = [0];
 
 /// Runs `body` as PID 1 of new namespaces, in a copy of the configured directory.
 ///
-/// `body` gets a callback that it may call once. The callback blocks while this process runs `inspector` with
-/// the path of the mount namespace.
+/// `body` gets a callback that it may call once. The callback blocks while this process runs
+/// `inspector` with the path of the mount namespace.
 pub fn run_as_init<T: Serialize + DeserializeOwned>(
     config: &Config,
     body: impl FnOnce(Mirror, &dyn Fn() -> io::Result<()>) -> Result<T, Error>,
@@ -58,7 +64,8 @@ pub fn run_as_init<T: Serialize + DeserializeOwned>(
     let (mut reader, writer) = UnixStream::pair().doing("creating a socket")?;
     let parent = pidfd_open(getpid(), PidfdFlags::empty()).doing("opening a pidfd")?;
     let init = move || {
-        let await_inspection = || (&writer).write_all(&INSPECT).and_then(|()| (&writer).read_exact(&mut [0]));
+        let await_inspection =
+            || (&writer).write_all(&INSPECT).and_then(|()| (&writer).read_exact(&mut [0]));
         let body = |mirror| body(mirror, &await_inspection);
         let result = die_with_parent(&parent)
             .doing("starting")
@@ -84,12 +91,15 @@ pub fn run_as_init<T: Serialize + DeserializeOwned>(
     }
     reader.read_to_end(&mut report).doing("reading the tracer's result")?;
     // When init has been reaped, no process of the run is left.
-    let ended = rustix::io::retry_on_intr(|| sys::wait(None, true)).doing("waiting for the tracer")?;
-    serde_json::from_slice(&report).map_err(|_| format!("it died: {ended:?}")).doing("running the tracer")?
+    let ended =
+        rustix::io::retry_on_intr(|| sys::wait(None, true)).doing("waiting for the tracer")?;
+    serde_json::from_slice(&report)
+        .map_err(|_| format!("it died: {ended:?}"))
+        .doing("running the tracer")?
 }
 
-/// Enters all new namespaces but that of mounts. Root gets a user namespace too, so that a run is the same
-/// for every user.
+/// Enters all new namespaces but that of mounts. Root gets a user namespace too, so that a run is
+/// the same for every user.
 fn enter_namespaces() -> io::Result<()> {
     let user = rustix::process::geteuid().as_raw();
     let group = rustix::process::getegid().as_raw();
@@ -129,7 +139,8 @@ fn in_sandbox<T>(
             mounted => mounted.doing(&format!("hiding {}", directory.display()))?,
         }
     }
-    mount_file_systems(config).doing("mounting the file systems (Linux 5.12 or later is needed)")?;
+    mount_file_systems(config)
+        .doing("mounting the file systems (Linux 5.12 or later is needed)")?;
     set_limits().doing("setting resource limits")?;
     copy_tree(&outside, Path::new(DIRECTORY)).doing("copying the directory in")?;
     let result = body(Mirror::new(&config.mirrored, &outside, online_checker));
@@ -139,8 +150,8 @@ fn in_sandbox<T>(
     result.and_then(|summary| copied.map(|()| summary))
 }
 
-/// Kills and reaps the remaining processes. The kernel would do so too, but without adding their CPU time to
-/// `RUSAGE_CHILDREN`.
+/// Kills and reaps the remaining processes. The kernel would do so too, but without adding their
+/// CPU time to `RUSAGE_CHILDREN`.
 pub fn reap_all() {
     assert!(getpid().is_init(), "-1 must mean only the processes of the run");
     if sys::kill(-1, None, libc::SIGKILL).is_ok() {
@@ -150,9 +161,11 @@ pub fn reap_all() {
 
 /// Returns the command of the configured program.
 pub fn first_command(config: &Config) -> io::Result<Command> {
-    // The child could not report a failed exec: its `write` stops for a tracer that does not follow it yet.
+    // The child could not report a failed exec: its `write` stops for a tracer that does not follow
+    // it yet.
     rustix::fs::access(&config.program, rustix::fs::Access::EXEC_OK)?;
-    let output = File::options().create(true).append(true).open(Path::new(DIRECTORY).join(OUTPUT))?;
+    let output =
+        File::options().create(true).append(true).open(Path::new(DIRECTORY).join(OUTPUT))?;
     const INPUT: &str = "/run/labrys-input";
     std::fs::write(INPUT, &config.input)?;
     let input = File::open(INPUT)?;
@@ -167,14 +180,19 @@ fn path_of(file: &impl AsRawFd) -> PathBuf {
     format!("/proc/self/fd/{}/.", file.as_raw_fd()).into()
 }
 
-/// Returns an `O_PATH` descriptor of `path`, as a process with this `root` sees it. Neither links nor `..`
-/// lead out of `root`.
+/// Returns an `O_PATH` descriptor of `path`, as a process with this `root` sees it. Neither links
+/// nor `..` lead out of `root`.
 pub fn open_in_root(root: &Path, path: &Path) -> Result<OwnedFd, Errno> {
     let flags = OFlags::PATH | OFlags::CLOEXEC;
     let root = rustix::fs::open(root, flags, Mode::empty())?;
     loop {
-        match openat2(&root, path, flags, Mode::empty(), ResolveFlags::IN_ROOT | ResolveFlags::NO_MAGICLINKS)
-        {
+        match openat2(
+            &root,
+            path,
+            flags,
+            Mode::empty(),
+            ResolveFlags::IN_ROOT | ResolveFlags::NO_MAGICLINKS,
+        ) {
             // Something on the machine was renamed or mounted during the lookup.
             Err(Errno::AGAIN) => {}
             opened => return opened,
@@ -214,15 +232,16 @@ impl Views {
         views
     }
 
-    /// Adds the entries of the ancestors of the user's directory. An entry that the run is not known to need
-    /// gets a symbolic link instead of a mount, because it may be on a file server.
+    /// Adds the entries of the ancestors of the user's directory. An entry that the run is not
+    /// known to need gets a symbolic link instead of a mount, because it may be on a file server.
     fn add_ancestors(&mut self, here: &Path, visible: &[PathBuf]) {
         let checkout = places::checkout(here);
         for (ancestor, fixed) in places::levels(here).skip(1) {
             for entry in std::fs::read_dir(ancestor).into_iter().flatten().flatten() {
                 let real = entry.path();
                 let inside = fixed.join(entry.file_name());
-                if Path::new(places::HERE).starts_with(&inside) || inside == Path::new(places::COPY) {
+                if Path::new(places::HERE).starts_with(&inside) || inside == Path::new(places::COPY)
+                {
                     continue;
                 }
                 let is_needed = visible.iter().any(|path| {
@@ -242,12 +261,16 @@ impl Views {
 fn mount_file_systems(config: &Config) -> io::Result<()> {
     sys::make_mounts_read_only()?;
     let views = Views::of(config);
-    let whole_copy =
-        OpenTreeFlags::OPEN_TREE_CLONE | OpenTreeFlags::OPEN_TREE_CLOEXEC | OpenTreeFlags::AT_RECURSIVE;
+    let whole_copy = OpenTreeFlags::OPEN_TREE_CLONE
+        | OpenTreeFlags::OPEN_TREE_CLOEXEC
+        | OpenTreeFlags::AT_RECURSIVE;
     // A file may have been removed just now.
+    let trees = views
+        .mounts
+        .iter()
+        .map(|(inside, real)| open_tree(CWD, real, whole_copy).map(|tree| (inside, tree)));
     let trees =
-        views.mounts.iter().map(|(inside, real)| open_tree(CWD, real, whole_copy).map(|tree| (inside, tree)));
-    let trees = trees.filter(|tree| !matches!(tree, Err(Errno::NOENT))).collect::<Result<Vec<_>, _>>()?;
+        trees.filter(|tree| !matches!(tree, Err(Errno::NOENT))).collect::<Result<Vec<_>, _>>()?;
 
     let flags = MountFlags::NOSUID | MountFlags::NODEV;
     mount("proc", "/proc", "proc", flags | MountFlags::NOEXEC, None)?;
@@ -278,14 +301,16 @@ fn mount_file_systems(config: &Config) -> io::Result<()> {
         let _ = mount_overlay(&format!("{layers}/lower"), &layers, inside);
     }
     let count = processors(config);
-    (0..count).try_for_each(|cpu| std::fs::create_dir_all(format!("/sys/devices/system/cpu/cpu{cpu}")))?;
+    (0..count)
+        .try_for_each(|cpu| std::fs::create_dir_all(format!("/sys/devices/system/cpu/cpu{cpu}")))?;
     let list = if count == 1 { "0\n".to_owned() } else { format!("0-{}\n", count - 1) };
     ["online", "possible", "present"]
         .iter()
         .try_for_each(|name| std::fs::write(format!("/sys/devices/system/cpu/{name}"), &list))
 }
 
-/// Makes Go ignore the results of tests in a cache, even under a name that [`crate::caching_runner`] does not know.
+/// Makes Go ignore the results of tests in a cache, even under a name that
+/// [`crate::caching_runner`] does not know.
 fn expire_go_tests(cache: &Path) -> io::Result<()> {
     std::fs::create_dir_all(cache)?;
     std::fs::write(cache.join("testexpire.txt"), format!("{}\n", i64::MAX))
@@ -295,12 +320,14 @@ fn layers_of_cache(number: usize) -> String {
     format!("{}/layers/{number}", places::MOVED)
 }
 
-/// Mounts an overlay of `lower` at `target`. Its upper directory is `changes` in the directory `layers`.
+/// Mounts an overlay of `lower` at `target`. Its upper directory is `changes` in the directory
+/// `layers`.
 fn mount_overlay(lower: &str, layers: &str, target: &Path) -> io::Result<()> {
     let [upper, work] = ["changes", "work"].map(|name| format!("{layers}/{name}"));
     [target, upper.as_ref(), work.as_ref()].iter().try_for_each(std::fs::create_dir_all)?;
-    let options =
-        std::ffi::CString::new(format!("lowerdir={lower},upperdir={upper},workdir={work},userxattr"))?;
+    let options = std::ffi::CString::new(format!(
+        "lowerdir={lower},upperdir={upper},workdir={work},userxattr"
+    ))?;
     Ok(mount("overlay", target, "overlay", MountFlags::NOSUID | MountFlags::NODEV, &*options)?)
 }
 
@@ -308,17 +335,21 @@ fn mount_overlay(lower: &str, layers: &str, target: &Path) -> io::Result<()> {
 fn mount_copy(here: &Path, config: &Config) -> io::Result<()> {
     let upper = format!("{}/changes", places::MOVED);
     // An overlay does not show the files that are mounted in its lower directory.
-    for name in config.probes.substitutes.iter().filter_map(|(_, file)| file.strip_prefix(here).ok()) {
+    for name in
+        config.probes.substitutes.iter().filter_map(|(_, file)| file.strip_prefix(here).ok())
+    {
         let copy = Path::new(&upper).join(name);
         std::fs::create_dir_all(copy.with_file_name(""))?;
         std::fs::copy(Path::new(places::HERE).join(name), copy)?;
     }
     for name in config.hidden.iter().filter_map(|directory| directory.strip_prefix(here).ok()) {
         // A directory of the overlay would cover a link of the same name.
-        if name.ancestors().skip(1).any(|parent| Path::new(places::HERE).join(parent).is_symlink()) {
+        if name.ancestors().skip(1).any(|parent| Path::new(places::HERE).join(parent).is_symlink())
+        {
             continue;
         }
-        // A character device numbered 0:0 is an overlayfs whiteout, which marks the file as deleted.
+        // A character device numbered 0:0 is an overlayfs whiteout, which marks the file as
+        // deleted.
         let whiteout = Path::new(&upper).join(name);
         std::fs::create_dir_all(whiteout.with_file_name(""))?;
         mknodat(CWD, whiteout, FileType::CharacterDevice, Mode::empty(), 0)?;
@@ -333,8 +364,8 @@ fn mount_copy(here: &Path, config: &Config) -> io::Result<()> {
 
 /// Returns the number of processors that programs see. Many size their pools of threads by it.
 pub fn processors(config: &Config) -> u32 {
-    // The counts vary to cover different pool sizes, and are small because each thread adds to the cost of
-    // tracing.
+    // The counts vary to cover different pool sizes, and are small because each thread adds to the
+    // cost of tracing.
     const COUNTS: [u32; 4] = [1, 2, 2, 4];
     COUNTS[config.seed.fork("processors").rng().random_range(0..COUNTS.len())]
 }
@@ -343,7 +374,10 @@ pub fn processors(config: &Config) -> u32 {
 fn set_limits() -> rustix::io::Result<()> {
     let set = |resource, current: u64| {
         let maximum = getrlimit(resource).maximum;
-        setrlimit(resource, Rlimit { current: Some(current.min(maximum.unwrap_or(u64::MAX))), maximum })
+        setrlimit(
+            resource,
+            Rlimit { current: Some(current.min(maximum.unwrap_or(u64::MAX))), maximum },
+        )
     };
     set(Resource::Stack, 8 << 20)?;
     set(Resource::Core, 0)?;
@@ -353,9 +387,9 @@ fn set_limits() -> rustix::io::Result<()> {
     setrlimit(Resource::Nofile, Rlimit { current, maximum: current })
 }
 
-/// Confines this process and its descendants to one CPU, where switching threads is cheapest. Prefers a CPU
-/// that no other run has claimed, and returns the claim: a socket with an abstract name, which disappears
-/// with the process.
+/// Confines this process and its descendants to one CPU, where switching threads is cheapest.
+/// Prefers a CPU that no other run has claimed, and returns the claim: a socket with an abstract
+/// name, which disappears with the process.
 pub fn stay_on_one_cpu() -> rustix::io::Result<Option<UnixDatagram>> {
     let allowed = sched_getaffinity(None)?;
     let current = sched_getcpu();
@@ -370,8 +404,8 @@ pub fn stay_on_one_cpu() -> rustix::io::Result<Option<UnixDatagram>> {
     sched_setaffinity(None, &cpus).map(|()| claim)
 }
 
-/// Copies directories, files and symbolic links, in order of name. Sockets and pipes have no content, and are
-/// left out.
+/// Copies directories, files and symbolic links, in order of name. Sockets and pipes have no
+/// content, and are left out.
 fn copy_tree(from: &Path, to: &Path) -> io::Result<()> {
     for entry in WalkDir::new(from).sort_by_file_name() {
         let entry = entry?;
@@ -380,7 +414,8 @@ fn copy_tree(from: &Path, to: &Path) -> io::Result<()> {
             std::fs::create_dir_all(&target)?;
             continue;
         }
-        // Replace the target atomically: it may be a link, or a mirrored file that must survive a kill.
+        // Replace the target atomically: it may be a link, or a mirrored file that must survive a
+        // kill.
         let new = target.with_file_name(".labrys-copying");
         if entry.file_type().is_file() {
             // A container must not leave a setuid program on the machine.

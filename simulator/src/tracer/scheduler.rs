@@ -1,7 +1,8 @@
-//! The main loop: choose a thread, run it until it blocks or is preempted, and let time jump when no thread
-//! can run.
+//! The main loop: choose a thread, run it until it blocks or is preempted, and let time jump when
+//! no thread can run.
 //!
-//! A *turn* is one such run of a thread. A *stop* is a ptrace stop, at which the supervisor regains control.
+//! A *turn* is one such run of a thread. A *stop* is a ptrace stop, at which the supervisor regains
+//! control.
 
 use std::fs::File;
 use std::os::fd::AsFd;
@@ -31,56 +32,56 @@ use crate::device::Notice;
 use crate::error::Doing;
 use crate::{CLOCK_FILE, Config, Error, Summary, trace};
 
-/// The virtual time from one [visible call](CallClass::Visible) to the next, unless the thread reads clocks
-/// very often. It is of the order of a real system call. Time advances in multiples of it, so that one more
-/// clock read, as for a log line, changes nothing.
+/// The virtual time from one [visible call](CallClass::Visible) to the next, unless the thread
+/// reads clocks very often. It is of the order of a real system call. Time advances in multiples of
+/// it, so that one more clock read, as for a log line, changes nothing.
 const STOP_NS: i64 = MICROSECOND;
 
-/// The number of stops that take no virtual time between two blocking calls. Further ones are scheduling
-/// points, since the thread may be in a loop that only another can end. A lower limit would end such loops
-/// sooner, but let long searches for files affect the schedule.
+/// The number of stops that take no virtual time between two blocking calls. Further ones are
+/// scheduling points, since the thread may be in a loop that only another can end. A lower limit
+/// would end such loops sooner, but let long searches for files affect the schedule.
 const MAX_FREE_STOPS: u32 = 50_000;
 /// The weight of a log line against that limit, so that a loop yields after writing 1,000 lines.
 const STOPS_PER_LOG_LINE: u32 = 50;
 
-/// While the threads are never all blocked, a stop takes another [`STOP_NS`] longer after each this many
-/// stops. An endless loop thus speeds up time until other threads' timeouts expire. A lower value would get
-/// there with less CPU time, but also slow down ordinary bursts of work.
+/// While the threads are never all blocked, a stop takes another [`STOP_NS`] longer after each this
+/// many stops. An endless loop thus speeds up time until other threads' timeouts expire. A lower
+/// value would get there with less CPU time, but also slow down ordinary bursts of work.
 const STOPS_PER_SLOWDOWN: i64 = 10_000;
 
-/// The number of hits after which a thread's hardware breakpoints are disabled until its next system call. It
-/// bounds the stops that a breakpoint in a hot loop costs.
+/// The number of hits after which a thread's hardware breakpoints are disabled until its next
+/// system call. It bounds the stops that a breakpoint in a hot loop costs.
 const MAX_HITS_PER_CALL: u32 = 32;
 
-/// If no thread runs for this long and only network timers remain, the run is deadlocked: keepalive probes
-/// alone would go on for ever. A day is well beyond TCP's default timeouts.
+/// If no thread runs for this long and only network timers remain, the run is deadlocked: keepalive
+/// probes alone would go on for ever. A day is well beyond TCP's default timeouts.
 const MAX_SILENCE_NS: i64 = 86_400 * SECOND;
 
-/// How far a thread can advance time through the vDSO before it must make a real system call. A read takes 50
-/// ns, so a loop that polls the clock stops once in 1,000 reads.
+/// How far a thread can advance time through the vDSO before it must make a real system call. A
+/// read takes 50 ns, so a loop that polls the clock stops once in 1,000 reads.
 const SLICE_NS: i64 = 50 * MICROSECOND;
 
-/// Replaces [`SLICE_NS`] for a node after SIGTERM. Some programs, such as MinIO, poll the clock until another
-/// thread exits, which would take long to simulate.
+/// Replaces [`SLICE_NS`] for a node after SIGTERM. Some programs, such as MinIO, poll the clock
+/// until another thread exits, which would take long to simulate.
 const SHUTDOWN_SLICE_NS: i64 = 2 * MICROSECOND;
-/// The virtual time charged for using up that shorter slice, so that time passes 250 times faster in such a
-/// loop.
+/// The virtual time charged for using up that shorter slice, so that time passes 250 times faster
+/// in such a loop.
 const SHUTDOWN_SLICE_COST_NS: i64 = 500 * MICROSECOND;
 
-/// A thread is preempted at a visible call with probability 1/n. This trades fine interleavings against long
-/// uninterrupted sequences of calls; a race can need either.
+/// A thread is preempted at a visible call with probability 1/n. This trades fine interleavings
+/// against long uninterrupted sequences of calls; a race can need either.
 const PREEMPT_ONE_IN: u32 = 16;
 
-/// A preemption becomes a stall with probability 1/n, as on a busy machine. Computing takes almost no virtual
-/// time, so a message would otherwise never overtake a thread. These stalls are rare because they slow down
-/// every program; nodes get more frequent ones from [`SlowPoints`].
+/// A preemption becomes a stall with probability 1/n, as on a busy machine. Computing takes almost
+/// no virtual time, so a message would otherwise never overtake a thread. These stalls are rare
+/// because they slow down every program; nodes get more frequent ones from [`SlowPoints`].
 const STALL_ONE_IN: u32 = 64;
-/// Such a stall lasts 2ⁿ µs, for n from 5 up to this. That is 32 µs to 8 ms, which spans the default
-/// latencies of links and syncs.
+/// Such a stall lasts 2ⁿ µs, for n from 5 up to this. That is 32 µs to 8 ms, which spans the
+/// default latencies of links and syncs.
 const STALL_BITS: u32 = 13;
 
-/// Blocked threads are polled after a turn with probability 1/n, and whenever no thread is ready. This trades
-/// prompt wake-ups against the cost of polling every descriptor.
+/// Blocked threads are polled after a turn with probability 1/n, and whenever no thread is ready.
+/// This trades prompt wake-ups against the cost of polling every descriptor.
 const POLL_ONE_IN: u32 = 4;
 
 const TRACING: &str = "tracing a thread";
@@ -105,8 +106,9 @@ struct Scheduler {
     calls: u64,
 }
 
-/// Starts the program and runs it to its end. The calling process must be PID 1 of the sandbox, whose set-up
-/// began at `started`. `await_inspection` is called if the run stops for an inspection.
+/// Starts the program and runs it to its end. The calling process must be PID 1 of the sandbox,
+/// whose set-up began at `started`. `await_inspection` is called if the run stops for an
+/// inspection.
 pub fn supervise(
     config: &Config,
     trace: File,
@@ -115,7 +117,8 @@ pub fn supervise(
     await_inspection: &dyn Fn() -> std::io::Result<()>,
 ) -> Result<Summary, Error> {
     std::fs::write(CLOCK_FILE, [0; vdso::PAGE_BYTES as usize]).doing("creating the clock page")?;
-    let clock = File::options().read(true).write(true).open(CLOCK_FILE).doing("opening the clock page")?;
+    let clock =
+        File::options().read(true).write(true).open(CLOCK_FILE).doing("opening the clock page")?;
     let page = ClockPage::map(&clock).doing("mapping the clock page")?;
     vary_process_ids(config);
     let first = first_command(config)
@@ -191,7 +194,8 @@ impl Scheduler {
                 await_inspection().doing("waiting for the inspection to end")?;
                 return Ok(128 + libc::SIGKILL as u8);
             }
-            if let Some(branch) = self.world.probes.branch.take_if(|branch| now >= Some(branch.at)) {
+            if let Some(branch) = self.world.probes.branch.take_if(|branch| now >= Some(branch.at))
+            {
                 self.world.follow(branch);
             }
             self.watchdog.check_interrupt(&mut self.world)?;
@@ -201,7 +205,8 @@ impl Scheduler {
                     if self.world.now_ns >= self.stalled_until_ns {
                         self.busy_stops = 0;
                     }
-                    self.world.now_ns = rounded_up(next_ns.ok_or(Error::Deadlock)?).max(self.world.now_ns);
+                    self.world.now_ns =
+                        rounded_up(next_ns.ok_or(Error::Deadlock)?).max(self.world.now_ns);
                     continue;
                 }
             }
@@ -225,19 +230,20 @@ impl Scheduler {
 
     fn choose(&mut self) -> Tid {
         let World { ready, urgent, threads, .. } = &mut self.world;
-        let first =
-            std::iter::from_fn(|| urgent.pop_front()).find_map(|tid| ready.iter().position(|&it| it == tid));
+        let first = std::iter::from_fn(|| urgent.pop_front())
+            .find_map(|tid| ready.iter().position(|&it| it == tid));
         let least = || (0..ready.len()).min_by_key(|&position| threads[&ready[position]].rank);
         ready.swap_remove(first.or_else(least).expect("a thread is ready"))
     }
 
-    /// Delivers segments, fires timers, and wakes the threads that can go on. Returns when something will
-    /// next happen by itself.
+    /// Delivers segments, fires timers, and wakes the threads that can go on. Returns when
+    /// something will next happen by itself.
     ///
     /// O(threads + descriptors waited for).
     fn poll_blocked(&mut self) -> Result<Option<i64>, Error> {
         let world = &mut self.world;
-        let arrival_ns = retry_on_intr(|| world.network.advance(world.now_ns)).doing("moving segments")?;
+        let arrival_ns =
+            retry_on_intr(|| world.network.advance(world.now_ns)).doing("moving segments")?;
         let expiry_ns = calls::fire_timers(world);
         world.notice_io_signals();
         calls::announce_signals(world);
@@ -251,7 +257,8 @@ impl Scheduler {
         for (&tid, thread) in &world.threads {
             let (until_ns, waited) = match &thread.state {
                 State::Blocked(wait) if !world.processes[&thread.process].is_stopped => {
-                    let reaches = |deadline| world.machines[&thread.machine].clock.reaches(deadline);
+                    let reaches =
+                        |deadline| world.machines[&thread.machine].clock.reaches(deadline);
                     (wait.deadline.map(reaches), &wait.descriptors[..])
                 }
                 State::Held(until_ns) => (Some(*until_ns), &[][..]),
@@ -267,10 +274,15 @@ impl Scheduler {
                 owners.push(tid);
             }
         }
-        retry_on_intr(|| poll(&mut descriptors, Some(&Timespec::default()))).doing("polling descriptors")?;
+        retry_on_intr(|| poll(&mut descriptors, Some(&Timespec::default())))
+            .doing("polling descriptors")?;
         let has_events = descriptors.iter().map(|descriptor| !descriptor.revents().is_empty());
-        woken
-            .extend(owners.into_iter().zip(has_events).filter_map(|(tid, is_ready)| is_ready.then_some(tid)));
+        woken.extend(
+            owners
+                .into_iter()
+                .zip(has_events)
+                .filter_map(|(tid, is_ready)| is_ready.then_some(tid)),
+        );
         woken.sort_unstable();
         woken.dedup();
         woken.into_iter().for_each(|tid| world.make_runnable(tid));
@@ -280,7 +292,9 @@ impl Scheduler {
         }
         // A timeout of centuries is a way to wait for ever.
         let arrival_ns = arrival_ns.filter(|at_ns| {
-            at_ns - self.last_turn_ns < MAX_SILENCE_NS || timeout_ns < i64::MAX / 4 || expiry_ns.is_some()
+            at_ns - self.last_turn_ns < MAX_SILENCE_NS
+                || timeout_ns < i64::MAX / 4
+                || expiry_ns.is_some()
         });
         let next_ns = [arrival_ns, expiry_ns, Some(timeout_ns)].into_iter().flatten().min();
         Ok(next_ns.filter(|&at_ns| at_ns < i64::MAX / 4))
@@ -344,7 +358,8 @@ impl Scheduler {
                     return Ok(());
                 }
                 Event::Signal(number) => {
-                    if number != libc::SIGTRAP || exec::restore_trap_handler(&mut self.world, tid)? {
+                    if number != libc::SIGTRAP || exec::restore_trap_handler(&mut self.world, tid)?
+                    {
                         signal = self.filter_signal(tid, number).doing(TRACING)?;
                     }
                 }
@@ -354,7 +369,9 @@ impl Scheduler {
                     let process = self.world.thread(tid).process;
                     return self.world.reap_process(process);
                 }
-                Event::Boundary => return Err("it stopped at the boundary of a call").doing(TRACING),
+                Event::Boundary => {
+                    return Err("it stopped at the boundary of a call").doing(TRACING);
+                }
             }
         }
     }
@@ -384,16 +401,16 @@ impl Scheduler {
         Ok(self.apply(tid, Decision { stall_ns, single_step_limit }))
     }
 
-    /// Charges `weight` to the thread's allowance of stops that take no virtual time. Returns whether it is
-    /// still within that.
+    /// Charges `weight` to the thread's allowance of stops that take no virtual time. Returns
+    /// whether it is still within that.
     fn is_free(&mut self, tid: Tid, weight: u32) -> bool {
         let thread = self.world.thread(tid);
         thread.free_stops = thread.free_stops.saturating_add(weight);
         thread.free_stops <= MAX_FREE_STOPS
     }
 
-    /// Advances time at a [visible call](CallClass::Visible), and may preempt or stall the thread. Returns
-    /// whether it keeps its turn.
+    /// Advances time at a [visible call](CallClass::Visible), and may preempt or stall the thread.
+    /// Returns whether it keeps its turn.
     fn at_visible_call(&mut self, tid: Tid, registers: &Registers) -> bool {
         self.pass_time(tid);
         self.world.thread(tid).random.begin_call(registers.orig_rax);
@@ -442,8 +459,8 @@ impl Scheduler {
         self.world.thread(tid).state = State::Blocked(Wait { deadline, ..Wait::default() });
     }
 
-    /// Assigns a thread's four hardware breakpoints: first to spin loops and busy loops, and the remaining
-    /// ones to slow points.
+    /// Assigns a thread's four hardware breakpoints: first to spin loops and busy loops, and the
+    /// remaining ones to slow points.
     fn set_breakpoints(&mut self, tid: Tid) {
         let spin_points = self.watchdog.spin_points(self.world.process_of(tid));
         let mut wanted = Breakpoints::default();
@@ -472,7 +489,8 @@ impl Scheduler {
         let before_ns = self.world.now_ns;
         let clock = self.world.machine_of(tid).clock;
         let monotonic_ns = clock.read(ClockKind::Monotonic, before_ns);
-        let is_ending = self.world.is_on_node(tid) && self.world.process_of(tid).has_received_sigterm;
+        let is_ending =
+            self.world.is_on_node(tid) && self.world.process_of(tid).has_received_sigterm;
         let limit_ns = monotonic_ns + if is_ending { SHUTDOWN_SLICE_NS } else { SLICE_NS };
         self.world.page.set_now(before_ns);
         self.world.page.set(monotonic_ns + self.read_ns, clock.lead_ns(), limit_ns);
@@ -482,8 +500,11 @@ impl Scheduler {
         // Programs can write to the clock page, so its value cannot be trusted.
         let at_ns = self.world.page.monotonic_ns().clamp(monotonic_ns, limit_ns);
         self.read_ns = at_ns - monotonic_ns;
-        let at_ns =
-            if is_ending && at_ns == limit_ns { monotonic_ns + SHUTDOWN_SLICE_COST_NS } else { at_ns };
+        let at_ns = if is_ending && at_ns == limit_ns {
+            monotonic_ns + SHUTDOWN_SLICE_COST_NS
+        } else {
+            at_ns
+        };
         self.reached_ns = clock.reaches(Deadline { clock_kind: ClockKind::Monotonic, at_ns });
         let cost_index = self.world.process_of(tid).cost_index;
         self.world.costs[cost_index].1.stops += 1;
@@ -503,8 +524,8 @@ impl Scheduler {
         }
     }
 
-    /// Lets a thread run to its next stop. On the way it notes the result of its call, which takes no virtual
-    /// time.
+    /// Lets a thread run to its next stop. On the way it notes the result of its call, which takes
+    /// no virtual time.
     fn next_stop(&mut self, tid: Tid, mut signal: i32) -> Result<Stop, Error> {
         let thread = self.world.thread(tid);
         let single_step_limit = thread.single_step_limit.take();
@@ -523,11 +544,14 @@ impl Scheduler {
             let result = Some(registers.rax.cast_signed());
             self.world.thread(tid).effect = effect.map(|(effect, _)| (effect, result));
             if let Some(record) = record {
-                self.world.trace.append(trace::Record { result, ..record }).doing("writing the trace")?;
+                self.world
+                    .trace
+                    .append(trace::Record { result, ..record })
+                    .doing("writing the trace")?;
             }
         }
-        let stepped =
-            single_step_limit.map(|limit| self.slow_points.single_step(&mut self.world, tid, limit));
+        let stepped = single_step_limit
+            .map(|limit| self.slow_points.single_step(&mut self.world, tid, limit));
         let stop = if let Some(event) = stepped.transpose()?.flatten() {
             Stop::Event(event)
         } else {
@@ -547,8 +571,8 @@ impl Scheduler {
         Ok(stop)
     }
 
-    /// Resumes a thread until it stops for another reason than a race point or a busy loop, or has to wait
-    /// there.
+    /// Resumes a thread until it stops for another reason than a race point or a busy loop, or has
+    /// to wait there.
     fn run_past_race_points(&mut self, tid: Tid, mut signal: i32) -> Result<Stop, Error> {
         loop {
             sys::resume(tid, Until::Event, std::mem::take(&mut signal)).doing(TRACING)?;
@@ -573,7 +597,12 @@ impl Scheduler {
     fn busy_loops(&mut self, tid: Tid) -> Vec<u64> {
         let Process { cost_index, layout, has_had_threads, .. } = *self.world.process_of(tid);
         let addresses = if has_had_threads { self.world.busy_loops.of(cost_index) } else { None };
-        addresses.into_iter().flatten().take(MAX_LOOPS).map(|&address| layout.with_gap(address)).collect()
+        addresses
+            .into_iter()
+            .flatten()
+            .take(MAX_LOOPS)
+            .map(|&address| layout.with_gap(address))
+            .collect()
     }
 
     /// Handles a thread that has executed `int3`. Returns `None` if it can continue.
@@ -584,7 +613,8 @@ impl Scheduler {
         };
         let address = registers.rip.wrapping_sub(1);
         let random = self.world.thread(tid).random.independent(0);
-        let Some(action) = points.borrow_mut().hit(tid, address, self.world.now_ns, random).doing(TRACING)?
+        let Some(action) =
+            points.borrow_mut().hit(tid, address, self.world.now_ns, random).doing(TRACING)?
         else {
             if RacePoints::may_be_copy(tid, address) {
                 return Err(Error::CopiedCode { thread: self.world.describe(tid) });
@@ -611,8 +641,8 @@ impl Scheduler {
         })
     }
 
-    /// Prepares the new program. The process's other threads are gone, and this one now has the ID of the
-    /// process, which is returned.
+    /// Prepares the new program. The process's other threads are gone, and this one now has the ID
+    /// of the process, which is returned.
     fn after_exec(&mut self, tid: Tid) -> Result<Tid, Error> {
         let world = &mut self.world;
         let thread = world.threads.remove(&tid).expect("it has just run");
@@ -634,7 +664,8 @@ impl Scheduler {
         }
         let mut information = sys::signal_information(tid)?;
         let is_fault = signal == libc::SIGSEGV && information[2] == libc::SI_KERNEL;
-        let trapped = if is_fault { exec::emulate_instruction(&mut self.world, tid)? } else { None };
+        let trapped =
+            if is_fault { exec::emulate_instruction(&mut self.world, tid)? } else { None };
         // How often a program executes `cpuid` depends on the real processor.
         if trapped != Some(Trapped::Cpuid) || !self.is_free(tid, 1) {
             self.pass_time(tid);

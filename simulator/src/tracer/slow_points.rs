@@ -1,27 +1,29 @@
-//! [`SlowPoints`]: delay injection. A *slow point* is a location in a node's program at which threads often
-//! stall.
+//! [`SlowPoints`]: delay injection. A *slow point* is a location in a node's program at which
+//! threads often stall.
 //!
-//! Computing takes almost no virtual time, so without stalls a request would be handled as if atomically.
-//! Stalls at uniformly random locations almost never hit a given race window, but frequent stalls at a few
-//! locations do: see DataCollider (Erickson et al., OSDI 2010) and TSVD (Li et al., SOSP 2019).
+//! Computing takes almost no virtual time, so without stalls a request would be handled as if
+//! atomically. Stalls at uniformly random locations almost never hit a given race window, but
+//! frequent stalls at a few locations do: see DataCollider (Erickson et al., OSDI 2010) and TSVD
+//! (Li et al., SOSP 2019).
 //!
-//! A slow point is a system call site, a log statement or a breakpoint. Programs with symbols get [software
-//! breakpoints](super::race_points). Java, Python and stripped programs get hardware breakpoints, at
-//! addresses found by single-stepping, which needs no symbols and works in generated code. The candidates
-//! are:
+//! A slow point is a system call site, a log statement or a breakpoint. Programs with symbols get
+//! [software breakpoints](super::race_points). Java, Python and stripped programs get hardware
+//! breakpoints, at addresses found by single-stepping, which needs no symbols and works in
+//! generated code. The candidates are:
 //!
 //! - each atomic instruction, and the one after it;
 //! - each branch from known code into code that has not been stepped before;
 //! - the address at which stepping gives up, which is often in a long loop.
 //!
-//! Stepping starts at system calls and at breakpoints, and so reaches deeper over time. It gives up after a
-//! number of consecutive known instructions, the *single-step limit*.
+//! Stepping starts at system calls and at breakpoints, and so reaches deeper over time. It gives up
+//! after a number of consecutive known instructions, the *single-step limit*.
 //!
-//! Call sites are chosen by order of discovery and not by address, so the choice survives a small change to
-//! the program. That of breakpoints does not, so a replay repeats the recorded [`Stall`]s instead.
+//! Call sites are chosen by order of discovery and not by address, so the choice survives a small
+//! change to the program. That of breakpoints does not, so a replay repeats the recorded [`Stall`]s
+//! instead.
 //!
-//! All of this is deterministic. Stalls are too short to miss a heartbeat: longer ones are pauses, which the
-//! harness injects and records. A kill or a pause may arrive during a stall.
+//! All of this is deterministic. Stalls are too short to miss a heartbeat: longer ones are pauses,
+//! which the harness injects and records. A kill or a pause may arrive during a stall.
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
@@ -39,72 +41,74 @@ use super::sys::{Event, Registers, Tid};
 use super::world::{FileId, State, World};
 use crate::{Config, Error, Site, Stall};
 
-/// The length of a stall. Most must exceed 5 ms, after which Python hands over its global lock, and none
-/// should make a node miss a heartbeat.
+/// The length of a stall. Most must exceed 5 ms, after which Python hands over its global lock, and
+/// none should make a node miss a heartbeat.
 const STALL_NS: RangeInclusive<i64> = MILLISECOND..=20 * MILLISECOND;
 
-/// A location stalls about once in this interval, however often it is reached. A hot location thus uses about
-/// a fifth of the stall budget, and leaves the rest to rarer ones.
+/// A location stalls about once in this interval, however often it is reached. A hot location thus
+/// uses about a fifth of the stall budget, and leaves the rest to rarer ones.
 const STALL_INTERVAL_NS: i64 = 150 * MILLISECOND;
 
 /// The capacity of each machine's token bucket for stalls: two stalls of the maximum length.
 const BURST_NS: i64 = 40 * MILLISECOND;
-/// The time in which the bucket regains one unit of stall time. It limits a machine's stalls to a third of
-/// the time, so that the node still makes progress.
+/// The time in which the bucket regains one unit of stall time. It limits a machine's stalls to a
+/// third of the time, so that the node still makes progress.
 const TIME_PER_STALL: i64 = 3;
 
-/// A call site or log statement is a slow point with probability 1/n. This trades the number of sites that
-/// one seed covers against the stalls that each gets.
+/// A call site or log statement is a slow point with probability 1/n. This trades the number of
+/// sites that one seed covers against the stalls that each gets.
 const SITE_ONE_IN: u64 = 4;
 
-/// The maximum time before a hardware breakpoint may move. There are only four, so this trades the number of
-/// candidates covered against the chance that each is hit.
+/// The maximum time before a hardware breakpoint may move. There are only four, so this trades the
+/// number of candidates covered against the chance that each is hit.
 const POINT_LIFE_NS: i64 = 400 * MILLISECOND;
-/// The number of hits after which a breakpoint is disabled for the rest of its lifetime. It bounds the ptrace
-/// stops spent on a hot path.
+/// The number of hits after which a breakpoint is disabled for the rest of its lifetime. It bounds
+/// the ptrace stops spent on a hot path.
 const MAX_HITS: u32 = 600;
 
-/// A breakpoint that was hit, but at most this often in its lifetime, is on a rare path and costs little. It
-/// stays with probability 3/4.
+/// A breakpoint that was hit, but at most this often in its lifetime, is on a rare path and costs
+/// little. It stays with probability 3/4.
 const FEW_HITS: u32 = 24;
 
-/// The budget of single steps for each program, in most runs. A step costs up to 50 µs on a virtual machine,
-/// so this is up to 0.75 s.
+/// The budget of single steps for each program, in most runs. A step costs up to 50 µs on a virtual
+/// machine, so this is up to 0.75 s.
 const USUAL_STEPS: u32 = 15_000;
 /// The budget with one seed in eight, which reaches deeper code at a cost of up to 6 s.
 const MAX_STEPS: u32 = 120_000;
 
-/// The single-step limit the first time from a location. A higher limit gets through more shared library code
-/// to new code behind it, but this one can already use a fifth of the usual budget.
+/// The single-step limit the first time from a location. A higher limit gets through more shared
+/// library code to new code behind it, but this one can already use a fifth of the usual budget.
 const FIRST_SINGLE_STEP_LIMIT: u32 = 3_000;
-/// The single-step limit on later occasions, which is lower because they are less likely to find new code.
+/// The single-step limit on later occasions, which is lower because they are less likely to find
+/// new code.
 const LATER_SINGLE_STEP_LIMIT: u32 = 600;
 
-/// Single-stepping starts at this many first hits of a location, which may take different branches. After
-/// that it starts only when the count is a power of two, so that hot locations do not use up the budget.
+/// Single-stepping starts at this many first hits of a location, which may take different branches.
+/// After that it starts only when the count is a power of two, so that hot locations do not use up
+/// the budget.
 const SINGLE_STEPPED_HITS: u32 = 6;
 
-/// The age below which a server's process gets no breakpoints. It avoids spending them on short-lived
-/// commands that only poll the node.
+/// The age below which a server's process gets no breakpoints. It avoids spending them on
+/// short-lived commands that only poll the node.
 const MIN_AGE_NS: i64 = 200 * MILLISECOND;
 
-/// While single-stepping a standalone command, break at each new instruction with probability 2⁻ⁿ. The seed
-/// picks n from this range, so some runs stall early in new code and others get further.
+/// While single-stepping a standalone command, break at each new instruction with probability 2⁻ⁿ.
+/// The seed picks n from this range, so some runs stall early in new code and others get further.
 const BREAK_EXPONENTS: RangeInclusive<u32> = 2..=8;
-/// The capacity of the token bucket for a standalone command, which may exit before the bucket refills. It
-/// stays below the one-second timeout that tests often use.
+/// The capacity of the token bucket for a standalone command, which may exit before the bucket
+/// refills. It stays below the one-second timeout that tests often use.
 const COMMAND_BURST_NS: i64 = 400 * MILLISECOND;
 
-/// The maximum delay of a standalone command's exit while it has other threads. It outlasts a few of their
-/// stalls.
+/// The maximum delay of a standalone command's exit while it has other threads. It outlasts a few
+/// of their stalls.
 const MAX_EXIT_STALL_NS: i64 = 100 * MILLISECOND;
 
-/// How far in each direction a replay searches for an instruction that a rebuild has moved. A wider search
-/// would survive larger edits, but be slower and find more false matches.
+/// How far in each direction a replay searches for an instruction that a rebuild has moved. A wider
+/// search would survive larger edits, but be slower and find more false matches.
 const FARTHEST_MOVE_BYTES: u64 = 2048;
 
-/// A location in a program. It includes the stack offset, to distinguish the many callers of one libc
-/// function.
+/// A location in a program. It includes the stack offset, to distinguish the many callers of one
+/// libc function.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Location {
     Call { number: u64, address: u64, stack_offset: u64 },
@@ -112,8 +116,8 @@ enum Location {
     LogLine { words: u64 },
 }
 
-/// Stack offsets are taken modulo this, so that they agree between threads. It is the alignment of the
-/// smallest stacks, Go's.
+/// Stack offsets are taken modulo this, so that they agree between threads. It is the alignment of
+/// the smallest stacks, Go's.
 const STACK_BYTES: u64 = 2048;
 
 struct LocationStats {
@@ -151,8 +155,8 @@ impl Program {
         }
     }
 
-    /// Moves expired breakpoints to other candidates. That happens only after time has advanced, so a
-    /// breakpoint sees every pass in a thread's interval, as [`Stall::passes`] requires.
+    /// Moves expired breakpoints to other candidates. That happens only after time has advanced, so
+    /// a breakpoint sees every pass in a thread's interval, as [`Stall::passes`] requires.
     fn move_points(&mut self, now_ns: i64) {
         for slot in 0..self.points.len() {
             let Point { mut address, hits, until_ns } = self.points[slot];
@@ -237,7 +241,8 @@ pub struct SlowPoints {
     pub stalls: BTreeMap<u64, Stall>,
     /// The seed of a replay, and the stalls that it repeats.
     recorded: Option<(Seed, BTreeMap<u64, Stall>)>,
-    /// The sites that the running thread has passed, each with the ID of the interval in which it did.
+    /// The sites that the running thread has passed, each with the ID of the interval in which it
+    /// did.
     passed: Vec<(u64, Site)>,
     has_slow_calls: bool,
     /// The number of exits that have stalled.
@@ -245,15 +250,16 @@ pub struct SlowPoints {
     has_breakpoints: bool,
     programs: Programs,
     modules: Modules,
-    /// The token bucket that limits each machine's stalls, stored as the true time at which it is full again.
+    /// The token bucket that limits each machine's stalls, stored as the true time at which it is
+    /// full again.
     bucket_full_at_ns: BTreeMap<Ipv4Addr, i64>,
 }
 
 impl SlowPoints {
     pub fn new(config: &Config) -> SlowPoints {
         let seed = config.seed.fork("slow points");
-        // Of eight seeds, one has no slow points, two have them at calls, three at breakpoints, and two at
-        // both. Some bugs need a fast node, and the two kinds compete for one stall budget.
+        // Of eight seeds, one has no slow points, two have them at calls, three at breakpoints, and
+        // two at both. Some bugs need a fast node, and the two kinds compete for one stall budget.
         let kinds = seed.fork("kinds").rng().random_range(0..8);
         let steps = if kinds == 7 { MAX_STEPS } else { USUAL_STEPS };
         SlowPoints {
@@ -278,8 +284,8 @@ impl SlowPoints {
         self.recorded(world)?.get(&world.threads[&tid].random.interval_id()).copied()
     }
 
-    /// Begins a recorded stall whose site the thread has missed, and returns its length. Stalling late
-    /// preserves the schedule of the other threads.
+    /// Begins a recorded stall whose site the thread has missed, and returns its length. Stalling
+    /// late preserves the schedule of the other threads.
     pub fn overdue(&mut self, world: &World, tid: Tid) -> Option<i64> {
         self.due(world, tid).map(|stall| self.begin(world, tid, stall))
     }
@@ -292,12 +298,13 @@ impl SlowPoints {
     }
 
     fn spend(&mut self, world: &World, tid: Tid, stall_ns: i64) {
-        let bucket_full_at_ns = self.bucket_full_at_ns.entry(world.threads[&tid].machine).or_default();
+        let bucket_full_at_ns =
+            self.bucket_full_at_ns.entry(world.threads[&tid].machine).or_default();
         *bucket_full_at_ns = world.now_ns.max(*bucket_full_at_ns) + TIME_PER_STALL * stall_ns;
     }
 
-    /// Returns whether a thread gets breakpoints: it belongs to a node, and another thread may share its
-    /// memory.
+    /// Returns whether a thread gets breakpoints: it belongs to a node, and another thread may
+    /// share its memory.
     fn may_break(&self, world: &World, tid: Tid) -> bool {
         let thread = &world.threads[&tid];
         let shares_memory = || {
@@ -309,7 +316,8 @@ impl SlowPoints {
             && self.recorded(world).is_none()
             && world.is_on_node(tid)
             && world.origin_ns.is_some()
-            && (world.is_standalone_command || world.now_ns - world.started_ns[&thread.process] >= MIN_AGE_NS)
+            && (world.is_standalone_command
+                || world.now_ns - world.started_ns[&thread.process] >= MIN_AGE_NS)
             && shares_memory()
     }
 
@@ -323,7 +331,8 @@ impl SlowPoints {
 
     /// Gives breakpoints to a standalone command that has just created its first thread.
     pub fn at_new_thread(&mut self, world: &mut World, tid: Tid) {
-        if world.is_standalone_command && world.is_on_node(tid) && world.thread(tid).process != tid {
+        if world.is_standalone_command && world.is_on_node(tid) && world.thread(tid).process != tid
+        {
             self.choose_breakpoint_source(world, tid);
         }
     }
@@ -332,32 +341,48 @@ impl SlowPoints {
         if !matches!(world.process_of(tid).breakpoint_source, BreakpointSource::Unknown) {
             return;
         }
-        // A child of vfork(2) shares its parent's memory, and the parent would not recognize breakpoints set
-        // there.
-        if !world.threads.values().any(|it| matches!(it.state, State::Vforked(child) if child == tid)) {
+        // A child of vfork(2) shares its parent's memory, and the parent would not recognize
+        // breakpoints set there.
+        if !world
+            .threads
+            .values()
+            .any(|it| matches!(it.state, State::Vforked(child) if child == tid))
+        {
             let seed = self.programs.seed.fork("race points");
-            world.process_of(tid).breakpoint_source =
-                BreakpointSource::find(tid, self.modules.code_of(tid), world.is_standalone_command, seed);
+            world.process_of(tid).breakpoint_source = BreakpointSource::find(
+                tid,
+                self.modules.code_of(tid),
+                world.is_standalone_command,
+                seed,
+            );
         }
     }
 
     /// Returns how long a thread of a server stalls at a race point, if it does.
-    pub fn at_race_point(&mut self, world: &mut World, tid: Tid, address: u64, code: u64) -> Option<i64> {
-        // Never stall twice in a row at one address. A replay could not repeat that, because a hardware
-        // breakpoint does not fire again until the instruction has executed.
+    pub fn at_race_point(
+        &mut self,
+        world: &mut World,
+        tid: Tid,
+        address: u64,
+        code: u64,
+    ) -> Option<i64> {
+        // Never stall twice in a row at one address. A replay could not repeat that, because a
+        // hardware breakpoint does not fire again until the instruction has executed.
         if !self.can_afford_stall(world, tid)
             || world.thread(tid).since_call.stalled_at.replace(address) == Some(address)
         {
             return None;
         }
-        let site = Site::Instruction { address: world.process_of(tid).layout.without_gap(address), code };
+        let site =
+            Site::Instruction { address: world.process_of(tid).layout.without_gap(address), code };
         let length_ns = world.thread(tid).random.independent(0).random_range(STALL_NS) as u32;
         Some(self.begin(world, tid, Stall { site, passes: 0, length_ns }))
     }
 
     fn can_afford_stall(&self, world: &World, tid: Tid) -> bool {
         let burst_ns = if world.is_standalone_command { COMMAND_BURST_NS } else { BURST_NS };
-        let bucket_full_at_ns = self.bucket_full_at_ns.get(&world.threads[&tid].machine).unwrap_or(&0);
+        let bucket_full_at_ns =
+            self.bucket_full_at_ns.get(&world.threads[&tid].machine).unwrap_or(&0);
         bucket_full_at_ns - world.now_ns < TIME_PER_STALL * (burst_ns - STALL_NS.end())
     }
 
@@ -372,7 +397,8 @@ impl SlowPoints {
     /// Returns the addresses at which a thread is to stop, with 0 for a free slot.
     pub fn breakpoints(&mut self, world: &World, tid: Tid) -> [u64; 4] {
         let layout = world.processes[&world.threads[&tid].process].layout;
-        if let Some(Stall { site: Site::Instruction { address, code }, .. }) = self.due(world, tid) {
+        if let Some(Stall { site: Site::Instruction { address, code }, .. }) = self.due(world, tid)
+        {
             return [0, 0, 0, find_code(tid, layout.with_gap(address), code)];
         }
         if !self.may_single_step(world, tid) {
@@ -381,7 +407,9 @@ impl SlowPoints {
         let program = self.programs.of(world, tid);
         program.move_points(world.now_ns);
 
-        program.points.map(|point| if point.hits < MAX_HITS { layout.with_gap(point.address) } else { 0 })
+        program
+            .points
+            .map(|point| if point.hits < MAX_HITS { layout.with_gap(point.address) } else { 0 })
     }
 
     /// Decides what happens to a thread that is about to make a call.
@@ -416,15 +444,17 @@ impl SlowPoints {
         decision
     }
 
-    /// Returns how long to delay a standalone command's exit, so that its other threads can run. A nonzero
-    /// exit is not delayed, since another thread might exit with 0 first.
+    /// Returns how long to delay a standalone command's exit, so that its other threads can run. A
+    /// nonzero exit is not delayed, since another thread might exit with 0 first.
     fn at_exit(&mut self, world: &mut World, tid: Tid, code: u8) -> Option<i64> {
         if code != 0 || !world.is_standalone_command {
             return None;
         }
         // The stalls of a script that runs many programs must not add up to a timeout.
         self.exits += 1;
-        Some(world.thread(tid).random.independent(0).random_range(0..MAX_EXIT_STALL_NS) / self.exits)
+        Some(
+            world.thread(tid).random.independent(0).random_range(0..MAX_EXIT_STALL_NS) / self.exits,
+        )
     }
 
     /// Returns how long a thread stalls before it writes a log line, if it does.
@@ -432,17 +462,30 @@ impl SlowPoints {
         if !world.is_on_node(tid) || world.origin_ns.is_none() {
             return None;
         }
-        self.between_calls(world, tid, Location::LogLine { words }, Site::LogLine { words }).stall_ns
+        self.between_calls(world, tid, Location::LogLine { words }, Site::LogLine { words })
+            .stall_ns
     }
 
-    /// Decides what happens to a thread that has hit one of the [`breakpoints`](SlowPoints::breakpoints).
-    pub fn at_breakpoint(&mut self, world: &mut World, tid: Tid, registers: &Registers) -> Decision {
+    /// Decides what happens to a thread that has hit one of the
+    /// [`breakpoints`](SlowPoints::breakpoints).
+    pub fn at_breakpoint(
+        &mut self,
+        world: &mut World,
+        tid: Tid,
+        registers: &Registers,
+    ) -> Decision {
         let address = world.process_of(tid).layout.without_gap(registers.rip);
         let points = &mut self.programs.of(world, tid).points;
-        points.iter_mut().filter(|point| point.address == address).for_each(|point| point.hits += 1);
+        points
+            .iter_mut()
+            .filter(|point| point.address == address)
+            .for_each(|point| point.hits += 1);
         let hits_since_call = world.thread(tid).since_call.hits;
-        let location =
-            Location::Breakpoint { hits_since_call, address, stack_offset: registers.rsp % STACK_BYTES };
+        let location = Location::Breakpoint {
+            hits_since_call,
+            address,
+            stack_offset: registers.rsp % STACK_BYTES,
+        };
         self.between_calls(
             world,
             tid,
@@ -451,7 +494,13 @@ impl SlowPoints {
         )
     }
 
-    fn between_calls(&mut self, world: &mut World, tid: Tid, location: Location, site: Site) -> Decision {
+    fn between_calls(
+        &mut self,
+        world: &mut World,
+        tid: Tid,
+        location: Location,
+        site: Site,
+    ) -> Decision {
         let interval_id = world.thread(tid).random.interval_id();
         self.passed.retain(|(other, _)| *other == interval_id);
         let passes = self.passed.iter().filter(|(_, other)| *other == site).count();
@@ -480,7 +529,8 @@ impl SlowPoints {
         let stats = program.stats_of(location);
         let absence_ns = now_ns - std::mem::replace(&mut stats.last_ns, now_ns);
         stats.count += u32::from(may_single_step);
-        let should_step = has_steps && (stats.count <= SINGLE_STEPPED_HITS || stats.count.is_power_of_two());
+        let should_step =
+            has_steps && (stats.count <= SINGLE_STEPPED_HITS || stats.count.is_power_of_two());
         let single_step_limit = should_step.then_some(if stats.count == 1 {
             FIRST_SINGLE_STEP_LIMIT
         } else {
@@ -501,10 +551,16 @@ impl SlowPoints {
         Decision { stall_ns: stalls.then(|| random.random_range(STALL_NS)), single_step_limit }
     }
 
-    /// Single-steps a thread to collect candidates for breakpoints, until it has executed `limit` known
-    /// instructions in a row. Returns the ptrace event that interrupted it, if any.
-    pub fn single_step(&mut self, world: &mut World, tid: Tid, limit: u32) -> Result<Option<Event>, Error> {
-        let break_one_in = 1 << self.programs.seed.fork("ambush").rng().random_range(BREAK_EXPONENTS);
+    /// Single-steps a thread to collect candidates for breakpoints, until it has executed `limit`
+    /// known instructions in a row. Returns the ptrace event that interrupted it, if any.
+    pub fn single_step(
+        &mut self,
+        world: &mut World,
+        tid: Tid,
+        limit: u32,
+    ) -> Result<Option<Event>, Error> {
+        let break_one_in =
+            1 << self.programs.seed.fork("ambush").rng().random_range(BREAK_EXPONENTS);
         let program = self.programs.of(world, tid);
         let layout = world.process_of(tid).layout;
         let Ok(Registers { mut rip, .. }) = super::sys::registers(tid) else { return Ok(None) };
@@ -513,21 +569,27 @@ impl SlowPoints {
         while program.steps_left > 0 {
             let address = layout.without_gap(rip);
             let is_new = !program.known.contains_key(&address);
-            let instruction = *program.known.entry(address).or_insert_with(|| Instruction::at(tid, rip));
+            let instruction =
+                *program.known.entry(address).or_insert_with(|| Instruction::at(tid, rip));
             if !instruction.can_be_stepped() {
                 world.thread(tid).since_call.single_step_limit = Some(limit);
-                // A new thread's first system calls are not intercepted. Set a breakpoint after the two-byte
-                // `syscall`, to resume stepping there.
+                // A new thread's first system calls are not intercepted. Set a breakpoint after the
+                // two-byte `syscall`, to resume stepping there.
                 if world.is_standalone_command {
-                    program.points[2] =
-                        Point { address: address + 2, hits: 0, until_ns: world.now_ns + POINT_LIFE_NS };
+                    program.points[2] = Point {
+                        address: address + 2,
+                        hits: 0,
+                        until_ns: world.now_ns + POINT_LIFE_NS,
+                    };
                 }
                 break;
             }
-            // A short program may pass an instruction only once, so a breakpoint must be there before the
-            // first time.
-            if world.is_standalone_command && is_new && program.random.random_ratio(1, break_one_in) {
-                program.points[3] = Point { address, hits: 0, until_ns: world.now_ns + POINT_LIFE_NS };
+            // A short program may pass an instruction only once, so a breakpoint must be there
+            // before the first time.
+            if world.is_standalone_command && is_new && program.random.random_ratio(1, break_one_in)
+            {
+                program.points[3] =
+                    Point { address, hits: 0, until_ns: world.now_ns + POINT_LIFE_NS };
                 break;
             }
             let is_new_path = is_new && known_in_a_row >= 50;

@@ -1,5 +1,5 @@
-//! [`Stacks`]: unwinds and symbolizes the stack of a stopped thread. It only reads the thread's memory and
-//! the files of its program.
+//! [`Stacks`]: unwinds and symbolizes the stack of a stopped thread. It only reads the thread's
+//! memory and the files of its program.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -21,12 +21,12 @@ use super::sandbox::open_in_root;
 use super::sys::{self, Tid};
 use crate::probe::Frame;
 
-/// The maximum depth of unwinding. It trades reaching the user's code beneath library frames against the time
-/// for each recorded stall.
+/// The maximum depth of unwinding. It trades reaching the user's code beneath library frames
+/// against the time for each recorded stall.
 const MAX_FRAMES: usize = 16;
 
-/// The executables and libraries that have been read, by their device, inode and path. `None` for one that
-/// cannot be read.
+/// The executables and libraries that have been read, by their device, inode and path. `None` for
+/// one that cannot be read.
 #[derive(Default)]
 pub struct Stacks(BTreeMap<String, Option<Module>>);
 
@@ -43,11 +43,13 @@ impl Stacks {
         let mut rbp = registers.rbp;
         let mut frames = Vec::new();
         for _ in 0..MAX_FRAMES {
-            let (found, layout) = self.look_up(tid, &maps, address).unwrap_or((Vec::new(), FRAME_POINTER));
+            let (found, layout) =
+                self.look_up(tid, &maps, address).unwrap_or((Vec::new(), FRAME_POINTER));
             frames.extend(found);
             rsp = if layout.is_from_rbp { rbp } else { rsp }.wrapping_add_signed(layout.size);
             let saved = |offset| Memory(tid).word(rsp.wrapping_add_signed(offset));
-            let (Ok(returns_to @ 1..), Ok(outer_rbp)) = (saved(-8), layout.saved_rbp.map_or(Ok(rbp), saved))
+            let (Ok(returns_to @ 1..), Ok(outer_rbp)) =
+                (saved(-8), layout.saved_rbp.map_or(Ok(rbp), saved))
             else {
                 break;
             };
@@ -57,8 +59,8 @@ impl Stacks {
         frames
     }
 
-    /// Returns the frames and the unwind rule at `address`, or `None` for generated code. `maps` has the
-    /// format of proc_pid_maps(5).
+    /// Returns the frames and the unwind rule at `address`, or `None` for generated code. `maps`
+    /// has the format of proc_pid_maps(5).
     fn look_up(&mut self, tid: Tid, maps: &str, address: u64) -> Option<(Vec<Frame>, Layout)> {
         let hex = |text| u64::from_str_radix(text, 16).ok();
         let (file, offset) = maps.lines().find_map(|line| {
@@ -77,8 +79,8 @@ impl Stacks {
     }
 }
 
-/// Opens the regular file at `path` in the root directory that the link `root` leads to. A container may have
-/// replaced its program with a pipe, or with a link to a file of this machine.
+/// Opens the regular file at `path` in the root directory that the link `root` leads to. A
+/// container may have replaced its program with a pipe, or with a link to a file of this machine.
 fn open_program(root: &Path, path: &Path) -> Option<File> {
     // After chroot(2), the kernel still reports the whole path.
     let inside = path.strip_prefix(root.read_link().ok()?).unwrap_or(path);
@@ -109,10 +111,15 @@ impl Layout {
         Table: UnwindSection<EndianSlice<'a, LittleEndian>>,
     {
         let mut context = UnwindContext::new();
-        let row = table.unwind_info_for_address(bases, &mut context, address, Table::cie_from_offset).ok()?;
+        let row = table
+            .unwind_info_for_address(bases, &mut context, address, Table::cie_from_offset)
+            .ok()?;
         let CfaRule::RegisterAndOffset { register, offset } = *row.cfa() else { return None };
-        let saved_rbp =
-            if let Some(RegisterRule::Offset(at)) = row.register(X86_64::RBP) { Some(at) } else { None };
+        let saved_rbp = if let Some(RegisterRule::Offset(at)) = row.register(X86_64::RBP) {
+            Some(at)
+        } else {
+            None
+        };
         Some(Layout { is_from_rbp: register == X86_64::RBP, size: offset, saved_rbp })
     }
 }
@@ -131,8 +138,8 @@ struct Module {
 }
 
 impl Module {
-    /// Parses a module. Split debug information is ignored, because an untrusted program chooses its paths.
-    /// The data is leaked, since this process ends with the run.
+    /// Parses a module. Split debug information is ignored, because an untrusted program chooses
+    /// its paths. The data is leaked, since this process ends with the run.
     fn read(file: File, path: &Path) -> Option<Module> {
         let cache: &'static ReadCache<File> = Box::leak(Box::new(ReadCache::new(file)));
         let file = object::File::parse(cache).ok()?;
@@ -143,14 +150,19 @@ impl Module {
                 None => &[],
             }
         };
-        let Ok(dwarf) =
-            Dwarf::load(|id| Ok::<_, Infallible>(EndianSlice::new(content(id.name()), LittleEndian)));
-        let eh_frame_address = file.section_by_name(".eh_frame").map_or(0, |section| section.address());
+        let Ok(dwarf) = Dwarf::load(|id| {
+            Ok::<_, Infallible>(EndianSlice::new(content(id.name()), LittleEndian))
+        });
+        let eh_frame_address =
+            file.section_by_name(".eh_frame").map_or(0, |section| section.address());
         Some(Module {
             name: path.file_name()?.to_string_lossy().into_owned(),
             symbols: file.symbol_map(),
             lines: Context::from_dwarf(dwarf).ok()?,
-            segments: file.segments().map(|segment| (segment.file_range().0, segment.address())).collect(),
+            segments: file
+                .segments()
+                .map(|segment| (segment.file_range().0, segment.address()))
+                .collect(),
             bases: BaseAddresses::default().set_eh_frame(eh_frame_address),
             eh_frame: content(".eh_frame"),
             debug_frame: content(".debug_frame"),
@@ -163,10 +175,15 @@ impl Module {
         let (start, base) = self.segments.range(..=offset).next_back()?;
         let address = base.wrapping_add(offset - start);
         if !self.known.contains_key(&address) {
-            let layout = Layout::find(&EhFrame::new(self.eh_frame, LittleEndian), &self.bases, address)
-                .or_else(|| {
-                    Layout::find(&DebugFrame::new(self.debug_frame, LittleEndian), &self.bases, address)
-                });
+            let layout =
+                Layout::find(&EhFrame::new(self.eh_frame, LittleEndian), &self.bases, address)
+                    .or_else(|| {
+                        Layout::find(
+                            &DebugFrame::new(self.debug_frame, LittleEndian),
+                            &self.bases,
+                            address,
+                        )
+                    });
             self.known.insert(address, (self.frames(address), layout.unwrap_or(FRAME_POINTER)));
         }
         self.known.get(&address).cloned()
@@ -181,8 +198,10 @@ impl Module {
         let mut frames = Vec::new();
         if let Ok(mut inlined) = self.lines.find_frames(address).skip_all_loads() {
             while let Ok(Some(frame)) = inlined.next() {
-                let function = frame.function.and_then(|name| Some(name.demangle().ok()?.into_owned()));
-                let source = frame.location.and_then(|place| Some((place.file?.to_owned(), place.line?)));
+                let function =
+                    frame.function.and_then(|name| Some(name.demangle().ok()?.into_owned()));
+                let source =
+                    frame.location.and_then(|place| Some((place.file?.to_owned(), place.line?)));
                 frames.push(Frame { function: function.unwrap_or_else(|| symbol.clone()), source });
             }
         }

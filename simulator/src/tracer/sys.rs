@@ -1,5 +1,5 @@
-//! All `unsafe` code of the crate: safe wrappers of the calls that `rustix` lacks or marks as unsafe, and the
-//! code of the vDSO.
+//! All `unsafe` code of the crate: safe wrappers of the calls that `rustix` lacks or marks as
+//! unsafe, and the code of the vDSO.
 
 use std::fs::File;
 use std::io;
@@ -24,7 +24,8 @@ pub enum Event {
     Call,
     /// It enters or leaves a call, after [`Until::Boundary`].
     Boundary,
-    /// It has created a thread or a process. After `vfork` it waits until the child executes a program.
+    /// It has created a thread or a process. After `vfork` it waits until the child executes a
+    /// program.
     Spawned { is_vfork: bool },
     /// It has executed a program.
     Executed,
@@ -57,7 +58,9 @@ pub unsafe trait Readable: Copy {
     /// Returns the value at the start of `bytes`, if they are enough.
     fn from_bytes(bytes: &[u8]) -> Option<Self> {
         // SAFETY: the slice has the size of the type, and any bytes are valid.
-        bytes.get(..size_of::<Self>()).map(|bytes| unsafe { bytes.as_ptr().cast::<Self>().read_unaligned() })
+        bytes
+            .get(..size_of::<Self>())
+            .map(|bytes| unsafe { bytes.as_ptr().cast::<Self>().read_unaligned() })
     }
 }
 
@@ -110,9 +113,12 @@ pub fn release(tid: Tid) -> Result<()> {
 
 /// Makes a ptrace request that reads or writes one `T`.
 fn transfer<T>(request: c_uint, tid: Tid, address: u64, data: &mut T) -> Result<()> {
-    // SAFETY: the callers below pass the `T` that the request expects, and any bytes are valid for it.
-    checked(unsafe { libc::syscall(libc::SYS_ptrace, request, tid, address, std::ptr::from_mut(data)) })
-        .map(drop)
+    // SAFETY: the callers below pass the `T` that the request expects, and any bytes are valid for
+    // it.
+    checked(unsafe {
+        libc::syscall(libc::SYS_ptrace, request, tid, address, std::ptr::from_mut(data))
+    })
+    .map(drop)
 }
 
 /// Asks for all events of [`Event`], also in the thread's future children.
@@ -136,13 +142,14 @@ pub fn resume(tid: Tid, until: Until, signal: c_int) -> Result<()> {
     request(how as c_uint, tid, 0, signal as u64)
 }
 
-/// Returns the next event of the thread `only`, or of any. Without `blocks`, returns `None` if there is none.
-/// A [tick](start_ticks) gives `EINTR`.
+/// Returns the next event of the thread `only`, or of any. Without `blocks`, returns `None` if
+/// there is none. A [tick](start_ticks) gives `EINTR`.
 pub fn wait(only: Option<Tid>, blocks: bool) -> Result<Option<(Tid, Event)>> {
     let mut status = 0;
     let flags = if blocks { libc::__WALL } else { libc::__WALL | libc::WNOHANG };
     // SAFETY: `status` outlives the call.
-    let tid = checked(unsafe { libc::waitpid(only.unwrap_or(-1), &raw mut status, flags) }.into())? as Tid;
+    let tid = checked(unsafe { libc::waitpid(only.unwrap_or(-1), &raw mut status, flags) }.into())?
+        as Tid;
     let event = if libc::WIFEXITED(status) {
         Event::Ended(libc::WEXITSTATUS(status) as u8)
     } else if libc::WIFSIGNALED(status) {
@@ -150,7 +157,9 @@ pub fn wait(only: Option<Tid>, blocks: bool) -> Result<Option<(Tid, Event)>> {
     } else {
         match (status >> 16, libc::WSTOPSIG(status)) {
             (libc::PTRACE_EVENT_SECCOMP, _) => Event::Call,
-            (libc::PTRACE_EVENT_CLONE | libc::PTRACE_EVENT_FORK, _) => Event::Spawned { is_vfork: false },
+            (libc::PTRACE_EVENT_CLONE | libc::PTRACE_EVENT_FORK, _) => {
+                Event::Spawned { is_vfork: false }
+            }
             (libc::PTRACE_EVENT_VFORK, _) => Event::Spawned { is_vfork: true },
             (libc::PTRACE_EVENT_EXEC, _) => Event::Executed,
             (_, signal) if signal == libc::SIGTRAP | 0x80 => Event::Boundary,
@@ -179,8 +188,8 @@ pub fn vector_registers(tid: Tid) -> Result<[u32; 64]> {
 /// The address of each hardware breakpoint of a thread, or 0.
 pub type Breakpoints = [u64; 4];
 
-/// Replaces the hardware breakpoints. A thread gets SIGTRAP before it executes an instruction at one. They
-/// change no code, and neither a child nor a new program inherits them.
+/// Replaces the hardware breakpoints. A thread gets SIGTRAP before it executes an instruction at
+/// one. They change no code, and neither a child nor a new program inherits them.
 pub fn set_breakpoints(tid: Tid, old: Breakpoints, new: Breakpoints) -> Result<()> {
     const CONTROL: usize = 7;
     let set = |register: usize, value| {
@@ -205,21 +214,34 @@ pub fn send_timer_signal(
     (timer, value): (i32, u64),
 ) -> Result<()> {
     let mut words = [0_i32; 32];
-    words[..8].copy_from_slice(&[signal, 0, libc::SI_TIMER, 0, timer, 0, value as i32, (value >> 32) as i32]);
+    words[..8].copy_from_slice(&[
+        signal,
+        0,
+        libc::SI_TIMER,
+        0,
+        timer,
+        0,
+        value as i32,
+        (value >> 32) as i32,
+    ]);
     // SAFETY: both calls read one `siginfo_t`, which has the size of `words`.
     let result = unsafe {
         match thread {
-            Some(thread) => {
-                libc::syscall(libc::SYS_rt_tgsigqueueinfo, process, thread, signal, &raw const words)
-            }
+            Some(thread) => libc::syscall(
+                libc::SYS_rt_tgsigqueueinfo,
+                process,
+                thread,
+                signal,
+                &raw const words,
+            ),
             None => libc::syscall(libc::SYS_rt_sigqueueinfo, process, signal, &raw const words),
         }
     };
     checked(result).map(drop)
 }
 
-/// Returns the new thread after [`Event::Spawned`]. Fails with `ESRCH` if the thread is not stopped, which
-/// means that it was killed.
+/// Returns the new thread after [`Event::Spawned`]. Fails with `ESRCH` if the thread is not
+/// stopped, which means that it was killed.
 pub fn event_message(tid: Tid) -> Result<Tid> {
     let mut message = 0_u64;
     transfer(libc::PTRACE_GETEVENTMSG as c_uint, tid, 0, &mut message).map(|()| message as Tid)
@@ -241,8 +263,10 @@ pub fn has_process_signal(tid: Tid) -> Result<bool> {
     let which: [u32; 4] = [0, 0, 1, 1];
     let mut words = [0_i32; 32];
     // SAFETY: the request reads `which` and writes one `siginfo_t`, which has the size of `words`.
-    checked(unsafe { libc::syscall(libc::SYS_ptrace, PEEK_SIGNALS, tid, &raw const which, &raw mut words) })
-        .map(|count| count > 0)
+    checked(unsafe {
+        libc::syscall(libc::SYS_ptrace, PEEK_SIGNALS, tid, &raw const which, &raw mut words)
+    })
+    .map(|count| count > 0)
 }
 
 /// Returns the `siginfo_t` of the signal that the thread is about to receive, as 32 words.
@@ -265,17 +289,20 @@ pub fn read_memory(tid: Tid, address: u64, bytes: &mut [u8]) -> Result<usize> {
     let local = libc::iovec { iov_base: bytes.as_mut_ptr().cast(), iov_len: bytes.len() };
     let remote = libc::iovec { iov_base: address as *mut c_void, iov_len: bytes.len() };
     // SAFETY: `local` describes `bytes`, and `remote` is an address in another process.
-    checked(unsafe { libc::process_vm_readv(tid, &raw const local, 1, &raw const remote, 1, 0) } as c_long)
-        .map(|count| count as usize)
+    checked(unsafe { libc::process_vm_readv(tid, &raw const local, 1, &raw const remote, 1, 0) }
+        as c_long)
+    .map(|count| count as usize)
 }
 
 /// Writes the thread's memory, and returns the number of bytes written.
 pub fn write_memory(tid: Tid, address: u64, bytes: &[u8]) -> Result<usize> {
     let local = libc::iovec { iov_base: bytes.as_ptr().cast_mut().cast(), iov_len: bytes.len() };
     let remote = libc::iovec { iov_base: address as *mut c_void, iov_len: bytes.len() };
-    // SAFETY: `local` describes `bytes`, which are only read, and `remote` is an address in another process.
-    checked(unsafe { libc::process_vm_writev(tid, &raw const local, 1, &raw const remote, 1, 0) } as c_long)
-        .map(|count| count as usize)
+    // SAFETY: `local` describes `bytes`, which are only read, and `remote` is an address in another
+    // process.
+    checked(unsafe { libc::process_vm_writev(tid, &raw const local, 1, &raw const remote, 1, 0) }
+        as c_long)
+    .map(|count| count as usize)
 }
 
 /// Sends a signal to a process, or to one of its threads.
@@ -294,21 +321,27 @@ pub fn kill(process: Tid, thread: Option<Tid>, signal: c_int) -> Result<()> {
 pub fn set_expirations(timer: BorrowedFd<'_>, count: u64) -> Result<()> {
     const TFD_IOC_SET_TICKS: c_long = 0x4008_5400;
     // SAFETY: the request reads one `u64`, and `count` outlives the call.
-    checked(unsafe { libc::syscall(libc::SYS_ioctl, timer.as_raw_fd(), TFD_IOC_SET_TICKS, &raw const count) })
-        .map(drop)
+    checked(unsafe {
+        libc::syscall(libc::SYS_ioctl, timer.as_raw_fd(), TFD_IOC_SET_TICKS, &raw const count)
+    })
+    .map(drop)
 }
 
 /// Moves this process into new namespaces.
 pub fn unshare(namespaces: c_int) -> Result<()> {
-    assert_eq!(namespaces & libc::CLONE_FILES, 0, "other threads would lose this thread's descriptors");
+    assert_eq!(
+        namespaces & libc::CLONE_FILES,
+        0,
+        "other threads would lose this thread's descriptors"
+    );
     // SAFETY: the call touches no memory, and the descriptor table stays shared.
     checked(unsafe { libc::unshare(namespaces) }.into()).map(drop)
 }
 
 /// Makes all mounts of this mount namespace read-only.
 pub fn make_mounts_read_only() -> Result<()> {
-    // The `struct mount_attr` of mount_setattr(2): what to set, what to clear, the propagation, and a user
-    // namespace.
+    // The `struct mount_attr` of mount_setattr(2): what to set, what to clear, the propagation, and
+    // a user namespace.
     let attributes: [u64; 4] = [libc::MOUNT_ATTR_RDONLY, 0, libc::MS_PRIVATE, 0];
     let root = c"/".as_ptr();
     let size = size_of_val(&attributes);
@@ -326,8 +359,8 @@ pub fn make_mounts_read_only() -> Result<()> {
     .map(drop)
 }
 
-/// Runs `child` in a copy of this process, which then exits. Returns its ID, in the original only. Fails with
-/// `EBUSY` if there are other threads.
+/// Runs `child` in a copy of this process, which then exits. Returns its ID, in the original only.
+/// Fails with `EBUSY` if there are other threads.
 pub fn fork(child: impl FnOnce()) -> io::Result<Tid> {
     if std::fs::read_dir("/proc/self/task")?.count() != 1 {
         return Err(Errno::BUSY.into());
@@ -336,8 +369,8 @@ pub fn fork(child: impl FnOnce()) -> io::Result<Tid> {
     let pid = checked(unsafe { libc::fork() }.into())? as Tid;
     if pid == 0 {
         let has_panicked = std::panic::catch_unwind(std::panic::AssertUnwindSafe(child)).is_err();
-        // SAFETY: `_exit` has no preconditions. Unlike `exit`, it does not flush the buffers of the original
-        // a second time.
+        // SAFETY: `_exit` has no preconditions. Unlike `exit`, it does not flush the buffers of the
+        // original a second time.
         unsafe { libc::_exit(has_panicked.into()) }
     }
     Ok(pid)
@@ -345,8 +378,8 @@ pub fn fork(child: impl FnOnce()) -> io::Result<Tid> {
 
 /// Sets a handler that interrupts blocking calls.
 fn catch(signal: c_int, handler: extern "C" fn(c_int)) -> Result<()> {
-    // SAFETY: all zeros are a valid `sigaction` without `SA_RESTART`, it outlives the call, and the handlers
-    // below are async-signal-safe.
+    // SAFETY: all zeros are a valid `sigaction` without `SA_RESTART`, it outlives the call, and the
+    // handlers below are async-signal-safe.
     unsafe {
         let mut action: libc::sigaction = std::mem::zeroed();
         action.sa_sigaction = handler as usize;
@@ -358,15 +391,18 @@ fn catch(signal: c_int, handler: extern "C" fn(c_int)) -> Result<()> {
 pub fn start_ticks(interval: Duration) -> Result<()> {
     extern "C" fn ignore(_: c_int) {}
     catch(libc::SIGALRM, ignore)?;
-    let interval =
-        libc::timeval { tv_sec: interval.as_secs().cast_signed(), tv_usec: interval.subsec_micros().into() };
+    let interval = libc::timeval {
+        tv_sec: interval.as_secs().cast_signed(),
+        tv_usec: interval.subsec_micros().into(),
+    };
     let timer = libc::itimerval { it_interval: interval, it_value: interval };
     // SAFETY: `timer` outlives the call.
-    checked(unsafe { libc::syscall(libc::SYS_setitimer, libc::ITIMER_REAL, &raw const timer, 0) }).map(drop)
+    checked(unsafe { libc::syscall(libc::SYS_setitimer, libc::ITIMER_REAL, &raw const timer, 0) })
+        .map(drop)
 }
 
-/// Like [`io::copy`], but survives a [tick](start_ticks). For two files, that function calls sendfile(2), and
-/// does not retry `EINTR`.
+/// Like [`io::copy`], but survives a [tick](start_ticks). For two files, that function calls
+/// sendfile(2), and does not retry `EINTR`.
 pub fn copy(from: &mut dyn io::Read, to: &mut dyn io::Write) -> io::Result<u64> {
     io::copy(&mut io::BufReader::with_capacity(64 * 1024, from), to)
 }
@@ -378,7 +414,9 @@ pub fn catch_interrupts() -> Result<()> {
     extern "C" fn note(_: c_int) {
         IS_INTERRUPTED.store(true, Ordering::Relaxed);
     }
-    [libc::SIGINT, libc::SIGTERM, libc::SIGHUP].into_iter().try_for_each(|signal| catch(signal, note))
+    [libc::SIGINT, libc::SIGTERM, libc::SIGHUP]
+        .into_iter()
+        .try_for_each(|signal| catch(signal, note))
 }
 
 /// Returns whether SIGINT, SIGTERM or SIGHUP has arrived since the last call.
@@ -386,26 +424,41 @@ pub fn take_interrupt() -> bool {
     IS_INTERRUPTED.swap(false, Ordering::Relaxed)
 }
 
-/// Starts `command` as a tracee under the seccomp `filter`, with nothing inherited that could differ between
-/// runs. It stops with `SIGTRAP` before its first instruction.
+/// Starts `command` as a tracee under the seccomp `filter`, with nothing inherited that could
+/// differ between runs. It stops with `SIGTRAP` before its first instruction.
 pub fn spawn_traced(command: &mut Command, filter: Vec<libc::sock_filter>) -> io::Result<Tid> {
     let prepare = move || {
-        let program = libc::sock_fprog { len: filter.len() as u16, filter: filter.as_ptr().cast_mut() };
-        // The kernel's `struct sigaction` for the default action, which also serves as an empty signal mask.
+        let program =
+            libc::sock_fprog { len: filter.len() as u16, filter: filter.as_ptr().cast_mut() };
+        // The kernel's `struct sigaction` for the default action, which also serves as an empty
+        // signal mask.
         let zeros = [0_u64; 4];
-        // SAFETY: the pointers refer to `zeros` and `program`, which outlive the calls and have the sizes
-        // that the calls expect.
+        // SAFETY: the pointers refer to `zeros` and `program`, which outlive the calls and have the
+        // sizes that the calls expect.
         unsafe {
             for signal in 1..=64 {
                 // This fails for SIGKILL and SIGSTOP, which have their default action anyway.
                 libc::syscall(libc::SYS_rt_sigaction, signal, &raw const zeros, 0, 8);
             }
-            checked(libc::syscall(libc::SYS_rt_sigprocmask, libc::SIG_SETMASK, &raw const zeros, 0, 8))?;
+            checked(libc::syscall(
+                libc::SYS_rt_sigprocmask,
+                libc::SIG_SETMASK,
+                &raw const zeros,
+                0,
+                8,
+            ))?;
 
             checked(libc::setpgid(0, 0).into())?;
             checked(libc::syscall(libc::SYS_personality, libc::ADDR_NO_RANDOMIZE))?;
             checked(libc::syscall(libc::SYS_ptrace, libc::PTRACE_TRACEME, 0, 0, 0))?;
-            checked(libc::syscall(libc::SYS_prctl, libc::PR_SET_TSC, libc::PR_TSC_SIGSEGV, 0, 0, 0))?;
+            checked(libc::syscall(
+                libc::SYS_prctl,
+                libc::PR_SET_TSC,
+                libc::PR_TSC_SIGSEGV,
+                0,
+                0,
+                0,
+            ))?;
 
             let flags = libc::SECCOMP_FILTER_FLAG_SPEC_ALLOW;
             checked(libc::syscall(
@@ -425,10 +478,16 @@ pub fn spawn_traced(command: &mut Command, filter: Vec<libc::sock_filter>) -> io
 
 /// Keeps a command from inheriting descriptors and from gaining privileges.
 pub fn confine(command: &mut Command) -> &mut Command {
-    // SAFETY: the closure makes only async-signal-safe system calls without pointers, and does not allocate.
+    // SAFETY: the closure makes only async-signal-safe system calls without pointers, and does not
+    // allocate.
     unsafe {
         command.pre_exec(|| {
-            checked(libc::syscall(libc::SYS_close_range, 3, c_uint::MAX, libc::CLOSE_RANGE_CLOEXEC))?;
+            checked(libc::syscall(
+                libc::SYS_close_range,
+                3,
+                c_uint::MAX,
+                libc::CLOSE_RANGE_CLOEXEC,
+            ))?;
             checked(libc::syscall(libc::SYS_prctl, libc::PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0))?;
             Ok(())
         })
@@ -445,15 +504,16 @@ impl ClockPage {
         let access = libc::PROT_READ | libc::PROT_WRITE;
         let fd = file.as_raw_fd();
         // SAFETY: a new mapping overlaps nothing.
-        let page = unsafe { libc::mmap(std::ptr::null_mut(), 4096, access, libc::MAP_SHARED, fd, 0) };
+        let page =
+            unsafe { libc::mmap(std::ptr::null_mut(), 4096, access, libc::MAP_SHARED, fd, 0) };
         checked(page as c_long)?;
-        // SAFETY: the page is aligned and never unmapped, and any bytes are valid for atomics, whoever writes
-        // them.
+        // SAFETY: the page is aligned and never unmapped, and any bytes are valid for atomics,
+        // whoever writes them.
         Ok(ClockPage(unsafe { &*page.cast() }))
     }
 
-    /// Sets the monotonic clock, the wall clock's lead over it, and the time after which the vDSO must make a
-    /// system call.
+    /// Sets the monotonic clock, the wall clock's lead over it, and the time after which the vDSO
+    /// must make a system call.
     pub fn set(&self, monotonic_ns: i64, lead_ns: i64, limit_ns: i64) {
         for (word, value) in self.0.iter().zip([monotonic_ns, lead_ns, limit_ns]) {
             word.store(value, Ordering::Relaxed);
@@ -470,7 +530,8 @@ impl ClockPage {
         self.0[3].store(now_ns, Ordering::Relaxed);
     }
 
-    /// Returns and clears the true time until which a device delays the running thread, or 0 if none does.
+    /// Returns and clears the true time until which a device delays the running thread, or 0 if
+    /// none does.
     pub fn take_hold_ns(&self) -> i64 {
         self.0[4].swap(0, Ordering::Relaxed)
     }
@@ -492,7 +553,8 @@ pub const CLOCK_PAGE: u64 = 0x7ff0_0000_1000;
 pub const VDSO_FUNCTION_BYTES: usize = 256;
 
 /// The functions in [`vdso_code`].
-pub const VDSO_FUNCTIONS: [&str; 3] = ["__vdso_clock_gettime", "__vdso_gettimeofday", "__vdso_time"];
+pub const VDSO_FUNCTIONS: [&str; 3] =
+    ["__vdso_clock_gettime", "__vdso_gettimeofday", "__vdso_time"];
 
 // The code is data here. It runs only in tracees.
 std::arch::global_asm!(
@@ -500,14 +562,16 @@ std::arch::global_asm!(
     ".balign {size}",
     ".globl labrys_vdso_code",
     "labrys_vdso_code:",
-    // clock_gettime(edi: clock, rsi: timespec). The mask has the clocks 0, 1, 4, 5, 6 and 7, of which 0 and 5
-    // are wall clocks, and 5 and 6 are coarse.
+    // clock_gettime(edi: clock, rsi: timespec). The mask has the clocks 0, 1, 4, 5, 6 and 7, of
+    // which 0 and 5 are wall clocks, and 5 and 6 are coarse.
     "2: cmp edi, 7; ja 5f; mov eax, 0xf3; bt eax, edi; jnc 5f",
-    "movabs rcx, {page}; mov rax, [rcx]; add rax, {reading_ns}; cmp rax, [rcx + 16]; jg 5f; mov [rcx], rax",
+    "movabs rcx, {page}; mov rax, [rcx]; add rax, {reading_ns}; cmp rax, [rcx + 16]; jg 5f; mov \
+     [rcx], rax",
     "lea edx, [rdi - 5]; cmp edx, 1; ja 9f; mov r8d, {tick_ns}; xor edx, edx; div r8; mul r8",
     "9: test edi, edi; jz 3f; cmp edi, 5; jne 4f",
     "3: add rax, [rcx + 8]",
-    "4: xor edx, edx; mov ecx, 1000000000; div rcx; mov [rsi], rax; mov [rsi + 8], rdx; xor eax, eax; ret",
+    "4: xor edx, edx; mov ecx, 1000000000; div rcx; mov [rsi], rax; mov [rsi + 8], rdx; xor eax, \
+     eax; ret",
     "5: mov eax, {clock_gettime}; syscall; ret",
     ".balign {size}",
     // gettimeofday(rdi: timeval or null, rsi: time zone or null)
@@ -531,8 +595,8 @@ std::arch::global_asm!(
 
 /// Returns the machine code of [`VDSO_FUNCTIONS`].
 pub fn vdso_code() -> &'static [u8] {
-    // SAFETY: the assembly above defines the symbol as constant data, and pads each function to the same
-    // size.
+    // SAFETY: the assembly above defines the symbol as constant data, and pads each function to the
+    // same size.
     unsafe extern "C" {
         safe static labrys_vdso_code: [u8; VDSO_FUNCTIONS.len() * VDSO_FUNCTION_BYTES];
     }

@@ -1,7 +1,8 @@
-//! The vDSO that replaces the kernel's, so that programs read virtual time without a system call (vdso(7)).
+//! The vDSO that replaces the kernel's, so that programs read virtual time without a system call
+//! (vdso(7)).
 //!
-//! It is the smallest shared object that glibc, musl and Go accept: one segment, a hash table with one
-//! bucket, and one symbol version.
+//! It is the smallest shared object that glibc, musl and Go accept: one segment, a hash table with
+//! one bucket, and one symbol version.
 
 use super::sys::{CLOCK_PAGE, VDSO_FUNCTION_BYTES, VDSO_FUNCTIONS, vdso_code};
 
@@ -20,7 +21,8 @@ const CODE: u64 = 0x800;
 
 const SYMBOL_BYTES: u64 = 24;
 
-/// The start of the string table: the names of the object, at offset 1, and of the version, at offset 17.
+/// The start of the string table: the names of the object, at offset 1, and of the version, at
+/// offset 17.
 const NAMES: &[u8] = b"\0linux-vdso.so.1\0LINUX_2.6\0";
 
 /// The index of the version. 0 and 1 are reserved.
@@ -89,20 +91,35 @@ fn headers() -> Vec<u8> {
 
 fn dynamic(string_bytes: u64) -> Vec<u8> {
     // DT_HASH, DT_STRTAB, DT_SYMTAB, DT_STRSZ, DT_SYMENT, DT_SONAME
-    let entries = [(4, HASH), (5, STRINGS), (6, SYMBOLS), (10, string_bytes), (11, SYMBOL_BYTES), (14, 1)];
+    let entries =
+        [(4, HASH), (5, STRINGS), (6, SYMBOLS), (10, string_bytes), (11, SYMBOL_BYTES), (14, 1)];
     // DT_VERSYM, DT_VERDEF, DT_VERDEFNUM
     let versions = [(0x6fff_fff0, SYMBOL_VERSIONS), (0x6fff_fffc, VERSION), (0x6fff_fffd, 1)];
-    entries.into_iter().chain(versions).flat_map(|(tag, value)| fields(&[(8, tag), (8, value)])).collect()
+    entries
+        .into_iter()
+        .chain(versions)
+        .flat_map(|(tag, value)| fields(&[(8, tag), (8, value)]))
+        .collect()
 }
 
 /// Returns the `Elf64_Verdef` of `LINUX_2.6`, and the `Elf64_Verdaux` that names it.
 fn version() -> Vec<u8> {
     const HASH_OF_NAME: u64 = 0x3ae_75f6;
-    fields(&[(2, 1), (2, 0), (2, VERSION_INDEX), (2, 1), (4, HASH_OF_NAME), (4, 20), (4, 0), (4, 17), (4, 0)])
+    fields(&[
+        (2, 1),
+        (2, 0),
+        (2, VERSION_INDEX),
+        (2, 1),
+        (4, HASH_OF_NAME),
+        (4, 20),
+        (4, 0),
+        (4, 17),
+        (4, 0),
+    ])
 }
 
-/// Returns a table whose only bucket starts at the last symbol, and in which each symbol leads to the one
-/// before it.
+/// Returns a table whose only bucket starts at the last symbol, and in which each symbol leads to
+/// the one before it.
 fn hash_table() -> Vec<u8> {
     let count = VDSO_FUNCTIONS.len() as u32;
     [1, count + 1, count, 0].into_iter().chain(0..count).flat_map(u32::to_le_bytes).collect()

@@ -1,19 +1,20 @@
 //! [`Watchdog`]: preempts a thread that runs for long without a system call.
 //!
-//! The watchdog is driven by a real timer, so the execution must not depend on when it fires. It single-steps
-//! the thread and looks for a *spin*: a cycle that returns to the same state, or a loop with a `pause`. No
-//! other thread runs, so a spin would never end. The thread is stepped to a canonical instruction of the
-//! cycle, and stalls there. A tight loop also gets a breakpoint, so that the next spin in it is detected at
-//! once. If there is no spin, the thread continues unaffected.
+//! The watchdog is driven by a real timer, so the execution must not depend on when it fires. It
+//! single-steps the thread and looks for a *spin*: a cycle that returns to the same state, or a
+//! loop with a `pause`. No other thread runs, so a spin would never end. The thread is stepped to a
+//! canonical instruction of the cycle, and stalls there. A tight loop also gets a breakpoint, so
+//! that the next spin in it is detected at once. If there is no spin, the thread continues
+//! unaffected.
 //!
-//! A thread that exceeds the [limit](crate::Config::spin_limit) without spinning is time-sliced from then on:
-//! it is preempted wherever it is, and stalls in proportion to the CPU time that it has used. That may not
-//! replay, and is reported as [missing](crate::Summary::missing). A standalone command is time-sliced much
-//! sooner, to find its [busy loops](super::busy_loops).
+//! A thread that exceeds the [limit](crate::Config::spin_limit) without spinning is time-sliced
+//! from then on: it is preempted wherever it is, and stalls in proportion to the CPU time that it
+//! has used. That may not replay, and is reported as [missing](crate::Summary::missing). A
+//! standalone command is time-sliced much sooner, to find its [busy loops](super::busy_loops).
 //!
-//! Many programs have a thread that loops during shutdown, which goes unnoticed because another thread soon
-//! exits. Such a process is stopped as a whole until it is killed, so that it does not matter where the
-//! thread was.
+//! Many programs have a thread that loops during shutdown, which goes unnoticed because another
+//! thread soon exits. Such a process is stopped as a whole until it is killed, so that it does not
+//! matter where the thread was.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -32,47 +33,48 @@ use crate::error::Doing;
 
 const WATCHING: &str = "watching a thread";
 
-/// The normal period of the watchdog's timer. It is long because each tick interrupts the supervisor's own
-/// system calls.
+/// The normal period of the watchdog's timer. It is long because each tick interrupts the
+/// supervisor's own system calls.
 pub const TICK: Duration = Duration::from_secs(1);
 /// The period while a thread computes. It equals the resolution of CPU times in `/proc`.
 const FAST_TICK: Duration = Duration::from_millis(10);
 
-/// The real time slice of a time-sliced thread. It trades the latency of the other threads against the cost
-/// of preemptions.
+/// The real time slice of a time-sliced thread. It trades the latency of the other threads against
+/// the cost of preemptions.
 const TIME_SLICE: Duration = Duration::from_millis(1);
-/// The virtual time charged for each unit of CPU time, as on a machine that is this many times slower. A
-/// higher factor would finish the run sooner, but trigger more of the program's timeouts.
+/// The virtual time charged for each unit of CPU time, as on a machine that is this many times
+/// slower. A higher factor would finish the run sooner, but trigger more of the program's timeouts.
 const TIME_SLICED_SLOWDOWN: u32 = 4;
 
-/// Divides the limit for nodes once any thread is time-sliced: the run no longer replays, so a long wait
-/// gains nothing. It also applies to a process that has received SIGTERM.
+/// Divides the limit for nodes once any thread is time-sliced: the run no longer replays, so a long
+/// wait gains nothing. It also applies to a process that has received SIGTERM.
 const LATER_LIMIT_DIVISOR: u32 = 10;
 
-/// The CPU time before a thread is first checked for a spin, unless it has spun before. It is of the order of
-/// a check's own cost, so that checks do not dominate real computations.
+/// The CPU time before a thread is first checked for a spin, unless it has spun before. It is of
+/// the order of a check's own cost, so that checks do not dominate real computations.
 const FIRST_SPIN_CHECK: Duration = Duration::from_millis(200);
 
-/// The length of the longest detectable cycle, in instructions. At up to 50 µs for a single step, a search
-/// costs up to 150 ms.
+/// The length of the longest detectable cycle, in instructions. At up to 50 µs for a single step, a
+/// search costs up to 150 ms.
 const MAX_CYCLE: usize = 3_000;
-/// The length of the longest cycle that gets a breakpoint. A longer one is more likely to include code that
-/// also runs outside the spin, where each hit would waste a stop.
+/// The length of the longest cycle that gets a breakpoint. A longer one is more likely to include
+/// code that also runs outside the spin, where each hit would waste a stop.
 const MAX_TIGHT_CYCLE: usize = 64;
 
-/// The maximum number of spin loops with a breakpoint in a program. It leaves one of the four hardware
-/// breakpoints for stalls.
+/// The maximum number of spin loops with a breakpoint in a program. It leaves one of the four
+/// hardware breakpoints for stalls.
 const MAX_SPIN_POINTS: usize = 3;
 
-/// A thread exceeds the limit only if its CPU time grows this many times faster than virtual time. A lower
-/// ratio would speed up CPU-heavy runs, but make more of them nondeterministic.
+/// A thread exceeds the limit only if its CPU time grows this many times faster than virtual time.
+/// A lower ratio would speed up CPU-heavy runs, but make more of them nondeterministic.
 const OVERRUN_RATIO: u32 = 300;
 
-/// The CPU time that the supervisor, or a thread in one turn, may use after the run is interrupted. It trades
-/// an orderly shutdown against a prompt response to Ctrl-C.
+/// The CPU time that the supervisor, or a thread in one turn, may use after the run is interrupted.
+/// It trades an orderly shutdown against a prompt response to Ctrl-C.
 const GRACE: Duration = Duration::from_secs(3);
 
-/// The limit on that shutdown in real time. It is longer than [`GRACE`], to allow for a loaded host.
+/// The limit on that shutdown in real time. It is longer than [`GRACE`], to allow for a loaded
+/// host.
 const MAX_GRACE: Duration = Duration::from_secs(10);
 
 /// Why the turn of a thread has ended.
@@ -120,12 +122,14 @@ impl Watchdog {
         points.map(|&address| process.layout.with_gap(address)).collect()
     }
 
-    /// Handles a hit of one of the [`spin_points`](Watchdog::spin_points). If the thread is spinning, returns
-    /// the length of its stall, which backs off exponentially.
+    /// Handles a hit of one of the [`spin_points`](Watchdog::spin_points). If the thread is
+    /// spinning, returns the length of its stall, which backs off exponentially.
     pub fn at_spin_point(&self, world: &mut World, tid: Tid, registers: &Registers) -> Option<i64> {
         let state = state_of(tid, registers);
         let since_call = &mut world.thread(tid).since_call;
-        if !since_call.states.contains(&state) && Instruction::at(tid, registers.rip) != Instruction::Pause {
+        if !since_call.states.contains(&state)
+            && Instruction::at(tid, registers.rip) != Instruction::Pause
+        {
             since_call.states.push(state);
             return None;
         }
@@ -138,8 +142,8 @@ impl Watchdog {
         if world.thread(tid).watch.is_time_sliced {
             return await_time_sliced(world, tid);
         }
-        let mut is_ticking_fast =
-            world.thread(tid).watch.is_suspect || self.has_time_sliced && may_be_told_to_stop(world, tid);
+        let mut is_ticking_fast = world.thread(tid).watch.is_suspect
+            || self.has_time_sliced && may_be_told_to_stop(world, tid);
         let mut check_after = if is_ticking_fast { FAST_TICK } else { FIRST_SPIN_CHECK };
         if is_ticking_fast {
             sys::start_ticks(FAST_TICK).doing(WATCHING)?;
@@ -166,9 +170,9 @@ impl Watchdog {
         Ok(stop)
     }
 
-    /// Handles a timer tick while a thread runs. Returns `None` if it keeps running. `began` is its CPU time
-    /// at the first tick since it was resumed, and `check_after` the CPU time from then until the next check
-    /// for a spin.
+    /// Handles a timer tick while a thread runs. Returns `None` if it keeps running. `began` is its
+    /// CPU time at the first tick since it was resumed, and `check_after` the CPU time from then
+    /// until the next check for a spin.
     fn tick(
         &mut self,
         world: &mut World,
@@ -181,7 +185,8 @@ impl Watchdog {
         if computed > GRACE && (self.interrupted_at.is_some() || sys::take_interrupt()) {
             return Err(Error::Interrupted);
         }
-        let divisor = if self.has_time_sliced && world.is_on_node(tid) { LATER_LIMIT_DIVISOR } else { 1 };
+        let divisor =
+            if self.has_time_sliced && world.is_on_node(tid) { LATER_LIMIT_DIVISOR } else { 1 };
         let has_overrun = has_overrun(world, tid, cpu_time, world.spin_limit / divisor);
         let loops_at_its_end = world.is_on_node(tid)
             && world.process_of(tid).has_received_sigterm
@@ -200,7 +205,9 @@ impl Watchdog {
         if loops_at_its_end {
             let process = world.thread(tid).process;
             world.set_stopped(process, true, tid);
-            world.missing.insert("long computations after SIGTERM: the process was stopped".to_owned());
+            world
+                .missing
+                .insert("long computations after SIGTERM: the process was stopped".to_owned());
             return Ok(Some(Stop::Stall(MILLISECOND)));
         }
         if is_busy && let Some(event) = note_busy_loop(world, tid)? {
@@ -209,19 +216,22 @@ impl Watchdog {
         if has_overrun || is_busy {
             self.has_time_sliced = true;
             world.thread(tid).watch.is_time_sliced = true;
-            world
-                .missing
-                .insert("an exact measure of long computations, so the run may not replay".to_owned());
+            world.missing.insert(
+                "an exact measure of long computations, so the run may not replay".to_owned(),
+            );
             return Ok(Some(Stop::Stall(MILLISECOND)));
         }
         resume(tid).map(|()| None)
     }
 
-    /// Single-steps a stopped thread to check for a spin. Returns `None` if it neither spins nor stops by
-    /// itself.
+    /// Single-steps a stopped thread to check for a spin. Returns `None` if it neither spins nor
+    /// stops by itself.
     fn check_for_spin(&mut self, world: &mut World, tid: Tid) -> Result<Option<Stop>, Error> {
-        let mut stepper = Stepper { tid, registers: sys::registers(tid).doing(WATCHING)?, event: None };
-        let Some(is_tight) = stepper.go_to_spin(world)? else { return Ok(stepper.event.map(Stop::Event)) };
+        let mut stepper =
+            Stepper { tid, registers: sys::registers(tid).doing(WATCHING)?, event: None };
+        let Some(is_tight) = stepper.go_to_spin(world)? else {
+            return Ok(stepper.event.map(Stop::Event));
+        };
         if is_tight {
             let points = self.spin_points.entry(world.process_of(tid).program).or_default();
             let address = world.process_of(tid).layout.without_gap(stepper.registers.rip);
@@ -240,8 +250,8 @@ impl Watchdog {
     }
 }
 
-/// Returns whether the run looks for busy loops, and another thread of the process would run if this one
-/// stalled.
+/// Returns whether the run looks for busy loops, and another thread of the process would run if
+/// this one stalled.
 fn may_be_told_to_stop(world: &World, tid: Tid) -> bool {
     let will_run = |thread: &Thread| match &thread.state {
         State::Runnable | State::Held(_) => true,
@@ -257,8 +267,8 @@ fn may_be_told_to_stop(world: &World, tid: Tid) -> bool {
             .any(|other| *other != tid && will_run(&world.threads[other]))
 }
 
-/// Steps a stopped thread, and notes the instructions that it repeats. Returns its next event, if it reaches
-/// that.
+/// Steps a stopped thread, and notes the instructions that it repeats. Returns its next event, if
+/// it reaches that.
 fn note_busy_loop(world: &mut World, tid: Tid) -> Result<Option<Event>, Error> {
     let Process { layout, cost_index, .. } = *world.process_of(tid);
     let mut stepper = Stepper { tid, registers: sys::registers(tid).doing(WATCHING)?, event: None };
@@ -276,16 +286,20 @@ fn note_busy_loop(world: &mut World, tid: Tid) -> Result<Option<Event>, Error> {
     Ok(stepper.event)
 }
 
-/// Counts an iteration of a busy loop whose breakpoint a thread has hit. Returns `None` if the thread can
-/// continue.
-pub fn at_busy_loop(world: &mut World, tid: Tid, registers: Registers) -> Result<Option<Stop>, Error> {
+/// Counts an iteration of a busy loop whose breakpoint a thread has hit. Returns `None` if the
+/// thread can continue.
+pub fn at_busy_loop(
+    world: &mut World,
+    tid: Tid,
+    registers: Registers,
+) -> Result<Option<Stop>, Error> {
     let thread = world.thread(tid);
     thread.since_call.iterations += 1;
     if !thread.since_call.iterations.is_multiple_of(ITERATIONS_PER_STALL) {
         return Ok(None);
     }
-    // Step a random distance first. At a fixed address, the thread might always stall while holding a lock
-    // that the others need.
+    // Step a random distance first. At a fixed address, the thread might always stall while holding
+    // a lock that the others need.
     let steps = thread.random.independent(0).random_range(0..MAX_TIGHT_CYCLE);
     let breakpoints = thread.breakpoints;
     let mut stepper = Stepper { tid, registers, event: None };
@@ -295,11 +309,10 @@ pub fn at_busy_loop(world: &mut World, tid: Tid, registers: Registers) -> Result
         }
     }
     let cost_index = world.process_of(tid).cost_index;
-    Ok(Some(
-        stepper
-            .event
-            .map_or_else(|| Stop::Stall(world.busy_loops.stall(cost_index, world.now_ns)), Stop::Event),
-    ))
+    Ok(Some(stepper.event.map_or_else(
+        || Stop::Stall(world.busy_loops.stall(cost_index, world.now_ns)),
+        Stop::Event,
+    )))
 }
 
 fn resume(tid: Tid) -> Result<(), Error> {
@@ -313,7 +326,9 @@ fn take_stray_stop(world: &mut World, tid: Tid) -> bool {
 fn has_overrun(world: &mut World, tid: Tid, cpu_time: Duration, limit: Duration) -> bool {
     let now_ns = world.now_ns;
     let start = &mut world.thread(tid).watch.start;
-    start.take_if(|(since_ns, _)| Duration::from_nanos(now_ns.abs_diff(*since_ns)) > limit / OVERRUN_RATIO);
+    start.take_if(|(since_ns, _)| {
+        Duration::from_nanos(now_ns.abs_diff(*since_ns)) > limit / OVERRUN_RATIO
+    });
     let (_, at_start) = *start.get_or_insert((now_ns, cpu_time));
     cpu_time.saturating_sub(at_start) >= limit
 }
@@ -337,7 +352,8 @@ fn await_time_sliced(world: &mut World, tid: Tid) -> Result<Stop, Error> {
                 if !world.busy_loops.measure(&world.costs[cost_index].0, stall) {
                     stall *= TIME_SLICED_SLOWDOWN;
                 }
-                break interrupt(world, tid)?.map_or(Stop::Stall(stall.as_nanos() as i64), Stop::Event);
+                break interrupt(world, tid)?
+                    .map_or(Stop::Stall(stall.as_nanos() as i64), Stop::Event);
             }
         }
     };
@@ -364,12 +380,13 @@ fn interrupt(world: &mut World, tid: Tid) -> Result<Option<Event>, Error> {
 /// Returns a hash of the general registers.
 fn position_of(registers: &Registers) -> u64 {
     const TRAP_AND_RESUME_FLAGS: u64 = 1 << 8 | 1 << 16;
-    let plain = Registers { eflags: registers.eflags & !TRAP_AND_RESUME_FLAGS, orig_rax: 0, ..*registers };
+    let plain =
+        Registers { eflags: registers.eflags & !TRAP_AND_RESUME_FLAGS, orig_rax: 0, ..*registers };
     xxhash_rust::xxh3::xxh3_64(plain.as_bytes())
 }
 
-/// Returns a hash of the state that usually holds a loop counter: the registers, and the top of the stack
-/// with its red zone.
+/// Returns a hash of the state that usually holds a loop counter: the registers, and the top of the
+/// stack with its red zone.
 fn state_of(tid: Tid, registers: &Registers) -> u64 {
     let mut hash = Xxh3::with_seed(position_of(registers));
     sys::vector_registers(tid).iter().flatten().for_each(|word| hash.update(&word.to_le_bytes()));
@@ -402,7 +419,11 @@ impl Stepper {
     }
 
     /// Steps until `is_there`, and returns whether it got there.
-    fn go_to(&mut self, world: &mut World, is_there: impl Fn(&Registers) -> bool) -> Result<bool, Error> {
+    fn go_to(
+        &mut self,
+        world: &mut World,
+        is_there: impl Fn(&Registers) -> bool,
+    ) -> Result<bool, Error> {
         for _ in 0..MAX_CYCLE {
             if self.step(world)?.is_none() {
                 break;
@@ -414,8 +435,9 @@ impl Stepper {
         Ok(false)
     }
 
-    /// If the thread spins, steps it to a canonical instruction of its loop. Returns whether the loop is
-    /// tight (short, without calls, and with at most one atomic instruction), or `None` if it does not spin.
+    /// If the thread spins, steps it to a canonical instruction of its loop. Returns whether the
+    /// loop is tight (short, without calls, and with at most one atomic instruction), or `None` if
+    /// it does not spin.
     fn go_to_spin(&mut self, world: &mut World) -> Result<Option<bool>, Error> {
         let first = position_of(&self.registers);
         let mut path = Vec::new();
@@ -424,8 +446,11 @@ impl Stepper {
             let Some(instruction) = self.step(world)? else { return Ok(None) };
             path.push((place, instruction));
         }
-        let pauses: Vec<_> =
-            path.iter().filter(|(_, it)| *it == Instruction::Pause).map(|((at, _), _)| *at).collect();
+        let pauses: Vec<_> = path
+            .iter()
+            .filter(|(_, it)| *it == Instruction::Pause)
+            .map(|((at, _), _)| *at)
+            .collect();
         if let Some(&pause) = pauses.iter().min()
             && pauses.len() * MAX_TIGHT_CYCLE >= path.len()
         {
@@ -434,15 +459,15 @@ impl Stepper {
         if path.len() == MAX_CYCLE {
             return Ok(None);
         }
-        // Verify a second iteration. If the loop counts in memory or draws random numbers, the registers
-        // differ somewhere in it.
+        // Verify a second iteration. If the loop counts in memory or draws random numbers, the
+        // registers differ somewhere in it.
         for ((_, position), _) in &path {
             if position_of(&self.registers) != *position || self.step(world)?.is_none() {
                 return Ok(None);
             }
         }
-        // A loop may poll under a lock that another thread needs, as MongoDB does during shutdown. The lock
-        // is free before one of the loop's atomic instructions, so try each in turn.
+        // A loop may poll under a lock that another thread needs, as MongoDB does during shutdown.
+        // The lock is free before one of the loop's atomic instructions, so try each in turn.
         path.sort_by_key(|(place, instruction)| (*instruction != Instruction::Atomic, *place));
         let atomics = path.iter().filter(|(_, it)| *it == Instruction::Atomic).count();
         let ((_, fixed), _) = path[world.thread(self.tid).watch.spins % atomics.max(1)];

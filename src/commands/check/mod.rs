@@ -11,7 +11,8 @@ use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use labrys_checker::CheckSpec;
 use labrys_checker::verdict::{Validity, Verdict};
 use labrys_offline::{
-    Check, Checked, Extent, Found, command, files_argument, find, memory_limit_bytes, name_of, possible_parts,
+    Check, Checked, Extent, Found, command, files_argument, find, memory_limit_bytes, name_of,
+    possible_parts,
 };
 use labrys_reports::ci::Suite;
 use labrys_reports::{Inputs, RunDescription, linearizations, report, scope, summary};
@@ -55,8 +56,10 @@ impl Row {
 pub fn run(arguments: &Arguments) -> Outcome {
     let page = arguments.counterexamples.as_deref().map(|page| ("--counterexamples", page));
     let mut written = page.into_iter().chain(arguments.outputs.named());
-    let histories = find(&arguments.paths, memory_limit_bytes(&arguments.spec(CheckSpec::default())));
-    let files = histories.iter().flat_map(|histories| &histories.found).flat_map(|found| &found.files);
+    let histories =
+        find(&arguments.paths, memory_limit_bytes(&arguments.spec(CheckSpec::default())));
+    let files =
+        histories.iter().flat_map(|histories| &histories.found).flat_map(|found| &found.files);
     let inputs: Vec<PathBuf> =
         files.map(|file| file.path.clone()).chain(arguments.paths.iter().cloned()).collect();
     if let Some((option, file)) = written.find(|(_, file)| is_among(file, &inputs)) {
@@ -79,12 +82,16 @@ fn is_among(page: &Path, files: &[PathBuf]) -> bool {
 
 fn check_all(found: &[Found], arguments: &Arguments, pipeline: &mut Pipeline<'_>) -> Outcome {
     arguments.load_model().map_err(Failure::usage)?;
-    let histories =
-        if arguments.files == Some(Files::Joined) { vec![Found::joined(found)] } else { found.to_vec() };
+    let histories = if arguments.files == Some(Files::Joined) {
+        vec![Found::joined(found)]
+    } else {
+        found.to_vec()
+    };
     if arguments.report.is_some() && histories.len() > 1 {
         let count = histories.len();
         return Err(Failure::usage(anyhow!(
-            "--report works only for a single file, not for {count}. Check the files one by one, or remove --report"
+            "--report works only for a single file, not for {count}. Check the files one by one, \
+             or remove --report"
         )));
     }
     let check = Check {
@@ -97,7 +104,8 @@ fn check_all(found: &[Found], arguments: &Arguments, pipeline: &mut Pipeline<'_>
     let (mut rows, extents): (Vec<Row>, Vec<Option<Extent>>) =
         histories.iter().map(|found| check_and_show(&check, found, arguments, pipeline)).unzip();
     let mut codes: Vec<u8> = rows.iter().map(|row| row.code).collect();
-    let groups = if arguments.files.is_none() { possible_parts(found, &extents) } else { Vec::new() };
+    let groups =
+        if arguments.files.is_none() { possible_parts(found, &extents) } else { Vec::new() };
     if arguments.files.is_none()
         && let Some(command) = check.command_that_joins(found, &extents)
     {
@@ -105,8 +113,11 @@ fn check_all(found: &[Found], arguments: &Arguments, pipeline: &mut Pipeline<'_>
     }
     for parts in groups {
         let separate = parts.iter().filter_map(|part| rows[*part].validity()).max();
-        let whole = Found::joined(&parts.iter().map(|part| found[*part].clone()).collect::<Vec<_>>());
-        if let Some(joined) = separate.and_then(|separate| check.compare_with_joined(&whole, separate)) {
+        let whole =
+            Found::joined(&parts.iter().map(|part| found[*part].clone()).collect::<Vec<_>>());
+        if let Some(joined) =
+            separate.and_then(|separate| check.compare_with_joined(&whole, separate))
+        {
             let row = show_joined(&whole, joined, pipeline);
             parts.iter().for_each(|part| codes[*part] = row.code);
             rows.push(row);
@@ -136,8 +147,13 @@ fn severity(code: u8) -> u8 {
     }
 }
 
-/// Prints that the files of `whole` have another verdict if they are one history, and returns the row that says so.
-fn show_joined(whole: &Found, Checked { read, verdict, .. }: Checked, pipeline: &mut Pipeline<'_>) -> Row {
+/// Prints that the files of `whole` have another verdict if they are one history, and returns the
+/// row that says so.
+fn show_joined(
+    whole: &Found,
+    Checked { read, verdict, .. }: Checked,
+    pipeline: &mut Pipeline<'_>,
+) -> Row {
     let name = name_of(&whole.names);
     let history = &read.history;
     let run = RunDescription { name: name.clone(), ..RunDescription::default() };
@@ -149,13 +165,15 @@ fn show_joined(whole: &Found, Checked { read, verdict, .. }: Checked, pipeline: 
     Row { file: name, verdict: Some(verdict), operations, code, ..Row::default() }
 }
 
-/// Runs `work`. If that takes long, shows its stage: with a spinner on a terminal, and otherwise in an occasional line.
+/// Runs `work`. If that takes long, shows its stage: with a spinner on a terminal, and otherwise in
+/// an occasional line.
 fn with_spinner<T>(name: String, work: impl FnOnce(&ProgressBar) -> T) -> T {
     const FIRST_DRAW: Duration = Duration::from_secs(1);
     const LINE_INTERVAL: Duration = Duration::from_secs(10);
     let style = ProgressStyle::with_template("{spinner} {prefix}: {msg} ({elapsed})")
         .expect("it is a valid template");
-    let spinner = &ProgressBar::hidden().with_style(style).with_prefix(name).with_message("reading");
+    let spinner =
+        &ProgressBar::hidden().with_style(style).with_prefix(name).with_message("reading");
     let (working, ended) = mpsc::channel::<()>();
     std::thread::scope(|scope| {
         scope.spawn(move || {
@@ -193,7 +211,10 @@ fn check_and_show(
     let checked = with_spinner(name_of(&found.names), |spinner| {
         check.history(found, |read| {
             warnings.extend(read.warnings.iter().map(labrys_sanitize::text::line));
-            spinner.set_message(format!("checking {} operations", read.history.each_operation().len()));
+            spinner.set_message(format!(
+                "checking {} operations",
+                read.history.each_operation().len()
+            ));
         })
     });
     warnings.iter().for_each(|warning| warning!("{warning}"));
@@ -207,7 +228,8 @@ fn check_and_show(
     let shown = checked.and_then(|mut checked| {
         let shown = show(&mut row, found, &checked, arguments, pipeline);
         (row.verdict, extent) = (Some(checked.verdict), checked.extent.take());
-        // A large history has millions of small allocations. Nothing needs to wait until they are freed.
+        // A large history has millions of small allocations. Nothing needs to wait until they are
+        // freed.
         let _ = std::thread::Builder::new().spawn(move || drop(checked.read));
         shown.map_err(Failure::environment)
     });
@@ -257,7 +279,8 @@ fn show(
         ..RunDescription::default()
     };
     let inputs = Inputs { history, verdict, run: &run };
-    let page = arguments.report.as_ref().map(|directory| report::write(directory, &inputs)).transpose()?;
+    let page =
+        arguments.report.as_ref().map(|directory| report::write(directory, &inputs)).transpose()?;
     pipeline.add(Suite::of(&inputs, page.as_deref()));
     if verdict.validity != Validity::Valid || page.is_some() {
         print!("{}", summary::text(&inputs, page.as_deref(), exit::colour()));
@@ -275,9 +298,11 @@ fn show(
 
 fn write_counterexamples(page: &Path, arguments: &Arguments, rows: &[Row]) -> anyhow::Result<()> {
     let mut text = format!(
-        "# Minimal counterexamples\n\nMade by `labrys check FILES{} --counterexamples {}`. Each section shows a few \
-         operations of a history that are invalid by themselves. `├──┤` is an operation from its invocation to its completion. \
-         `├┄┄▷` is an operation that may take effect later or never. The distances are not to scale.\n\n",
+        "# Minimal counterexamples\n\n\
+         Made by `labrys check FILES{} --counterexamples {}`. Each section shows a few operations \
+         of a history that are invalid by themselves. `├──┤` is an operation from its invocation \
+         to its completion. `├┄┄▷` is an operation that may take effect later or never. The \
+         distances are not to scale.\n\n",
         arguments.model.as_ref().map(|model| format!(" --model {model}")).unwrap_or_default(),
         page.display()
     );
@@ -298,12 +323,18 @@ fn table(rows: &[Row]) -> String {
     let mut text = format!("\n{:width$}  {:>10}  {:>9}  verdict\n", "file", "operations", "ms");
     for row in rows {
         let word = row.validity().map_or("error", word);
-        text += &format!("{:width$}  {:>10}  {:>9.1}  {word}\n", row.file, row.operations, row.milliseconds);
+        text += &format!(
+            "{:width$}  {:>10}  {:>9.1}  {word}\n",
+            row.file, row.operations, row.milliseconds
+        );
     }
     let count = |validity| rows.iter().filter(|row| row.validity() == validity).count();
-    let [valid, invalid, unknown] =
-        [Validity::Valid, Validity::Invalid, Validity::Unknown].map(|validity| count(Some(validity)));
-    text + &format!("{valid} valid, {invalid} invalid, {unknown} unknown, {} not checked\n", count(None))
+    let [valid, invalid, unknown] = [Validity::Valid, Validity::Invalid, Validity::Unknown]
+        .map(|validity| count(Some(validity)));
+    text + &format!(
+        "{valid} valid, {invalid} invalid, {unknown} unknown, {} not checked\n",
+        count(None)
+    )
 }
 
 #[cfg(test)]

@@ -13,7 +13,9 @@ use labrys_checker::spec::{CheckSpec, Compare, NilRead};
 use labrys_checker::transactions::consistency::{LEVELS, LevelRow};
 use labrys_checker::transactions::sessions::Guarantee;
 use labrys_common::config::unknown_name;
-use labrys_history::{FUNCTIONS, Format, Outcome, Value, field_names, read_value, with_exact_numbers};
+use labrys_history::{
+    FUNCTIONS, Format, Outcome, Value, field_names, read_value, with_exact_numbers,
+};
 use labrys_offline::has_levels;
 use labrys_programs::{Model, ProgramError};
 
@@ -21,8 +23,7 @@ use crate::commands::format_named;
 use crate::commands::reading::Reading;
 use crate::pipeline::PipelineFiles;
 
-const EXAMPLES: &str = "\
-Examples:
+const EXAMPLES: &str = "Examples:
   labrys check history.edn                                    detect the model from the operations
   labrys check labrys-runs/latest                             recheck a run with its own options
   labrys check store/ --model cas-register --initial 0        check every history below a directory
@@ -31,7 +32,8 @@ Examples:
   labrys check log.csv --field t0=start --ignore-field trace --outcome conflict=fail
 
 With several files, the worst result sets the exit code.
-Exit codes, from best to worst: 0 valid, 2 unknown, 1 invalid, 254 a file or an option cannot be used, 255 a report cannot be written.";
+Exit codes, from best to worst: 0 valid, 2 unknown, 1 invalid, 254 a file or an option cannot be \
+    used, 255 a report cannot be written.";
 
 /// Lists the formats, standard names, models and levels.
 fn reference() -> String {
@@ -54,9 +56,13 @@ fn reference() -> String {
             .map(|model| (model.name, model.description))
     };
     let sections = [
-        ("Formats (--format)", list(Format::ALL.iter().map(|format| (format.name(), format.description())))),
         (
-            "Standard fields of json and csv (--field). Case, `_` and `-` do not matter; a time may end in _ns, _us, _ms or _s",
+            "Formats (--format)",
+            list(Format::ALL.iter().map(|format| (format.name(), format.description()))),
+        ),
+        (
+            "Standard fields of json and csv (--field). Case, `_` and `-` do not matter; a time \
+             may end in _ns, _us, _ms or _s",
             names(field_names()),
         ),
         ("Standard functions (--function)", names(FUNCTIONS.into_iter())),
@@ -97,19 +103,20 @@ pub struct Arguments {
     /// Histories, directories or archives of histories or of runs, or - for standard input
     #[arg(required = true, value_name = "FILE")]
     pub paths: Vec<PathBuf>,
-    /// Built-in model to check against (listed at the end of --help), or a file with your own model or checker (docs/models.md)
-    /// [default: detected from the operations]
+    /// Built-in model to check against (listed at the end of --help), or a file with your own model
+    /// or checker (docs/models.md) [default: detected from the operations]
     #[arg(long, value_name = "NAME|FILE", value_parser = model)]
     pub model: Option<String>,
     #[arg(skip)]
     loaded: OnceLock<Model>,
-    /// State before the first operation: a JSON or EDN value such as null, 0 or "text"; a map from keys to values such as {:x 0}; @FILE to read it
-    /// from a file; or `unknown` to allow any state [default: nil]. Without this option, a violation that another initial state could
-    /// explain gives no verdict (exit code 2)
+    /// State before the first operation: a JSON or EDN value such as null, 0 or "text"; a map from
+    /// keys to values such as {:x 0}; @FILE to read it from a file; or `unknown` to allow any state
+    /// [default: nil]. Without this option, a violation that another initial state could explain
+    /// gives no verdict (exit code 2)
     #[arg(long, value_name = "VALUE", allow_hyphen_values = true, value_parser = initial)]
     initial: Option<String>,
-    /// Isolation level of transactions, e.g. snapshot-isolation, or guarantee for single reads and writes, e.g. causal
-    /// [default: strict-serializable for transactions, otherwise linearizable]
+    /// Isolation level of transactions, e.g. snapshot-isolation, or guarantee for single reads and
+    /// writes, e.g. causal [default: strict-serializable for transactions, otherwise linearizable]
     #[arg(long, value_name = "LEVEL")]
     consistency: Option<String>,
     /// Write a report with a timeline into this directory; only for a single history
@@ -124,22 +131,25 @@ pub struct Arguments {
     /// Memory for reading and checking one history, in MiB [default: half of the machine's memory]
     #[arg(long, value_name = "MIB", hide_short_help = true)]
     memory_limit: Option<u64>,
-    /// What your system guarantees for each key; rw-register uses it to order the key's versions. One of: nothing, writes-follow-reads,
-    /// sequential-keys or linearizable-keys [default: writes-follow-reads]
+    /// What your system guarantees for each key; rw-register uses it to order the key's versions.
+    /// One of: nothing, writes-follow-reads, sequential-keys or linearizable-keys [default:
+    /// writes-follow-reads]
     #[arg(long, value_name = "PROPERTY", hide_short_help = true)]
     assume: Option<String>,
     /// Accept a history in which some function never succeeded; otherwise its verdict is unknown
     #[arg(long, hide_short_help = true)]
     allow_vacuous: bool,
-    /// Whether the test ran to its end. Only then is a value lost if the last reads of set-full, record-append, total-queue or kafka lack it
-    /// [default: what the run directory or the history shows]
+    /// Whether the test ran to its end. Only then is a value lost if the last reads of set-full,
+    /// record-append, total-queue or kafka lack it [default: what the run directory or the history
+    /// shows]
     #[arg(long, value_name = "true|false", num_args = 0..=1, require_equals = true, default_missing_value = "true",
         hide_possible_values = true, hide_short_help = true)]
     finished: Option<bool>,
     /// Report every distinct violation on every key, not only the first
     #[arg(long, hide_short_help = true)]
     pub all: bool,
-    /// Print the beginning and the end of a linearization of each valid key; with --json, the complete order as invocation indices
+    /// Print the beginning and the end of a linearization of each valid key; with --json, the
+    /// complete order as invocation indices
     #[arg(long, hide_short_help = true)]
     pub linearization: bool,
     /// Write a Markdown page with a minimal counterexample for each invalid history
@@ -152,17 +162,25 @@ pub struct Arguments {
     /// Format of the files, see the list below [default: detected from the content]
     #[arg(long, value_name = "FORMAT", value_parser = format_named, hide_short_help = true)]
     format: Option<Format>,
-    /// Whether the files are separate histories, or parts of one, such as per-client logs. If they could be either, and the two verdicts
-    /// disagree, the result is unknown [default: check both ways]
-    #[arg(long, value_name = "separate|joined", hide_possible_values = true, hide_short_help = true)]
+    /// Whether the files are separate histories, or parts of one, such as per-client logs. If they
+    /// could be either, and the two verdicts disagree, the result is unknown [default: check both
+    /// ways]
+    #[arg(
+        long,
+        value_name = "separate|joined",
+        hide_possible_values = true,
+        hide_short_help = true
+    )]
     pub files: Option<Files>,
-    /// Meaning of a read of nil: the key is absent, or the read matches any state, as in Knossos. A Jepsen history that does not start
-    /// empty is checked both ways by default; if the verdicts disagree, the result is unknown [default: absent]
+    /// Meaning of a read of nil: the key is absent, or the read matches any state, as in Knossos. A
+    /// Jepsen history that does not start empty is checked both ways by default; if the verdicts
+    /// disagree, the result is unknown [default: absent]
     #[arg(long, value_name = "absent|any", hide_possible_values = true, hide_short_help = true,
         value_parser = PossibleValuesParser::new(["absent", "any"]).map(|name| if name == "any" { NilRead::Any } else { NilRead::Absent }))]
     nil_read: Option<NilRead>,
-    /// With exact, "1" differs from 1, and "" from nil. With loose, each pair is equal. If the file has both spellings, and the two verdicts
-    /// disagree, the result is unknown [default: check both ways]
+    /// With exact, "1" differs from 1, and "" from nil. With loose, each pair is equal. If the file
+    /// has both spellings, and the two verdicts disagree, the result is unknown [default: check
+    /// both ways]
     #[arg(long, value_name = "exact|loose", hide_possible_values = true, hide_short_help = true,
         value_parser = PossibleValuesParser::new(["exact", "loose"]).map(|name| if name == "loose" { Compare::Loose } else { Compare::Exact }))]
     compare: Option<Compare>,
@@ -175,14 +193,15 @@ pub struct Arguments {
     /// Longest time from the end of a fault to the next successful operation
     #[arg(long, value_name = "DURATION", value_parser = milliseconds, help_heading = "Availability", hide_short_help = true)]
     max_recovery: Option<u64>,
-    /// Minimum percentage of operations that must succeed. Conditional operations that were refused, such as a cas, are left out of the total
+    /// Minimum percentage of operations that must succeed. Conditional operations that were
+    /// refused, such as a cas, are left out of the total
     #[arg(long, value_name = "PERCENT", value_parser = clap::value_parser!(u8).range(..=100), help_heading = "Availability", hide_short_help = true)]
     min_success_percent: Option<u8>,
 }
 
 impl Arguments {
-    /// Runs the program that `--model` names, if any. A program named only in a run's stored check options is never run, because a run
-    /// directory is untrusted.
+    /// Runs the program that `--model` names, if any. A program named only in a run's stored check
+    /// options is never run, because a run directory is untrusted.
     pub fn load_model(&self) -> Result<(), ProgramError> {
         if let Some(model) = self.model.as_deref().map(Model::load).transpose()? {
             self.loaded.get_or_init(|| model);
@@ -195,21 +214,28 @@ impl Arguments {
         self.loaded.get().map_or(&[], |model| &model.checkers)
     }
 
-    /// Returns `stored`, overridden by the command line. `stored` holds the check options that a run saved, and is empty for any other
-    /// history.
+    /// Returns `stored`, overridden by the command line. `stored` holds the check options that a
+    /// run saved, and is empty for any other history.
     pub fn spec(&self, stored: CheckSpec) -> CheckSpec {
         let model = self.loaded.get().map(|model| model.name.clone());
         let keeps_level = model.as_deref().is_none_or(has_levels) || model == stored.model;
         let mut spec = CheckSpec {
             model: model.or(stored.model),
             initial: self.initial.clone().or(stored.initial),
-            consistency: self.consistency.clone().or(if keeps_level { stored.consistency } else { None }),
+            consistency: self.consistency.clone().or(if keeps_level {
+                stored.consistency
+            } else {
+                None
+            }),
             assume: self.assume.clone().or(stored.assume),
             nil_read: self.nil_read.or(stored.nil_read),
             compare: self.compare.or(stored.compare),
             finished: self.finished.or(stored.finished),
             allow_vacuous: self.allow_vacuous || stored.allow_vacuous,
-            time_limit_ms: self.check_time_limit.or(stored.time_limit_ms).or(Some(DEFAULT_TIME_LIMIT_MS)),
+            time_limit_ms: self
+                .check_time_limit
+                .or(stored.time_limit_ms)
+                .or(Some(DEFAULT_TIME_LIMIT_MS)),
             // A run directory is untrusted, so it cannot raise the memory limit.
             memory_limit_mib: self.memory_limit,
             ..stored
@@ -221,8 +247,9 @@ impl Arguments {
         limits.min_success_percent = self.min_success_percent.or(limits.min_success_percent);
         spec.read.format = self.format.or(spec.read.format);
         self.reading.apply(&mut spec.read);
-        spec.model =
-            spec.model.or_else(|| spec.read.fields.values().find_map(|field| only_model_with(field)));
+        spec.model = spec
+            .model
+            .or_else(|| spec.read.fields.values().find_map(|field| only_model_with(field)));
         spec.read.model_fields = spec.model.as_deref().map_or(&[], labrys_checker::fields_of);
         spec.read.literal = !self.own_checkers().is_empty();
         spec.read.keep_fields |= spec.read.literal;

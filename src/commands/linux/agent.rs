@@ -1,4 +1,5 @@
-//! `labrys agent` (internal): runs a node and its faults on a remote machine for `labrys test --testbed ssh`.
+//! `labrys agent` (internal): runs a node and its faults on a remote machine for
+//! `labrys test --testbed ssh`.
 
 use std::path::PathBuf;
 
@@ -19,11 +20,13 @@ pub struct Arguments {
 
 #[derive(clap::Subcommand)]
 enum Command {
-    /// Connect standard input and output to the agent of a node; start the agent if it is not running
+    /// Connect standard input and output to the agent of a node; start the agent if it is not
+    /// running
     Attach(NodeDirectory),
     /// Run the agent of a node; standard input is its listening socket
     Serve(NodeDirectory),
-    /// Change, read or restore the machine's clock: `hold AHEAD_MS DRIFT_PERCENT`, `read`, `restore`
+    /// Change, read or restore the machine's clock: `hold AHEAD_MS DRIFT_PERCENT`, `read`,
+    /// `restore`
     Clock {
         /// Directory of the node
         directory: PathBuf,

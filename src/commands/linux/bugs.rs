@@ -1,4 +1,5 @@
-//! `labrys system bugs`: reproduces published bugs, each with a control run in which the bug must not occur.
+//! `labrys system bugs`: reproduces published bugs, each with a control run in which the bug must
+//! not occur.
 
 use std::path::PathBuf;
 
@@ -13,13 +14,13 @@ use super::{at_least_one, runner};
 use crate::exit::{Failure, Outcome};
 use crate::output::print_json;
 
-const EXAMPLES: &str = "\
-Examples:
+const EXAMPLES: &str = "Examples:
   labrys system bugs --list
   labrys system bugs --system nats --test-count 1
 
 A bug is skipped if its version is missing; `labrys system install NAME@VERSION` installs it.
-Exit codes: 0 all bugs found and all controls valid, 1 otherwise (including a skipped bug), 254 usage error, 255 a run had no verdict.";
+Exit codes: 0 all bugs found and all controls valid, 1 otherwise (including a skipped bug), 254 \
+    usage error, 255 a run had no verdict.";
 
 #[derive(clap::Args)]
 #[command(after_help = EXAMPLES)]
@@ -48,8 +49,8 @@ pub struct Arguments {
 }
 
 pub fn run(arguments: &Arguments) -> Outcome {
-    let seeds =
-        Seeds::consecutive(1, Some(arguments.test_count), Shard::default()).map_err(Failure::usage)?;
+    let seeds = Seeds::consecutive(1, Some(arguments.test_count), Shard::default())
+        .map_err(Failure::usage)?;
     let series = Series::of(seeds);
     let runner = runner()?;
     interrupt::install()?;
@@ -59,7 +60,9 @@ pub fn run(arguments: &Arguments) -> Outcome {
         testbed: arguments.testbed,
         ..TestOptions::default()
     };
-    for bug in select(arguments.system.as_deref(), arguments.bug.as_deref()).map_err(Failure::usage)? {
+    for bug in
+        select(arguments.system.as_deref(), arguments.bug.as_deref()).map_err(Failure::usage)?
+    {
         if arguments.list {
             println!("{} --bug {}\n    {}\n    {}", bug.system, bug.name, bug.summary, bug.report);
         }
@@ -91,7 +94,8 @@ pub fn run(arguments: &Arguments) -> Outcome {
 
 fn markdown(rows: &[Attempt]) -> String {
     let mut text = String::from(
-        "| bug | what a client sees | found | time until it was seen | control, which must be valid |\n| --- | --- | --- | --- | --- |\n",
+        "| bug | what a client sees | found | time until it was seen | control, which must be \
+         valid |\n| --- | --- | --- | --- | --- |\n",
     );
     for row in rows.iter().filter(|row| row.skipped.is_none()) {
         let found = row.runs.iter().filter(|run| run.is(Validity::Invalid)).count();

@@ -27,7 +27,8 @@ pub struct Arguments {
     /// Directory whose free disk space is checked
     #[arg(long, value_name = "DIR", default_value = ".")]
     out: PathBuf,
-    /// Machines to check instead of this one, as before each run of `labrys test --testbed ssh` or `--attach`
+    /// Machines to check instead of this one, as before each run of `labrys test --testbed ssh` or
+    /// `--attach`
     #[arg(long, value_name = "HOSTS.TOML")]
     hosts: Option<Inventory>,
     /// System whose programs and ports are checked [default: labrys-store]
@@ -39,15 +40,18 @@ pub struct Arguments {
 }
 
 pub fn run(arguments: &Arguments) -> Outcome {
-    let system = labrys_catalog::find(&arguments.system.clone().unwrap_or(TestConfig::defaults().system))
-        .map_err(Failure::usage)?;
+    let system =
+        labrys_catalog::find(&arguments.system.clone().unwrap_or(TestConfig::defaults().system))
+            .map_err(Failure::usage)?;
     let report_here =
         |diagnosis: Diagnosis| report(&diagnosis, arguments.json, "labrys test", "this machine");
     if let Some(inventory) = &arguments.hosts {
         return examine_machines(inventory, arguments);
     }
     match namespaces::enter(None) {
-        Ok(Entered::Inside(namespaces)) => report_here(examine(Ok(&namespaces), &arguments.out, &system)),
+        Ok(Entered::Inside(namespaces)) => {
+            report_here(examine(Ok(&namespaces), &arguments.out, &system))
+        }
         Ok(Entered::Finished { exit_code, message: None, .. }) => Ok(exit_code),
         Ok(Entered::Finished { message: Some(message), .. }) => {
             Err(Failure::environment(anyhow::anyhow!(message)))

@@ -4,7 +4,8 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, anyhow, ensure};
 use labrys_campaign::gate::{
-    FILE, Gate, GateFile, MAX_SEED, Observer, Report, Results, ServerAddr, Settings, Summary, serve_as_worker,
+    FILE, Gate, GateFile, MAX_SEED, Observer, Report, Results, ServerAddr, Settings, Summary,
+    serve_as_worker,
 };
 use labrys_harness::interrupt;
 
@@ -15,21 +16,20 @@ use crate::exit::{Failure, Outcome};
 use crate::output::print_json;
 use crate::pipeline::{Pipeline, PipelineFiles, after_writing};
 
-const EXAMPLES: &str = "\
-Examples:
+const EXAMPLES: &str = "Examples:
   labrys gate gate.toml                               run the campaigns until the budget is spent
   labrys gate gate.toml --budget 2h                   search longer, e.g. nightly
   labrys gate gate.toml --seed 20261121 --shard 3/10  the third of ten shards of that day's runs
 
 See docs/gate.md. --test-count counts the runs of each campaign.
-Exit codes: 0 no new violation, 1 a new violation, 2 unknown or interrupted, 254 usage error, 255 the harness or the environment failed.";
+Exit codes: 0 no new violation, 1 a new violation, 2 unknown or interrupted, 254 usage error, 255 \
+    the harness or the environment failed.";
 
-const MERGE_EXAMPLES: &str = "\
-Example:
+const MERGE_EXAMPLES: &str = "Example:
   labrys gate merge shard-*/
 
-A shard may appear twice, e.g. after a retry; the worse result of each run counts. Exit codes are those of `labrys gate`. A missing shard \
-gives exit code 255, unless there is a new violation.";
+A shard may appear twice, e.g. after a retry; the worse result of each run counts. Exit codes are \
+    those of `labrys gate`. A missing shard gives exit code 255, unless there is a new violation.";
 
 const SUBMIT_EXAMPLES: &str = "\
 Examples:
@@ -38,12 +38,12 @@ Examples:
 
 Start `labrys gate worker` on any number of machines. Exit codes are those of `labrys gate`.";
 
-const WORKER_EXAMPLES: &str = "\
-Example:
+const WORKER_EXAMPLES: &str = "Example:
   labrys gate worker --queue nats://10.0.0.1:4222
 
-A worker executes one run at a time until it is stopped; another worker then repeats its unfinished run. For simulated runs, start one \
-worker per core. Paths in a campaign are relative to the worker's working directory.";
+A worker executes one run at a time until it is stopped; another worker then repeats its \
+    unfinished run. For simulated runs, start one worker per core. Paths in a campaign are \
+    relative to the worker's working directory.";
 
 #[derive(clap::Args)]
 #[command(after_help = EXAMPLES, args_conflicts_with_subcommands = true, subcommand_negates_reqs = true, disable_help_subcommand = true)]
@@ -114,9 +114,9 @@ struct Output {
 
 pub fn run(arguments: &Arguments) -> Outcome {
     match &arguments.command {
-        None => {
-            Pipeline::run(&arguments.gate.output.files, |pipeline| run_gate(&arguments.gate, None, pipeline))
-        }
+        None => Pipeline::run(&arguments.gate.output.files, |pipeline| {
+            run_gate(&arguments.gate, None, pipeline)
+        }),
         Some(Command::Submit { queue, gate }) => {
             Pipeline::run(&gate.output.files, |pipeline| run_gate(gate, Some(queue), pipeline))
         }
@@ -130,7 +130,11 @@ pub fn run(arguments: &Arguments) -> Outcome {
     }
 }
 
-fn run_gate(arguments: &GateArguments, queue: Option<&ServerAddr>, pipeline: &mut Pipeline<'_>) -> Outcome {
+fn run_gate(
+    arguments: &GateArguments,
+    queue: Option<&ServerAddr>,
+    pipeline: &mut Pipeline<'_>,
+) -> Outcome {
     let GateArguments { file, limits, seed, out, output } = arguments;
     let path = file.as_deref().unwrap_or_else(|| unreachable!("clap requires the file"));
     let file = read(path, limits, queue.is_some()).map_err(Failure::usage)?;
@@ -151,7 +155,8 @@ fn run_gate(arguments: &GateArguments, queue: Option<&ServerAddr>, pipeline: &mu
     drop(progress);
     let notes = gate.ledger().conclude();
     let written = gate.write_results().inspect(|()| gate.ledger().close());
-    let outcome = after_writing(written, report(&gate.results(), Vec::new(), output.json, pipeline));
+    let outcome =
+        after_writing(written, report(&gate.results(), Vec::new(), output.json, pipeline));
     print!("{notes}");
     run_output::write_index(out);
     outcome
@@ -195,7 +200,12 @@ fn merge(directories: &[PathBuf], json: bool, pipeline: &mut Pipeline<'_>) -> Ou
 }
 
 /// Prints the results and returns their exit code.
-fn report(results: &Results, missing_shards: Vec<u64>, json: bool, pipeline: &mut Pipeline<'_>) -> Outcome {
+fn report(
+    results: &Results,
+    missing_shards: Vec<u64>,
+    json: bool,
+    pipeline: &mut Pipeline<'_>,
+) -> Outcome {
     let summary = &Summary::of(results, missing_shards);
     print!("\n{}", summary.text());
     for suite in summary.suites() {

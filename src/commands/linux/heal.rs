@@ -16,16 +16,18 @@ use labrys_testbed::{Healing, Liveness, SshTestbedConfig, heal_machines};
 
 use crate::exit::{Failure, Outcome};
 
-const EXAMPLES: &str = "\
-Examples:
+const EXAMPLES: &str = "Examples:
   labrys heal labrys-runs/latest
   labrys heal --end labrys-runs/latest     stop the run first if it is still running
 
-After a run on this machine there is usually nothing to undo: its faults ended with its namespaces. After a run on other machines \
-(--testbed ssh) the command undoes the faults there, stops the remaining processes, fetches the files, and reports what is left on each machine. \
-If another user or machine wrote the run, the command lists its hosts and asks before it connects.
+After a run on this machine there is usually nothing to undo: its faults ended with its \
+    namespaces. After a run on other machines (--testbed ssh) the command undoes the faults \
+    there, stops the remaining processes, fetches the files, and reports what is left on each \
+    machine. If another user or machine wrote the run, the command lists its hosts and asks \
+    before it connects.
 
-Exit codes: 0 nothing is left, 254 usage error, not a run directory, or hosts not confirmed, 255 the run is still running, or something is left.";
+Exit codes: 0 nothing is left, 254 usage error, not a run directory, or hosts not confirmed, 255 \
+    the run is still running, or something is left.";
 
 #[derive(clap::Args)]
 #[command(after_help = EXAMPLES)]
@@ -54,13 +56,19 @@ pub fn run(arguments: &Arguments) -> Outcome {
             }
             // Logs can only be fetched by someone who knows which secrets to mask in them.
             let may_fetch = is_trusted
-                && TestOptions::read(&directory.config()).is_ok_and(|it| configure(&it, Seed(0)).is_ok());
+                && TestOptions::read(&directory.config())
+                    .is_ok_and(|it| configure(&it, Seed(0)).is_ok());
             let files = may_fetch.then(|| local_files(&directory));
             let with_data =
                 !directory.read_verdict().is_ok_and(|verdict| verdict.validity == Validity::Valid);
             let outcome = heal_all(
                 &machines,
-                Healing { force: arguments.end, fetch_to: files.as_ref(), with_data, only_unfetched: false },
+                Healing {
+                    force: arguments.end,
+                    fetch_to: files.as_ref(),
+                    with_data,
+                    only_unfetched: false,
+                },
             );
             if may_fetch {
                 directory.mask_secrets(directory.path())?;
@@ -75,7 +83,8 @@ fn heal_here(run: &LocalRun, arguments: &Arguments) -> Outcome {
     if let Liveness::Alive { init, .. } = run.liveness()? {
         if !arguments.end {
             return Err(Failure::environment(anyhow!(
-                "the run is still running: its first process is {} ({}). Wait for it to finish, or stop it with `labrys heal --end {}`",
+                "the run is still running: its first process is {} ({}). Wait for it to finish, \
+                 or stop it with `labrys heal --end {}`",
                 init.pid,
                 init.name,
                 arguments.run_directory.display()
@@ -92,22 +101,29 @@ fn heal_here(run: &LocalRun, arguments: &Arguments) -> Outcome {
     Ok(0)
 }
 
-/// Lists the hosts in a journal that another user or machine wrote, and fails unless the user agrees to connect to them.
+/// Lists the hosts in a journal that another user or machine wrote, and fails unless the user
+/// agrees to connect to them.
 fn confirm_hosts(config: &SshTestbedConfig, is_confirmed: bool) -> Result<(), Failure> {
     let inventory = &config.inventory;
     eprintln!(
-        "This machine did not write the run's journal. Healing uploads Labrys to these hosts and runs it there:"
+        "This machine did not write the run's journal. Healing uploads Labrys to these hosts and \
+         runs it there:"
     );
     for machine in &inventory.machines {
         let user = machine.user.as_ref().or(inventory.user.as_ref());
         let details = [
             user.map(|user| format!("user {user}")),
             machine.port.or(inventory.port).map(|port| format!("port {port}")),
-            machine.key.as_ref().or(inventory.key.as_ref()).map(|key| format!("key {}", key.display())),
+            machine
+                .key
+                .as_ref()
+                .or(inventory.key.as_ref())
+                .map(|key| format!("key {}", key.display())),
             (machine.sudo.or(inventory.sudo) == Some(true)).then(|| "with sudo".to_owned()),
         ];
         let host = machine.ssh_address.as_ref().unwrap_or(&machine.address);
-        let details: String = details.iter().flatten().map(|detail| format!(", {detail}")).collect();
+        let details: String =
+            details.iter().flatten().map(|detail| format!(", {detail}")).collect();
         eprintln!("  {}", text::line(format!("{}: {host}{details}", machine.name)));
     }
     if let Some(release) = &inventory.release {
@@ -127,7 +143,9 @@ fn confirm_hosts(config: &SshTestbedConfig, is_confirmed: bool) -> Result<(), Fa
     if matches!(answer.trim().to_lowercase().as_str(), "y" | "yes") {
         return Ok(());
     }
-    Err(Failure::usage(anyhow!("did not connect. If these hosts are yours, repeat the command with --yes")))
+    Err(Failure::usage(anyhow!(
+        "did not connect. If these hosts are yours, repeat the command with --yes"
+    )))
 }
 
 /// Undoes the faults on the machines of a run, and prints a line for each machine.
@@ -140,7 +158,11 @@ fn heal_all(machines: &SshTestbedConfig, how: Healing<'_>) -> Outcome {
                     [] => String::new(),
                     _ => format!("; {what}: {}", all.join(", ")),
                 };
-                println!("{node}: clean{}{}", list("undone", &ending.undone), list("ended", &ending.ended));
+                println!(
+                    "{node}: clean{}{}",
+                    list("undone", &ending.undone),
+                    list("ended", &ending.ended)
+                );
             }
             Ok(ending) => {
                 println!("{node}: not clean: {}", ending.left.join("; "));
@@ -161,7 +183,8 @@ fn heal_all(machines: &SshTestbedConfig, how: Healing<'_>) -> Outcome {
     )))
 }
 
-/// Returns the message for a run that has already ended. `open` is the number of faults that the journal lists as still applied.
+/// Returns the message for a run that has already ended. `open` is the number of faults that the
+/// journal lists as still applied.
 fn nothing_to_undo(open: usize) -> String {
     let faults = match open {
         0 => return "nothing to undo: the run has ended".to_owned(),

@@ -1,5 +1,6 @@
-//! The help of the commands that make runs. It has three sizes: `-h` shows the common options, `--help` gives each option one line, and
-//! `labrys help COMMAND` has all details, as do the reference and the manual pages.
+//! The help of the commands that make runs. It has three sizes: `-h` shows the common options,
+//! `--help` gives each option one line, and `labrys help COMMAND` has all details, as do the
+//! reference and the manual pages.
 
 use clap::{Arg, Command};
 use labrys_harness::config::{TestConfig, WORKLOADS};
@@ -15,7 +16,8 @@ const HEADINGS: &[(&str, &str)] = &[
     ("Faults", "faults nemesis-interval failover-time require-effect inbound-cut"),
     (
         "Checks",
-        "finally fail-fast consistency check-time-limit recovery-timeout max-outage max-outage-percent max-recovery min-success-percent",
+        "finally fail-fast consistency check-time-limit recovery-timeout max-outage \
+         max-outage-percent max-recovery min-success-percent",
     ),
     ("Machines", "testbed hosts attach"),
     ("Many runs", "test-count budget repeat jobs shard keep-going resume"),
@@ -29,12 +31,13 @@ const REAL_NODES_ONLY: &str = "testbed hosts attach repeat";
 pub fn apply(command: Command) -> Command {
     command
         .mut_subcommand("test", |test| {
-            let common = "system nodes workload nemesis time-limit seed option test-count keep-going out";
+            let common =
+                "system nodes workload nemesis time-limit seed option test-count keep-going out";
             with_catalog(with_options(test, common, ""))
         })
         .mut_subcommand("sim", |sim| {
-            let common =
-                "system nodes workload nemesis time-limit seed option finally test-count keep-going out";
+            let common = "system nodes workload nemesis time-limit seed option finally test-count \
+                keep-going out";
             with_catalog(with_options(sim, common, REAL_NODES_ONLY))
         })
         .mut_subcommand("shrink", |shrink| {
@@ -61,14 +64,15 @@ pub fn condense(command: Command) -> Command {
         .mut_subcommand("shrink", |shrink| without_details(shrink, ""))
 }
 
-/// Shows the summary of every option, then `names` and the examples. clap uses its compact layout for `--help` only if nothing in the
-/// command has a long form, so all of those are removed.
+/// Shows the summary of every option, then `names` and the examples. clap uses its compact layout
+/// for `--help` only if nothing in the command has a long form, so all of those are removed.
 fn without_details(command: Command, names: &str) -> Command {
     let end = command.get_after_long_help().or(command.get_after_help());
     let end = end.expect("the command has examples").to_string();
     let (_, examples) = end.split_once("Examples:").expect("the command has examples");
     let end = format!(
-        "{names}Examples:{examples}\nFor details and defaults, run `labrys help {}`, or see docs/reference/commands.md.",
+        "{names}Examples:{examples}\n\
+         For details and defaults, run `labrys help {}`, or see docs/reference/commands.md.",
         command.get_name()
     );
     command
@@ -81,13 +85,17 @@ fn without_details(command: Command, names: &str) -> Command {
         .after_help(end)
 }
 
-/// Sorts the options under [`HEADINGS`] and adds their defaults. `-h` shows only `common`; `hidden` options are never shown.
+/// Sorts the options under [`HEADINGS`] and adds their defaults. `-h` shows only `common`; `hidden`
+/// options are never shown.
 fn with_options(mut command: Command, common: &str, hidden: &str) -> Command {
-    let options =
-        HEADINGS.iter().flat_map(|(heading, names)| names.split(' ').map(move |name| (*heading, name)));
+    let options = HEADINGS
+        .iter()
+        .flat_map(|(heading, names)| names.split(' ').map(move |name| (*heading, name)));
     for (order, (heading, name)) in options.enumerate() {
-        let id =
-            command.get_arguments().find(|arg| arg.get_long() == Some(name)).map(|arg| arg.get_id().clone());
+        let id = command
+            .get_arguments()
+            .find(|arg| arg.get_long() == Some(name))
+            .map(|arg| arg.get_id().clone());
         if let Some(id) = id {
             // `mut_arg` moves the option to the end, which also puts the headings in order.
             command = command.mut_arg(id, |arg| arg.help_heading(heading).display_order(order));
@@ -104,7 +112,9 @@ fn with_options(mut command: Command, common: &str, hidden: &str) -> Command {
 }
 
 fn with_default(arg: Arg, name: &str, default: Option<&toml::Value>) -> Arg {
-    let Some(default) = default.map(format_value).filter(|default| !default.is_empty()) else { return arg };
+    let Some(default) = default.map(format_value).filter(|default| !default.is_empty()) else {
+        return arg;
+    };
     let default = if swarm::DRAWN.contains(&name) {
         format!("randomized; {default} with --swarm false")
     } else {
@@ -119,7 +129,9 @@ fn format_value(value: &toml::Value) -> String {
         toml::Value::String(text) => text.clone(),
         toml::Value::Array(elements) if elements.is_empty() => "none".to_owned(),
         toml::Value::Table(fields) if fields.is_empty() => "none".to_owned(),
-        toml::Value::Array(elements) => elements.iter().map(format_value).collect::<Vec<_>>().join(","),
+        toml::Value::Array(elements) => {
+            elements.iter().map(format_value).collect::<Vec<_>>().join(",")
+        }
         other => other.to_string(),
     }
 }
@@ -128,11 +140,14 @@ fn format_value(value: &toml::Value) -> String {
 fn with_catalog(command: Command) -> Command {
     let row = |name: &str, summary: &str| list_row(name, 28, summary);
     let kinds: String = FaultKind::all().map(|kind| row(kind.name(), kind.summary())).collect();
-    let workloads: String = WORKLOADS.iter().map(|workload| row(workload.name, workload.summary)).collect();
+    let workloads: String =
+        WORKLOADS.iter().map(|workload| row(workload.name, workload.summary)).collect();
     let examples = command.get_after_long_help().map(ToString::to_string).unwrap_or_default();
     command.after_long_help(format!(
-        "Fault kinds (docs/faults.md). Each can have a target, e.g. kill:leader or pause:\"one of followers\":\n{kinds}\
-         Prefixes: brief-KIND lasts 20 ms. exposed-KIND hits a minority, which then restarts twice and gets to lead.\n\
+        "Fault kinds (docs/faults.md). Each can have a target, e.g. kill:leader or pause:\"one of \
+         followers\":\n\
+         {kinds}Prefixes: brief-KIND lasts 20 ms. exposed-KIND hits a minority, which then \
+         restarts twice and gets to lead.\n\
          final-KIND comes at the end of an episode: damage, more writes, a restart, and reads.\n\n\
          Workloads (docs/workloads.md):\n{workloads}\n{examples}"
     ))
@@ -148,8 +163,9 @@ mod tests {
         command.clone().debug_assert();
         for name in ["test", "sim"] {
             let command = command.find_subcommand_mut(name).unwrap();
-            let options =
-                command.get_arguments().filter(|arg| arg.get_long().is_some() && !arg.is_hide_set());
+            let options = command
+                .get_arguments()
+                .filter(|arg| arg.get_long().is_some() && !arg.is_hide_set());
             let unsorted: Vec<_> =
                 options.filter(|arg| arg.get_help_heading().is_none()).map(Arg::get_id).collect();
             assert!(unsorted.is_empty(), "add these to HEADINGS: {unsorted:?}");
@@ -162,7 +178,8 @@ mod tests {
     fn long_help_is_short_and_has_the_rare_options() {
         for name in ["test", "sim", "shrink"] {
             let command = condense(crate::command()).term_width(100);
-            let help = command.try_get_matches_from(["labrys", name, "--help"]).unwrap_err().to_string();
+            let help =
+                command.try_get_matches_from(["labrys", name, "--help"]).unwrap_err().to_string();
             assert!(help.contains("--max-recovery") && help.lines().count() <= 115, "{help}");
         }
     }

@@ -1,4 +1,5 @@
-//! `labrys inspect`: replays a supervised run up to some time, and runs a command among its stopped processes.
+//! `labrys inspect`: replays a supervised run up to some time, and runs a command among its stopped
+//! processes.
 
 use std::ffi::OsString;
 use std::path::PathBuf;
@@ -10,13 +11,15 @@ use labrys_harness::run_directory::RunDirectory;
 use super::progress::tell;
 use crate::exit::{self, Failure, Outcome};
 
-const EXAMPLES: &str = "\
-Examples:
-  labrys inspect labrys-runs/latest --at 3.2s                  a shell; `ps ax` lists the processes, for `gdb -p PID`
+const EXAMPLES: &str = "Examples:
+  labrys inspect labrys-runs/latest --at 3.2s                  a shell; `ps ax` lists the \
+    processes, for `gdb -p PID`
   labrys inspect labrys-runs/latest --at '#120' -- ls -lR nodes
-  labrys inspect labrys-runs/latest                            at the moment that `labrys shrink` has found
+  labrys inspect labrys-runs/latest                            at the moment that `labrys shrink` \
+    has found
 
-The processes are stopped, and cannot go on. What you change there is thrown away. The exit code is that of the command.";
+The processes are stopped, and cannot go on. What you change there is thrown away. The exit code \
+    is that of the command.";
 
 #[derive(clap::Args)]
 #[command(after_help = EXAMPLES)]
@@ -24,7 +27,8 @@ pub struct Arguments {
     /// Directory of a run of `labrys sim`
     #[arg(value_name = "RUN_DIR")]
     run: PathBuf,
-    /// Where to stop: a time of the history, or the number of an operation or another event [default: the moment that `labrys shrink` has found]
+    /// Where to stop: a time of the history, or the number of an operation or another event
+    /// [default: the moment that `labrys shrink` has found]
     #[arg(long, value_name = "DURATION|#N", value_parser = place)]
     at: Option<Place>,
     /// What to run there, in the run's directory [default: your shell]
@@ -41,7 +45,8 @@ fn place(text: &str) -> Result<Place, String> {
 }
 
 pub fn run(arguments: &Arguments) -> Outcome {
-    // A long history would be read by a pool of threads, and a process that has threads cannot enter a user namespace.
+    // A long history would be read by a pool of threads, and a process that has threads cannot
+    // enter a user namespace.
     let pool = rayon::ThreadPoolBuilder::new().num_threads(1).use_current_thread();
     pool.build_global().context("keeping to one thread")?;
     let run = RunDirectory::open(&arguments.run).map_err(Failure::usage)?;

@@ -1,5 +1,5 @@
-//! Internal commands: the processes that Labrys starts itself. A helper of the harness or the nemesis exits when its standard input
-//! closes or its command file is removed.
+//! Internal commands: the processes that Labrys starts itself. A helper of the harness or the
+//! nemesis exits when its standard input closes or its command file is removed.
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
@@ -66,12 +66,15 @@ pub fn run(command: Command) -> Outcome {
         Command::SupervisedRun => Ok(run::serve_supervised().map(|()| 0)?),
         Command::DiskProcess { commands } => Ok(labrys_nemesis::run_disk(&commands).map(|()| 0)?),
         Command::ContainerProcess { words } => enter_image(&words),
-        Command::PacketProcess { commands } => Ok(labrys_nemesis::hold_packets(&commands).map(|()| 0)?),
+        Command::PacketProcess { commands } => {
+            Ok(labrys_nemesis::hold_packets(&commands).map(|()| 0)?)
+        }
         Command::CpuProcess { commands } => Ok(labrys_nemesis::limit_cpu(&commands).map(|()| 0)?),
     }
 }
 
-/// Returns a command line that starts this program again, even if its binary has been replaced on disk.
+/// Returns a command line that starts this program again, even if its binary has been replaced on
+/// disk.
 pub fn this_program(arguments: &[&str]) -> Vec<String> {
     let arguments = arguments.iter().map(|argument| (*argument).to_owned());
     std::iter::once(format!("/proc/{}/exe", std::process::id())).chain(arguments).collect()
@@ -79,8 +82,11 @@ pub fn this_program(arguments: &[&str]) -> Vec<String> {
 
 /// Runs the nemesis of a local run.
 fn serve_nemesis(setup: &Path) -> Outcome {
-    let programs =
-        Programs { packets: this_program(&[PACKETS]), cpu: this_program(&[CPU]), clock: Vec::new() };
+    let programs = Programs {
+        packets: this_program(&[PACKETS]),
+        cpu: this_program(&[CPU]),
+        clock: Vec::new(),
+    };
     labrys_harness::faults::serve_nemesis(setup, programs)?;
     Ok(0)
 }

@@ -16,7 +16,8 @@ use crate::output::sanitized;
 const REDRAW_INTERVAL: Duration = Duration::from_millis(200);
 const LOG_INTERVAL: Duration = Duration::from_secs(5);
 
-/// The display of the series in progress. Code that prints anything else must hide it first, with `suspend`.
+/// The display of the series in progress. Code that prints anything else must hide it first, with
+/// `suspend`.
 static SHOWN: Mutex<Option<ProgressBar>> = Mutex::new(None);
 
 /// Runs `print` while the display of a series is hidden.
@@ -30,7 +31,8 @@ pub fn log(line: &str) {
     suspend(|| eprintln!("{line}"));
 }
 
-/// Calls `run` with a listener that prints its messages, below which its progress stays on one line.
+/// Calls `run` with a listener that prints its messages, below which its progress stays on one
+/// line.
 pub fn of_run<T>(run: impl FnOnce(Listener<'_>) -> T) -> T {
     let bar = ProgressBar::new_spinner();
     if let Ok(style) = ProgressStyle::with_template("{spinner} {wide_msg}") {
@@ -77,8 +79,13 @@ struct Counts {
 impl Campaign {
     /// Starts the display of a series that ends after `planned` runs or when its `budget` is spent.
     pub fn start(planned: u64, budget: Option<Duration>) -> Campaign {
-        let counts =
-            Arc::new(Counts { started: Instant::now(), planned, budget, done: 0.into(), failed: 0.into() });
+        let counts = Arc::new(Counts {
+            started: Instant::now(),
+            planned,
+            budget,
+            done: 0.into(),
+            failed: 0.into(),
+        });
         let bar = ProgressBar::with_draw_target(None, ProgressDrawTarget::stderr());
         let shown = counts.clone();
         if let Ok(style) = ProgressStyle::with_template("{spinner} {counts}") {
@@ -120,23 +127,33 @@ impl Drop for Campaign {
 }
 
 impl Counts {
-    /// Returns the progress line, for example `12 of 100 runs done, 1 not valid, about 3m 20s left`.
+    /// Returns the progress line, for example `12 of 100 runs done, 1 not valid, about 3m 20s
+    /// left`.
     fn line(&self, elapsed: Duration) -> String {
         let done = self.done.load(Ordering::Relaxed);
         let failed = self.failed.load(Ordering::Relaxed);
-        // Without --test-count, `planned` is the huge number of remaining seeds, which is not worth showing.
+        // Without --test-count, `planned` is the huge number of remaining seeds, which is not worth
+        // showing.
         let planned = Some(self.planned).filter(|planned| *planned <= u64::from(u32::MAX));
         let by_count = if done > 0 {
             planned.map(|all| elapsed.mul_f64(all.saturating_sub(done) as f64 / done as f64))
         } else {
             None
         };
-        let left = by_count.into_iter().chain(self.budget.map(|budget| budget.saturating_sub(elapsed))).min();
+        let left = by_count
+            .into_iter()
+            .chain(self.budget.map(|budget| budget.saturating_sub(elapsed)))
+            .min();
         let left = match left {
-            Some(Duration::ZERO) if done < self.planned => ", finishing the runs that have begun".to_owned(),
+            Some(Duration::ZERO) if done < self.planned => {
+                ", finishing the runs that have begun".to_owned()
+            }
             Some(Duration::ZERO) | None => String::new(),
             Some(left) => {
-                format!(", about {} left", humantime::format_duration(Duration::from_secs(left.as_secs())))
+                format!(
+                    ", about {} left",
+                    humantime::format_duration(Duration::from_secs(left.as_secs()))
+                )
             }
         };
         let of = planned.map(|planned| format!(" of {planned}")).unwrap_or_default();
@@ -148,7 +165,9 @@ impl Counts {
 pub fn tell(message: Message) {
     match message {
         Message::Began(seed, directory) => eprintln!("seed {seed}  {}", directory.display()),
-        Message::Progress(line) | Message::Note(line) | Message::Violation(line) => eprintln!("{line}"),
+        Message::Progress(line) | Message::Note(line) | Message::Violation(line) => {
+            eprintln!("{line}")
+        }
         Message::Warning(warning) => warning!("{warning}"),
         Message::Step(what, StepStatus::Works(text)) => println!("ok       {what}: {text}"),
         Message::Step(what, StepStatus::Limited(text)) => println!("limited  {what}: {text}"),
@@ -164,8 +183,13 @@ mod tests {
     fn the_time_left_is_bounded_by_the_count_and_by_the_budget() {
         let line = |planned, budget_s: Option<u64>, done: u64| {
             let budget = budget_s.map(Duration::from_secs);
-            let counts =
-                Counts { started: Instant::now(), planned, budget, done: done.into(), failed: 0.into() };
+            let counts = Counts {
+                started: Instant::now(),
+                planned,
+                budget,
+                done: done.into(),
+                failed: 0.into(),
+            };
             counts.line(Duration::from_secs(20))
         };
         assert_eq!(line(100, None, 0), "0 of 100 runs done, 0 not valid");

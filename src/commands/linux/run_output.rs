@@ -50,7 +50,8 @@ pub fn print_defects(config: &TestConfig) {
     }
 }
 
-/// Returns the configuration of the run that is reported for `config`. A sweep reports one of its own.
+/// Returns the configuration of the run that is reported for `config`. A sweep reports one of its
+/// own.
 pub fn as_performed(config: TestConfig, run: &RunDirectory) -> anyhow::Result<TestConfig> {
     if !config.has_command() || !config.capabilities().replays {
         return Ok(config);
@@ -69,7 +70,8 @@ pub fn print_sweep(result: &RunResult) {
 
 /// Prints the options that were randomized from the seed.
 pub fn print_randomized(options: &TestOptions, config: &TestConfig, system: &System) {
-    let drawn = given_to_swarm(options, system).map(|given| swarm::describe_randomized(&given, config));
+    let drawn =
+        given_to_swarm(options, system).map(|given| swarm::describe_randomized(&given, config));
     if let Some(drawn) = drawn.filter(|drawn| !drawn.is_empty())
         && config.sweep == Sweep::OFF
     {
@@ -85,10 +87,12 @@ pub fn print_randomized(options: &TestOptions, config: &TestConfig, system: &Sys
     }
 }
 
-/// Prints the fault families that randomized runs leave out because this machine lacks their prerequisites.
+/// Prints the fault families that randomized runs leave out because this machine lacks their
+/// prerequisites.
 pub fn print_missing_faults(options: &TestOptions, config: &TestConfig, system: &System) {
     let are_randomized = |given: TestOptions| given.nemesis.is_none() && given.faults.is_none();
-    if config.capabilities().is_local && given_to_swarm(options, system).is_some_and(are_randomized) {
+    if config.capabilities().is_local && given_to_swarm(options, system).is_some_and(are_randomized)
+    {
         let missing = missing_families(system, config.testbed);
         for family in missing.into_iter().filter(|family| family.can_be_simulated()) {
             eprintln!("{family} faults are not available on this machine: see `labrys doctor`");
@@ -96,10 +100,12 @@ pub fn print_missing_faults(options: &TestOptions, config: &TestConfig, system: 
     }
 }
 
-/// Prints the coverage of runs: the states of the system that they reached, and the I/O points (file operations and messages) that faults
-/// have targeted.
+/// Prints the coverage of runs: the states of the system that they reached, and the I/O points
+/// (file operations and messages) that faults have targeted.
 pub fn print_reached(runs: &[TestConfig], system: &System) {
-    labrys_harness::reached::describe(runs, &system.description).iter().for_each(|line| println!("{line}"));
+    labrys_harness::reached::describe(runs, &system.description)
+        .iter()
+        .for_each(|line| println!("{line}"));
     let io_points = runs.first().map(labrys_harness::faults::io_point_coverage).unwrap_or_default();
     let has_points = |run: &TestConfig| {
         let mut faults =
@@ -115,7 +121,9 @@ pub fn print_reached(runs: &[TestConfig], system: &System) {
 pub fn print_more_seeds(options: &TestOptions, runs: &[TestConfig], system: &System) {
     let Some(given) = given_to_swarm(options, system) else { return };
     if runs.iter().all(|run| run.sweep == Sweep::WHOLE) {
-        println!("next    add --test-count {RECOMMENDED_RUNS}: random faults then follow the sweep");
+        println!(
+            "next    add --test-count {RECOMMENDED_RUNS}: random faults then follow the sweep"
+        );
         return;
     }
     let not_drawn = swarm::not_drawn(
@@ -144,13 +152,14 @@ pub fn print_more_seeds(options: &TestOptions, runs: &[TestConfig], system: &Sys
     }
 }
 
-/// Returns the options that the user or the system's defaults have fixed, or `None` if randomization is off.
+/// Returns the options that the user or the system's defaults have fixed, or `None` if
+/// randomization is off.
 fn given_to_swarm(options: &TestOptions, system: &System) -> Option<TestOptions> {
     (options.swarm == Some(true)).then(|| options.clone().or(system.description.defaults.clone()))
 }
 
-/// Writes the index of the runs in `out`, and prints its path. The runs' verdicts do not depend on the index, so a failure to write it is
-/// only a warning.
+/// Writes the index of the runs in `out`, and prints its path. The runs' verdicts do not depend on
+/// the index, so a failure to write it is only a warning.
 pub fn write_index(out: &Path) {
     match runs::write_index(out, &runs::find(out)) {
         Ok(index) => println!("index   {}", from_here(index)),
@@ -158,7 +167,8 @@ pub fn write_index(out: &Path) {
     }
 }
 
-/// Prints the summary of a finished run, and returns the verdict's exit code. An identical replay of `file` gets only a brief one.
+/// Prints the summary of a finished run, and returns the verdict's exit code. An identical replay
+/// of `file` gets only a brief one.
 pub fn report(
     config: &TestConfig,
     directory: &RunDirectory,
@@ -168,17 +178,20 @@ pub fn report(
 ) -> Outcome {
     let run = RecordedRun::read(config, directory)?;
     pipeline.add(run.suite());
-    let summary = if file.is_some_and(|file| file.has_shown(&run)) { summary::brief } else { summary::text };
+    let summary =
+        if file.is_some_and(|file| file.has_shown(&run)) { summary::brief } else { summary::text };
     print!("{}", summary(&run.inputs(), Some(Path::new(&from_here(run.page()))), exit::colour()));
     if json {
         print_json(&RunSummary::of(&run, directory))?;
     }
     if run.verdict.validity == Validity::Invalid {
-        let is_of_test =
-            |it: &Violation| matches!(it.id.anomaly, Some(Anomaly::FailedTest | Anomaly::FailedCommand));
+        let is_of_test = |it: &Violation| {
+            matches!(it.id.anomaly, Some(Anomaly::FailedTest | Anomaly::FailedCommand))
+        };
         if !config.has_finally() && Violation::all(&run.verdict).iter().any(is_of_test) {
             println!(
-                "next    if the tests do not retry, they fail under any fault. Then add --finally COMMAND, which checks your promise after the recovery"
+                "next    if the tests do not retry, they fail under any fault. Then add --finally \
+                 COMMAND, which checks your promise after the recovery"
             );
         }
         if config.sweep == Sweep::OFF {
@@ -192,8 +205,11 @@ impl RunSummary {
     fn of(run: &RecordedRun<'_>, directory: &RunDirectory) -> RunSummary {
         let RunResult { seed, detected_after_s, detected_by, .. } = run.result();
         let validity = run.verdict.validity;
-        let deciding =
-            run.verdict.checks.iter().find(|check| check.validity == validity && !check.reason.is_empty());
+        let deciding = run
+            .verdict
+            .checks
+            .iter()
+            .find(|check| check.validity == validity && !check.reason.is_empty());
         RunSummary {
             schema: 1,
             validity,

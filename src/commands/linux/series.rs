@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 use anyhow::{anyhow, ensure};
 use labrys_campaign::runs::{self, write_list};
 use labrys_campaign::{
-    Ledger, RunRequest, RunResult, Runner, Seeds, Series, Shard, Subject, SweepLimits, configure, first_seed,
-    validity_of,
+    Ledger, RunRequest, RunResult, Runner, Seeds, Series, Shard, Subject, SweepLimits, configure,
+    first_seed, validity_of,
 };
 use labrys_checker::verdict::Validity;
 use labrys_harness::config::{TestConfig, TestOptions};
@@ -75,7 +75,10 @@ impl SeriesArguments {
                 ("--resume", resume),
             ];
             for (option, is_given) in unused {
-                ensure!(!is_given, "{option} needs several runs. Add --test-count or --budget, or remove it");
+                ensure!(
+                    !is_given,
+                    "{option} needs several runs. Add --test-count or --budget, or remove it"
+                );
             }
             return Ok(false);
         }
@@ -93,7 +96,8 @@ impl SeriesArguments {
         }
     }
 
-    /// Returns the arguments for a request that is a sweep. That is one run for each shard, unless more are asked for.
+    /// Returns the arguments for a request that is a sweep. That is one run for each shard, unless
+    /// more are asked for.
     pub fn for_sweep(&self) -> SeriesArguments {
         let mut arguments = self.clone();
         if self.limits.budget.is_none()
@@ -108,8 +112,12 @@ impl SeriesArguments {
     fn seeds(&self, first: u64) -> Result<Seeds, Failure> {
         match self.repeat {
             Some(count) => Ok(Seeds::repeated(first, count)),
-            None => Seeds::consecutive(first, self.limits.test_count, self.limits.shard.unwrap_or_default())
-                .map_err(Failure::usage),
+            None => Seeds::consecutive(
+                first,
+                self.limits.test_count,
+                self.limits.shard.unwrap_or_default(),
+            )
+            .map_err(Failure::usage),
         }
     }
 
@@ -117,7 +125,9 @@ impl SeriesArguments {
     fn open(&self, options: &TestOptions) -> Result<(Series, Arc<Ledger>), Failure> {
         let Limits { test_count, budget, jobs, shard, resume } = self.limits;
         if !options.capabilities().is_local && jobs > Some(1) {
-            return Err(Failure::usage(anyhow!("--jobs: the machines can host only one run at a time")));
+            return Err(Failure::usage(anyhow!(
+                "--jobs: the machines can host only one run at a time"
+            )));
         }
         let count = test_count.unwrap_or(if budget.is_some() { u64::MAX } else { 1 });
         let seed = first_seed(options, count, shard.is_some());
@@ -135,13 +145,19 @@ impl SeriesArguments {
         let ledger = Ledger::open(subject, progress::log).map_err(Failure::of)?;
         let keep_going = self.keep_going || self.repeat.is_some();
         Ok((
-            Series { seeds: self.seeds(ledger.seed())?, budget: ledger.budget_left(), jobs, keep_going },
+            Series {
+                seeds: self.seeds(ledger.seed())?,
+                budget: ledger.budget_left(),
+                jobs,
+                keep_going,
+            },
             Arc::new(ledger),
         ))
     }
 }
 
-/// Runs a series. Prints the details of its worst run, and then a summary with the distinct violations.
+/// Runs a series. Prints the details of its worst run, and then a summary with the distinct
+/// violations.
 pub fn run(
     request: &RunRequest,
     arguments: &SeriesArguments,
@@ -155,7 +171,9 @@ pub fn run(
     }
     let options = &request.options;
     if request.is_sweep() && arguments.repeat.is_some() {
-        return Err(Failure::usage(anyhow!("--repeat: a sweep is the same each time. Remove the option")));
+        return Err(Failure::usage(anyhow!(
+            "--repeat: a sweep is the same each time. Remove the option"
+        )));
     }
     let (series, ledger) = arguments.open(options)?;
     let first_seed = series.seeds.clone().next().unwrap_or_default();
@@ -171,8 +189,11 @@ pub fn run(
     let elapsed = ledger.spent();
     let validity = validity_of(&runs);
     // The first invalid run, or else the first unknown one.
-    let worst =
-        runs.iter().rev().filter(|run| run.validity > Some(Validity::Valid)).max_by_key(|run| run.validity);
+    let worst = runs
+        .iter()
+        .rev()
+        .filter(|run| run.validity > Some(Validity::Valid))
+        .max_by_key(|run| run.validity);
     // A run that was interrupted before it began has no directory.
     let recorded = worst.and_then(|run| Some((run.seed, run.run_directory.as_deref()?)));
     let (directory, written) =
@@ -188,7 +209,8 @@ pub fn run(
         runs.iter().filter_map(|run| Some(configure(options, Seed(run.seed)).ok()?.0)).collect();
     println!("");
     run_output::print_reached(&configs, &system);
-    let summaries: Vec<RunSummary> = runs.iter().flat_map(directories).filter_map(runs::recorded).collect();
+    let summaries: Vec<RunSummary> =
+        runs.iter().flat_map(directories).filter_map(runs::recorded).collect();
     print!("{}\n{}{notes}", summary_line(&runs, elapsed), violations(&summaries));
     if validity == Validity::Valid {
         run_output::print_more_seeds(options, &configs, &system);
@@ -205,7 +227,11 @@ pub fn run(
         print_json(&to_json(&runs, &summaries, first_seed, elapsed, directory.as_ref()))?;
     }
     let failed = runs.iter().find_map(|run| Some((run, run.error.as_ref()?)));
-    let failed = if validity != Validity::Invalid && interrupt::received().is_none() { failed } else { None };
+    let failed = if validity != Validity::Invalid && interrupt::received().is_none() {
+        failed
+    } else {
+        None
+    };
     let outcome = match failed {
         Some((run, error)) if run.is_usage_error => {
             Err(Failure::usage(anyhow!("seed {}: {error}", run.seed)))
@@ -228,7 +254,8 @@ fn execute(
     let save = || {
         if pipeline.is_wanted() {
             ledger.save(|| {
-                pipeline.save(ledger.results(name).iter().map(|run| runs::suite(name, run)).collect())
+                pipeline
+                    .save(ledger.results(name).iter().map(|run| runs::suite(name, run)).collect())
             });
         }
     };
@@ -270,7 +297,8 @@ fn directories(run: &RunResult) -> BTreeSet<&Path> {
 
 /// For example: `20 runs in 3.1 s, seeds 1 to 20: 19 valid, 1 invalid`.
 fn summary_line(runs: &[RunResult], elapsed: Duration) -> String {
-    let interrupted = interrupt::received().map(|signal| format!(" ({signal})")).unwrap_or_default();
+    let interrupted =
+        interrupt::received().map(|signal| format!(" ({signal})")).unwrap_or_default();
     let (Some(first), Some(last)) = (runs.first(), runs.last()) else {
         return format!("No run started{interrupted}");
     };
@@ -291,7 +319,11 @@ fn summary_line(runs: &[RunResult], elapsed: Duration) -> String {
     });
     let counts = counts.collect::<Vec<_>>().join(", ");
     let plural = if runs.len() == 1 { "" } else { "s" };
-    format!("{} run{plural} in {:.1} s, {seeds}: {counts}{interrupted}", runs.len(), elapsed.as_secs_f64())
+    format!(
+        "{} run{plural} in {:.1} s, {seeds}: {counts}{interrupted}",
+        runs.len(),
+        elapsed.as_secs_f64()
+    )
 }
 
 /// Prints the details of one run, and stores the options of the whole series in its directory.
@@ -337,7 +369,8 @@ fn to_json(
     shown: Option<&RunDirectory>,
 ) -> Value {
     let not_valid = runs.iter().filter(|run| run.validity > Some(Validity::Valid));
-    let errors = runs.iter().filter_map(|run| Some(format!("seed {}: {}", run.seed, run.error.as_ref()?)));
+    let errors =
+        runs.iter().filter_map(|run| Some(format!("seed {}: {}", run.seed, run.error.as_ref()?)));
     let of_group = |Group { violation, smallest, members, .. }| {
         let seeds: Vec<_> = members.iter().map(|position| summaries[*position].seed).collect();
         json!({ "violation": violation, "seeds": seeds, "command": smallest.command })

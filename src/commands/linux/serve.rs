@@ -7,13 +7,13 @@ use anyhow::{Context, anyhow};
 
 use crate::exit::{Failure, Outcome};
 
-const EXAMPLES: &str = "\
-Examples:
+const EXAMPLES: &str = "Examples:
   labrys serve                   the runs in labrys-runs, at http://127.0.0.1:8080/
   labrys serve nightly --port 0  another directory, on any free port
 
-The server listens only on 127.0.0.1, changes nothing, and serves no file outside DIR. It has no login, so other users of this machine can \
-read the runs. It runs until it is interrupted. See docs/reports.md.
+The server listens only on 127.0.0.1, changes nothing, and serves no file outside DIR. It has no \
+    login, so other users of this machine can read the runs. It runs until it is interrupted. See \
+    docs/reports.md.
 Exit codes: 254 usage error or not a directory, 255 the port is not available.";
 
 #[derive(clap::Args)]
@@ -29,8 +29,10 @@ pub struct Arguments {
 
 pub fn run(Arguments { directory, port }: &Arguments) -> Outcome {
     if !directory.is_dir() || directory.join("test.toml").exists() {
-        let problem =
-            anyhow!("{} is not a directory of runs. Give the --out of `labrys test`", directory.display());
+        let problem = anyhow!(
+            "{} is not a directory of runs. Give the --out of `labrys test`",
+            directory.display()
+        );
         return Err(Failure::usage(problem));
     }
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, *port))

@@ -1,5 +1,5 @@
-//! `labrys shrink`: reduces a failing run to a smaller run that fails the same way, and writes it to a file. In the simulator, it first
-//! finds the cause.
+//! `labrys shrink`: reduces a failing run to a smaller run that fails the same way, and writes it
+//! to a file. In the simulator, it first finds the cause.
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -19,16 +19,18 @@ use super::sim::simulated_options;
 use crate::exit::{Failure, Outcome};
 use crate::output::{print_json, write_file};
 
-const EXAMPLES: &str = "\
-Examples:
-  labrys shrink labrys-runs/latest                          write shrunk.toml into the run directory
+const EXAMPLES: &str = "Examples:
+  labrys shrink labrys-runs/latest                          write shrunk.toml into the run \
+    directory
   labrys shrink labrys-runs/latest --budget 1h              take longer; run it again to resume
   labrys shrink --seed 7 --defect follower-read             shrink this run of `labrys sim`
   labrys shrink shrunk.toml --file smaller.toml --runs 900  shrink further
 
-A run is shrunk in the simulator if the violation occurs there, unless --testbed says otherwise. The command then prints \
-the events that led to the violation, the faults that it needs, the moment at which it became inevitable, and the smaller run.
-Exit codes: 0 written, 2 the violation could not be reproduced, 254 usage error, 255 environment failure.";
+A run is shrunk in the simulator if the violation occurs there, unless --testbed says otherwise. \
+    The command then prints the events that led to the violation, the faults that it needs, the \
+    moment at which it became inevitable, and the smaller run.
+Exit codes: 0 written, 2 the violation could not be reproduced, 254 usage error, 255 environment \
+    failure.";
 
 const DOES_NOT_FAIL: u8 = 2;
 
@@ -40,7 +42,8 @@ pub struct Arguments {
     from: Option<PathBuf>,
     #[command(flatten)]
     options: TestOptions,
-    /// Violation to preserve, e.g. linearizable or linearizable/stale-read [default: the first of the run]
+    /// Violation to preserve, e.g. linearizable or linearizable/stale-read [default: the first of
+    /// the run]
     #[arg(long, value_name = "NAME")]
     property: Option<String>,
     /// Maximum number of runs in the search for a smaller run
@@ -50,7 +53,8 @@ pub struct Arguments {
     /// Time to spend. Runs that are in progress at its end are stopped
     #[arg(long, value_name = "DURATION", default_value = "20m", value_parser = humantime::parse_duration)]
     budget: Duration,
-    /// First try up to N times to reproduce the violation. At the end, run the result N times to measure how often it recurs
+    /// First try up to N times to reproduce the violation. At the end, run the result N times to
+    /// measure how often it recurs
     #[arg(long, value_name = "N", default_value_t = 10, value_parser = at_least_one)]
     repeat: u64,
     /// Output file [default: RUN_DIR/shrunk.toml]
@@ -73,8 +77,10 @@ impl Arguments {
 }
 
 pub fn run(mut arguments: Arguments) -> Outcome {
-    // `labrys-runs/latest` moves with the next run, so the commands that are printed must name the run itself.
-    if let Some(link) = arguments.from.as_mut().filter(|from| from.components().as_path().is_symlink())
+    // `labrys-runs/latest` moves with the next run, so the commands that are printed must name the
+    // run itself.
+    if let Some(link) =
+        arguments.from.as_mut().filter(|from| from.components().as_path().is_symlink())
         && let Ok(target) = link.canonicalize()
     {
         *link = target;
@@ -84,10 +90,12 @@ pub fn run(mut arguments: Arguments) -> Outcome {
     let (config, _) = request.configure().map_err(Failure::usage)?;
     if config.sweep != Sweep::OFF {
         return Err(Failure::usage(anyhow::anyhow!(
-            "nothing to shrink: the sweep already narrowed the violation down to one fault. `sweep` in the run's test.toml names the fault, and `labrys sim` replays that file"
+            "nothing to shrink: the sweep already narrowed the violation down to one fault. \
+             `sweep` in the run's test.toml names the fault, and `labrys sim` replays that file"
         )));
     }
-    // Some shrinking steps, such as dropping an option, leave the size unchanged. Do not print the same size twice.
+    // Some shrinking steps, such as dropping an option, leave the size unchanged. Do not print the
+    // same size twice.
     let mut printed = String::new();
     let mut report = |size: &Size, runs: u64| {
         if std::mem::replace(&mut printed, size.describe()) != printed {
@@ -101,15 +109,18 @@ pub fn run(mut arguments: Arguments) -> Outcome {
         (Some(run), None) => RunDirectory::open(run).map_err(Failure::usage)?.trials(),
         (None, _) | (_, Some(_)) => arguments.output().with_extension("trials.jsonl"),
     };
-    let mut runs = Shrinker::open(&runner, &request, &journal, arguments.budget, arguments.property.clone())?;
+    let mut runs =
+        Shrinker::open(&runner, &request, &journal, arguments.budget, arguments.property.clone())?;
     let prefers_simulator = arguments.options.testbed.is_none();
-    let start = runs.reproduce(&config, arguments.run_directory(), arguments.repeat, prefers_simulator);
+    let start =
+        runs.reproduce(&config, arguments.run_directory(), arguments.repeat, prefers_simulator);
     let Some(mut start) = start.map_err(Failure::of)? else {
         if interrupt::received().is_some() {
             return Err(Failure::interrupted());
         }
         eprintln!(
-            "labrys: nothing to shrink: the violation did not reproduce. Try a larger --repeat or --budget"
+            "labrys: nothing to shrink: the violation did not reproduce. Try a larger --repeat or \
+             --budget"
         );
         return Ok(DOES_NOT_FAIL);
     };
@@ -135,12 +146,15 @@ fn read_campaign(arguments: &Arguments) -> anyhow::Result<Option<CampaignFile>> 
     CampaignFile::read(&file, &tell).map(Some)
 }
 
-/// Returns the run to shrink. Options without a file or a testbed mean what they mean to `labrys sim`.
+/// Returns the run to shrink. Options without a file or a testbed mean what they mean to
+/// `labrys sim`.
 fn request(arguments: &Arguments) -> anyhow::Result<RunRequest> {
     let given = TestOptions { swarm: Some(false), ..arguments.options.clone() };
     let request = match read_campaign(arguments)? {
         Some(file) => file.request(given.or(file.options.clone())),
-        None if given.testbed.is_none() => RunRequest::new(simulated_options(&arguments.options, None)?),
+        None if given.testbed.is_none() => {
+            RunRequest::new(simulated_options(&arguments.options, None)?)
+        }
         None => RunRequest::new(given),
     };
     anyhow::ensure!(
@@ -161,8 +175,11 @@ fn report_result(
     let cause = explained.map(|explained| &explained.cause);
     let file = arguments.output();
     let wall_s = elapsed.as_secs_f64();
-    let how =
-        if shrunk.config.capabilities().replays { "the same faults with other seeds" } else { "repeated" };
+    let how = if shrunk.config.capabilities().replays {
+        "the same faults with other seeds"
+    } else {
+        "repeated"
+    };
     let measured = if rate.runs == 0 {
         "no time was left to measure how often it fails".to_owned()
     } else {

@@ -45,14 +45,15 @@ pub fn run(arguments: &Arguments) -> Outcome {
 /// Merges the command line with a campaign file, for the simulator.
 ///
 /// # Errors
-/// Fails if the command line names a testbed other than the simulator. A testbed in the file is ignored, because the file can come from a
-/// real run.
+/// Fails if the command line names a testbed other than the simulator. A testbed in the file is
+/// ignored, because the file can come from a real run.
 pub(super) fn simulated_options(
     given: &TestOptions,
     file: Option<TestOptions>,
 ) -> Result<TestOptions, ConfigError> {
     if let Some(testbed) = given.testbed.filter(|testbed| *testbed != TestbedKind::Sim) {
-        let problem = format!("this command runs in the simulator, not on `{testbed}`. Remove --testbed");
+        let problem =
+            format!("this command runs in the simulator, not on `{testbed}`. Remove --testbed");
         return Err(invalid("--testbed", problem));
     }
     let randomize = file.is_none();

@@ -56,7 +56,8 @@ enum Command {
         #[arg(long, value_name = "NAME|FILE", default_value = "example")]
         from: String,
     },
-    /// Check a description: start the system, use it, kill a node, isolate one, and replay a simulated run
+    /// Check a description: start the system, use it, kill a node, isolate one, and replay a
+    /// simulated run
     Check(CheckArguments),
     /// Install the driver of a system's client, and a version for `--system NAME@VERSION`
     Install {
@@ -82,7 +83,8 @@ struct CheckArguments {
     /// Number of nodes [default: the system's, or 3]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=99))]
     nodes: Option<u8>,
-    /// Workload whose operations to try [default: register if the system supports it, or else its first]
+    /// Workload whose operations to try [default: register if the system supports it, or else its
+    /// first]
     #[arg(long, value_name = "NAME|FILE")]
     workload: Option<String>,
     /// Option of the system; repeatable
@@ -98,8 +100,9 @@ fn list(json: bool) -> Outcome {
     for name in labrys_catalog::names() {
         let system = labrys_catalog::find(name).map_err(Failure::usage)?;
         // The installation command, if the system is not installed.
-        let missing =
-            find_programs(&system).err().map(|_| system.description.install.clone().unwrap_or_default());
+        let missing = find_programs(&system)
+            .err()
+            .map(|_| system.description.install.clone().unwrap_or_default());
         let summary = &system.description.summary;
         if !json {
             println!("{name:16}{summary}");
@@ -122,7 +125,8 @@ pub fn run(arguments: Arguments) -> Outcome {
         Command::Show { system } => show(&labrys_catalog::find(&system).map_err(Failure::usage)?),
         Command::Install { system } => {
             let program = labrys_catalog::install(&system).map_err(|error| match error {
-                // The installer failed. Every other error means that the system's name or version is wrong.
+                // The installer failed. Every other error means that the system's name or version
+                // is wrong.
                 ConfigError::Install(_) => Failure::environment(error),
                 _ => Failure::usage(error),
             })?;
@@ -134,12 +138,13 @@ pub fn run(arguments: Arguments) -> Outcome {
             if system.description.images().is_empty() {
                 return Err(Failure::usage(anyhow::anyhow!("`{}` has no images", system.name)));
             }
-            system.fetch_images(true, |name| eprintln!("labrys: note: fetching the image {name}"))?;
+            system
+                .fetch_images(true, |name| eprintln!("labrys: note: fetching the image {name}"))?;
             Ok(0)
         }
-        Command::New { directory, .. } if directory.exists() => {
-            Err(Failure::usage(anyhow::anyhow!("{} exists. Use a new directory", directory.display())))
-        }
+        Command::New { directory, .. } if directory.exists() => Err(Failure::usage(
+            anyhow::anyhow!("{} exists. Use a new directory", directory.display()),
+        )),
         Command::New { directory, from } if labrys_harness::config::is_path(&from) => {
             translate(Path::new(&from), &directory)
         }
@@ -159,7 +164,8 @@ fn show(system: &System) -> Outcome {
     println!("workloads: {}", description.supported_workloads().join(", "));
     if description.supported_workloads().iter().any(|name| name.contains("{system}")) {
         println!(
-            "  (write `{{system}}` literally in --workload; Labrys replaces it with the system's directory)"
+            "  (write `{{system}}` literally in --workload; Labrys replaces it with the system's \
+             directory)"
         );
     }
     let families: Vec<&str> = swarm::tables::UNIVERSAL_FAMILIES
@@ -175,18 +181,26 @@ fn show(system: &System) -> Outcome {
     match find_programs(system) {
         Ok(programs) if programs.is_empty() => {}
         Ok(programs) => {
-            let paths: Vec<String> = programs.iter().map(|path| path.display().to_string()).collect();
+            let paths: Vec<String> =
+                programs.iter().map(|path| path.display().to_string()).collect();
             println!("programs: {}", paths.join(", "));
         }
         Err(error) => println!("programs: {error}"),
     }
     for (name, option) in &description.options {
-        let default =
-            option.default.as_deref().map(|default| format!(" [default: {default}]")).unwrap_or_default();
-        let values = if option.values.is_empty() { "VALUE".to_owned() } else { option.values.join("|") };
+        let default = option
+            .default
+            .as_deref()
+            .map(|default| format!(" [default: {default}]"))
+            .unwrap_or_default();
+        let values =
+            if option.values.is_empty() { "VALUE".to_owned() } else { option.values.join("|") };
         let drawn: Vec<&str> = option.draw.iter().map(|choice| choice.value.as_str()).collect();
-        let drawn =
-            if drawn.is_empty() { String::new() } else { format!(" [randomized: {}]", drawn.join(", ")) };
+        let drawn = if drawn.is_empty() {
+            String::new()
+        } else {
+            format!(" [randomized: {}]", drawn.join(", "))
+        };
         println!("  --option {name}={values}  {}{default}{drawn}", option.help);
     }
     if description.other_options.is_some() {
@@ -209,7 +223,9 @@ fn copy(name: &str, directory: &Path) -> Outcome {
 
 fn translate(compose_file: &Path, directory: &Path) -> Outcome {
     let translation = compose::translate(compose_file, directory, &|name| std::env::var(name).ok())
-        .map_err(|problem| Failure::usage(anyhow::anyhow!("{}: {problem}", compose_file.display())))?;
+        .map_err(|problem| {
+            Failure::usage(anyhow::anyhow!("{}: {problem}", compose_file.display()))
+        })?;
     let path = directory.join(labrys_catalog::DESCRIPTION);
     write_file(&path, &translation.description)?;
     println!("{}\n", path.display());
@@ -220,18 +236,23 @@ fn translate(compose_file: &Path, directory: &Path) -> Outcome {
     }
     if translation.is_service {
         println!(
-            "\nTell your tests where the service is, under [environment]. Then run: labrys sim --system {} -- YOUR TESTS",
+            "\nTell your tests where the service is, under [environment]. Then run: labrys sim \
+             --system {} -- YOUR TESTS",
             directory.display()
         );
     } else {
-        println!("\nEdit the client in this file, then run: labrys system check {}", directory.display());
+        println!(
+            "\nEdit the client in this file, then run: labrys system check {}",
+            directory.display()
+        );
     }
     Ok(0)
 }
 
 fn check(arguments: CheckArguments) -> Outcome {
     let CheckArguments { system, nodes, workload, option, recovery_timeout } = arguments;
-    let check = SystemCheck { system, nodes: nodes.map(usize::from), workload, option, recovery_timeout };
+    let check =
+        SystemCheck { system, nodes: nodes.map(usize::from), workload, option, recovery_timeout };
     interrupt::install()?;
     let runner = super::runner()?;
     if let Some(logs) = check.on_real_nodes(&runner, &tell).map_err(Failure::of)? {
@@ -242,7 +263,9 @@ fn check(arguments: CheckArguments) -> Outcome {
     interrupt::check().map_err(Failure::of)?;
     let system = &check.system;
     let (status, command) = match replayed {
-        Ok(()) => (StepStatus::Works("two simulated runs made the same system calls".to_owned()), "sim"),
+        Ok(()) => {
+            (StepStatus::Works("two simulated runs made the same system calls".to_owned()), "sim")
+        }
         Err(error) => {
             let error = error.to_string();
             let first_line = error.lines().next().unwrap_or_default();

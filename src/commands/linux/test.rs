@@ -42,7 +42,8 @@ pub struct Arguments {
     run: RunArguments,
     /// Test the running cluster listed in this file
     ///
-    /// Labrys does not start or stop its nodes, and injects faults only if the file allows it; see docs/ssh.md
+    /// Labrys does not start or stop its nodes, and injects faults only if the file allows it; see
+    /// docs/ssh.md
     #[arg(long, value_name = "HOSTS.TOML", conflicts_with_all = ["testbed", "hosts"])]
     attach: Option<Inventory>,
 }
@@ -91,7 +92,10 @@ pub fn run(arguments: &Arguments) -> Outcome {
 }
 
 /// Merges the command line with the campaign file.
-fn merged_options(arguments: &Arguments, file: Option<&CampaignFile>) -> Result<TestOptions, ConfigError> {
+fn merged_options(
+    arguments: &Arguments,
+    file: Option<&CampaignFile>,
+) -> Result<TestOptions, ConfigError> {
     // `labrys sim` replays a simulated run. This command tries its faults on real nodes.
     let from_file = file.map(|file| TestOptions {
         testbed: file.options.testbed.filter(|testbed| *testbed != TestbedKind::Sim),
@@ -107,7 +111,8 @@ fn merged_options(arguments: &Arguments, file: Option<&CampaignFile>) -> Result<
     Ok(TestOptions { swarm: options.swarm.or(Some(randomize)), ..options })
 }
 
-/// Executes one run or a series, on any testbed. `file` is the campaign file, if the options come from one.
+/// Executes one run or a series, on any testbed. `file` is the campaign file, if the options come
+/// from one.
 pub(super) fn execute(
     mut options: TestOptions,
     arguments: &RunArguments,
@@ -120,7 +125,8 @@ pub(super) fn execute(
     if limits.is_series(is_sweep || options.violation.is_some()).map_err(Failure::usage)? {
         if options.violation.is_some() && options.capabilities().replays {
             warning!(
-                "a series does not decide whether this file's violation is fixed. For that, run it without --test-count, --repeat and --budget"
+                "a series does not decide whether this file's violation is fixed. For that, run \
+                 it without --test-count, --repeat and --budget"
             );
         }
         let request = match file {

@@ -1,7 +1,8 @@
-//! Delivers committed entries to the state machine, in order and once per incarnation (from a node's start until it stops).
+//! Delivers committed entries to the state machine, in order and once per incarnation (from a
+//! node's start until it stops).
 //!
-//! At most [`MAX_UNAPPLIED_ENTRIES`] are delivered ahead of [`crate::Input::Applied`], which bounds the driver's queue
-//! even when a long log is replayed.
+//! At most [`MAX_UNAPPLIED_ENTRIES`] are delivered ahead of [`crate::Input::Applied`], which bounds
+//! the driver's queue even when a long log is replayed.
 //!
 //! Complexity: O(1) per entry.
 
@@ -30,8 +31,8 @@ impl Node {
         self.effects.push(Effect::Apply { entries });
     }
 
-    /// Returns the token of the local proposal that produced `entry`, if any. If a local proposal was waiting for this index but `entry` is
-    /// a different entry, refuses that proposal.
+    /// Returns the token of the local proposal that produced `entry`, if any. If a local proposal
+    /// was waiting for this index but `entry` is a different entry, refuses that proposal.
     fn token_of(&mut self, entry: &Entry) -> Option<Token> {
         let proposal = pop_front_if(&mut self.pending, |proposal| proposal.index <= entry.index)?;
         if (proposal.index, proposal.term) == (entry.index, entry.term) {

@@ -24,7 +24,8 @@ impl Configurations {
         first: Membership,
         entries: impl IntoIterator<Item = &'a Entry>,
     ) -> Configurations {
-        let mut configurations = Configurations { known: vec![(base, first)], active: 0, version: 0 };
+        let mut configurations =
+            Configurations { known: vec![(base, first)], active: 0, version: 0 };
         configurations.appended(entries);
         configurations.activate_up_to(LogIndex(u64::MAX));
         configurations
@@ -37,7 +38,8 @@ impl Configurations {
     /// Returns the sorted members of the active configuration and of all retained earlier ones.
     pub(crate) fn current_and_former_members(&self) -> Vec<NodeId> {
         let known = self.known[..=self.active].iter();
-        let members: BTreeSet<NodeId> = known.flat_map(|(_, membership)| membership.members()).collect();
+        let members: BTreeSet<NodeId> =
+            known.flat_map(|(_, membership)| membership.members()).collect();
         members.into_iter().collect()
     }
 
@@ -54,7 +56,8 @@ impl Configurations {
         self.version
     }
 
-    /// Returns the configuration active at `index`, which must be at least the index last passed to `drop_before`.
+    /// Returns the configuration active at `index`, which must be at least the index last passed to
+    /// `drop_before`.
     pub(crate) fn at(&self, index: LogIndex) -> &Membership {
         let after = self.known.partition_point(|(known, _)| *known <= index);
         &self.known[after.saturating_sub(1)].1
@@ -97,7 +100,8 @@ impl Configurations {
         (known, active).hash(hasher);
     }
 
-    /// Discards the configurations that are older than the one active at `index`, which is the applied index.
+    /// Discards the configurations that are older than the one active at `index`, which is the
+    /// applied index.
     pub(crate) fn drop_before(&mut self, index: LogIndex) {
         let after = self.known.partition_point(|(known, _)| *known <= index);
         let dropped = after.saturating_sub(1).min(self.active);
@@ -124,7 +128,8 @@ mod tests {
         };
         let second = entry(2, of(&[1, 2, 3]));
         let fourth = entry(4, of(&[2, 3]));
-        let mut configurations = Configurations::recovered(LogIndex(0), of(&[1, 2]), [&second, &fourth]);
+        let mut configurations =
+            Configurations::recovered(LogIndex(0), of(&[1, 2]), [&second, &fourth]);
         assert_eq!(configurations.current(), &of(&[2, 3]));
         assert_eq!(configurations.at(LogIndex(3)), &of(&[1, 2, 3]));
         assert_eq!(configurations.at(LogIndex(1)), &of(&[1, 2]));

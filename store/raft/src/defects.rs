@@ -1,7 +1,7 @@
 //! Named, deliberate bugs for testing consistency testers.
 //!
-//! Each is an `if defects.has(…)` next to the correct code, plus a file in `store/defects/` with its description, its
-//! source, and the faults that expose it.
+//! Each is an `if defects.has(…)` next to the correct code, plus a file in `store/defects/` with
+//! its description, its source, and the faults that expose it.
 
 use std::fmt;
 use std::str::FromStr;
@@ -72,7 +72,10 @@ impl fmt::Display for Defect {
 
 /// Error for an unknown defect name.
 #[derive(Debug, Error, PartialEq, Eq)]
-#[error("unknown defect `{name}`. The closest is `{}`; `labrys-store defects` lists all", closest(name))]
+#[error(
+    "unknown defect `{name}`. The closest is `{}`; `labrys-store defects` lists all",
+    closest(name)
+)]
 pub struct UnknownDefect {
     /// The requested name.
     pub name: String,

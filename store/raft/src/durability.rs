@@ -1,14 +1,16 @@
 //! Tracks which state is durable, and withholds the messages that depend on it.
 //!
-//! All of Raft's write-ordering rules are here. A message is sent only after its term and the vote in that term are durable (paper, Figure
-//! 2: "updated on stable storage before responding to RPCs"), and acknowledgements are computed only from the durable end of the log. The
-//! leader's appends do not wait for its disk (thesis 10.2.1), but it counts itself towards a quorum only up to the durable end of its own
-//! log.
+//! All of Raft's write-ordering rules are here. A message is sent only after its term and the vote
+//! in that term are durable (paper, Figure 2: "updated on stable storage before responding to
+//! RPCs"), and acknowledgements are computed only from the durable end of the log. The leader's
+//! appends do not wait for its disk (thesis 10.2.1), but it counts itself towards a quorum only up
+//! to the durable end of its own log.
 //!
 //! # Bounds
 //!
-//! All withheld messages belong to the current term, with at most one of each kind per recipient. Backpressure bounds
-//! the unwritten batches: a leader refuses proposals and a follower drops appends (see [`Node::may_append_more`]).
+//! All withheld messages belong to the current term, with at most one of each kind per recipient.
+//! Backpressure bounds the unwritten batches: a leader refuses proposals and a follower drops
+//! appends (see [`Node::may_append_more`]).
 //!
 //! Complexity: O(1) amortised per batch, O(unwritten batches) per truncation.
 
@@ -23,7 +25,8 @@ use crate::types::{Effect, LogIndex, Message, MessageBody, NodeId, PersistBatch,
 pub(crate) struct Durability {
     issued: Sequence,
     persisted: Sequence,
-    /// Batches issued but not yet durable, each with the index up to which it will make the log durable.
+    /// Batches issued but not yet durable, each with the index up to which it will make the log
+    /// durable.
     unwritten: VecDeque<(Sequence, LogIndex)>,
     /// End of the durable prefix of the current log.
     pub(crate) log_end: LogIndex,
@@ -63,10 +66,12 @@ impl Durability {
         self.withheld.clear();
     }
 
-    /// Holds a message until the hard state is durable, replacing an earlier one of the same kind and recipient.
+    /// Holds a message until the hard state is durable, replacing an earlier one of the same kind
+    /// and recipient.
     fn withhold(&mut self, message: Message) {
         let same_kind = |other: &Message| {
-            other.to == message.to && mem::discriminant(&other.body) == mem::discriminant(&message.body)
+            other.to == message.to
+                && mem::discriminant(&other.body) == mem::discriminant(&message.body)
         };
         match self.withheld.iter_mut().find(|other| same_kind(other)) {
             Some(earlier) => *earlier = message,
@@ -91,7 +96,8 @@ impl Node {
         }
     }
 
-    /// Sends a pre-vote message immediately. It makes no promise, so it does not have to wait for the disk.
+    /// Sends a pre-vote message immediately. It makes no promise, so it does not have to wait for
+    /// the disk.
     pub(crate) fn send_pre_vote(&mut self, to: NodeId, term: Term, body: MessageBody) {
         self.effects.push(Effect::Send(Message { from: self.config.id, to, term, body }));
     }
@@ -103,11 +109,13 @@ impl Node {
 
     pub(crate) fn issue_batch(&mut self) {
         let sequence = self.durability.issued.next();
-        let hard_state = mem::take(&mut self.durability.hard_state_dirty).then_some(self.hard_state);
+        let hard_state =
+            mem::take(&mut self.durability.hard_state_dirty).then_some(self.hard_state);
         let mut batch = PersistBatch { sequence, hard_state, ..PersistBatch::default() };
         self.log.drain_into(&mut batch);
-        let changes_log =
-            batch.reset_after.is_some() || batch.truncate_from.is_some() || !batch.entries.is_empty();
+        let changes_log = batch.reset_after.is_some()
+            || batch.truncate_from.is_some()
+            || !batch.entries.is_empty();
         if !changes_log && hard_state.is_none() {
             return;
         }
@@ -134,7 +142,8 @@ impl Node {
             self.durability.log_end = last;
         }
         if !hard_state_was_durable && self.durability.hard_state_is_durable() {
-            self.effects.extend(mem::take(&mut self.durability.withheld).into_iter().map(Effect::Send));
+            self.effects
+                .extend(mem::take(&mut self.durability.withheld).into_iter().map(Effect::Send));
             self.on_vote_granted(self.config.id); // A candidate's own vote counts only once it is durable.
         }
         match self.role_state {

@@ -1,7 +1,8 @@
 //! Elections: timeouts, pre-vote, votes and role changes.
 //!
-//! Sources: paper 5.2 and 5.4.1; thesis 9.6 (pre-vote), 4.2.3 (leader stickiness) and 6.2 (check-quorum). Priorities
-//! are implemented as delays: a less preferred node waits longer before it campaigns.
+//! Sources: paper 5.2 and 5.4.1; thesis 9.6 (pre-vote), 4.2.3 (leader stickiness) and 6.2
+//! (check-quorum). Priorities are implemented as delays: a less preferred node waits longer before
+//! it campaigns.
 //!
 //! Complexity: O(n) per message, n the number of members.
 
@@ -18,11 +19,13 @@ use crate::types::{Effect, HardState, LogIndex, MessageBody, NodeId, Payload, Te
 
 /// With the defect `unclean-election`, a node promotes itself after this many failed campaigns.
 const UNCLEAN_ELECTION_CAMPAIGNS: u32 = 3;
-/// Number of consecutive failed campaigns that are retried quickly, on the assumption of a split vote.
+/// Number of consecutive failed campaigns that are retried quickly, on the assumption of a split
+/// vote.
 const QUICK_CAMPAIGNS: u32 = 3;
 /// Resolution of the election jitter: parts per million.
 const MILLION: u32 = 1_000_000;
-/// ChaCha block size, in words. Each campaign draws its jitter from a different block, so the draws are independent.
+/// ChaCha block size, in words. Each campaign draws its jitter from a different block, so the draws
+/// are independent.
 const WORDS_PER_BLOCK: u128 = 16;
 
 impl Node {
@@ -37,10 +40,12 @@ impl Node {
         }
     }
 
-    /// Steps down if no majority has replied within an election timeout: another leader may have been elected.
+    /// Steps down if no majority has replied within an election timeout: another leader may have
+    /// been elected.
     fn check_quorum(&mut self) {
         let silent_ms = self.now_ms - self.majority_contact_ms();
-        let is_enabled = self.config.check_quorum && !self.config.defects.has(Defect::NoCheckQuorum);
+        let is_enabled =
+            self.config.check_quorum && !self.config.defects.has(Defect::NoCheckQuorum);
         if is_enabled && silent_ms >= self.config.election_timeout_ms {
             self.become_follower(self.hard_state.term, None);
         }
@@ -50,12 +55,14 @@ impl Node {
     fn campaign(&mut self) {
         let has_no_vote = self.was_removed || !self.is_electable();
         if has_no_vote && !self.config.defects.has(Defect::RemovedNodeDisrupts) {
-            // Learners, removed nodes and joining nodes do not campaign. They only forget their leader.
+            // Learners, removed nodes and joining nodes do not campaign. They only forget their
+            // leader.
             self.reset_election_deadline();
             return self.become_follower(self.hard_state.term, None);
         }
         if !self.durability.hard_state_is_durable() {
-            // With a stalled disk the node cannot vote for itself, and would only queue up more terms.
+            // With a stalled disk the node cannot vote for itself, and would only queue up more
+            // terms.
             return self.reset_election_deadline();
         }
         self.failed_campaigns += 1;
@@ -66,12 +73,14 @@ impl Node {
         {
             return self.promote_itself();
         }
-        let uses_pre_vote = self.config.pre_vote && !self.config.defects.has(Defect::NoPrevoteLivelock);
+        let uses_pre_vote =
+            self.config.pre_vote && !self.config.defects.has(Defect::NoPrevoteLivelock);
         if uses_pre_vote { self.become_pre_candidate() } else { self.become_candidate(false) }
     }
 
-    /// Returns whether this node is a voter in the active or the committed configuration. A node removed by an
-    /// uncommitted entry may be the only one that has the entry, and so the only one that can commit it (thesis 4.2.2).
+    /// Returns whether this node is a voter in the active or the committed configuration. A node
+    /// removed by an uncommitted entry may be the only one that has the entry, and so the only one
+    /// that can commit it (thesis 4.2.2).
     fn is_electable(&self) -> bool {
         let id = self.config.id;
         self.membership().is_voter(id) || self.configurations.at(self.commit).is_voter(id)
@@ -81,8 +90,10 @@ impl Node {
     fn promote_itself(&mut self) {
         self.become_candidate(false);
         self.become_leader();
-        let alone =
-            Membership { last_id: self.membership().last_id, ..Membership::of_voters([self.config.id]) };
+        let alone = Membership {
+            last_id: self.membership().last_id,
+            ..Membership::of_voters([self.config.id])
+        };
         self.append_membership(alone);
     }
 
@@ -104,11 +115,15 @@ impl Node {
         self.campaign_if_pre_vote_is_won();
     }
 
-    /// Starts an election. The requests are sent, and the node's own vote counts, once the new hard state is durable.
+    /// Starts an election. The requests are sent, and the node's own vote counts, once the new hard
+    /// state is durable.
     pub(crate) fn become_candidate(&mut self, is_transfer: bool) {
         self.leader = None;
         self.clear_acceptance();
-        self.set_hard_state(HardState { term: self.hard_state.term.next(), voted_for: Some(self.config.id) });
+        self.set_hard_state(HardState {
+            term: self.hard_state.term.next(),
+            voted_for: Some(self.config.id),
+        });
         self.role_state = RoleState::Candidate { granted_by: Vec::new() };
         self.reset_election_deadline();
         let last_index = self.log.last_index();
@@ -123,7 +138,8 @@ impl Node {
 
     fn become_leader(&mut self) {
         let first_index = self.log.last_index().next();
-        // Include former members: nodes that the previous leader removed may not know of their removal yet.
+        // Include former members: nodes that the previous leader removed may not know of their
+        // removal yet.
         let known = self.configurations.current_and_former_members();
         let others = known.into_iter().filter(|id| *id != self.config.id);
         let leadership = Leadership::new(others, first_index, self.now_ms);
@@ -160,8 +176,9 @@ impl Node {
 
     /// Redraws the jitter for election timeouts.
     ///
-    /// It is a pure function of the seed, node id, term and number of failed campaigns. A stateful generator would make
-    /// behaviour depend on how often the timer was reset, which is not part of the node's fingerprint.
+    /// It is a pure function of the seed, node id, term and number of failed campaigns. A stateful
+    /// generator would make behaviour depend on how often the timer was reset, which is not part of
+    /// the node's fingerprint.
     pub(crate) fn draw_jitter(&mut self) {
         let node = self.config.id.0.wrapping_mul(0x9e37_79b9_7f4a_7c15);
         let mut rng = ChaCha8Rng::seed_from_u64(self.config.seed ^ node);
@@ -182,21 +199,25 @@ impl Node {
         }
     }
 
-    /// Restarts the election timer: one timeout, plus jitter, plus `election_handicap` timeouts. The jitter range starts at a quarter of
-    /// the timeout and doubles with each failed campaign, up to the paper's full timeout.
+    /// Restarts the election timer: one timeout, plus jitter, plus `election_handicap` timeouts.
+    /// The jitter range starts at a quarter of the timeout and doubles with each failed campaign,
+    /// up to the paper's full timeout.
     ///
-    /// The upper bound of the wait affects only timing. Leases and check-quorum rely on its lower bound of one timeout (see `lease`).
+    /// The upper bound of the wait affects only timing. Leases and check-quorum rely on its lower
+    /// bound of one timeout (see `lease`).
     pub(crate) fn reset_election_deadline(&mut self) {
         let timeout_ms = self.config.election_timeout_ms;
         let doubled = 1_u64.checked_shl(self.failed_campaigns).unwrap_or(u64::MAX);
         let spread_ms = (timeout_ms / 4).saturating_mul(doubled).clamp(1, timeout_ms);
         let handicap_ms = timeout_ms.saturating_mul(self.config.election_handicap);
-        let wait_ms = timeout_ms.saturating_add(self.jitter_within(spread_ms)).saturating_add(handicap_ms);
+        let wait_ms =
+            timeout_ms.saturating_add(self.jitter_within(spread_ms)).saturating_add(handicap_ms);
         self.election_deadline_ms = self.now_ms.saturating_add(wait_ms);
     }
 
-    /// Shortens the election timer to between half and one heartbeat interval, to recover quickly from a split vote.
-    /// Does nothing without pre-vote or after `QUICK_CAMPAIGNS` failures, and never postpones the deadline.
+    /// Shortens the election timer to between half and one heartbeat interval, to recover quickly
+    /// from a split vote. Does nothing without pre-vote or after `QUICK_CAMPAIGNS` failures, and
+    /// never postpones the deadline.
     fn retry_soon(&mut self) {
         if !self.config.pre_vote || self.failed_campaigns > QUICK_CAMPAIGNS {
             return;
@@ -208,15 +229,18 @@ impl Node {
         self.election_deadline_ms = self.election_deadline_ms.min(soon_ms);
     }
 
-    /// Returns whether this node is the leader, or has heard from one within the minimum election timeout.
+    /// Returns whether this node is the leader, or has heard from one within the minimum election
+    /// timeout.
     pub(crate) fn has_live_leader(&self) -> bool {
-        let is_recent = |contact_ms: u64| self.now_ms - contact_ms < self.config.election_timeout_ms;
+        let is_recent =
+            |contact_ms: u64| self.now_ms - contact_ms < self.config.election_timeout_ms;
         let is_leader = matches!(self.role_state, RoleState::Leader(_));
         is_leader || self.leader_contact_ms.is_some_and(is_recent)
     }
 
-    /// Returns whether this node should ignore a vote request because there is a live leader (thesis 4.2.3). This keeps partitioned and
-    /// removed nodes from deposing the leader, and makes leases safe. Leadership transfers are exempt.
+    /// Returns whether this node should ignore a vote request because there is a live leader
+    /// (thesis 4.2.3). This keeps partitioned and removed nodes from deposing the leader, and makes
+    /// leases safe. Leadership transfers are exempt.
     pub(crate) fn ignores_vote(&self, from: NodeId, term: Term, is_transfer: bool) -> bool {
         let is_new = term > self.hard_state.term
             || (term == self.hard_state.term && self.hard_state.voted_for.is_none());
@@ -246,14 +270,16 @@ impl Node {
         (last_term, last_index) >= (self.log.last_term(), self.log.last_index())
     }
 
-    /// Sends `Removed` and returns true if a committed configuration has removed candidate `from`. The candidate's request can then be
-    /// dropped: ids are never reused, and its vote and log are not needed (see `is_electable`).
+    /// Sends `Removed` and returns true if a committed configuration has removed candidate `from`.
+    /// The candidate's request can then be dropped: ids are never reused, and its vote and log are
+    /// not needed (see `is_electable`).
     ///
-    /// With pre-vote and check-quorum a removed node is harmless (thesis 4.2.3), but without this reply it would campaign forever if a
-    /// partition had made it miss the leader's notifications.
+    /// With pre-vote and check-quorum a removed node is harmless (thesis 4.2.3), but without this
+    /// reply it would campaign forever if a partition had made it miss the leader's notifications.
     pub(crate) fn notify_if_removed(&mut self, from: NodeId) -> bool {
         let committed = self.configurations.at(self.commit);
-        let is_removed = !committed.is_empty() && from <= committed.last_id && !committed.contains(from);
+        let is_removed =
+            !committed.is_empty() && from <= committed.last_id && !committed.contains(from);
         if !is_removed || self.config.defects.has(Defect::RemovedNodeDisrupts) {
             return false;
         }
@@ -262,14 +288,22 @@ impl Node {
     }
 
     pub(crate) fn on_removed(&mut self) {
-        if matches!(self.role_state, RoleState::Leader(_)) || mem::replace(&mut self.was_removed, true) {
+        if matches!(self.role_state, RoleState::Leader(_))
+            || mem::replace(&mut self.was_removed, true)
+        {
             return;
         }
         self.become_follower(self.hard_state.term, None);
         self.effects.push(Effect::RemovedFromCluster);
     }
 
-    pub(crate) fn on_pre_vote(&mut self, from: NodeId, term: Term, last_index: LogIndex, last_term: Term) {
+    pub(crate) fn on_pre_vote(
+        &mut self,
+        from: NodeId,
+        term: Term,
+        last_index: LogIndex,
+        last_term: Term,
+    ) {
         let is_later = term > self.hard_state.term;
         let may_vote = is_later && !self.membership().is_empty() && !self.has_live_leader();
         let granted = may_vote && self.is_up_to_date(last_index, last_term);
@@ -277,20 +311,22 @@ impl Node {
             self.become_follower(self.hard_state.term, None);
             self.retry_soon();
         }
-        // A grant echoes the requested term. A rejection carries this node's term, so that a stale candidate catches
-        // up.
+        // A grant echoes the requested term. A rejection carries this node's term, so that a stale
+        // candidate catches up.
         let reply_term = if granted { term } else { self.hard_state.term };
         self.send_pre_vote(from, reply_term, MessageBody::PreVoteReply { granted });
     }
 
     /// Returns whether this node is a pre-candidate that `rival` outranks, by log and then by id.
     ///
-    /// To avoid a split vote, the lower-ranked of two pre-candidates withdraws when it hears of the other. The paper's authors tried
-    /// ranking and abandoned it (5.2, last paragraph), but their scheme denied votes. This scheme never denies a vote, and a node that
-    /// withdrew needlessly retries soon.
+    /// To avoid a split vote, the lower-ranked of two pre-candidates withdraws when it hears of the
+    /// other. The paper's authors tried ranking and abandoned it (5.2, last paragraph), but their
+    /// scheme denied votes. This scheme never denies a vote, and a node that withdrew needlessly
+    /// retries soon.
     fn is_outranked_by(&self, rival: NodeId, last_index: LogIndex, last_term: Term) -> bool {
         let own = (self.log.last_term(), self.log.last_index(), self.config.id);
-        matches!(self.role_state, RoleState::PreCandidate { .. }) && (last_term, last_index, rival) > own
+        matches!(self.role_state, RoleState::PreCandidate { .. })
+            && (last_term, last_index, rival) > own
     }
 
     pub(crate) fn on_pre_vote_granted(&mut self, from: NodeId, term: Term) {
@@ -311,8 +347,10 @@ impl Node {
     }
 
     pub(crate) fn on_vote(&mut self, from: NodeId, last_index: LogIndex, last_term: Term) {
-        let can_vote_for_sender = self.hard_state.voted_for.is_none_or(|candidate| candidate == from);
-        // A node without a configuration must not vote: its disk may have been wiped, along with an earlier vote.
+        let can_vote_for_sender =
+            self.hard_state.voted_for.is_none_or(|candidate| candidate == from);
+        // A node without a configuration must not vote: its disk may have been wiped, along with an
+        // earlier vote.
         let may_vote = can_vote_for_sender && !self.membership().is_empty();
         let granted = may_vote && self.is_up_to_date(last_index, last_term);
         if granted {

@@ -23,14 +23,15 @@ pub enum StartError {
     NotAVoter(NodeId),
     /// The heartbeat interval or election timeout is out of range.
     #[error(
-        "the heartbeat interval ({heartbeat_interval_ms} ms) must be above 0 and below the election timeout \
-         ({election_timeout_ms} ms), which is at most a day"
+        "the heartbeat interval ({heartbeat_interval_ms} ms) must be above 0 and below the \
+         election timeout ({election_timeout_ms} ms), which is at most a day"
     )]
     Timing { heartbeat_interval_ms: u64, election_timeout_ms: u64 },
     /// The named field of [`Config`] is zero.
     #[error("`{0}` must be at least 1")]
     ZeroLimit(&'static str),
-    /// The recovered log has a gap, or starts too late. It must start at index 1, or at most one past the snapshot.
+    /// The recovered log has a gap, or starts too late. It must start at index 1, or at most one
+    /// past the snapshot.
     #[error("the recovered log has entry {found} where entry {expected} belongs")]
     LogGap { expected: LogIndex, found: LogIndex },
     /// Terms decrease within the recovered log.
@@ -68,7 +69,10 @@ pub(crate) fn check_config(config: &Config) -> Result<(), StartError> {
         ("max_batch_bytes", config.max_batch_bytes),
         ("max_inflight_batches", config.max_inflight_batches),
         ("max_pending", config.max_pending),
-        ("snapshot_chunk_bytes", usize::try_from(config.snapshot_chunk_bytes).unwrap_or(usize::MAX)),
+        (
+            "snapshot_chunk_bytes",
+            usize::try_from(config.snapshot_chunk_bytes).unwrap_or(usize::MAX),
+        ),
     ];
     match limits.into_iter().find(|(_, limit)| *limit == 0) {
         Some((name, _)) => Err(StartError::ZeroLimit(name)),
@@ -83,9 +87,11 @@ fn check_membership(index: LogIndex, membership: &Membership) -> Result<(), Star
 /// Validates the recovered state in O(entries).
 pub(crate) fn check_recovered(recovered: &Recovered) -> Result<(), StartError> {
     let position = |snapshot: &Snapshot| (snapshot.index(), snapshot.term());
-    let (mut last, mut before) = recovered.snapshot.as_ref().map_or_else(Default::default, position);
+    let (mut last, mut before) =
+        recovered.snapshot.as_ref().map_or_else(Default::default, position);
     // The log may overlap the snapshot.
-    if let Some(first) = recovered.entries.first().filter(|first| (LogIndex(1)..=last).contains(&first.index))
+    if let Some(first) =
+        recovered.entries.first().filter(|first| (LogIndex(1)..=last).contains(&first.index))
     {
         (last, before) = (LogIndex(first.index.0 - 1), Term(0));
     }

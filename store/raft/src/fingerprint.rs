@@ -1,8 +1,9 @@
 //! State hashing for model checkers and simulators.
 //!
-//! Two nodes with equal configurations and fingerprints produce equal effects for equal inputs, up to the offset
-//! between their clocks. Times are hashed relative to the node's clock, and ages are capped where they stop affecting
-//! behaviour. Tokens, rounds and batch numbers are included, because in-flight messages and the driver refer to them.
+//! Two nodes with equal configurations and fingerprints produce equal effects for equal inputs, up
+//! to the offset between their clocks. Times are hashed relative to the node's clock, and ages are
+//! capped where they stop affecting behaviour. Tokens, rounds and batch numbers are included,
+//! because in-flight messages and the driver refer to them.
 //!
 //! Every struct is destructured exhaustively, so that the compiler reports a forgotten field.
 //!
@@ -34,8 +35,8 @@ impl Clock {
 }
 
 impl Node {
-    /// Hashes all state that determines this node's future behaviour, except its [`crate::Config`]. Call it between
-    /// steps.
+    /// Hashes all state that determines this node's future behaviour, except its [`crate::Config`].
+    /// Call it between steps.
     pub fn fingerprint(&self, hasher: &mut impl Hasher) {
         let Node {
             config,
@@ -68,14 +69,19 @@ impl Node {
             halted,
         } = self;
         assert!(effects.is_empty(), "effects must be drained at the end of each step");
-        // The node never distinguishes ages beyond one election timeout, except with this defect, whose lease lasts four timeouts.
+        // The node never distinguishes ages beyond one election timeout, except with this defect,
+        // whose lease lasts four timeouts.
         let timeouts = if config.defects.has(Defect::LeaseReadClockSkew) { 4 } else { 1 };
-        let clock =
-            Clock { now_ms: *now_ms, horizon_ms: config.election_timeout_ms.saturating_mul(timeouts) };
+        let clock = Clock {
+            now_ms: *now_ms,
+            horizon_ms: config.election_timeout_ms.saturating_mul(timeouts),
+        };
         configurations.fingerprint(hasher);
         (announced, *announced_membership == configurations.version(), halted).hash(hasher);
-        (hard_state, leader, leader_contact_ms.map(|contact_ms| clock.age_of(contact_ms))).hash(hasher);
-        (clock.time_until(*election_deadline_ms), jitter_ppm, failed_campaigns, was_removed).hash(hasher);
+        (hard_state, leader, leader_contact_ms.map(|contact_ms| clock.age_of(contact_ms)))
+            .hash(hasher);
+        (clock.time_until(*election_deadline_ms), jitter_ppm, failed_campaigns, was_removed)
+            .hash(hasher);
         log.fingerprint(hasher);
         (durability, acceptance).hash(hasher);
         (snapshot, incoming, snapshots_needed_from).hash(hasher);

@@ -2,8 +2,9 @@
 //!
 //! Source: paper, Figure 2 (AppendEntries RPC, receiver implementation).
 //!
-//! Acknowledgements are never queued. Each is computed afresh from the match index and the durable index whenever either advances. A slow
-//! disk therefore delays acknowledgements, but neither delays heartbeat replies nor grows memory.
+//! Acknowledgements are never queued. Each is computed afresh from the match index and the durable
+//! index whenever either advances. A slow disk therefore delays acknowledgements, but neither
+//! delays heartbeat replies nor grows memory.
 //!
 //! Complexity: O(entries of the message) per append, O(log length) per rejection.
 
@@ -39,7 +40,8 @@ impl Node {
         self.recognise_leader(from)?;
         self.note_round(round);
         let (previous, entries) = self.without_compacted(previous, entries);
-        let skips_check = entries.is_empty() && self.config.defects.has(Defect::HeartbeatSkipsPrevCheck);
+        let skips_check =
+            entries.is_empty() && self.config.defects.has(Defect::HeartbeatSkipsPrevCheck);
         if self.log.term_at(previous.index) != Some(previous.term) && !skips_check {
             self.reject_append(from, previous, round);
             return Ok(());
@@ -67,7 +69,9 @@ impl Node {
         if self.leader.is_some_and(|leader| leader != from) {
             let term = self.hard_state.term;
             let known = self.leader.unwrap_or_default();
-            self.invariant_violated(format!("term {term} has two leaders, node {known} and node {from}"))?;
+            self.invariant_violated(format!(
+                "term {term} has two leaders, node {known} and node {from}"
+            ))?;
         }
         if self.leader != Some(from) || !matches!(self.role_state, RoleState::Follower) {
             self.become_follower(self.hard_state.term, Some(from));
@@ -83,8 +87,13 @@ impl Node {
         self.acceptance.round = self.acceptance.round.max(round);
     }
 
-    /// Strips already compacted entries from an append. They are committed, so they are known to match the leader's.
-    fn without_compacted(&self, previous: Previous, mut entries: Vec<Entry>) -> (Previous, Vec<Entry>) {
+    /// Strips already compacted entries from an append. They are committed, so they are known to
+    /// match the leader's.
+    fn without_compacted(
+        &self,
+        previous: Previous,
+        mut entries: Vec<Entry>,
+    ) -> (Previous, Vec<Entry>) {
         let base = self.log.base_index();
         if previous.index >= base {
             return (previous, entries);
@@ -95,11 +104,12 @@ impl Node {
         (Previous { index: base, term }, entries)
     }
 
-    /// Truncates conflicting entries and appends the new ones (Figure 2, receiver steps 3 and 4). Returns false if the
-    /// message was dropped because of the disk backlog.
+    /// Truncates conflicting entries and appends the new ones (Figure 2, receiver steps 3 and 4).
+    /// Returns false if the message was dropped because of the disk backlog.
     fn append_entries(&mut self, mut entries: Vec<Entry>) -> Result<bool, Halted> {
         let always_truncates = self.config.defects.has(Defect::TruncateCommitted);
-        let is_new = |entry: &Entry| always_truncates || self.log.term_at(entry.index) != Some(entry.term);
+        let is_new =
+            |entry: &Entry| always_truncates || self.log.term_at(entry.index) != Some(entry.term);
         let Some(position) = entries.iter().position(is_new) else { return Ok(true) };
         if !self.may_append_more() {
             return Ok(false);
@@ -145,7 +155,8 @@ impl Node {
         self.durable_end()
     }
 
-    /// Acknowledges up to the commit index. By leader completeness, committed entries match every leader's log.
+    /// Acknowledges up to the commit index. By leader completeness, committed entries match every
+    /// leader's log.
     pub(crate) fn acknowledge_committed(&mut self) {
         let Some(leader) = self.leader.filter(|leader| *leader != self.config.id) else { return };
         self.acceptance.matched = self.acceptance.matched.max(self.commit);

@@ -1,9 +1,10 @@
-//! Linearizable reads on a follower: it requests a read index from the leader, waits until it has applied that index,
-//! and serves the read locally (thesis 6.4, last paragraph).
+//! Linearizable reads on a follower: it requests a read index from the leader, waits until it has
+//! applied that index, and serves the read locally (thesis 6.4, last paragraph).
 //!
-//! Requests are batched: reads that arrive while a request is in flight wait for the next request. An unanswered request is retried under a
-//! new number after a heartbeat interval. A read may use only the reply to a request that was sent after the read arrived. Numbering starts
-//! over when the node restarts, so requests also carry [`crate::Config::incarnation`].
+//! Requests are batched: reads that arrive while a request is in flight wait for the next request.
+//! An unanswered request is retried under a new number after a heartbeat interval. A read may use
+//! only the reply to a request that was sent after the read arrived. Numbering starts over when the
+//! node restarts, so requests also carry [`crate::Config::incarnation`].
 //!
 //! Complexity: O(1) amortized per read. `max_pending` bounds the queue.
 
@@ -74,7 +75,8 @@ impl Node {
         }
         reads.request += 1;
         reads.sent_ms = Some(self.now_ms);
-        let body = MessageBody::ReadIndex { incarnation: self.config.incarnation, request: reads.request };
+        let body =
+            MessageBody::ReadIndex { incarnation: self.config.incarnation, request: reads.request };
         self.send(leader, body);
     }
 
@@ -95,16 +97,18 @@ impl Node {
     pub(crate) fn answer_follower_reads(&mut self) {
         let applied = self.applied;
         let skips_apply_wait = self.config.defects.has(Defect::ReadIndexNotWaitingApply);
-        let is_ready =
-            |read: &ForwardedRead| read.index.is_some_and(|index| skips_apply_wait || index <= applied);
+        let is_ready = |read: &ForwardedRead| {
+            read.index.is_some_and(|index| skips_apply_wait || index <= applied)
+        };
         while let Some(read) = pop_front_if(&mut self.follower_reads.waiting, is_ready) {
             let index = read.index.unwrap_or_default();
             self.effects.push(Effect::ReadReady { token: read.token, index, valid_until_ms: None });
         }
     }
 
-    /// Refuses all pending reads after a leader change. Reads that have no read index yet will never get one. The others could wait forever
-    /// too, because a removed node may never apply their index.
+    /// Refuses all pending reads after a leader change. Reads that have no read index yet will
+    /// never get one. The others could wait forever too, because a removed node may never apply
+    /// their index.
     fn refuse_reads_of_another_leader(&mut self) {
         let current = self.leader.map(|leader| (self.hard_state.term, leader));
         if self.follower_reads.leader.is_none() || self.follower_reads.leader == current {
@@ -113,7 +117,8 @@ impl Node {
         self.follower_reads.leader = None;
         self.follower_reads.sent_ms = None;
         for read in self.follower_reads.waiting.drain(..) {
-            self.effects.push(Effect::Refused { token: read.token, reason: RefusalReason::LeadershipLost });
+            self.effects
+                .push(Effect::Refused { token: read.token, reason: RefusalReason::LeadershipLost });
         }
     }
 }

@@ -1,8 +1,8 @@
 //! InstallSnapshot: sends a snapshot to a follower that needs compacted entries, and receives one.
 //!
-//! Sources: paper, section 7 and Figure 13; thesis 5.1. Chunks are sent in order, and neither side holds more than one
-//! in memory. A follower requests the next chunk once the previous one is written, and acknowledges the snapshot once
-//! it is durable.
+//! Sources: paper, section 7 and Figure 13; thesis 5.1. Chunks are sent in order, and neither side
+//! holds more than one in memory. A follower requests the next chunk once the previous one is
+//! written, and acknowledges the snapshot once it is durable.
 //!
 //! Complexity: O(1) per message, apart from the bytes.
 
@@ -68,8 +68,8 @@ impl Node {
         }
         let term = self.hard_state.term;
         match &mut self.incoming {
-            // A leader never reverts to an older snapshot, so this message is stale if a newer snapshot has arrived in the same term. Only
-            // a new leader may send an older snapshot.
+            // A leader never reverts to an older snapshot, so this message is stale if a newer
+            // snapshot has arrived in the same term. Only a new leader may send an older snapshot.
             Some(newer) if newer.term == term && newer.snapshot.index() > index => return Ok(()),
             Some(same) if same.snapshot == snapshot => same.term = term,
             _ => self.incoming = Some(Incoming::new(snapshot, term)),
@@ -92,7 +92,8 @@ impl Node {
 
     pub(crate) fn on_snapshot_chunk_written(&mut self, index: LogIndex, end: u64) {
         let Some(incoming) = &mut self.incoming else { return };
-        // Ignore a stale report for another snapshot. The last chunk is acknowledged only once the snapshot is durable.
+        // Ignore a stale report for another snapshot. The last chunk is acknowledged only once the
+        // snapshot is durable.
         let is_expected = incoming.snapshot.index() == index && incoming.received == end;
         if !is_expected || end == incoming.snapshot.length_bytes {
             return;
@@ -104,7 +105,8 @@ impl Node {
     /// Requests the snapshot again after it failed verification.
     pub(crate) fn on_snapshot_damaged(&mut self, index: LogIndex) {
         let Some(incoming) = &mut self.incoming else { return };
-        if incoming.snapshot.index() == index && incoming.received == incoming.snapshot.length_bytes {
+        if incoming.snapshot.index() == index && incoming.received == incoming.snapshot.length_bytes
+        {
             (incoming.received, incoming.written) = (0, 0);
             self.request_next_chunk();
         }
@@ -121,8 +123,8 @@ impl Node {
         self.send(leader, MessageBody::SnapshotReply { round, index, wanted });
     }
 
-    /// Advances the snapshot transfer to the follower at `position`: sends a probe if one is due, and asks the driver to read the next
-    /// chunk.
+    /// Advances the snapshot transfer to the follower at `position`: sends a probe if one is due,
+    /// and asks the driver to read the next chunk.
     pub(crate) fn send_snapshot(&mut self, position: usize, is_due: bool) {
         let max_bytes = self.config.snapshot_chunk_bytes;
         let RoleState::Leader(leadership) = &mut self.role_state else { return };
@@ -144,20 +146,34 @@ impl Node {
         }
     }
 
-    pub(crate) fn on_snapshot_chunk_read(&mut self, to: NodeId, index: LogIndex, offset: u64, data: Bytes) {
+    pub(crate) fn on_snapshot_chunk_read(
+        &mut self,
+        to: NodeId,
+        index: LogIndex,
+        offset: u64,
+        data: Bytes,
+    ) {
         let RoleState::Leader(leadership) = &mut self.role_state else { return };
         let round = leadership.round;
-        let Some(transfer) = leadership.progress_of_mut(to).and_then(|progress| progress.transfer_mut())
+        let Some(transfer) =
+            leadership.progress_of_mut(to).and_then(|progress| progress.transfer_mut())
         else {
             return;
         };
-        if transfer.snapshot.index() == index && transfer.has_read(offset, data.len() as u64, round) {
+        if transfer.snapshot.index() == index && transfer.has_read(offset, data.len() as u64, round)
+        {
             let snapshot = transfer.snapshot.clone();
             self.send(to, MessageBody::InstallSnapshot { snapshot, offset, data, round });
         }
     }
 
-    pub(crate) fn on_snapshot_reply(&mut self, from: NodeId, round: u64, index: LogIndex, wanted: Wanted) {
+    pub(crate) fn on_snapshot_reply(
+        &mut self,
+        from: NodeId,
+        round: u64,
+        index: LogIndex,
+        wanted: Wanted,
+    ) {
         let RoleState::Leader(leadership) = &mut self.role_state else { return };
         // A malformed reply must not confirm a future round.
         let round = round.min(leadership.round);

@@ -1,24 +1,28 @@
 //! Leader leases (thesis 6.4.1).
 //!
-//! A voter that hears from a leader ignores vote requests for an election timeout of its own clock. If a majority has replied to a
-//! heartbeat round that began at `s` on the leader's clock, each of them heard from the leader at `s` or later. So until
-//! `s + election timeout / drift bound` no other leader can be elected, and nothing can be committed without this leader. The argument
+//! A voter that hears from a leader ignores vote requests for an election timeout of its own clock.
+//! If a majority has replied to a heartbeat round that began at `s` on the leader's clock, each of
+//! them heard from the leader at `s` or later. So until `s + election timeout / drift bound` no
+//! other leader can be elected, and nothing can be committed without this leader. The argument
 //! requires that:
 //!
-//! - clock rates differ by at most the drift bound, which is 1 + `max_clock_drift_percent` / 100. Clocks are monotonic, so wall-clock jumps
-//!   do not matter;
-//! - a voter counts from a clock reading taken *after* the message arrived (see [`crate::Input::Tick`]), and the leader counts from a
-//!   reading taken before the message was sent (its last tick);
+//! - clock rates differ by at most the drift bound, which is 1 + `max_clock_drift_percent` / 100.
+//!   Clocks are monotonic, so wall-clock jumps do not matter;
+//! - a voter counts from a clock reading taken *after* the message arrived (see
+//!   [`crate::Input::Tick`]), and the leader counts from a reading taken before the message was
+//!   sent (its last tick);
 //! - the lease is shortened by 1 ms, because readings are rounded down to whole milliseconds;
 //! - a restarted voter keeps its promise by not voting for an election timeout (`Node::new`);
-//! - no candidate is exempt from the voters' promise. The target of a leadership transfer is exempt, and `TimeoutNow` may be delayed, so a
-//!   transfer ends the lease for the rest of the term (`transfer`);
-//! - the driver checks the lease again after reading the state machine (see [`crate::Effect::ReadReady`]).
+//! - no candidate is exempt from the voters' promise. The target of a leadership transfer is
+//!   exempt, and `TimeoutNow` may be delayed, so a transfer ends the lease for the rest of the term
+//!   (`transfer`);
+//! - the driver checks the lease again after reading the state machine (see
+//!   [`crate::Effect::ReadReady`]).
 //!
 //! A read that would have to wait for the state machine falls back to ReadIndex.
 //!
-//! Complexity: O(1) amortized per round. Only the rounds of the last election timeout are stored, because a leader
-//! without replies steps down.
+//! Complexity: O(1) amortized per round. Only the rounds of the last election timeout are stored,
+//! because a leader without replies steps down.
 
 use std::collections::VecDeque;
 use std::hash::{Hash, Hasher};
@@ -45,7 +49,9 @@ impl Lease {
     }
 
     pub(crate) fn confirmed(&mut self, round: u64) {
-        while let Some((_, started_ms)) = pop_front_if(&mut self.begun, |(begun, _)| *begun <= round) {
+        while let Some((_, started_ms)) =
+            pop_front_if(&mut self.begun, |(begun, _)| *begun <= round)
+        {
             self.confirmed_start_ms = Some(started_ms);
         }
     }
@@ -79,7 +85,9 @@ impl Node {
             start_ms.saturating_add(4 * timeout_ms) // Defect: the lease outlasts the voters' promises.
         } else {
             start_ms
-                .saturating_add(timeout_ms * 100 / self.config.max_clock_drift_percent.saturating_add(100))
+                .saturating_add(
+                    timeout_ms * 100 / self.config.max_clock_drift_percent.saturating_add(100),
+                )
                 .saturating_sub(1) // Clock readings are rounded down.
         };
         (self.now_ms < until_ms).then_some(until_ms)

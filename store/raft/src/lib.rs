@@ -1,13 +1,16 @@
 //! Raft without I/O: inputs in, effects out.
 //!
-//! [`Node::step`] takes one [`Input`] and appends [`Effect`]s to a list. It never touches a clock, disk, socket or
-//! global random generator, so the same inputs produce the same effects on a server and in a simulator.
+//! [`Node::step`] takes one [`Input`] and appends [`Effect`]s to a list. It never touches a clock,
+//! disk, socket or global random generator, so the same inputs produce the same effects on a server
+//! and in a simulator.
 //!
-//! The caller, called the *driver*, supplies the network, the on-disk log, the state machine and the client protocol. `PAPER.md` maps each
-//! rule of Raft to its code and tests, and lists the deviations.
+//! The caller, called the *driver*, supplies the network, the on-disk log, the state machine and
+//! the client protocol. `PAPER.md` maps each rule of Raft to its code and tests, and lists the
+//! deviations.
 //!
-//! Source: Diego Ongaro, *Consensus: Bridging Theory and Practice* (2014), "the thesis" in comments, and Ongaro and
-//! Ousterhout, *In Search of an Understandable Consensus Algorithm* (extended version, 2014), "the paper".
+//! Source: Diego Ongaro, *Consensus: Bridging Theory and Practice* (2014), "the thesis" in
+//! comments, and Ongaro and Ousterhout, *In Search of an Understandable Consensus Algorithm*
+//! (extended version, 2014), "the paper".
 //!
 //! # Modules
 //!
@@ -23,15 +26,16 @@
 //! - `transfer`: leadership transfer
 //! - `read_index`, `follower_read`, `lease`: linearizable reads
 //! - `apply`: delivery of committed entries to the state machine
-//! - `membership`, `configurations`, `reconfiguration`: configurations, their history in the log, and membership
-//!   changes
+//! - `membership`, `configurations`, `reconfiguration`: configurations, their history in the log,
+//!   and membership changes
 //! - `log`, `quorum`: the in-memory log and majority computation
 //! - `fingerprint`: state hashing for model checking
 //!
 //! # Complexity
 //!
-//! With n members, a proposal costs O(n), an acknowledgement O(n log n), and a log backtracking step O(log length),
-//! each amortized per message. Payloads are reference-counted ([`bytes::Bytes`]).
+//! With n members, a proposal costs O(n), an acknowledgement O(n log n), and a log backtracking
+//! step O(log length), each amortized per message. Payloads are reference-counted
+//! ([`bytes::Bytes`]).
 
 mod apply;
 mod configurations;
@@ -64,7 +68,7 @@ pub use error::StartError;
 pub use membership::{Change, ChangeRefusal, Membership};
 pub use node::Node;
 pub use types::{
-    AppendRejection, Config, Effect, Entry, HardState, Input, LogIndex, Message, MessageBody, NodeId,
-    Payload, PersistBatch, ReadMode, Recovered, RefusalReason, Role, Sequence, Snapshot, SnapshotPoint,
-    Status, Term, Token, Wanted,
+    AppendRejection, Config, Effect, Entry, HardState, Input, LogIndex, Message, MessageBody,
+    NodeId, Payload, PersistBatch, ReadMode, Recovered, RefusalReason, Role, Sequence, Snapshot,
+    SnapshotPoint, Status, Term, Token, Wanted,
 };

@@ -1,10 +1,11 @@
-//! The in-memory log, and which part of it has been *issued*, that is, passed to the driver for writing. `durability` tracks which part is
-//! durable.
+//! The in-memory log, and which part of it has been *issued*, that is, passed to the driver for
+//! writing. `durability` tracks which part is durable.
 //!
-//! The *base* is the position before the first retained entry: 0, or an index that a durable snapshot covers.
+//! The *base* is the position before the first retained entry: 0, or an index that a durable
+//! snapshot covers.
 //!
-//! Complexity: O(1) amortized, except `slice` (O(entries returned)), `compact` (O(entries dropped)) and
-//! `last_at_or_below` (a binary search).
+//! Complexity: O(1) amortized, except `slice` (O(entries returned)), `compact` (O(entries dropped))
+//! and `last_at_or_below` (a binary search).
 //!
 //! Invariants: indexes are consecutive; terms never decrease; `issued <= last_index()`.
 
@@ -31,8 +32,8 @@ pub(crate) struct Log {
 impl Log {
     /// Builds the log from durable, consecutive entries that start at most one past the snapshot.
     ///
-    /// If they conflict with the snapshot or end before it, the node crashed while it was installing the snapshot. The snapshot is
-    /// committed, so the entries are discarded.
+    /// If they conflict with the snapshot or end before it, the node crashed while it was
+    /// installing the snapshot. The snapshot is committed, so the entries are discarded.
     pub(crate) fn recovered(snapshot: Option<&Snapshot>, entries: Vec<Entry>) -> Log {
         let mut log = Log::default();
         let first = entries.first().map_or(LogIndex(1), |entry| entry.index);
@@ -44,7 +45,8 @@ impl Log {
                 // The term before the first entry is unknown, so that entry becomes the base.
                 let base = log.entries.pop_front();
                 log.ends.pop_front();
-                (log.base_index, log.base_term) = base.map_or_else(Default::default, |e| (e.index, e.term));
+                (log.base_index, log.base_term) =
+                    base.map_or_else(Default::default, |e| (e.index, e.term));
             }
             if log.term_at(snapshot.index()) != Some(snapshot.term()) || log.entries.is_empty() {
                 log.reset(snapshot.index(), snapshot.term());
@@ -93,17 +95,22 @@ impl Log {
     }
 
     pub(crate) fn term_at(&self, index: LogIndex) -> Option<Term> {
-        if index == self.base_index { Some(self.base_term) } else { self.get(index).map(|entry| entry.term) }
+        if index == self.base_index {
+            Some(self.base_term)
+        } else {
+            self.get(index).map(|entry| entry.term)
+        }
     }
 
-    /// Returns the largest index up to `index` whose term is at most `term`, or the base if there is none.
+    /// Returns the largest index up to `index` whose term is at most `term`, or the base if there
+    /// is none.
     pub(crate) fn last_at_or_below(&self, index: LogIndex, term: Term) -> LogIndex {
         let with_lower_term = self.entries.partition_point(|entry| entry.term <= term) as u64;
         LogIndex(self.base_index.0 + with_lower_term).min(index).max(self.base_index)
     }
 
-    /// Returns entries starting at `from`, limited by `max_entries` and `max_bytes` of payload. The first entry may
-    /// exceed `max_bytes`.
+    /// Returns entries starting at `from`, limited by `max_entries` and `max_bytes` of payload. The
+    /// first entry may exceed `max_bytes`.
     pub(crate) fn slice(&self, from: LogIndex, max_entries: usize, max_bytes: usize) -> Vec<Entry> {
         let start = from.0.saturating_sub(self.base_index.0 + 1) as usize;
         let mut bytes = 0;
@@ -120,22 +127,26 @@ impl Log {
             .collect()
     }
 
-    /// Finds the longest run of entries that ends at `end` and has at most `max_bytes` of payload, and returns the index just before it.
-    /// The result is at least the base. Uses a binary search.
+    /// Finds the longest run of entries that ends at `end` and has at most `max_bytes` of payload,
+    /// and returns the index just before it. The result is at least the base. Uses a binary search.
     pub(crate) fn start_of_tail(&self, end: LogIndex, max_bytes: u64) -> LogIndex {
         let count = (end.0.saturating_sub(self.base_index.0) as usize).min(self.ends.len());
-        let Some(total) = count.checked_sub(1).map(|last| self.ends[last]) else { return self.base_index };
+        let Some(total) = count.checked_sub(1).map(|last| self.ends[last]) else {
+            return self.base_index;
+        };
         let first = self.entries.front().map_or(0, |entry| payload_bytes(entry) as u64);
         if total - (self.ends[0] - first) <= max_bytes {
             return self.base_index;
         }
-        let dropped = self.ends.partition_point(|up_to| total.saturating_sub(*up_to) > max_bytes) as u64;
+        let dropped =
+            self.ends.partition_point(|up_to| total.saturating_sub(*up_to) > max_bytes) as u64;
         LogIndex(self.base_index.0 + dropped + 1)
     }
 
     /// See [`crate::fingerprint`]. The origin of `ends` does not affect behaviour.
     pub(crate) fn fingerprint(&self, hasher: &mut impl Hasher) {
-        let Log { base_index, base_term, entries, ends: _, issued, dropped_from, reset_after } = self;
+        let Log { base_index, base_term, entries, ends: _, issued, dropped_from, reset_after } =
+            self;
         (base_index, base_term, entries, issued, dropped_from, reset_after).hash(hasher);
     }
 
@@ -153,7 +164,11 @@ impl Log {
     /// Appends entries, which must continue the log without a gap.
     pub(crate) fn extend(&mut self, entries: impl IntoIterator<Item = Entry>) {
         for entry in entries {
-            assert_eq!(entry.index, self.last_index().next(), "an entry must follow the one before it");
+            assert_eq!(
+                entry.index,
+                self.last_index().next(),
+                "an entry must follow the one before it"
+            );
             self.push(entry);
         }
     }
@@ -212,7 +227,10 @@ mod tests {
     fn issued(log: &mut Log) -> (Option<u64>, Vec<u64>) {
         let mut batch = PersistBatch::default();
         log.drain_into(&mut batch);
-        (batch.truncate_from.map(|index| index.0), batch.entries.iter().map(|entry| entry.index.0).collect())
+        (
+            batch.truncate_from.map(|index| index.0),
+            batch.entries.iter().map(|entry| entry.index.0).collect(),
+        )
     }
 
     #[test]
@@ -265,7 +283,11 @@ mod tests {
                     let bytes_after = |index| (index..end).sum::<u64>();
                     let expected = (base..=end).find(|index| bytes_after(*index) <= max_bytes);
                     let found = log.start_of_tail(LogIndex(end), max_bytes);
-                    assert_eq!(Some(found.0), expected, "after {base} up to {end}, {max_bytes} bytes");
+                    assert_eq!(
+                        Some(found.0),
+                        expected,
+                        "after {base} up to {end}, {max_bytes} bytes"
+                    );
                 }
             }
         }

@@ -1,17 +1,21 @@
-//! Cluster configurations and membership changes (thesis, chapter 4). `configurations` tracks which one is active.
+//! Cluster configurations and membership changes (thesis, chapter 4). `configurations` tracks which
+//! one is active.
 //!
-//! Each configuration entry contains the whole configuration, not a difference. It takes effect when it is appended, committed or not, and
-//! is rolled back if the entry is truncated (thesis 4.1). There are two kinds of change:
+//! Each configuration entry contains the whole configuration, not a difference. It takes effect
+//! when it is appended, committed or not, and is rolled back if the entry is truncated (thesis
+//! 4.1). There are two kinds of change:
 //!
-//! - single-server: majorities of two configurations that differ in one voter always overlap (thesis 4.1);
-//! - joint consensus, for any number of nodes: decisions need majorities of both the old and the new voters (thesis
-//!   4.3). The leader leaves the joint configuration as soon as it is committed.
+//! - single-server: majorities of two configurations that differ in one voter always overlap
+//!   (thesis 4.1);
+//! - joint consensus, for any number of nodes: decisions need majorities of both the old and the
+//!   new voters (thesis 4.3). The leader leaves the joint configuration as soon as it is committed.
 //!
 //! # Ids are never reused
 //!
-//! [`Membership::last_id`] only grows, and a new member needs a higher id. If a wiped node rejoined under its old id, a
-//! delayed acknowledgement from before the wipe would count for entries that it no longer has. Under a new id it starts
-//! as a learner, for which no earlier acknowledgement exists.
+//! [`Membership::last_id`] only grows, and a new member needs a higher id. If a wiped node rejoined
+//! under its old id, a delayed acknowledgement from before the wipe would count for entries that it
+//! no longer has. Under a new id it starts as a learner, for which no earlier acknowledgement
+//! exists.
 //!
 //! Complexity: O(members) per change, O(log members) per lookup.
 
@@ -29,12 +33,14 @@ const MAX_LEARNERS: usize = 64;
 
 /// A cluster configuration. All lists are sorted and free of duplicates.
 ///
-/// A joining node has an empty configuration: it neither votes nor campaigns, and waits for a leader's appends.
+/// A joining node has an empty configuration: it neither votes nor campaigns, and waits for a
+/// leader's appends.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Membership {
     /// The voting members.
     pub voters: Vec<NodeId>,
-    /// The old voters of a joint configuration, of whom a majority must also agree. Otherwise empty.
+    /// The old voters of a joint configuration, of whom a majority must also agree. Otherwise
+    /// empty.
     pub outgoing: Vec<NodeId>,
     /// Non-voting members, which only receive the log.
     pub learners: Vec<NodeId>,
@@ -56,8 +62,8 @@ pub enum Change {
     Promote { id: NodeId },
     /// Removes a voter or learner.
     Remove { id: NodeId },
-    /// Makes several changes through joint consensus; `demote` turns voters into learners. Completes when the joint
-    /// configuration has been left.
+    /// Makes several changes through joint consensus; `demote` turns voters into learners.
+    /// Completes when the joint configuration has been left.
     Joint { promote: Vec<NodeId>, remove: Vec<NodeId>, demote: Vec<NodeId> },
 }
 
@@ -68,8 +74,8 @@ pub enum ChangeRefusal {
     /// Only one change may be in progress.
     #[error("another change of the membership is not finished")]
     InProgress,
-    /// The leader has not committed an entry in its term yet. Without this rule, consecutive leaders could use configurations with disjoint
-    /// majorities (Ongaro, raft-dev, 2015).
+    /// The leader has not committed an entry in its term yet. Without this rule, consecutive
+    /// leaders could use configurations with disjoint majorities (Ongaro, raft-dev, 2015).
     #[error("the leader has not committed an entry of its term yet")]
     TermNotEstablished,
     /// Ids are never reused.
@@ -116,7 +122,10 @@ impl Membership {
 
     /// Sets the members' addresses. Addresses of non-members are ignored.
     #[must_use]
-    pub fn with_addresses(mut self, addresses: impl IntoIterator<Item = (NodeId, String)>) -> Membership {
+    pub fn with_addresses(
+        mut self,
+        addresses: impl IntoIterator<Item = (NodeId, String)>,
+    ) -> Membership {
         self.addresses = addresses.into_iter().filter(|(id, _)| self.contains(*id)).collect();
         self
     }
@@ -169,7 +178,11 @@ impl Membership {
         if self.learners.iter().any(|id| self.is_voter(*id)) {
             return Err("a learner cannot also be a voter");
         }
-        if !self.learners_next.iter().all(|id| self.outgoing.contains(id) && !self.voters.contains(id)) {
+        if !self
+            .learners_next
+            .iter()
+            .all(|id| self.outgoing.contains(id) && !self.voters.contains(id))
+        {
             return Err("only an outgoing voter can be about to become a learner");
         }
         if self.members().last().is_some_and(|id| *id > self.last_id) {
@@ -178,8 +191,13 @@ impl Membership {
         Ok(())
     }
 
-    /// Returns the configuration after `change`. `reuses_ids` enables the defect that allows an id to be reused.
-    pub(crate) fn changed(&self, change: &Change, reuses_ids: bool) -> Result<Membership, ChangeRefusal> {
+    /// Returns the configuration after `change`. `reuses_ids` enables the defect that allows an id
+    /// to be reused.
+    pub(crate) fn changed(
+        &self,
+        change: &Change,
+        reuses_ids: bool,
+    ) -> Result<Membership, ChangeRefusal> {
         match change {
             Change::AddLearner { id, address } => self.with_learner(*id, address, reuses_ids),
             Change::Promote { id } => {
@@ -197,7 +215,12 @@ impl Membership {
         }
     }
 
-    fn with_learner(&self, id: NodeId, address: &str, reuses_ids: bool) -> Result<Membership, ChangeRefusal> {
+    fn with_learner(
+        &self,
+        id: NodeId,
+        address: &str,
+        reuses_ids: bool,
+    ) -> Result<Membership, ChangeRefusal> {
         let is_used = id <= self.last_id && !reuses_ids;
         if id.0 == 0 || is_used || self.contains(id) {
             return Err(ChangeRefusal::IdUsed { id, last: self.last_id });
@@ -278,7 +301,8 @@ impl Membership {
 }
 
 impl fmt::Display for Membership {
-    /// Formats as `voters 1 2 3`, followed by the `outgoing`, `learners` and `learners next` lists unless they are empty.
+    /// Formats as `voters 1 2 3`, followed by the `outgoing`, `learners` and `learners next` lists
+    /// unless they are empty.
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         let lists = [
             ("voters", &self.voters),
@@ -337,7 +361,11 @@ mod tests {
         assert_eq!(changed(&membership, add(6)), Ok("voters 1 2 5, learners 6".to_owned()));
         let six = membership.changed(&add(6), false).unwrap();
         let without = six.changed(&Change::Remove { id: NodeId(6) }, false).unwrap();
-        assert_eq!((without.last_id, without.addresses.len()), (NodeId(6), 0), "a removed id stays used");
+        assert_eq!(
+            (without.last_id, without.addresses.len()),
+            (NodeId(6), 0),
+            "a removed id stays used"
+        );
     }
 
     #[test]
@@ -368,7 +396,10 @@ mod tests {
         let during = "voters 3 4 5, outgoing 1 2 3, learners next 2".to_owned();
         assert_eq!(changed(&membership, change.clone()), Ok(during));
         let after = membership.changed(&change, false).unwrap().after_joint();
-        assert_eq!((after.to_string(), after.check()), ("voters 3 4 5, learners 2".to_owned(), Ok(())));
+        assert_eq!(
+            (after.to_string(), after.check()),
+            ("voters 3 4 5, learners 2".to_owned(), Ok(()))
+        );
         for invalid in [joint(&[], &[], &[]), joint(&[4], &[4], &[]), joint(&[4, 4], &[], &[])] {
             assert_eq!(changed(&membership, invalid), Err(ChangeRefusal::Ambiguous));
         }

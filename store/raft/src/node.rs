@@ -1,8 +1,9 @@
 //! Node state and entry points.
 //!
-//! A step handles one input, or several with [`Node::step_all`], and then acts once on the new state: it sends appends,
-//! issues one disk batch, delivers committed entries and releases reads. Sending before the batch is issued is safe, because `durability`
-//! withholds every message that depends on the batch.
+//! A step handles one input, or several with [`Node::step_all`], and then acts once on the new
+//! state: it sends appends, issues one disk batch, delivers committed entries and releases reads.
+//! Sending before the batch is issued is safe, because `durability` withholds every message that
+//! depends on the batch.
 
 use std::collections::VecDeque;
 use std::mem;
@@ -21,11 +22,12 @@ use crate::read_index::ReadQueue;
 use crate::replication::Leadership;
 use crate::transfer::Transfer;
 use crate::types::{
-    Config, Effect, Entry, HardState, Input, LogIndex, NodeId, Payload, Recovered, RefusalReason, Role,
-    Snapshot, Status, Term, Token,
+    Config, Effect, Entry, HardState, Input, LogIndex, NodeId, Payload, Recovered, RefusalReason,
+    Role, Snapshot, Status, Term, Token,
 };
 
-/// Indexes at or above this limit are rejected as malformed. No cluster reaches them, and the margin prevents overflow.
+/// Indexes at or above this limit are rejected as malformed. No cluster reaches them, and the
+/// margin prevents overflow.
 pub(crate) const INDEX_LIMIT: LogIndex = LogIndex(1 << 62);
 
 /// The Raft state machine of one server. See the crate documentation.
@@ -104,7 +106,8 @@ impl Node {
         if config.defects.has(Defect::VoteNotPersisted) {
             hard_state = HardState::default();
         } else if term_was_lost {
-            // A torn batch persisted entries but not their term. No message was sent in that term, so no vote was cast.
+            // A torn batch persisted entries but not their term. No message was sent in that term,
+            // so no vote was cast.
             hard_state = HardState { term: log.last_term(), voted_for: None };
         }
         let mut node = Node {
@@ -149,17 +152,17 @@ impl Node {
         Ok(node)
     }
 
-    /// Handles one input and appends the resulting effects to `effects`. See the crate documentation for the
-    /// complexity.
+    /// Handles one input and appends the resulting effects to `effects`. See the crate
+    /// documentation for the complexity.
     ///
-    /// After an [`Effect::InvariantBroken`] with no defect enabled, the node refuses all requests and ignores other
-    /// inputs.
+    /// After an [`Effect::InvariantBroken`] with no defect enabled, the node refuses all requests
+    /// and ignores other inputs.
     pub fn step(&mut self, input: Input, effects: &mut Vec<Effect>) {
         self.step_all([input], effects);
     }
 
-    /// Handles several inputs as one step. The guarantees are those of [`Node::step`], but the disk writes form one
-    /// batch and messages are coalesced.
+    /// Handles several inputs as one step. The guarantees are those of [`Node::step`], but the disk
+    /// writes form one batch and messages are coalesced.
     pub fn step_all(&mut self, inputs: impl IntoIterator<Item = Input>, effects: &mut Vec<Effect>) {
         mem::swap(&mut self.effects, effects);
         let mut inputs = inputs.into_iter();
@@ -189,12 +192,14 @@ impl Node {
         }
     }
 
-    /// Returns the term at `index`, or `None` if that is beyond the log or before its compacted base.
+    /// Returns the term at `index`, or `None` if that is beyond the log or before its compacted
+    /// base.
     pub fn term_at(&self, index: LogIndex) -> Option<Term> {
         self.log.term_at(index)
     }
 
-    /// Returns the in-memory entry at `index`, which need not be durable or committed. For tools and tests.
+    /// Returns the in-memory entry at `index`, which need not be durable or committed. For tools
+    /// and tests.
     pub fn entry(&self, index: LogIndex) -> Option<&Entry> {
         self.log.get(index)
     }
@@ -228,7 +233,9 @@ impl Node {
             Input::SnapshotChunkRead { to, index, offset, data } => {
                 self.on_snapshot_chunk_read(to, index, offset, data);
             }
-            Input::SnapshotChunkWritten { index, end } => self.on_snapshot_chunk_written(index, end),
+            Input::SnapshotChunkWritten { index, end } => {
+                self.on_snapshot_chunk_written(index, end)
+            }
         }
         Ok(())
     }
@@ -262,7 +269,8 @@ impl Node {
         }
     }
 
-    /// Reports a violated invariant and halts. With a defect enabled, continues as if the assertion did not exist.
+    /// Reports a violated invariant and halts. With a defect enabled, continues as if the assertion
+    /// did not exist.
     pub(crate) fn invariant_violated(&mut self, what: String) -> Result<(), Halted> {
         self.effects.push(Effect::InvariantBroken { what });
         if self.config.defects.is_empty() { Err(Halted) } else { Ok(()) }
@@ -287,8 +295,8 @@ impl Node {
         self.configurations.current()
     }
 
-    /// Returns the log index of the active configuration. If that configuration came from a snapshot, returns the snapshot's index; for the
-    /// initial configuration, returns 0.
+    /// Returns the log index of the active configuration. If that configuration came from a
+    /// snapshot, returns the snapshot's index; for the initial configuration, returns 0.
     pub fn membership_index(&self) -> LogIndex {
         self.configurations.current_index()
     }

@@ -2,26 +2,30 @@
 //!
 //! There are three states:
 //!
-//! - *Probing*: the match index is unknown, after an election, a rejection or an election timeout without replies. The leader sends one
-//!   empty append at a time until a reply establishes the match index.
+//! - *Probing*: the match index is unknown, after an election, a rejection or an election timeout
+//!   without replies. The leader sends one empty append at a time until a reply establishes the
+//!   match index.
 //! - *Streaming*: the leader pipelines entries, up to a window of unacknowledged messages.
-//! - *Installing*: the follower needs compacted entries and is sent a snapshot (`snapshot_transfer`), until it acknowledges any index that
-//!   the log still has. The follower may have reached that index through an earlier leader's snapshot. Insisting on an acknowledgement of
-//!   the snapshot that is being sent can stall replication (etcd-io/raft pull request 110).
+//! - *Installing*: the follower needs compacted entries and is sent a snapshot
+//!   (`snapshot_transfer`), until it acknowledges any index that the log still has. The follower
+//!   may have reached that index through an earlier leader's snapshot. Insisting on an
+//!   acknowledgement of the snapshot that is being sent can stall replication (etcd-io/raft pull
+//!   request 110).
 //!
-//! There is no retransmission timer. Each heartbeat names the entry before the next one to send, so a follower that missed a message
-//! rejects the heartbeat, and the leader probes again.
+//! There is no retransmission timer. Each heartbeat names the entry before the next one to send, so
+//! a follower that missed a message rejects the heartbeat, and the leader probes again.
 //!
 //! # Followers that lose acknowledged entries
 //!
-//! Raft assumes that this never happens, but a wiped or replaced disk causes it. A rejection at or below `matched` is either delayed or
-//! proof of such a loss, and its heartbeat round tells which. Once the leader knows `matched`, it never sends an append whose previous
-//! entry is before it. So if the rejected append is from a later round than the one in which `matched` was learned, the follower's log has
-//! shrunk. (A stale-term rejection carries round 0 and proves nothing.)
+//! Raft assumes that this never happens, but a wiped or replaced disk causes it. A rejection at or
+//! below `matched` is either delayed or proof of such a loss, and its heartbeat round tells which.
+//! Once the leader knows `matched`, it never sends an append whose previous entry is before it. So
+//! if the rejected append is from a later round than the one in which `matched` was learned, the
+//! follower's log has shrunk. (A stale-term rejection carries round 0 and proves nothing.)
 //!
-//! The leader then resets `matched`, which would otherwise count a missing copy towards a quorum and make the follower
-//! reject every append. It also distrusts all acknowledgements up to the current round.
-//! `docs/decisions/004-lost-logs.md` lists the remaining risks.
+//! The leader then resets `matched`, which would otherwise count a missing copy towards a quorum
+//! and make the follower reject every append. It also distrusts all acknowledgements up to the
+//! current round. `docs/decisions/004-lost-logs.md` lists the remaining risks.
 //!
 //! Complexity: O(1) amortized per message.
 
@@ -45,10 +49,12 @@ pub(crate) struct Progress {
     pub(crate) answered_round: u64,
     /// The leader's round when `matched` last advanced.
     matched_in_round: u64,
-    /// Acknowledgements of rounds before this one are ignored, because they may refer to a log that the follower has lost.
+    /// Acknowledgements of rounds before this one are ignored, because they may refer to a log that
+    /// the follower has lost.
     trusted_from_round: u64,
     state: State,
-    /// Whether the follower is still catching up after a snapshot, so that the entries it needs must be retained.
+    /// Whether the follower is still catching up after a snapshot, so that the entries it needs
+    /// must be retained.
     is_catching_up: bool,
 }
 
@@ -116,9 +122,9 @@ impl Progress {
         }
     }
 
-    /// Returns the index after which the log must be retained while this follower installs a snapshot and catches up.
-    /// Without this, a busy leader would compact past each snapshot during its transfer, and the follower would never
-    /// catch up.
+    /// Returns the index after which the log must be retained while this follower installs a
+    /// snapshot and catches up. Without this, a busy leader would compact past each snapshot during
+    /// its transfer, and the follower would never catch up.
     pub(crate) fn held_from(&self) -> Option<LogIndex> {
         match &self.state {
             State::Installing(transfer) => Some(transfer.snapshot.index()),
@@ -128,11 +134,13 @@ impl Progress {
 
     /// Starts sending `snapshot` if the follower's next entry is compacted.
     ///
-    /// A transfer starts again once the entries after its snapshot are compacted. It could not bring the follower up to date any more,
-    /// and would keep the leader from freeing that snapshot.
+    /// A transfer starts again once the entries after its snapshot are compacted. It could not
+    /// bring the follower up to date any more, and would keep the leader from freeing that
+    /// snapshot.
     pub(crate) fn install_if_needed(&mut self, snapshot: &Snapshot, log: &Log) {
         let continues_after = self.transfer_index().unwrap_or(LogIndex(self.next.0 - 1));
-        if log.term_at(continues_after).is_none() && self.transfer_index() != Some(snapshot.index()) {
+        if log.term_at(continues_after).is_none() && self.transfer_index() != Some(snapshot.index())
+        {
             self.state = State::Installing(Transfer::new(snapshot.clone()));
         }
     }
@@ -173,7 +181,8 @@ impl Progress {
                 self.is_catching_up = true;
                 self.state = State::Streaming { inflight: VecDeque::new() };
             }
-            // The follower has the snapshot, but the log was compacted past it: it needs a newer one.
+            // The follower has the snapshot, but the log was compacted past it: it needs a newer
+            // one.
             State::Installing(transfer) if self.matched >= transfer.snapshot.index() => {
                 self.probe_after(self.matched);
             }
@@ -183,11 +192,12 @@ impl Progress {
         is_new
     }
 
-    /// Handles a rejection by backtracking whole terms (paper, end of 5.3). As in etcd, neither the follower's entries
-    /// above the hint nor the leader's entries with a higher term than the hint's can match.
+    /// Handles a rejection by backtracking whole terms (paper, end of 5.3). As in etcd, neither the
+    /// follower's entries above the hint nor the leader's entries with a higher term than the
+    /// hint's can match.
     ///
-    /// Returns the former match index if the rejection proves that the follower lost entries; see the module
-    /// documentation.
+    /// Returns the former match index if the rejection proves that the follower lost entries; see
+    /// the module documentation.
     pub(crate) fn rejected(
         &mut self,
         rejection: AppendRejection,
@@ -295,7 +305,11 @@ mod tests {
     fn follower_needs_a_newer_snapshot_if_the_log_was_compacted_past_its_own() {
         let membership = Membership::of_voters([NodeId(1), NodeId(2)]);
         let snapshot = |index| Snapshot {
-            point: SnapshotPoint { index: LogIndex(index), term: Term(1), membership: membership.clone() },
+            point: SnapshotPoint {
+                index: LogIndex(index),
+                term: Term(1),
+                membership: membership.clone(),
+            },
             length_bytes: 1,
             checksum: 0,
         };

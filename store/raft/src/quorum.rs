@@ -1,7 +1,8 @@
 //! Quorum computation.
 //!
-//! A quorum is a majority of the voters (thesis 3.1), and in a joint configuration also a majority of the outgoing
-//! voters (thesis 4.3). Non-voters never count, not even a leader that is being removed (thesis 4.2.2).
+//! A quorum is a majority of the voters (thesis 3.1), and in a joint configuration also a majority
+//! of the outgoing voters (thesis 4.3). Non-voters never count, not even a leader that is being
+//! removed (thesis 4.2.2).
 //!
 //! Complexity: with n voters, `agrees` is O(n), and `reached` is O(n) on average.
 
@@ -20,7 +21,9 @@ pub(crate) struct Quorum<'a> {
 impl Quorum<'_> {
     /// Returns the voter sets that each need a majority.
     fn halves(&self) -> impl Iterator<Item = &[NodeId]> {
-        [&self.membership.voters[..], &self.membership.outgoing].into_iter().filter(|half| !half.is_empty())
+        [&self.membership.voters[..], &self.membership.outgoing]
+            .into_iter()
+            .filter(|half| !half.is_empty())
     }
 
     fn size(&self, voters: &[NodeId]) -> usize {
@@ -29,7 +32,8 @@ impl Quorum<'_> {
 
     /// Returns whether the nodes that satisfy `agrees` form a quorum. False if there are no voters.
     pub(crate) fn agrees(&self, agrees: impl Fn(NodeId) -> bool) -> bool {
-        let has_quorum = |half: &[NodeId]| half.iter().filter(|id| agrees(**id)).count() >= self.size(half);
+        let has_quorum =
+            |half: &[NodeId]| half.iter().filter(|id| agrees(**id)).count() >= self.size(half);
         !self.membership.is_empty() && self.halves().all(has_quorum)
     }
 
@@ -37,7 +41,8 @@ impl Quorum<'_> {
     pub(crate) fn reached<T: Ord + Copy + Default>(&self, value_of: impl Fn(NodeId) -> T) -> T {
         let reached_by = |half: &[NodeId]| {
             let mut values: SmallVec<[T; 9]> = half.iter().map(|id| value_of(*id)).collect();
-            let (_, reached, _) = values.select_nth_unstable_by(self.size(half) - 1, |a, b| b.cmp(a));
+            let (_, reached, _) =
+                values.select_nth_unstable_by(self.size(half) - 1, |a, b| b.cmp(a));
             *reached
         };
         self.halves().map(reached_by).min().unwrap_or_default()
@@ -62,7 +67,10 @@ mod tests {
         for (count, needed) in [(1, 1), (2, 2), (3, 2), (4, 3), (5, 3), (6, 4), (7, 4)] {
             let membership = membership(&(1..=count).collect::<Vec<_>>(), &[]);
             assert!(agree(&membership, &(1..=needed).collect::<Vec<_>>()), "{needed} of {count}");
-            assert!(!agree(&membership, &(1..needed).collect::<Vec<_>>()), "fewer than {needed} of {count}");
+            assert!(
+                !agree(&membership, &(1..needed).collect::<Vec<_>>()),
+                "fewer than {needed} of {count}"
+            );
         }
         assert!(!agree(&Membership::default(), &[1, 2, 3]), "an empty configuration has no quorum");
     }

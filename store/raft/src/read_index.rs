@@ -2,15 +2,16 @@
 //!
 //! Each read records two numbers:
 //!
-//! 1. Its read index: the commit index, but at least the index of this leader's no-op entry. Until the no-op is committed, the leader does
-//!    not know what earlier leaders committed.
-//! 2. A heartbeat *round* that begins after the read arrived. Every append carries the newest round, and every reply echoes it. Once a
-//!    majority has replied to that round or a later one, no newer leader can have committed anything before the read arrived.
+//! 1. Its read index: the commit index, but at least the index of this leader's no-op entry. Until
+//!    the no-op is committed, the leader does not know what earlier leaders committed.
+//! 2. A heartbeat *round* that begins after the read arrived. Every append carries the newest
+//!    round, and every reply echoes it. Once a majority has replied to that round or a later one,
+//!    no newer leader can have committed anything before the read arrived.
 //!
 //! The read is served once its round is confirmed and its index is applied.
 //!
-//! Reads that arrive during a round share the next round, which begins when the current round is confirmed, or with the next
-//! heartbeat if messages were lost. A retried read needs a new round.
+//! Reads that arrive during a round share the next round, which begins when the current round is
+//! confirmed, or with the next heartbeat if messages were lost. A retried read needs a new round.
 //!
 //! Complexity: O(1) amortized per read, because indexes and rounds never decrease along the queue.
 
@@ -19,7 +20,9 @@ use std::collections::VecDeque;
 use crate::defects::Defect;
 use crate::node::{Node, RoleState};
 use crate::queue::pop_front_if;
-use crate::types::{Effect, LogIndex, MessageBody, NodeId, Payload, ReadMode, RefusalReason, Token};
+use crate::types::{
+    Effect, LogIndex, MessageBody, NodeId, Payload, ReadMode, RefusalReason, Token,
+};
 
 #[derive(Clone, Debug, Hash)]
 struct WaitingRead {
@@ -28,7 +31,8 @@ struct WaitingRead {
     round: u64,
 }
 
-/// A follower's pending ReadIndex request. The reply waits only for its round to be confirmed, not for this node's state machine.
+/// A follower's pending ReadIndex request. The reply waits only for its round to be confirmed, not
+/// for this node's state machine.
 #[derive(Clone, Debug, Hash)]
 struct WaitingRequest {
     from: NodeId,
@@ -56,8 +60,8 @@ impl ReadQueue {
         self.waiting.len() + self.requests.len()
     }
 
-    /// Returns whether to start a round now: a read waits for a round later than `round`, and no round for an earlier read is in
-    /// flight.
+    /// Returns whether to start a round now: a read waits for a round later than `round`, and no
+    /// round for an earlier read is in flight.
     pub(crate) fn wants_round_after(&self, round: u64) -> bool {
         self.wanted > round && self.begun <= self.confirmed
     }
@@ -94,14 +98,20 @@ impl Node {
         self.effects.push(Effect::ReadReady { token, index, valid_until_ms });
     }
 
-    /// Serves a read under the lease if possible. The driver must check the lease again after reading.
+    /// Serves a read under the lease if possible. The driver must check the lease again after
+    /// reading.
     fn on_lease_read(&mut self, token: Token) {
         let index = self.index_to_wait_for();
         match self.lease_until_ms() {
-            Some(_) if self.config.defects.has(Defect::LeaseReadAfterPause) && index <= self.applied => {
+            Some(_)
+                if self.config.defects.has(Defect::LeaseReadAfterPause)
+                    && index <= self.applied =>
+            {
                 self.read_ready(token, index, None);
             }
-            Some(until_ms) if index <= self.applied => self.read_ready(token, index, Some(until_ms)),
+            Some(until_ms) if index <= self.applied => {
+                self.read_ready(token, index, Some(until_ms))
+            }
             _ => self.confirm_then_read(token),
         }
     }
@@ -123,7 +133,8 @@ impl Node {
         self.reads.waiting.push_back(WaitingRead { token, index, round });
     }
 
-    /// Handles a follower's ReadIndex request. Under overload it is dropped, and the follower retries.
+    /// Handles a follower's ReadIndex request. Under overload it is dropped, and the follower
+    /// retries.
     pub(crate) fn on_read_index(&mut self, from: NodeId, incarnation: u64, request: u64) {
         let Some(round) = self.round_to_wait_for() else { return };
         if self.reads_are_overloaded() {
@@ -156,8 +167,10 @@ impl Node {
     pub(crate) fn confirm_reads(&mut self) {
         let RoleState::Leader(leadership) = &self.role_state else { return };
         let own = leadership.round;
-        let answered = |id| leadership.progress_of(id).map_or(0, |progress| progress.answered_round);
-        let round = self.quorum().reached(|id| if id == self.config.id { own } else { answered(id) });
+        let answered =
+            |id| leadership.progress_of(id).map_or(0, |progress| progress.answered_round);
+        let round =
+            self.quorum().reached(|id| if id == self.config.id { own } else { answered(id) });
         self.reads.confirm(round);
         if let RoleState::Leader(leadership) = &mut self.role_state {
             leadership.lease.confirmed(round);
@@ -168,8 +181,9 @@ impl Node {
         let confirmed = self.reads.confirmed;
         let applied = self.applied;
         let skips_apply_wait = self.config.defects.has(Defect::ReadIndexNotWaitingApply);
-        let is_ready =
-            |read: &WaitingRead| read.round <= confirmed && (skips_apply_wait || read.index <= applied);
+        let is_ready = |read: &WaitingRead| {
+            read.round <= confirmed && (skips_apply_wait || read.index <= applied)
+        };
         while let Some(read) = pop_front_if(&mut self.reads.waiting, is_ready) {
             self.read_ready(read.token, read.index, None);
         }

@@ -7,15 +7,19 @@ use crate::follower::Previous;
 use crate::install::Chunk;
 use crate::membership::Membership;
 use crate::node::{Halted, INDEX_LIMIT, Node};
-use crate::types::{AppendRejection, Entry, LogIndex, Message, MessageBody, NodeId, Payload, Term, Wanted};
+use crate::types::{
+    AppendRejection, Entry, LogIndex, Message, MessageBody, NodeId, Payload, Term, Wanted,
+};
 
-/// Terms at or above this limit are rejected as malformed. No cluster reaches them, and the margin prevents overflow.
+/// Terms at or above this limit are rejected as malformed. No cluster reaches them, and the margin
+/// prevents overflow.
 const TERM_LIMIT: Term = Term(1 << 62);
 /// The most that one message can raise a node's term. Reaching `TERM_LIMIT` takes 2^38 messages.
 const MAX_TERM_STEP: u64 = 1 << 24;
 
 impl Node {
-    /// Applies the term rules that all messages share (paper 5.1), then dispatches to the message's handler.
+    /// Applies the term rules that all messages share (paper 5.1), then dispatches to the message's
+    /// handler.
     pub(crate) fn on_message(&mut self, message: Message) -> Result<(), Halted> {
         if !self.is_well_formed(&message) {
             return Ok(());
@@ -26,7 +30,9 @@ impl Node {
                 self.on_removed();
                 return Ok(());
             }
-            MessageBody::PreVote { .. } | MessageBody::Vote { .. } if self.notify_if_removed(from) => {
+            MessageBody::PreVote { .. } | MessageBody::Vote { .. }
+                if self.notify_if_removed(from) =>
+            {
                 return Ok(());
             }
             MessageBody::PreVote { last_index, last_term } => {
@@ -57,9 +63,13 @@ impl Node {
             return Ok(());
         }
         match body {
-            MessageBody::Vote { last_index, last_term, .. } => self.on_vote(from, last_index, last_term),
+            MessageBody::Vote { last_index, last_term, .. } => {
+                self.on_vote(from, last_index, last_term)
+            }
             MessageBody::TimeoutNow => self.on_timeout_now(from),
-            MessageBody::ReadIndex { incarnation, request } => self.on_read_index(from, incarnation, request),
+            MessageBody::ReadIndex { incarnation, request } => {
+                self.on_read_index(from, incarnation, request)
+            }
             MessageBody::ReadIndexReply { incarnation, request, index } => {
                 self.on_read_index_reply(incarnation, request, index);
             }
@@ -69,7 +79,9 @@ impl Node {
                 let previous = Previous { index: prev_index, term: prev_term };
                 return self.on_append(from, previous, entries, commit, round);
             }
-            MessageBody::AppendReply { round, outcome } => return self.on_append_reply(from, round, outcome),
+            MessageBody::AppendReply { round, outcome } => {
+                return self.on_append_reply(from, round, outcome);
+            }
             MessageBody::InstallSnapshot { snapshot, offset, data, round } => {
                 return self.on_install_snapshot(from, Chunk { snapshot, offset, data }, round);
             }
@@ -83,24 +95,30 @@ impl Node {
 
     /// Handles a message whose term is beyond `max_term`. The message itself is dropped.
     ///
-    /// Adopting its term would let one forged message exhaust the terms, after which no election is possible. Always ignoring it would
-    /// strand a node that really is that far behind. So the node advances to `max_term`, which is always safe in Raft, and catches up over
-    /// the sender's retries. A sender that is not a member is ignored while this node has a live leader. That loses nothing: a non-member
-    /// can be the legitimate leader only if this node is joining or lagging, and in that case this node has no other live leader.
+    /// Adopting its term would let one forged message exhaust the terms, after which no election is
+    /// possible. Always ignoring it would strand a node that really is that far behind. So the node
+    /// advances to `max_term`, which is always safe in Raft, and catches up over the sender's
+    /// retries. A sender that is not a member is ignored while this node has a live leader. That
+    /// loses nothing: a non-member can be the legitimate leader only if this node is joining or
+    /// lagging, and in that case this node has no other live leader.
     fn on_distant_term(&mut self, from: NodeId, max_term: Term) {
         if self.membership().contains(from) || !self.has_live_leader() {
             self.adopt_term(max_term);
         }
     }
 
-    /// Rejects a request with a stale term. The reply carries the current term, so it must not echo the request's heartbeat round. If the
-    /// sender went on to win the current term, the reply would wrongly confirm the round with the same number in that term.
+    /// Rejects a request with a stale term. The reply carries the current term, so it must not echo
+    /// the request's heartbeat round. If the sender went on to win the current term, the reply
+    /// would wrongly confirm the round with the same number in that term.
     fn reject_stale(&mut self, from: NodeId, body: &MessageBody) {
         match body {
             MessageBody::Vote { .. } => self.send(from, MessageBody::VoteReply { granted: false }),
             MessageBody::Append { prev_index, .. } => {
-                let rejection =
-                    AppendRejection { rejected: *prev_index, hint_index: LogIndex(0), hint_term: Term(0) };
+                let rejection = AppendRejection {
+                    rejected: *prev_index,
+                    hint_index: LogIndex(0),
+                    hint_term: Term(0),
+                };
                 self.send(from, MessageBody::AppendReply { round: 0, outcome: Err(rejection) });
             }
             MessageBody::InstallSnapshot { snapshot, .. } => {
@@ -112,8 +130,9 @@ impl Node {
         }
     }
 
-    /// Returns whether a correct node could have sent `message`. The sender need not be a known member: a configuration
-    /// that has not arrived yet may include it (thesis 4.2.2). Only members' votes and acknowledgements count.
+    /// Returns whether a correct node could have sent `message`. The sender need not be a known
+    /// member: a configuration that has not arrived yet may include it (thesis 4.2.2). Only
+    /// members' votes and acknowledgements count.
     fn is_well_formed(&self, message: &Message) -> bool {
         let has_valid_sender = message.from != self.config.id && message.from.0 != 0;
         if !has_valid_sender || message.to != self.config.id || message.term >= TERM_LIMIT {

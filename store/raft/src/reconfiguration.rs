@@ -1,14 +1,14 @@
 //! Membership changes on the leader (thesis, chapter 4).
 //!
 //! - Only one change is in progress at a time.
-//! - The leader must have committed an entry in its term. Otherwise consecutive leaders could use configurations with
-//!   disjoint majorities (Ongaro, raft-dev, 2015).
+//! - The leader must have committed an entry in its term. Otherwise consecutive leaders could use
+//!   configurations with disjoint majorities (Ongaro, raft-dev, 2015).
 //! - A learner is promoted only when it has all committed entries (thesis 4.2.1).
 //! - A majority of the new voters must answer the leader, as in etcd.
-//! - Once a joint configuration commits, the current leader appends the configuration that ends it, even if an earlier leader began the
-//!   change (thesis 4.3).
-//! - A leader that is removed or demoted keeps leading, without counting itself, until the change commits. Then it steps down (thesis
-//!   4.2.2).
+//! - Once a joint configuration commits, the current leader appends the configuration that ends it,
+//!   even if an earlier leader began the change (thesis 4.3).
+//! - A leader that is removed or demoted keeps leading, without counting itself, until the change
+//!   commits. Then it steps down (thesis 4.2.2).
 //!
 //! Complexity: O(members) per change, O(1) per step otherwise.
 
@@ -47,14 +47,16 @@ impl Node {
             return Err(RefusalReason::Transferring { to });
         }
         let defects = self.config.defects;
-        let in_progress = self.membership().is_joint() || self.configurations.newest_index() > self.commit;
+        let in_progress =
+            self.membership().is_joint() || self.configurations.newest_index() > self.commit;
         if in_progress && !defects.has(Defect::MembershipTwoAtOnce) {
             return Err(RefusalReason::ChangeRefused(ChangeRefusal::InProgress));
         }
         if self.commit < leadership.first_index && !defects.has(Defect::MembershipNoNoop) {
             return Err(RefusalReason::ChangeRefused(ChangeRefusal::TermNotEstablished));
         }
-        let next = self.membership().changed(change, defects.has(Defect::ReaddedNodeSameIdEmptyDisk));
+        let next =
+            self.membership().changed(change, defects.has(Defect::ReaddedNodeSameIdEmptyDisk));
         let next = next.map_err(RefusalReason::ChangeRefused)?;
         for id in &next.voters {
             if !self.membership().is_voter(*id) {
@@ -67,7 +69,8 @@ impl Node {
         Ok(next)
     }
 
-    /// Returns whether this leader would accept `change` now, although no majority of its voters has answered since `since_ms`.
+    /// Returns whether this leader would accept `change` now, although no majority of its voters
+    /// has answered since `since_ms`.
     ///
     /// # Errors
     /// Returns the reason if it would refuse the change.
@@ -93,7 +96,8 @@ impl Node {
     /// Returns whether follower `id` has entry `index`, and has answered lately.
     fn is_live(&self, leadership: &Leadership, id: NodeId, index: LogIndex) -> bool {
         leadership.progress_of(id).is_some_and(|progress| {
-            progress.matched >= index && self.now_ms - progress.contact_ms < self.config.election_timeout_ms
+            progress.matched >= index
+                && self.now_ms - progress.contact_ms < self.config.election_timeout_ms
         })
     }
 
@@ -108,17 +112,23 @@ impl Node {
 
     /// Appends a configuration, which takes effect immediately.
     pub(crate) fn append_membership(&mut self, membership: Membership) -> LogIndex {
-        let index = self.log.append(self.hard_state.term, Payload::Membership(Box::new(membership)));
+        let index =
+            self.log.append(self.hard_state.term, Payload::Membership(Box::new(membership)));
         self.configurations.appended(self.log.get(index));
         self.update_membership();
         index
     }
 
-    /// Updates the active configuration after a change to the log or commit index. O(1) if it is unchanged.
+    /// Updates the active configuration after a change to the log or commit index. O(1) if it is
+    /// unchanged.
     pub(crate) fn update_membership(&mut self) {
         let before = self.configurations.version();
         let at_commit = self.config.defects.has(Defect::MembershipAppliedAtCommit);
-        self.configurations.activate_up_to(if at_commit { self.commit } else { LogIndex(u64::MAX) });
+        self.configurations.activate_up_to(if at_commit {
+            self.commit
+        } else {
+            LogIndex(u64::MAX)
+        });
         if self.configurations.version() == before {
             return;
         }
@@ -131,10 +141,16 @@ impl Node {
         members.retain(|id| *id != self.config.id);
         let next = self.log.last_index().next();
         let index = self.configurations.current_index();
-        leadership.set_members(&members, index, next, (self.now_ms, self.config.election_timeout_ms));
+        leadership.set_members(
+            &members,
+            index,
+            next,
+            (self.now_ms, self.config.election_timeout_ms),
+        );
     }
 
-    /// Leaves a committed joint configuration, or steps down if a committed configuration no longer has this leader as a voter.
+    /// Leaves a committed joint configuration, or steps down if a committed configuration no longer
+    /// has this leader as a voter.
     pub(crate) fn continue_change(&mut self) {
         let RoleState::Leader(leadership) = &self.role_state else { return };
         let is_committed = self.configurations.newest_index() <= self.commit;
@@ -163,7 +179,8 @@ impl Node {
         }
     }
 
-    /// Ends a pending joint change with an unknown outcome after a loss of leadership. The next leader may complete or discard it.
+    /// Ends a pending joint change with an unknown outcome after a loss of leadership. The next
+    /// leader may complete or discard it.
     pub(crate) fn refuse_joint_change(&mut self, old: &Leadership) {
         if let Some(token) = old.joint_token {
             self.refuse(token, RefusalReason::LeadershipLost);

@@ -1,9 +1,10 @@
 //! Log replication on the leader: proposals, appends, replies and commitment.
 //!
-//! Sources: paper, Figure 2 ("Rules for servers, leaders"), 5.3 and 5.4.2; thesis 10.2 for pipelining and for writing
-//! to the leader's disk in parallel with replication.
+//! Sources: paper, Figure 2 ("Rules for servers, leaders"), 5.3 and 5.4.2; thesis 10.2 for
+//! pipelining and for writing to the leader's disk in parallel with replication.
 //!
-//! Complexity: with n members, O(n) per proposal and O(n log n) per reply; O(1) amortised per entry and follower.
+//! Complexity: with n members, O(n) per proposal and O(n log n) per reply; O(1) amortised per entry
+//! and follower.
 
 use std::hash::{Hash, Hasher};
 
@@ -12,7 +13,9 @@ use crate::fingerprint::Clock;
 use crate::lease::Lease;
 use crate::node::{Halted, Node, PendingProposal, RoleState};
 use crate::progress::{Progress, Rounds};
-use crate::types::{AppendRejection, Effect, LogIndex, MessageBody, NodeId, Payload, RefusalReason, Token};
+use crate::types::{
+    AppendRejection, Effect, LogIndex, MessageBody, NodeId, Payload, RefusalReason, Token,
+};
 
 /// A removed node that has yet to learn of its removal.
 #[derive(Clone, Debug)]
@@ -26,7 +29,8 @@ struct Leaving {
     notified_in_round: Option<u64>,
 }
 
-/// How long a leader tries to notify a removed node, in election timeouts. After that, the node is told when it requests votes.
+/// How long a leader tries to notify a removed node, in election timeouts. After that, the node is
+/// told when it requests votes.
 const REMOVAL_NOTICE_ELECTION_TIMEOUTS: u64 = 10;
 
 /// Leader-only state.
@@ -41,7 +45,8 @@ pub(crate) struct Leadership {
     pub(crate) followers: Vec<(NodeId, Progress)>,
     /// Removed nodes to notify, so that they stop campaigning.
     leaving: Vec<Leaving>,
-    /// The membership change request that completes when this leader leaves the joint configuration.
+    /// The membership change request that completes when this leader leaves the joint
+    /// configuration.
     pub(crate) joint_token: Option<Token>,
     pub(crate) lease: Lease,
 }
@@ -57,8 +62,8 @@ impl Leadership {
         Leadership { first_index, heartbeat_due_ms: now_ms, followers, ..Leadership::default() }
     }
 
-    /// Updates the followers to the sorted `members` of the configuration at `index`. Removed nodes stay for a limited
-    /// time, to be notified. O(members).
+    /// Updates the followers to the sorted `members` of the configuration at `index`. Removed nodes
+    /// stay for a limited time, to be notified. O(members).
     pub(crate) fn set_members(
         &mut self,
         members: &[NodeId],
@@ -69,7 +74,9 @@ impl Leadership {
         let timeout_ms = election_timeout_ms.saturating_mul(REMOVAL_NOTICE_ELECTION_TIMEOUTS);
         let until_ms = now_ms.saturating_add(timeout_ms);
         for id in members {
-            if let Err(position) = self.followers.binary_search_by_key(id, |(follower, _)| *follower) {
+            if let Err(position) =
+                self.followers.binary_search_by_key(id, |(follower, _)| *follower)
+            {
                 self.followers.insert(position, (*id, Progress::probing(next, now_ms)));
             }
         }
@@ -82,18 +89,21 @@ impl Leadership {
         }
     }
 
-    /// Drops the removed nodes that have been notified or have timed out. Called before a round begins.
+    /// Drops the removed nodes that have been notified or have timed out. Called before a round
+    /// begins.
     ///
-    /// A node is notified once it knows that its removal is committed: it has replied to a round that began after the removal entry was
-    /// both acknowledged by the node and committed.
+    /// A node is notified once it knows that its removal is committed: it has replied to a round
+    /// that began after the removal entry was both acknowledged by the node and committed.
     fn drop_notified(&mut self, now_ms: u64, commit: LogIndex) {
         let next_round = self.round + 1;
         for mut leaving in std::mem::take(&mut self.leaving) {
             let Some(progress) = self.progress_of(leaving.id) else { continue };
-            if leaving.notified_in_round.is_none() && leaving.index <= progress.matched.min(commit) {
+            if leaving.notified_in_round.is_none() && leaving.index <= progress.matched.min(commit)
+            {
                 leaving.notified_in_round = Some(next_round);
             }
-            let knows = leaving.notified_in_round.is_some_and(|round| progress.answered_round >= round);
+            let knows =
+                leaving.notified_in_round.is_some_and(|round| progress.answered_round >= round);
             if knows || now_ms >= leaving.until_ms {
                 self.followers.retain(|(follower, _)| *follower != leaving.id);
             } else {
@@ -107,7 +117,8 @@ impl Leadership {
         Some(&self.followers[position].1)
     }
 
-    /// Returns the lowest index after which the log must be retained for followers that catch up from a snapshot.
+    /// Returns the lowest index after which the log must be retained for followers that catch up
+    /// from a snapshot.
     pub(crate) fn held_from(&self) -> Option<LogIndex> {
         self.followers.iter().filter_map(|(_, progress)| progress.held_from()).min()
     }
@@ -118,8 +129,15 @@ impl Leadership {
     }
 
     pub(crate) fn fingerprint(&self, clock: Clock, hasher: &mut impl Hasher) {
-        let Leadership { first_index, round, heartbeat_due_ms, followers, leaving, joint_token, lease } =
-            self;
+        let Leadership {
+            first_index,
+            round,
+            heartbeat_due_ms,
+            followers,
+            leaving,
+            joint_token,
+            lease,
+        } = self;
         (first_index, round, clock.time_until(*heartbeat_due_ms), joint_token).hash(hasher);
         leaving.len().hash(hasher);
         for Leaving { id, index, until_ms, notified_in_round } in leaving {
@@ -172,7 +190,8 @@ impl Node {
         let heartbeat_is_due = self.now_ms >= leadership.heartbeat_due_ms;
         let begins_round = heartbeat_is_due || self.reads.wants_round_after(leadership.round);
         if heartbeat_is_due {
-            leadership.heartbeat_due_ms = self.now_ms.saturating_add(self.config.heartbeat_interval_ms);
+            leadership.heartbeat_due_ms =
+                self.now_ms.saturating_add(self.config.heartbeat_interval_ms);
             leadership.drop_notified(self.now_ms, self.commit);
             for (_, progress) in &mut leadership.followers {
                 if self.now_ms - progress.contact_ms >= self.config.election_timeout_ms {
@@ -195,8 +214,8 @@ impl Node {
         }
     }
 
-    /// Sends the follower at `position` as many entries as its window allows, an empty append if a heartbeat or probe
-    /// is due, or a snapshot if its next entry is compacted.
+    /// Sends the follower at `position` as many entries as its window allows, an empty append if a
+    /// heartbeat or probe is due, or a snapshot if its next entry is compacted.
     fn send_appends(&mut self, position: usize, is_due: bool) {
         let mut is_due = is_due;
         loop {
@@ -209,7 +228,8 @@ impl Node {
                 return self.send_snapshot(position, is_due);
             }
             let has_more = progress.next <= self.log.last_index();
-            let with_entries = has_more && progress.may_send_entries(self.config.max_inflight_batches);
+            let with_entries =
+                has_more && progress.may_send_entries(self.config.max_inflight_batches);
             is_due |= progress.take_probe();
             if !with_entries && !is_due {
                 return;
@@ -228,7 +248,10 @@ impl Node {
             }
             let to = *to;
             let round = leadership.round;
-            self.send(to, MessageBody::Append { prev_index, prev_term, entries, commit: self.commit, round });
+            self.send(
+                to,
+                MessageBody::Append { prev_index, prev_term, entries, commit: self.commit, round },
+            );
             is_due = false;
         }
     }
@@ -249,11 +272,13 @@ impl Node {
         match outcome {
             Ok(matched) => {
                 let ignores_reply_index = self.config.defects.has(Defect::StaleAppendReplyCounted);
-                let matched = if ignores_reply_index { LogIndex(progress.next.0 - 1) } else { matched };
+                let matched =
+                    if ignores_reply_index { LogIndex(progress.next.0 - 1) } else { matched };
                 let is_new = progress.accepted(matched.min(last_index), rounds, &self.log);
                 if matched > last_index {
                     self.invariant_violated(format!(
-                        "node {from} acknowledges entry {matched} in a term whose leader has only {last_index}"
+                        "node {from} acknowledges entry {matched} in a term whose leader has only \
+                         {last_index}"
                     ))?;
                 }
                 if is_new {
@@ -270,8 +295,8 @@ impl Node {
         Ok(())
     }
 
-    /// Commits up to the highest index that a quorum has made durable, if that entry is from the current term (paper
-    /// 5.4.2).
+    /// Commits up to the highest index that a quorum has made durable, if that entry is from the
+    /// current term (paper 5.4.2).
     pub(crate) fn advance_commit(&mut self) {
         let RoleState::Leader(leadership) = &self.role_state else { return };
         let own = if self.config.defects.has(Defect::LeaderAcksBeforeFsync) {
@@ -279,8 +304,10 @@ impl Node {
         } else {
             self.durable_end()
         };
-        let matched = |id| leadership.progress_of(id).map_or(LogIndex(0), |progress| progress.matched);
-        let reached = self.quorum().reached(|id| if id == self.config.id { own } else { matched(id) });
+        let matched =
+            |id| leadership.progress_of(id).map_or(LogIndex(0), |progress| progress.matched);
+        let reached =
+            self.quorum().reached(|id| if id == self.config.id { own } else { matched(id) });
         let is_of_this_term = self.log.term_at(reached) == Some(self.hard_state.term)
             || self.config.defects.has(Defect::CommitPriorTermByCount);
         if reached > self.commit && is_of_this_term {
@@ -289,15 +316,16 @@ impl Node {
         }
     }
 
-    /// Returns the latest time such that a quorum has replied at or after it. The leader itself counts as having replied just now.
+    /// Returns the latest time such that a quorum has replied at or after it. The leader itself
+    /// counts as having replied just now.
     pub(crate) fn majority_contact_ms(&self) -> u64 {
         let RoleState::Leader(leadership) = &self.role_state else { return self.now_ms };
         let contact_ms = |id| leadership.progress_of(id).map_or(0, |progress| progress.contact_ms);
         self.quorum().reached(|id| if id == self.config.id { self.now_ms } else { contact_ms(id) })
     }
 
-    /// Ends the uncommitted proposals with an unknown outcome after a loss of leadership. Committed proposals are still
-    /// applied.
+    /// Ends the uncommitted proposals with an unknown outcome after a loss of leadership. Committed
+    /// proposals are still applied.
     pub(crate) fn refuse_uncommitted_proposals(&mut self) {
         let committed = self.pending.partition_point(|proposal| proposal.index <= self.commit);
         for PendingProposal { token, .. } in self.pending.drain(committed..) {

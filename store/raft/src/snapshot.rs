@@ -1,24 +1,28 @@
 //! Snapshot installation and log compaction (paper, section 7; thesis, chapter 5).
 //!
-//! The driver decides when to take a snapshot and stores its bytes; see [`Node::snapshot_point`] and
-//! [`Input::SnapshotStored`](crate::Input::SnapshotStored). The core considers only durable snapshots.
+//! The driver decides when to take a snapshot and stores its bytes; see [`Node::snapshot_point`]
+//! and [`Input::SnapshotStored`](crate::Input::SnapshotStored). The core considers only durable
+//! snapshots.
 //!
 //! # Crash safety of installation
 //!
-//! A snapshot contains only committed entries, so by leader completeness it matches the log of every future leader. A
-//! node may therefore install any snapshot that is ahead of its commit index, whichever leader or term it came from. It
-//! loses only conflicting entries, which were never committed.
+//! A snapshot contains only committed entries, so by leader completeness it matches the log of
+//! every future leader. A node may therefore install any snapshot that is ahead of its commit
+//! index, whichever leader or term it came from. It loses only conflicting entries, which were
+//! never committed.
 //!
-//! The snapshot becomes durable first, then the log is reset in one batch, then the state machine is restored. A node that crashes in
-//! between finds a durable snapshot and a short or conflicting log, and finishes the installation at startup (`Log::recovered`). Everything
-//! that it has acknowledged is in either the snapshot or the log.
+//! The snapshot becomes durable first, then the log is reset in one batch, then the state machine
+//! is restored. A node that crashes in between finds a durable snapshot and a short or conflicting
+//! log, and finishes the installation at startup (`Log::recovered`). Everything that it has
+//! acknowledged is in either the snapshot or the log.
 //!
 //! # Retained entries
 //!
 //! Compaction retains:
 //!
 //! - a tail of entries before the snapshot, for slightly lagging followers;
-//! - the entries after a snapshot that is being sent, until its follower has caught up (within [`MAX_HELD_BYTES`]);
+//! - the entries after a snapshot that is being sent, until its follower has caught up (within
+//!   [`MAX_HELD_BYTES`]);
 //! - entries not yet delivered to the state machine.
 //!
 //! Complexity: O(1) per step, plus O(entries dropped).
@@ -28,21 +32,23 @@ use crate::node::{Halted, INDEX_LIMIT, Node, RoleState};
 use crate::queue::pop_front_if;
 use crate::types::{Effect, LogIndex, RefusalReason, Snapshot, SnapshotPoint};
 
-/// Maximum payload bytes retained before the snapshot. A follower further behind is sent the snapshot.
-const MAX_KEPT_BYTES: u64 = 16 * 1024 * 1024;
-/// Maximum payload bytes retained for followers that catch up from a snapshot. A slower follower is sent a newer
+/// Maximum payload bytes retained before the snapshot. A follower further behind is sent the
 /// snapshot.
+const MAX_KEPT_BYTES: u64 = 16 * 1024 * 1024;
+/// Maximum payload bytes retained for followers that catch up from a snapshot. A slower follower is
+/// sent a newer snapshot.
 const MAX_HELD_BYTES: u64 = 128 * 1024 * 1024;
-/// Maximum number of entries retained for followers that catch up from a snapshot. The byte limit alone is not enough, because entries may
-/// be empty.
+/// Maximum number of entries retained for followers that catch up from a snapshot. The byte limit
+/// alone is not enough, because entries may be empty.
 const MAX_HELD_ENTRIES: u64 = 1024 * 1024;
 
 impl Node {
-    /// Returns the position of a snapshot of the applied state. Returns `None` if nothing was applied since the newest
-    /// snapshot, or if the configuration at that position is unknown.
+    /// Returns the position of a snapshot of the applied state. Returns `None` if nothing was
+    /// applied since the newest snapshot, or if the configuration at that position is unknown.
     ///
-    /// The configuration is unknown on a joining node that has not applied a configuration entry yet, because only founding nodes have
-    /// [`crate::Config::initial`]. A node restored from a snapshot without a configuration would not know its cluster.
+    /// The configuration is unknown on a joining node that has not applied a configuration entry
+    /// yet, because only founding nodes have [`crate::Config::initial`]. A node restored from a
+    /// snapshot without a configuration would not know its cluster.
     pub fn snapshot_point(&self) -> Option<SnapshotPoint> {
         let index = if self.config.defects.has(Defect::SnapshotIndexOffByOne) {
             LogIndex(self.applied.0.saturating_sub(1))
@@ -53,7 +59,8 @@ impl Node {
             return None;
         }
         let term = self.log.term_at(index)?;
-        let membership = Some(self.membership_at(index)).filter(|membership| !membership.is_empty())?;
+        let membership =
+            Some(self.membership_at(index)).filter(|membership| !membership.is_empty())?;
         Some(SnapshotPoint { index, term, membership: membership.clone() })
     }
 
@@ -61,7 +68,8 @@ impl Node {
         self.snapshot.as_ref().map_or(LogIndex(0), Snapshot::index)
     }
 
-    /// Returns the end of the durable prefix of the log, whether stored as entries or as a snapshot.
+    /// Returns the end of the durable prefix of the log, whether stored as entries or as a
+    /// snapshot.
     pub(crate) fn durable_end(&self) -> LogIndex {
         self.durability.log_end.max(self.snapshot_index())
     }
@@ -76,8 +84,9 @@ impl Node {
             ));
         }
         if snapshot.point.membership.is_empty() {
-            return self
-                .invariant_violated(format!("the stored snapshot of entry {index} has no configuration"));
+            return self.invariant_violated(format!(
+                "the stored snapshot of entry {index} has no configuration"
+            ));
         }
         let differs = |known| known != term && index <= self.commit;
         if self.log.term_at(index).is_some_and(differs) {
@@ -85,7 +94,8 @@ impl Node {
                 "the snapshot of {index} is of term {term}, but another entry was committed there"
             ))?;
         }
-        let was_received = self.incoming.take_if(|incoming| incoming.snapshot == snapshot).is_some();
+        let was_received =
+            self.incoming.take_if(|incoming| incoming.snapshot == snapshot).is_some();
         if index > self.snapshot_index() {
             self.snapshot = Some(snapshot.clone());
         }
@@ -121,15 +131,17 @@ impl Node {
         self.update_membership();
         self.delivered = index;
         // These proposals are covered by the snapshot, so their outcome is unknown.
-        while let Some(proposal) = pop_front_if(&mut self.pending, |proposal| proposal.index <= index) {
+        while let Some(proposal) =
+            pop_front_if(&mut self.pending, |proposal| proposal.index <= index)
+        {
             self.refuse(proposal.token, RefusalReason::LeadershipLost);
         }
         self.effects.push(Effect::RestoreSnapshot { snapshot });
         Ok(())
     }
 
-    /// Returns how far back the log may be retained for followers that catch up from a snapshot: the entries after this index fit the
-    /// limits.
+    /// Returns how far back the log may be retained for followers that catch up from a snapshot:
+    /// the entries after this index fit the limits.
     fn lowest_held_index(&self) -> LogIndex {
         let last = self.log.last_index();
         let by_count = LogIndex(last.0.saturating_sub(MAX_HELD_ENTRIES));
@@ -157,7 +169,8 @@ impl Node {
             self.log.compact(up_to);
             self.effects.push(Effect::CompactLog { up_to });
         }
-        // A snapshot is needed until the state machine has been restored from it, and while it is being sent.
+        // A snapshot is needed until the state machine has been restored from it, and while it is
+        // being sent.
         let below = newest.min(self.applied).min(in_transfer.unwrap_or(newest));
         if below > self.snapshots_needed_from {
             self.snapshots_needed_from = below;

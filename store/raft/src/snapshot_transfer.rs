@@ -1,11 +1,12 @@
 //! The leader's state for sending a snapshot to one follower.
 //!
-//! The transfer is stop-and-wait: probe the follower's offset, read the next chunk, send it, and wait until the
-//! follower has written it. A follower that already has part of the same snapshot, even from an earlier leader, resumes
-//! from there.
+//! The transfer is stop-and-wait: probe the follower's offset, read the next chunk, send it, and
+//! wait until the follower has written it. A follower that already has part of the same snapshot,
+//! even from an earlier leader, resumes from there.
 //!
-//! As with appends, there is no retransmission timer: every heartbeat is a probe. A chunk is sent again only if the follower still asks for
-//! it in reply to a probe from a later round, which shows that the chunk was lost.
+//! As with appends, there is no retransmission timer: every heartbeat is a probe. A chunk is sent
+//! again only if the follower still asks for it in reply to a probe from a later round, which shows
+//! that the chunk was lost.
 //!
 //! Complexity: O(1) per message.
 
@@ -89,7 +90,8 @@ mod tests {
     use crate::types::{LogIndex, SnapshotPoint, Term};
 
     fn transfer_of_100_bytes() -> Transfer {
-        let point = SnapshotPoint { index: LogIndex(7), term: Term(1), membership: Membership::default() };
+        let point =
+            SnapshotPoint { index: LogIndex(7), term: Term(1), membership: Membership::default() };
         Transfer::new(Snapshot { point, length_bytes: 100, checksum: 0 })
     }
 
@@ -97,7 +99,11 @@ mod tests {
     fn transfer_probes_first_and_resumes_at_the_followers_offset() {
         let mut transfer = transfer_of_100_bytes();
         assert_eq!((transfer.take_probe(), transfer.take_probe()), (true, false));
-        assert_eq!(transfer.take_read(40), None, "nothing is read for a follower that does not reply");
+        assert_eq!(
+            transfer.take_read(40),
+            None,
+            "nothing is read for a follower that does not reply"
+        );
         transfer.answered(Wanted::From(80), 1);
         assert_eq!((transfer.offset, transfer.take_read(40)), (80, Some(20)));
         assert_eq!(transfer.take_read(40), None, "the chunk is already being read");
@@ -114,7 +120,11 @@ mod tests {
         assert!(transfer.has_read(0, 40, 3));
         for late in 1..=3 {
             transfer.answered(Wanted::From(0), late);
-            assert_eq!(transfer.take_read(40), None, "a probe of round {late} may have overtaken the chunk");
+            assert_eq!(
+                transfer.take_read(40),
+                None,
+                "a probe of round {late} may have overtaken the chunk"
+            );
         }
         transfer.answered(Wanted::Nothing, 4);
         assert_eq!(transfer.take_read(40), None, "the follower is still writing the chunk");

@@ -1,11 +1,13 @@
 //! Leadership transfer (thesis 3.10).
 //!
-//! The leader stops appending, waits until the target has the whole log, and tells it to campaign immediately. Voters
-//! accept the target's request despite their live leader. The transfer succeeds if the target wins, and fails if
-//! leadership is lost otherwise. If nothing happens within an election timeout, the leader resumes serving.
+//! The leader stops appending, waits until the target has the whole log, and tells it to campaign
+//! immediately. Voters accept the target's request despite their live leader. The transfer succeeds
+//! if the target wins, and fails if leadership is lost otherwise. If nothing happens within an
+//! election timeout, the leader resumes serving.
 //!
-//! A transfer affects only availability, with one exception: the leader's lease relies on voters ignoring vote requests, but they do not
-//! ignore the target's. So starting a transfer ends the lease (see `lease`).
+//! A transfer affects only availability, with one exception: the leader's lease relies on voters
+//! ignoring vote requests, but they do not ignore the target's. So starting a transfer ends the
+//! lease (see `lease`).
 //!
 //! Complexity: O(members) to choose a target, O(1) per step otherwise.
 
@@ -46,7 +48,8 @@ impl Node {
             Ok(target) => {
                 let deadline_ms = self.now_ms.saturating_add(self.config.election_timeout_ms);
                 let term = self.hard_state.term;
-                self.transfer = Some(Transfer { token, target, term, deadline_ms, notified: false });
+                self.transfer =
+                    Some(Transfer { token, target, term, deadline_ms, notified: false });
                 if let RoleState::Leader(leadership) = &mut self.role_state
                     && !self.config.defects.has(Defect::LeadershipTransferKeepsServing)
                 {
@@ -88,17 +91,21 @@ impl Node {
         if self.config.defects.has(Defect::LeadershipTransferKeepsServing) {
             return None;
         }
-        let transfer = self.transfer.as_ref().filter(|transfer| transfer.term == self.hard_state.term);
+        let transfer =
+            self.transfer.as_ref().filter(|transfer| transfer.term == self.hard_state.term);
         transfer.map(|transfer| transfer.target)
     }
 
-    /// Sends `TimeoutNow` once the target has caught up, and completes the transfer when its outcome is known.
+    /// Sends `TimeoutNow` once the target has caught up, and completes the transfer when its
+    /// outcome is known.
     pub(crate) fn continue_transfer(&mut self) {
         let Some(transfer) = &self.transfer else { return };
         let is_later = self.hard_state.term > transfer.term;
         let timeout_ms = self.transfer_grace_ms();
         match (&self.role_state, self.leader) {
-            (_, Some(leader)) if is_later && leader == transfer.target => self.end_transfer(Ok(leader)),
+            (_, Some(leader)) if is_later && leader == transfer.target => {
+                self.end_transfer(Ok(leader))
+            }
             (_, Some(_)) if is_later => self.end_transfer(Err(RefusalReason::LeadershipLost)),
             (RoleState::Leader(leadership), _) if self.now_ms < transfer.deadline_ms => {
                 let target = transfer.target;
@@ -117,7 +124,8 @@ impl Node {
         }
     }
 
-    /// Returns how long past its deadline a transfer may still succeed after this node has stepped down.
+    /// Returns how long past its deadline a transfer may still succeed after this node has stepped
+    /// down.
     pub(crate) fn transfer_grace_ms(&self) -> u64 {
         2 * self.config.election_timeout_ms
     }
@@ -139,7 +147,8 @@ impl Node {
         }
     }
 
-    /// Steps down after being removed or demoted, and asks a successor to campaign so that the cluster need not wait for a timeout.
+    /// Steps down after being removed or demoted, and asks a successor to campaign so that the
+    /// cluster need not wait for a timeout.
     pub(crate) fn step_down_to_successor(&mut self) {
         if let Some(successor) = self.best_successor() {
             self.send(successor, MessageBody::TimeoutNow);

@@ -1,8 +1,10 @@
-//! `labrys-store ctl`: a command-line client for operators, scripts and the nemesis. It has only what etcdctl cannot do.
+//! `labrys-store ctl`: a command-line client for operators, scripts and the nemesis. It has only
+//! what etcdctl cannot do.
 //!
-//! Each verb prints the store's reply as one JSON object on stdout. If the store executes the command,
-//! the exit code is 0, even for a negative result such as a missing key. If the command fails, one line on stderr gives the reason, and
-//! the exit code says whether the operation may have taken effect: see [`crate::exit`].
+//! Each verb prints the store's reply as one JSON object on stdout. If the store executes the
+//! command, the exit code is 0, even for a negative result such as a missing key. If the command
+//! fails, one line on stderr gives the reason, and the exit code says whether the operation may
+//! have taken effect: see [`crate::exit`].
 
 use std::io::Write;
 use std::sync::Arc;
@@ -17,8 +19,8 @@ use thiserror::Error;
 use crate::api::NodeStatus;
 use crate::client::logic::Request;
 use crate::client::{
-    AddressError, ClientError, ClientOptions, GatewayClient, StatusClient, StatusError, StoreClient, Success,
-    Written,
+    AddressError, ClientError, ClientOptions, GatewayClient, StatusClient, StatusError,
+    StoreClient, Success, Written,
 };
 use crate::exit::Exit;
 use crate::machine::{Found, Operation, Query, Record, Revision};
@@ -75,7 +77,8 @@ pub enum Verb {
         subcommand,
         after_help = "Examples:
   labrys-store ctl --endpoints 10.0.0.1:7000 members list
-  labrys-store --join --id 4 --peers 4=10.0.0.4:7000 --data-dir /var/lib/labrys   (on the new machine)
+  labrys-store --join --id 4 --peers 4=10.0.0.4:7000 --data-dir /var/lib/labrys   (on the new \
+            machine)
   labrys-store ctl --endpoints 10.0.0.1:7000 members add 4 10.0.0.4:7000
   labrys-store ctl --endpoints 10.0.0.1:7000 members promote 4
   labrys-store ctl --endpoints 10.0.0.1:7000 members replace --promote 5 --remove 2"
@@ -122,7 +125,8 @@ pub enum TxnVerb {
         /// KEY=VALUE sets a key; KEY alone deletes it.
         #[arg(required = true, value_name = "KEY[=VALUE]")]
         writes: Vec<String>,
-        /// Fail if one of the keys has changed since this snapshot of an earlier read [default: a new snapshot].
+        /// Fail if one of the keys has changed since this snapshot of an earlier read [default: a
+        /// new snapshot].
         #[arg(long, value_name = "TIMESTAMP")]
         snapshot: Option<u64>,
     },
@@ -207,23 +211,26 @@ pub async fn run(arguments: CtlArguments) -> Result<(), CtlError> {
         let options = ClientOptions { security: security.clone(), ..options };
         StoreClient::connect(endpoints.clone(), 0, options)
     };
-    // A membership change or transfer cannot be retried after an attempt times out, so an attempt may use the whole timeout.
-    let single_attempt = || ClientOptions { attempt_timeout_ms: timeout_ms, ..ClientOptions::default() };
+    // A membership change or transfer cannot be retried after an attempt times out, so an attempt
+    // may use the whole timeout.
+    let single_attempt =
+        || ClientOptions { attempt_timeout_ms: timeout_ms, ..ClientOptions::default() };
     let node_at = |address: &str| StatusClient::with_security(address, &security);
     let mut node = node_at(&endpoints[0])?;
     let output = match verb {
         Verb::Get { key, read_mode } => {
             let mut client = connect(ClientOptions { read_mode, ..ClientOptions::default() })?;
-            let reading = client.read(Query::Get { key: key.into(), revision: None }, timeout).await?;
+            let reading =
+                client.read(Query::Get { key: key.into(), revision: None }, timeout).await?;
             let value = match &reading.found {
                 Found::Value(record) => value(record.as_ref()),
                 _ => Value::Null,
             };
             json!({ "value": value, "revision": reading.revision, "compacted": reading.compacted })
         }
-        Verb::Put { key, value } => {
-            written(&connect(ClientOptions::default())?.write(Operation::put(key, value), timeout).await?)
-        }
+        Verb::Put { key, value } => written(
+            &connect(ClientOptions::default())?.write(Operation::put(key, value), timeout).await?,
+        ),
         Verb::Compact { keep } => {
             let mut client = connect(ClientOptions::default())?;
             let latest = client.read(Query::Revision, timeout).await?.revision;
@@ -236,7 +243,8 @@ pub async fn run(arguments: CtlArguments) -> Result<(), CtlError> {
             }
             None => {
                 let status = node.status(None, timeout).await?;
-                let leader = if only { None } else { status.leader_address.as_deref().map(node_at) };
+                let leader =
+                    if only { None } else { status.leader_address.as_deref().map(node_at) };
                 let leader_status = match leader.transpose()? {
                     Some(mut leader) => leader.status(None, timeout).await.ok(),
                     None => None,
@@ -244,10 +252,12 @@ pub async fn run(arguments: CtlArguments) -> Result<(), CtlError> {
                 members(&leader_status.unwrap_or(status))
             }
         },
-        Verb::TransferLeader { id } => {
-            changed(connect(single_attempt())?.perform(Request::Transfer(id.map(NodeId)), timeout).await?)
+        Verb::TransferLeader { id } => changed(
+            connect(single_attempt())?.perform(Request::Transfer(id.map(NodeId)), timeout).await?,
+        ),
+        Verb::Txn(verb) => {
+            transact(GatewayClient::connect(&endpoints, &security)?, verb, timeout).await?
         }
-        Verb::Txn(verb) => transact(GatewayClient::connect(&endpoints, &security)?, verb, timeout).await?,
         Verb::Status => json!(node.status(None, timeout).await?),
         Verb::Snapshot => json!(node.take_snapshot(false, timeout).await?),
         Verb::Defrag => json!(node.take_snapshot(true, timeout).await?),
@@ -260,7 +270,11 @@ pub async fn run(arguments: CtlArguments) -> Result<(), CtlError> {
     Ok(())
 }
 
-async fn transact(mut client: GatewayClient, verb: TxnVerb, timeout: Duration) -> Result<Value, CtlError> {
+async fn transact(
+    mut client: GatewayClient,
+    verb: TxnVerb,
+    timeout: Duration,
+) -> Result<Value, CtlError> {
     let deadline = tokio::time::Instant::now() + timeout;
     let snapshot = match verb {
         TxnVerb::Write { snapshot: Some(snapshot), .. } => Timestamp(snapshot),

@@ -57,9 +57,9 @@ impl From<&StorageError> for Exit {
             }
             StorageError::Database(first) => Exit::from(&**first),
             StorageError::Full { .. } => Exit::DiskFull,
-            StorageError::Failed { .. } | StorageError::Sync { .. } | StorageError::FailedBefore => {
-                Exit::DiskFailed
-            }
+            StorageError::Failed { .. }
+            | StorageError::Sync { .. }
+            | StorageError::FailedBefore => Exit::DiskFailed,
             StorageError::OtherNode { .. } => Exit::DataDir,
             StorageError::TooLarge { .. } => Exit::Other,
             StorageError::CorruptLog { .. }

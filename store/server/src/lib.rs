@@ -1,13 +1,18 @@
-//! The reference Raft key-value store. Labrys is calibrated against it: Labrys must find the store's deliberate defects, and report no
-//! anomaly when they are off. The code is also meant to be read as an example.
+//! The reference Raft key-value store. Labrys is calibrated against it: Labrys must find the
+//! store's deliberate defects, and report no anomaly when they are off. The code is also meant to
+//! be read as an example.
 //!
 //! - [`disk`]: the storage trait, with a real and a fault-injecting simulated implementation
-//! - [`wal`], [`database`], [`snapshots`]: the write-ahead log, the B+tree of the state, and its checkpoints, on top of that trait
-//! - [`machine`]: the replicated state machine: keys, transactions, leases, client sessions and digests
-//! - [`server`]: [`server::Replica`], which joins the Raft core and the state machine without I/O, and the threads,
-//!   peer links and gRPC services around it
-//! - [`client`]: [`client::logic`], which handles routing, retries and outcomes without I/O, and its tonic transport
-//! - [`percolator`]: transactions across several Raft groups, without I/O; [`gateway`]: the service that runs them
+//! - [`wal`], [`database`], [`snapshots`]: the write-ahead log, the B+tree of the state, and its
+//!   checkpoints, on top of that trait
+//! - [`machine`]: the replicated state machine: keys, transactions, leases, client sessions and
+//!   digests
+//! - [`server`]: [`server::Replica`], which joins the Raft core and the state machine without I/O,
+//!   and the threads, peer links and gRPC services around it
+//! - [`client`]: [`client::logic`], which handles routing, retries and outcomes without I/O, and
+//!   its tonic transport
+//! - [`percolator`]: transactions across several Raft groups, without I/O; [`gateway`]: the service
+//!   that runs them
 //! - [`security`]: TLS and tokens
 //! - [`ctl`]: the command-line client
 //! - [`api`]: the gRPC interface

@@ -1,5 +1,5 @@
-//! JSON logging to stderr. Each line has `timestamp` (RFC 3339, UTC), `level`, `target`, `message` and the event's
-//! fields. Tools may rely on the lines that have an `event` field:
+//! JSON logging to stderr. Each line has `timestamp` (RFC 3339, UTC), `level`, `target`, `message`
+//! and the event's fields. Tools may rely on the lines that have an `event` field:
 //!
 //! | `event` | extra fields | when |
 //! | --- | --- | --- |
@@ -33,8 +33,8 @@
 use tracing_subscriber::filter::{LevelFilter, Targets};
 use tracing_subscriber::prelude::*;
 
-/// Installs the global JSON logger. `LABRYS_LOG` filters events, as in `info,tonic=debug`. The default is `info`
-/// for the store and `warn` for everything else.
+/// Installs the global JSON logger. `LABRYS_LOG` filters events, as in `info,tonic=debug`. The
+/// default is `info` for the store and `warn` for everything else.
 pub fn start() {
     let chosen = std::env::var("LABRYS_LOG").ok().and_then(|text| text.parse::<Targets>().ok());
     let targets = chosen.unwrap_or_else(|| {
@@ -43,7 +43,8 @@ pub fn start() {
             .with_target("labrys_store", LevelFilter::INFO)
             .with_target("labrys_raft", LevelFilter::INFO)
     });
-    let lines = tracing_subscriber::fmt::layer().json().flatten_event(true).with_current_span(false);
+    let lines =
+        tracing_subscriber::fmt::layer().json().flatten_event(true).with_current_span(false);
     let lines = lines.with_span_list(false).with_writer(std::io::stderr);
     let subscriber = tracing_subscriber::registry().with(lines).with(targets);
     // Fails harmlessly if a logger is already installed.

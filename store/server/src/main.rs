@@ -1,5 +1,5 @@
-//! The `labrys-store` binary: runs a node, a gateway or a `ctl` command. See `labrys_store::{exit, logging}` for exit codes and
-//! log events.
+//! The `labrys-store` binary: runs a node, a gateway or a `ctl` command. See
+//! `labrys_store::{exit, logging}` for exit codes and log events.
 
 #[cfg(target_os = "linux")]
 mod program;

@@ -68,10 +68,12 @@ pub struct GatewayFlags {
     /// The nodes of the cluster that hands out timestamps.
     #[arg(long, value_name = "HOST:PORT,…", value_delimiter = ',', required = true)]
     pub oracle: Vec<String>,
-    /// The nodes of all shards, each after the number of its shard. Shards are numbered from 1, in key order.
+    /// The nodes of all shards, each after the number of its shard. Shards are numbered from 1, in
+    /// key order.
     #[arg(long, value_name = "SHARD=HOST:PORT,…", value_delimiter = ',', required = true, value_parser = parse_member)]
     pub shards: Vec<(u64, String)>,
-    /// The first key of each shard but the first, in ascending order. Must be the same on all gateways, and never change.
+    /// The first key of each shard but the first, in ascending order. Must be the same on all
+    /// gateways, and never change.
     #[arg(long, value_name = "KEY,…", value_delimiter = ',')]
     pub splits: Vec<String>,
     /// Age at which the locks of an unfinished commit may be rolled back.
@@ -89,7 +91,8 @@ pub struct GatewayFlags {
     /// Enable a deliberate bug; may be repeated. For testing only: requires LABRYS_DEFECTS=1.
     #[arg(long, value_name = "NAME")]
     pub defect: Vec<Defect>,
-    /// Inject the clock faults described in this file. For testing only: requires LABRYS_CLOCK_FAULTS=1.
+    /// Inject the clock faults described in this file. For testing only: requires
+    /// LABRYS_CLOCK_FAULTS=1.
     #[arg(long, value_name = "FILE")]
     pub clock_file: Option<PathBuf>,
 }
@@ -106,18 +109,19 @@ pub struct Flags {
     /// The addresses of all nodes, this one included.
     #[arg(long, value_name = "ID=HOST:PORT,…", value_parser = parse_peers)]
     pub peers: Option<BTreeMap<u64, String>>,
-    /// Start empty and wait to be added to a cluster; --peers then needs only this node's address. Ignored once the log
-    /// contains a configuration.
+    /// Start empty and wait to be added to a cluster; --peers then needs only this node's address.
+    /// Ignored once the log contains a configuration.
     #[arg(long)]
     pub join: bool,
-    /// The cluster's id, recorded at the first start [default: a hash of --peers; with --join, that of the first leader that calls].
+    /// The cluster's id, recorded at the first start [default: a hash of --peers; with --join, that
+    /// of the first leader that calls].
     #[arg(long, value_name = "NUMBER")]
     pub cluster_id: Option<u64>,
     /// Directory for the log and snapshots.
     #[arg(long, value_name = "DIR")]
     pub data_dir: Option<PathBuf>,
-    /// A follower starts an election after one to two timeouts without a leader. The heartbeat interval is a sixth of
-    /// this.
+    /// A follower starts an election after one to two timeouts without a leader. The heartbeat
+    /// interval is a sixth of this.
     #[arg(long, value_name = "MS", default_value_t = 300)]
     pub election_timeout_ms: u64,
     /// Run a pre-vote before incrementing the term.
@@ -153,7 +157,8 @@ pub struct Flags {
     /// TLS and token options, which must be compatible across nodes.
     #[command(flatten)]
     pub security: SecurityFiles,
-    /// File with a second token, required for Raft traffic only. Give it to every node and to no client.
+    /// File with a second token, required for Raft traffic only. Give it to every node and to no
+    /// client.
     #[arg(long, value_name = "FILE")]
     pub peer_token_file: Option<PathBuf>,
     /// Seed for the election jitter [default: random].
@@ -162,10 +167,12 @@ pub struct Flags {
     /// Enable a deliberate bug; may be repeated. For testing only: requires LABRYS_DEFECTS=1.
     #[arg(long, value_name = "NAME")]
     pub defect: Vec<Defect>,
-    /// Inject the clock faults described in this file. For testing only: requires LABRYS_CLOCK_FAULTS=1.
+    /// Inject the clock faults described in this file. For testing only: requires
+    /// LABRYS_CLOCK_FAULTS=1.
     #[arg(long, value_name = "FILE")]
     pub clock_file: Option<PathBuf>,
-    /// Use the wall clock instead of the monotonic clock. For testing only: requires LABRYS_CLOCK_FAULTS=1.
+    /// Use the wall clock instead of the monotonic clock. For testing only: requires
+    /// LABRYS_CLOCK_FAULTS=1.
     #[arg(long, conflicts_with = "clock_file")]
     pub wall_clock: bool,
     /// Accept `ctl failpoint` commands. For testing only: requires LABRYS_FAILPOINTS=1.
@@ -208,14 +215,17 @@ pub enum OptionsError {
     NotAPeer(u64),
     #[error("--splits must be in ascending order, without duplicates")]
     UnorderedSplits,
-    #[error("--splits defines {0} shards, so --shards needs nodes for exactly the numbers 1 to {0}")]
+    #[error(
+        "--splits defines {0} shards, so --shards needs nodes for exactly the numbers 1 to {0}"
+    )]
     ShardNumbers(usize),
     /// The flag deliberately breaks the store, so it needs an explicit opt-in.
     #[error("--{flag} is for testing only and requires {variable}=1 in the environment")]
     NotAllowed { flag: &'static str, variable: &'static str },
 }
 
-/// Validates the flags and builds the server's options. `allows` returns whether an opt-in environment variable is set.
+/// Validates the flags and builds the server's options. `allows` returns whether an opt-in
+/// environment variable is set.
 pub fn resolve(flags: Flags, allows: impl Fn(&str) -> bool) -> Result<ServerOptions, OptionsError> {
     let testing_flags = [
         (!flags.defect.is_empty(), "defect", DEFECTS_VARIABLE),
@@ -249,7 +259,8 @@ pub fn resolve(flags: Flags, allows: impl Fn(&str) -> bool) -> Result<ServerOpti
     server.snapshots.entries = flags.snapshot_entries.max(1);
     server.raft.max_pending = flags.max_inflight_requests.get();
     server.metrics_listen = flags.metrics_listen;
-    server.security = Security::load(&flags.security)?.with_peer_token(flags.peer_token_file.as_deref())?;
+    server.security =
+        Security::load(&flags.security)?.with_peer_token(flags.peer_token_file.as_deref())?;
     server.clock_file = flags.clock_file;
     server.wall_clock = flags.wall_clock;
     server.failpoints = flags.failpoints;
@@ -275,7 +286,10 @@ pub fn resolve_gateway(
         return Err(OptionsError::UnorderedSplits);
     }
     let mut shards: BTreeMap<u64, Vec<String>> = BTreeMap::new();
-    flags.shards.into_iter().for_each(|(shard, address)| shards.entry(shard).or_default().push(address));
+    flags
+        .shards
+        .into_iter()
+        .for_each(|(shard, address)| shards.entry(shard).or_default().push(address));
     if !shards.keys().copied().eq(1..=splits.len() as u64 + 1) {
         return Err(OptionsError::ShardNumbers(splits.len() + 1));
     }
@@ -334,10 +348,16 @@ mod tests {
             resolve_gateway(GatewayFlags::parse_from(line.split(' ')), |_| false)
                 .map(|options| options.shards)
         };
-        assert_eq!(shards("--shards 2=c:1,1=a:1,1=b:1 --splits m").unwrap(), [&["a:1", "b:1"][..], &["c:1"]]);
+        assert_eq!(
+            shards("--shards 2=c:1,1=a:1,1=b:1 --splits m").unwrap(),
+            [&["a:1", "b:1"][..], &["c:1"]]
+        );
         assert_eq!(shards("--shards 1=a:1,3=b:1 --splits m"), Err(OptionsError::ShardNumbers(2)));
         assert_eq!(shards("--shards 1=a:1,2=b:1"), Err(OptionsError::ShardNumbers(1)));
-        assert_eq!(shards("--shards 1=a:1,2=b:1,3=c:1 --splits m,m"), Err(OptionsError::UnorderedSplits));
+        assert_eq!(
+            shards("--shards 1=a:1,2=b:1,3=c:1 --splits m,m"),
+            Err(OptionsError::UnorderedSplits)
+        );
         assert!(matches!(
             shards("--shards 1=a:1 --defect sharded-late-prewrite"),
             Err(OptionsError::NotAllowed { .. })
@@ -354,7 +374,11 @@ mod tests {
         ] {
             assert!(parsed(arguments, variable).is_ok(), "{arguments:?}");
             for other in [DEFECTS_VARIABLE, CLOCK_FAULTS_VARIABLE, FAILPOINTS_VARIABLE] {
-                assert_eq!(parsed(arguments, other).is_ok(), other == variable, "{arguments:?} {other}");
+                assert_eq!(
+                    parsed(arguments, other).is_ok(),
+                    other == variable,
+                    "{arguments:?} {other}"
+                );
             }
         }
     }

@@ -48,7 +48,8 @@ fn allows(variable: &str) -> bool {
 
 fn run_service(service: impl Future<Output = Exit>) -> Exit {
     logging::start();
-    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build();
+    let runtime =
+        tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build();
     match runtime {
         Ok(runtime) => {
             let exit = runtime.block_on(service);
@@ -75,7 +76,8 @@ fn run_gateway(flags: GatewayFlags) -> Exit {
     }
 }
 
-/// A gateway stops at once on a signal: it has nothing to flush, and others resolve its locks. It logs as node 0.
+/// A gateway stops at once on a signal: it has nothing to flush, and others resolve its locks. It
+/// logs as node 0.
 async fn serve_gateway(address: &str, options: GatewayOptions) -> Exit {
     let gateway = match Gateway::new(options) {
         Ok(gateway) => gateway,
@@ -87,7 +89,9 @@ async fn serve_gateway(address: &str, options: GatewayOptions) -> Exit {
     };
     let listener = match tokio::net::TcpListener::bind(address).await {
         Ok(listener) => listener,
-        Err(error) => return fatal(0, Exit::Listen, &format!("cannot listen on {address}: {error}")),
+        Err(error) => {
+            return fatal(0, Exit::Listen, &format!("cannot listen on {address}: {error}"));
+        }
     };
     info!(target: TARGET, event = "listening", node = 0, address, "serving as a gateway");
     tokio::select! {
@@ -147,7 +151,11 @@ async fn serve(options: &ServerOptions) -> Exit {
     let listener = match std::net::TcpListener::bind(&options.listen) {
         Ok(listener) => listener,
         Err(error) => {
-            return fatal(node, Exit::Listen, &format!("cannot listen on {}: {error}", options.listen));
+            return fatal(
+                node,
+                Exit::Listen,
+                &format!("cannot listen on {}: {error}", options.listen),
+            );
         }
     };
     let mut server = match Server::start(listener, options) {

@@ -18,14 +18,16 @@ impl NodeClock {
     }
 
     pub fn now_ns(&self, world_ns: u64) -> u64 {
-        let elapsed_ns =
-            u128::from(world_ns.saturating_sub(self.since_ns)) * u128::from(self.rate_permille) / 1000;
+        let elapsed_ns = u128::from(world_ns.saturating_sub(self.since_ns))
+            * u128::from(self.rate_permille)
+            / 1000;
         self.base_ns.saturating_add(u64::try_from(elapsed_ns).unwrap_or(u64::MAX))
     }
 
     /// Returns how far the clock is ahead of a perfect one, in microseconds.
     pub fn offset_us(&self, world_ns: u64) -> i64 {
-        let offset_ns = i128::from(self.now_ns(world_ns)) - i128::from(self.first_ns) - i128::from(world_ns);
+        let offset_ns =
+            i128::from(self.now_ns(world_ns)) - i128::from(self.first_ns) - i128::from(world_ns);
         i64::try_from(offset_ns / 1_000).unwrap_or(i64::MAX)
     }
 

@@ -1,4 +1,5 @@
-//! The options of a run: those of `labrys test` that this simulator supports, and the table `[simulation]`.
+//! The options of a run: those of `labrys test` that this simulator supports, and the table
+//! `[simulation]`.
 
 use std::path::Path;
 use std::sync::LazyLock;
@@ -24,7 +25,11 @@ static STORE: LazyLock<System> = LazyLock::new(|| {
     let mut store = labrys_catalog::find(reference_store::NAME).expect("it is built in");
     let options = &mut store.description.options;
     options.get_mut("session-ttl-ms").expect("an option").draw.clear();
-    options.get_mut("snapshot-entries").expect("an option").draw.retain(|choice| choice.with.is_empty());
+    options
+        .get_mut("snapshot-entries")
+        .expect("an option")
+        .draw
+        .retain(|choice| choice.with.is_empty());
     store
 });
 
@@ -65,11 +70,14 @@ impl From<TestOptions> for Options {
 impl Options {
     /// Parses a campaign file. `path` is used in error messages.
     pub fn parse(text: &str, path: &Path) -> Result<Options, ConfigError> {
-        toml::from_str(text)
-            .map_err(|source| ConfigError::Malformed { path: path.to_owned(), source: Box::new(source) })
+        toml::from_str(text).map_err(|source| ConfigError::Malformed {
+            path: path.to_owned(),
+            source: Box::new(source),
+        })
     }
 
-    /// Applies the defaults, which are random with `swarm`. `fresh_seed` is used if no seed was given.
+    /// Applies the defaults, which are random with `swarm`. `fresh_seed` is used if no seed was
+    /// given.
     ///
     /// # Errors
     /// The options are invalid, or ask for something that needs real programs.
@@ -77,8 +85,10 @@ impl Options {
         let Options { mut test, mut simulation } = self;
         let seed = test.seed.unwrap_or(fresh_seed);
         test.testbed = Some(TestbedKind::Sim);
-        test.nemesis = test.nemesis.map(|entries| entries.iter().flat_map(|entry| expanded(entry)).collect());
-        let draws_faults = test.swarm == Some(true) && test.nemesis.is_none() && test.faults.is_none();
+        test.nemesis =
+            test.nemesis.map(|entries| entries.iter().flat_map(|entry| expanded(entry)).collect());
+        let draws_faults =
+            test.swarm == Some(true) && test.nemesis.is_none() && test.faults.is_none();
         if test.swarm == Some(true) {
             test = swarm::randomize(
                 test,
@@ -95,7 +105,8 @@ impl Options {
             test.key_count = TestConfig::defaults().key_count.min(test.threads());
         }
         if draws_faults {
-            // The oracles see damage at once, so the kinds that go on to expose it would only cost time.
+            // The oracles see damage at once, so the kinds that go on to expose it would only cost
+            // time.
             let further = || swarm::tables::FURTHER_KINDS.iter().flat_map(|(_, _, kinds)| *kinds);
             test.nemesis.retain(|entry| further().all(|(_, name)| name != entry));
             test.nemesis.retain(|entry| entry.parse().ok().is_none_or(|kind| has_kind(&kind)));
@@ -107,15 +118,18 @@ impl Options {
 }
 
 impl Config {
-    /// Returns a short campaign file that starts with `comment` and gives exactly this configuration.
+    /// Returns a short campaign file that starts with `comment` and gives exactly this
+    /// configuration.
     pub fn to_campaign(&self, comment: &str) -> String {
-        let table =
-            |options: &SimulationOptions| toml::Table::try_from(options).expect("the options are TOML");
+        let table = |options: &SimulationOptions| {
+            toml::Table::try_from(options).expect("the options are TOML")
+        };
         let defaults = table(&SimulationOptions::default());
         let mut simulation = table(&self.simulation);
         simulation.retain(|name, value| defaults.get(name) != Some(&*value));
-        let test =
-            self.test.to_campaign(comment, |options, seed| Ok(Options::from(options).resolve(seed)?.test));
+        let test = self
+            .test
+            .to_campaign(comment, |options, seed| Ok(Options::from(options).resolve(seed)?.test));
         format!("{test}\n[simulation]\n{simulation}")
     }
 }
@@ -147,7 +161,10 @@ fn has_fault(fault: &Fault) -> bool {
 
 fn check(test: &TestConfig) -> Result<(), ConfigError> {
     let refuse = |option, what: &str| {
-        Err(invalid(option, format!("the store's simulator does not support {what}. Use `labrys sim`")))
+        Err(invalid(
+            option,
+            format!("the store's simulator does not support {what}. Use `labrys sim`"),
+        ))
     };
     if test.system != reference_store::NAME {
         return refuse("--system", "other systems");
@@ -169,16 +186,18 @@ fn check(test: &TestConfig) -> Result<(), ConfigError> {
 
 /// Simulator-only options. They have no command-line flags.
 ///
-/// Each duration is a range that is sampled anew for every event. One sample in a hundred is up to ten times the upper
-/// bound, unless both bounds are equal. Faults can add further delay.
+/// Each duration is a range that is sampled anew for every event. One sample in a hundred is up to
+/// ten times the upper bound, unless both bounds are equal. Faults can add further delay.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "kebab-case", deny_unknown_fields)]
 pub struct SimulationOptions {
     /// Whether to randomize the store's sizes and intervals, so that its rare code paths run.
     pub randomize_store: bool,
-    /// Whether the store keeps only the tail of its log, so that a node needs a snapshot to catch up after even a short absence.
+    /// Whether the store keeps only the tail of its log, so that a node needs a snapshot to catch
+    /// up after even a short absence.
     pub short_log: bool,
-    /// Whether the run ends with a liveness check, in which a random majority (the *core*) must make progress without the other nodes.
+    /// Whether the run ends with a liveness check, in which a random majority (the *core*) must
+    /// make progress without the other nodes.
     pub core: bool,
     /// The property or checker that the run is known to violate. Shrinking sets this option.
     pub violates: Option<String>,
@@ -188,7 +207,8 @@ pub struct SimulationOptions {
     pub log_write_us: (u64, u64),
     /// Duration of one step of snapshot I/O, in microseconds.
     pub snapshot_us: (u64, u64),
-    /// Delay before a node handles a message, in microseconds. Messages that arrive meanwhile join the same batch.
+    /// Delay before a node handles a message, in microseconds. Messages that arrive meanwhile join
+    /// the same batch.
     pub wake_up_us: (u64, u64),
     /// Time from the start of a node until it serves requests, in milliseconds.
     pub start_ms: (u64, u64),
@@ -211,12 +231,14 @@ impl Default for SimulationOptions {
 }
 
 impl SimulationOptions {
-    /// A third of the runs get a short log: the store's limits are rarely all small by chance, so a node would hardly ever receive a
-    /// snapshot while it has conflicting entries. A quarter get a slow disk.
+    /// A third of the runs get a short log: the store's limits are rarely all small by chance, so a
+    /// node would hardly ever receive a snapshot while it has conflicting entries. A quarter get a
+    /// slow disk.
     fn random(seed: Seed) -> SimulationOptions {
         let mut rng = seed.fork("environment").rng();
         let defaults = SimulationOptions::default();
-        let log_write_us = if rng.random_ratio(1, 4) { (2_000, 5_000) } else { defaults.log_write_us };
+        let log_write_us =
+            if rng.random_ratio(1, 4) { (2_000, 5_000) } else { defaults.log_write_us };
         SimulationOptions { log_write_us, short_log: rng.random_ratio(1, 3), ..defaults }
     }
 }

@@ -1,8 +1,10 @@
-//! The reference store's defects: known bugs that can be switched on. Each has a file, `store/defects/NAME.toml`, that describes which
-//! faults expose it. The file also gives the smallest campaign (test configuration) that finds the defect on real nodes and in the
-//! simulator, or explains why no campaign can.
+//! The reference store's defects: known bugs that can be switched on. Each has a file,
+//! `store/defects/NAME.toml`, that describes which faults expose it. The file also gives the
+//! smallest campaign (test configuration) that finds the defect on real nodes and in the simulator,
+//! or explains why no campaign can.
 //!
-//! [`search`] runs the simulated campaign with successive seeds. It should find every defect, and nothing in the correct store.
+//! [`search`] runs the simulated campaign with successive seeds. It should find every defect, and
+//! nothing in the correct store.
 
 use std::path::Path;
 use std::sync::LazyLock;
@@ -25,7 +27,8 @@ const DEFAULT_OPTIONS: &str = "rate = 100.0\ntime-limit = \"10s\"\nnemesis-inter
 
 /// All defects, sorted by name.
 pub static DEFECTS: LazyLock<Vec<DefectFile>> = LazyLock::new(|| {
-    let read = |defect: &Defect| DefectFile::read(*defect).unwrap_or_else(|error| panic!("{error}"));
+    let read =
+        |defect: &Defect| DefectFile::read(*defect).unwrap_or_else(|error| panic!("{error}"));
     Defect::ALL.iter().map(read).collect()
 });
 
@@ -37,7 +40,8 @@ struct Contents {
     source: Option<String>,
     not_simulated: Option<String>,
     hidden_from_clients: Option<String>,
-    /// The properties and checkers whose violation counts as a detection in the simulator. Empty means all.
+    /// The properties and checkers whose violation counts as a detection in the simulator. Empty
+    /// means all.
     #[serde(default)]
     counts: Vec<String>,
     real: Option<TestOptions>,
@@ -77,7 +81,8 @@ impl DefectFile {
         &self.contents.exposed_by
     }
 
-    /// Returns why the campaign on real nodes exposes the defect. Empty if there is no such campaign.
+    /// Returns why the campaign on real nodes exposes the defect. Empty if there is no such
+    /// campaign.
     pub fn explanation(&self) -> String {
         self.contents.explanation.as_deref().unwrap_or_default().replace('\n', " ")
     }
@@ -117,24 +122,31 @@ impl DefectFile {
 
     /// Returns the simulated campaign, if there is one. The defect is enabled if `is_defective`.
     pub fn simulated(&self, seed: Seed, is_defective: bool) -> Result<Option<Config>, ConfigError> {
-        let Some(Options { test, simulation }) = self.contents.simulated.clone() else { return Ok(None) };
+        let Some(Options { test, simulation }) = self.contents.simulated.clone() else {
+            return Ok(None);
+        };
         let defect = is_defective.then(|| vec![self.name().to_owned()]);
         let defaults = TestOptions::parse(DEFAULT_OPTIONS, Path::new(self.name()))?;
-        Options { test: TestOptions { defect, ..test }.or(defaults), simulation }.resolve(seed).map(Some)
+        Options { test: TestOptions { defect, ..test }.or(defaults), simulation }
+            .resolve(seed)
+            .map(Some)
     }
 
     /// Returns whether both defects have the same simulated campaign.
     pub fn is_simulated_like(&self, other: &DefectFile) -> bool {
-        let campaign = |file: &DefectFile| (file.contents.simulated.clone(), file.contents.counts.clone());
+        let campaign =
+            |file: &DefectFile| (file.contents.simulated.clone(), file.contents.counts.clone());
         campaign(self) == campaign(other)
     }
 
-    /// Returns the first violation in `verdict` that counts as detecting the defect. Some faults, such as disk corruption, can make even a
-    /// correct store fail. If the campaign injects such faults, the file's `counts` lists the properties and checkers whose violation
-    /// points to the defect itself.
+    /// Returns the first violation in `verdict` that counts as detecting the defect. Some faults,
+    /// such as disk corruption, can make even a correct store fail. If the campaign injects such
+    /// faults, the file's `counts` lists the properties and checkers whose violation points to the
+    /// defect itself.
     fn violation(&self, verdict: &Verdict) -> Option<Violation> {
         let counts = &self.contents.counts;
-        let is_counted = |violation: &Violation| counts.is_empty() || counts.contains(&violation.id.checker);
+        let is_counted =
+            |violation: &Violation| counts.is_empty() || counts.contains(&violation.id.checker);
         violation::all(verdict).into_iter().find(is_counted)
     }
 }
@@ -159,7 +171,8 @@ pub struct SearchResult {
     pub found: Option<(Config, Violation)>,
 }
 
-/// Number of consecutive seeds reserved for each search, so that searches with different numbers use different seeds.
+/// Number of consecutive seeds reserved for each search, so that searches with different numbers
+/// use different seeds.
 const SEEDS_PER_SEARCH: u64 = 1_000_000;
 
 /// Returns the seed of the `run`-th run of a search.
@@ -167,8 +180,9 @@ pub fn seed_of(search: u64, run: u64) -> Seed {
     Seed(search.wrapping_mul(SEEDS_PER_SEARCH).wrapping_add(run))
 }
 
-/// Runs the simulated campaign of `file` with successive seeds until a run fails or the budget is spent. `number` selects the range of
-/// seeds. If `is_defective` is false, the campaign runs against the correct store, so any violation is a false positive. Deterministic.
+/// Runs the simulated campaign of `file` with successive seeds until a run fails or the budget is
+/// spent. `number` selects the range of seeds. If `is_defective` is false, the campaign runs
+/// against the correct store, so any violation is a false positive. Deterministic.
 pub fn search(
     file: &DefectFile,
     number: u64,
@@ -178,7 +192,9 @@ pub fn search(
     let mut result = SearchResult { runs: 0, simulated: Duration::ZERO, found: None };
     let mut spent = Duration::ZERO;
     while spent < budget.simulated && result.runs < budget.runs {
-        let Some(config) = file.simulated(seed_of(number, result.runs), is_defective)? else { break };
+        let Some(config) = file.simulated(seed_of(number, result.runs), is_defective)? else {
+            break;
+        };
         let simulated = simulate(&config)?;
         result.runs += 1;
         result.simulated += simulated.simulated;

@@ -26,24 +26,30 @@ const AFTERMATH_NS: u64 = 5_000_000;
 /// Number of messages that a simulated node logs before a violation.
 const MESSAGES_LOGGED: usize = 200;
 
-/// Simulates a failing run again with tracing, and draws the messages leading up to its first violation into `file`.
+/// Simulates a failing run again with tracing, and draws the messages leading up to its first
+/// violation into `file`.
 pub fn draw_violation(config: &Config, file: &Path) -> anyhow::Result<()> {
     let simulated = crate::run::traced(config)?;
     write_file(file, before_violation(&config.test, &simulated))
 }
 
-/// Like [`draw_violation`], but writes the diagram into a run directory. Also writes each node's part of the trace as its log.
+/// Like [`draw_violation`], but writes the diagram into a run directory. Also writes each node's
+/// part of the trace as its log.
 pub fn trace_violation(config: &Config, directory: &RunDirectory) -> anyhow::Result<()> {
     let simulated = crate::run::traced(config)?;
     let to_ns = violation(&simulated).0 + AFTERMATH_NS;
     for (node, name) in config.test.node_names().iter().enumerate() {
-        write_file(&directory.nodes().join(name).join("trace.log"), log(&simulated.trace, node, to_ns))?;
+        write_file(
+            &directory.nodes().join(name).join("trace.log"),
+            log(&simulated.trace, node, to_ns),
+        )?;
     }
     write_file(&directory.path().join("messages.svg"), before_violation(&config.test, &simulated))
 }
 
-/// Returns the log of a node: its events, and the last messages that it sent up to `to_ns` on the history's clock, except heartbeats.
-/// Times are printed as if the history had begun at the Unix epoch.
+/// Returns the log of a node: its events, and the last messages that it sent up to `to_ns` on the
+/// history's clock, except heartbeats. Times are printed as if the history had begun at the Unix
+/// epoch.
 fn log(trace: &Trace, node: usize, to_ns: u64) -> String {
     let to_history_time = |time_ns: u64| time_ns.saturating_sub(trace.history_begins_ns);
     let sent = trace.messages.iter().zip(trace.routine());
@@ -56,8 +62,11 @@ fn log(trace: &Trace, node: usize, to_ns: u64) -> String {
         let lost_suffix = if message.arrived_ns.is_some() { "" } else { " (lost)" };
         (message.sent_ns, format!("to n{}: {}{lost_suffix}", message.to + 1, message.label))
     });
-    let marks =
-        trace.marks.iter().filter(|mark| mark.node == node).map(|mark| (mark.at_ns, mark.label.clone()));
+    let marks = trace
+        .marks
+        .iter()
+        .filter(|mark| mark.node == node)
+        .map(|mark| (mark.at_ns, mark.label.clone()));
     let mut lines: Vec<(u64, String)> = marks.chain(sent).collect();
     lines.sort_by_key(|(time_ns, _)| *time_ns);
     let time = |time_ns| {
@@ -69,8 +78,10 @@ fn log(trace: &Trace, node: usize, to_ns: u64) -> String {
 /// Returns the time of the first violation on the history's clock, and the violated property.
 fn violation(simulated: &Simulated) -> (u64, String) {
     let to_history_time = |time_ns: u64| time_ns.saturating_sub(simulated.trace.history_begins_ns);
-    let by_oracle =
-        simulated.violations.iter().map(|found| (to_history_time(found.at_ns), found.property.to_string()));
+    let by_oracle = simulated
+        .violations
+        .iter()
+        .map(|found| (to_history_time(found.at_ns), found.property.to_string()));
     let by_checker = first_violation(&simulated.history, &simulated.verdict);
     by_oracle
         .chain(by_checker)
@@ -78,7 +89,8 @@ fn violation(simulated: &Simulated) -> (u64, String) {
         .unwrap_or((to_history_time(simulated.simulated.as_nanos() as u64), "the end".to_owned()))
 }
 
-/// Draws the messages before the first violation, with the same times and process names as the report.
+/// Draws the messages before the first violation, with the same times and process names as the
+/// report.
 fn before_violation(config: &TestConfig, simulated: &Simulated) -> String {
     let trace = &simulated.trace;
     let history = &simulated.history;
@@ -91,12 +103,19 @@ fn before_violation(config: &TestConfig, simulated: &Simulated) -> String {
             processes.entry(client).or_insert(&event.process);
         }
     }
-    let names =
-        if config.defect.is_empty() { String::new() } else { format!(" with {}", config.defect.join(", ")) };
-    let title =
-        format!("seed {}{names}: until {what} is violated at {:.3} s", config.seed, violated_ns as f64 / 1e9);
+    let names = if config.defect.is_empty() {
+        String::new()
+    } else {
+        format!(" with {}", config.defect.join(", "))
+    };
+    let title = format!(
+        "seed {}{names}: until {what} is violated at {:.3} s",
+        config.seed,
+        violated_ns as f64 / 1e9
+    );
     let clients: Vec<usize> = processes.keys().copied().collect();
-    let run = Run { nodes: config.nodes, threads: config.threads(), clients: &clients, trace, history };
+    let run =
+        Run { nodes: config.nodes, threads: config.threads(), clients: &clients, trace, history };
     let mut diagram = of_run(&title, &run);
     diagram
         .lines
@@ -105,7 +124,8 @@ fn before_violation(config: &TestConfig, simulated: &Simulated) -> String {
         .for_each(|(line, process)| *line = format!("process {process}"));
     diagram.origin_ns = trace.history_begins_ns;
     let to_ns = diagram.origin_ns + violated_ns + AFTERMATH_NS;
-    let drawn = diagram.messages.iter().rev().filter(|arrow| !arrow.is_routine && arrow.sent_ns <= to_ns);
+    let drawn =
+        diagram.messages.iter().rev().filter(|arrow| !arrow.is_routine && arrow.sent_ns <= to_ns);
     let from_ns = drawn.take(MESSAGES_BEFORE).last().map_or(0, |arrow| arrow.sent_ns);
     svg(&diagram, Window { from_ns, to_ns, messages: MESSAGES_BEFORE })
 }
@@ -178,8 +198,8 @@ fn spans(clients: usize, intervals: &[Interval]) -> Vec<Span> {
     intervals.iter().map(span).collect()
 }
 
-/// Returns the client thread of an event. The process that replaces a crashed one runs on the same thread, so the thread is the process
-/// ID modulo `threads`.
+/// Returns the client thread of an event. The process that replaces a crashed one runs on the same
+/// thread, so the thread is the process ID modulo `threads`.
 fn client_of(event: &Event, threads: usize) -> Option<usize> {
     let Process::Client(process) = event.process else { return None };
     usize::try_from(process).ok()?.checked_rem(threads)

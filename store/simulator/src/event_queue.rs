@@ -7,7 +7,8 @@ use slab::Slab;
 
 /// A priority queue ordered by time, with ties in insertion order. O(log n) per operation.
 ///
-/// Events are large (they hold Raft messages), so they stay in a slab and the heap orders only their keys.
+/// Events are large (they hold Raft messages), so they stay in a slab and the heap orders only
+/// their keys.
 #[derive(Debug)]
 pub struct EventQueue<T> {
     heap: BinaryHeap<Reverse<Key>>,
@@ -15,7 +16,8 @@ pub struct EventQueue<T> {
     next_sequence: u64,
 }
 
-/// Time, sequence number and slab index. Sequence numbers are unique, so the index never affects the order.
+/// Time, sequence number and slab index. Sequence numbers are unique, so the index never affects
+/// the order.
 type Key = (u64, u64, usize);
 
 impl<T> Default for EventQueue<T> {
@@ -47,7 +49,8 @@ mod tests {
         for (at_ns, event) in [(5, 'c'), (1, 'a'), (5, 'd'), (3, 'b'), (5, 'e')] {
             event_queue.push(at_ns, event);
         }
-        let order: String = std::iter::from_fn(|| event_queue.pop().map(|(_, event)| event)).collect();
+        let order: String =
+            std::iter::from_fn(|| event_queue.pop().map(|(_, event)| event)).collect();
         assert_eq!(order, "abcde");
     }
 }

@@ -1,8 +1,8 @@
-//! The simulated nemesis. Applies and undoes scheduled faults, and records the same history events as the real nemesis, and the same
-//! evidence that each fault took effect.
+//! The simulated nemesis. Applies and undoes scheduled faults, and records the same history events
+//! as the real nemesis, and the same evidence that each fault took effect.
 //!
-//! A fault that kills or pauses a process is injected either immediately or, with equal probability, in the middle of the process's next
-//! step (the handling of one batch of inputs).
+//! A fault that kills or pauses a process is injected either immediately or, with equal
+//! probability, in the middle of the process's next step (the handling of one batch of inputs).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -12,8 +12,8 @@ use labrys_harness::under_test::ClusterSignals;
 use labrys_history::{Draft, EventKind, Process as Actor, Value};
 use labrys_host::{CLIENTS, ProcessIdentity};
 use labrys_nemesis::{
-    ClockChange, Cut, DiskFault, Effect, Evidence, Fault, FaultReport, InjectedFault, Link, MembershipChange,
-    Nodes, Observation, PowerLoss, Resolver, Schedule, Scheduled, View,
+    ClockChange, Cut, DiskFault, Effect, Evidence, Fault, FaultReport, InjectedFault, Link,
+    MembershipChange, Nodes, Observation, PowerLoss, Resolver, Schedule, Scheduled, View,
 };
 use labrys_seed::Seed;
 use labrys_store::disk::{Corrupted, FailureKind};
@@ -40,7 +40,8 @@ pub(crate) struct Nemesis {
 
 /// Maximum delay until a process fault is injected.
 const MAX_INJECTION_DELAY_NS: u64 = 5_000_000;
-/// Delay until a nemesis operation completes. Longer than the injection delay, so the fault is in place by then.
+/// Delay until a nemesis operation completes. Longer than the injection delay, so the fault is in
+/// place by then.
 const COMPLETION_DELAY_NS: u64 = 6_000_000;
 
 /// Granularity of file corruption.
@@ -59,7 +60,8 @@ impl Nemesis {
         }
     }
 
-    /// Returns all injected faults: first those that were undone, in the order of undoing, then those still active.
+    /// Returns all injected faults: first those that were undone, in the order of undoing, then
+    /// those still active.
     pub fn into_injected(self) -> Vec<InjectedFault> {
         self.finished.into_iter().chain(self.active.into_values()).collect()
     }
@@ -67,8 +69,9 @@ impl Nemesis {
     /// Returns a handle to the latest cluster state that fault triggers wait on.
     pub fn signals(&self) -> Signals {
         let shared = self.signals.clone();
-        let now =
-            |shared: &Mutex<ClusterSignals>| shared.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let now = |shared: &Mutex<ClusterSignals>| {
+            shared.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        };
         Arc::new(move || shared.as_deref().map(now).unwrap_or_default())
     }
 
@@ -79,7 +82,12 @@ impl Nemesis {
     }
 
     /// Adds evidence to every active fault that matches `applies_to`.
-    pub fn note_all(&mut self, node: &str, effect: &Effect, applies_to: impl Fn(&Fault<Nodes>) -> bool) {
+    pub fn note_all(
+        &mut self,
+        node: &str,
+        effect: &Effect,
+        applies_to: impl Fn(&Fault<Nodes>) -> bool,
+    ) {
         for fault in self.active.values_mut().filter(|fault| applies_to(&fault.resolved)) {
             fault.evidence.extend([Observation { node: node.to_owned(), effect: effect.clone() }]);
         }
@@ -87,7 +95,9 @@ impl Nemesis {
 
     pub fn membership_changes(&self, node: &str) -> impl Iterator<Item = MembershipChange> {
         self.active.values().filter_map(move |fault| match &fault.resolved {
-            Fault::Membership { target, change } if target.iter().any(|name| name == node) => Some(*change),
+            Fault::Membership { target, change } if target.iter().any(|name| name == node) => {
+                Some(*change)
+            }
             _ => None,
         })
     }
@@ -114,7 +124,8 @@ impl Nemesis {
         }
     }
 
-    /// Records that a process exited by itself. `is_fault` is true if an injected disk fault caused it.
+    /// Records that a process exited by itself. `is_fault` is true if an injected disk fault caused
+    /// it.
     pub fn note_exit(&mut self, node: usize, is_fault: bool) {
         let name = format!("n{}", node + 1);
         let applies_to = |fault: &Fault<Nodes>| match fault {
@@ -171,16 +182,26 @@ impl World {
         }
         let finished = || self.nemesis.finished.iter().rev().find(|fault| fault.id == id);
         let value = self.nemesis.active.get(&id).or_else(finished).map(|fault| {
-            let report = FaultReport { fault_id: id, evidence: fault.evidence.clone(), failures: Vec::new() };
+            let report = FaultReport {
+                fault_id: id,
+                evidence: fault.evidence.clone(),
+                failures: Vec::new(),
+            };
             describe(id, action, &fault.resolved, Some(&report))
         });
-        self.record(Draft::new(Actor::nemesis(), EventKind::Info, op.f.clone(), value.unwrap_or(Value::Nil)))
+        self.record(Draft::new(
+            Actor::nemesis(),
+            EventKind::Info,
+            op.f.clone(),
+            value.unwrap_or(Value::Nil),
+        ))
     }
 
     fn apply(&mut self, id: u64) {
         let Some(planned) = self.nemesis.planned.get(&id).cloned() else { return };
         let nodes = self.nodes.iter().map(|node| node.name.clone()).collect();
-        let leaders = self.leading().into_iter().map(|(_, node)| self.nodes[node].name.clone()).collect();
+        let leaders =
+            self.leading().into_iter().map(|(_, node)| self.nodes[node].name.clone()).collect();
         let view = View { nodes, leaders, ..View::default() };
         let resolved = self.nemesis.resolver.resolve(&planned, view);
         let injected = InjectedFault {
@@ -233,9 +254,12 @@ impl World {
         self.nodes.iter().position(|node| node.name == name)
     }
 
-    /// Maps a link to the indices of its endpoints. All clients share one endpoint, whose index comes after that of the last node.
+    /// Maps a link to the indices of its endpoints. All clients share one endpoint, whose index
+    /// comes after that of the last node.
     fn link_of(&self, link: &Link) -> Option<(usize, usize)> {
-        let end = |name: &str| if name == CLIENTS { Some(self.nodes.len()) } else { self.position_of(name) };
+        let end = |name: &str| {
+            if name == CLIENTS { Some(self.nodes.len()) } else { self.position_of(name) }
+        };
         Some((end(&link.from)?, end(&link.to)?))
     }
 
@@ -256,8 +280,8 @@ impl World {
         }
     }
 
-    /// Injects a fault that was waiting for the node's next step, because no step with outputs occurred in time. Does nothing if the fault
-    /// is no longer pending.
+    /// Injects a fault that was waiting for the node's next step, because no step with outputs
+    /// occurred in time. Does nothing if the fault is no longer pending.
     pub(crate) fn inject_now(&mut self, id: u64, node: usize) {
         let Some(waiting) = self.pending_faults.get_mut(&node) else { return };
         let Some(position) = waiting.iter().position(|(fault, _)| *fault == id) else { return };
@@ -287,7 +311,8 @@ impl World {
             }
             ProcessFault::Kill | ProcessFault::PowerCut => {
                 machine.down_by.insert(id);
-                let power = (process_fault == ProcessFault::PowerCut).then(|| self.nemesis.power_loss(id));
+                let power =
+                    (process_fault == ProcessFault::PowerCut).then(|| self.nemesis.power_loss(id));
                 self.kill(node, power);
             }
         }
@@ -311,12 +336,13 @@ impl World {
         self.observe_clock(node);
     }
 
-    /// Records the clock's offset. The offset grows linearly while the clock is left alone, so it suffices to record it whenever a fault
-    /// changes the clock.
+    /// Records the clock's offset. The offset grows linearly while the clock is left alone, so it
+    /// suffices to record it whenever a fault changes the clock.
     fn observe_clock(&mut self, node: usize) {
         let node = &self.nodes[node];
         let offset_us = node.clock.offset_us(self.now_ns);
-        let seen = labrys_harness::under_test::Observation::Clock { node: node.name.clone(), offset_us };
+        let seen =
+            labrys_harness::under_test::Observation::Clock { node: node.name.clone(), offset_us };
         self.record(seen.draft());
     }
 
@@ -328,12 +354,18 @@ impl World {
                 machine.failing.insert(id, fault);
                 return machine.apply_disk_faults();
             }
-            DiskFault::NextSyncFails => return machine.disk.fail_next_sync(FailureKind::InputOutput),
+            DiskFault::NextSyncFails => {
+                return machine.disk.fail_next_sync(FailureKind::InputOutput);
+            }
             // Rejected by configuration validation.
             DiskFault::ReadsFail | DiskFault::NextReadFails | DiskFault::NextWriteFails => return,
-            DiskFault::FlipBit | DiskFault::Truncate | DiskFault::StaleChunk | DiskFault::SwapChunks => {
+            DiskFault::FlipBit
+            | DiskFault::Truncate
+            | DiskFault::StaleChunk
+            | DiskFault::SwapChunks => {
                 let Some(corrupted) = self.corrupt(node, fault) else { return };
-                let mut others = self.nemesis.corrupted.iter().filter(|((_, other), _)| *other == node);
+                let mut others =
+                    self.nemesis.corrupted.iter().filter(|((_, other), _)| *other == node);
                 if others.any(|(_, other)| corrupted.overlaps(other)) {
                     return self.nodes[node].disk.repair(&corrupted);
                 }
@@ -345,7 +377,8 @@ impl World {
         self.nemesis.note(id, &name, Effect::DiskAffected { operations: 1 });
     }
 
-    /// Corrupts part of a file in a way that is distinguishable from a torn write. Returns `None` if no file qualifies.
+    /// Corrupts part of a file in a way that is distinguishable from a torn write. Returns `None`
+    /// if no file qualifies.
     fn corrupt(&mut self, node: usize, fault: DiskFault) -> Option<Corrupted> {
         let unit = if fault == DiskFault::FlipBit { 1 } else { 2 * CHUNK_BYTES };
         let files = self.nodes[node].disk.settled_files();
@@ -379,7 +412,10 @@ impl World {
     }
 
     fn undo(&mut self, id: u64) {
-        let Some(resolved) = self.nemesis.active.get(&id).map(|fault| fault.resolved.clone()) else { return };
+        let Some(resolved) = self.nemesis.active.get(&id).map(|fault| fault.resolved.clone())
+        else {
+            return;
+        };
         let hits = self.network.heal(id);
         self.note_affected_messages(id, &resolved, &hits);
         let targets: BTreeSet<usize> =
@@ -399,7 +435,9 @@ impl World {
             let from = self.name_of(*from);
             let to = self.name_of(*to);
             let effect = match resolved {
-                Fault::Partition(_) => Effect::PacketsDropped { from, packets: *messages, bytes: 0 },
+                Fault::Partition(_) => {
+                    Effect::PacketsDropped { from, packets: *messages, bytes: 0 }
+                }
                 _ => Effect::MessagesAffected { messages: *messages },
             };
             self.nemesis.note(id, &to, effect);
@@ -414,8 +452,8 @@ impl World {
         let now_ns = self.now_ns;
         let machine = &mut self.nodes[node];
         match resolved {
-            // Nothing to do: `undo` has already healed the links, the simulated operator restores the membership, and the other faults in
-            // this list are not simulated.
+            // Nothing to do: `undo` has already healed the links, the simulated operator restores
+            // the membership, and the other faults in this list are not simulated.
             Fault::Partition(_)
             | Fault::Network { .. }
             | Fault::IoPoint { .. }
@@ -474,7 +512,12 @@ impl World {
         let steps: Vec<(u64, Op)> =
             still_applied.map(|planned| (planned.id, operation(Action::Undo, planned))).collect();
         for (id, op) in steps {
-            self.record(Draft::new(Actor::nemesis(), EventKind::Info, op.f.clone(), op.value.clone()));
+            self.record(Draft::new(
+                Actor::nemesis(),
+                EventKind::Info,
+                op.f.clone(),
+                op.value.clone(),
+            ));
             self.undo(id);
             self.record_done(id, Action::Undo, &op);
         }

@@ -1,4 +1,5 @@
-//! The simulated interpreter. Runs the same generators and client logic as a real run, and records the same events.
+//! The simulated interpreter. Runs the same generators and client logic as a real run, and records
+//! the same events.
 
 use labrys_catalog::reference_store::{Execution, Next, TransactionMode, session_of};
 use labrys_history::{Event as HistoryEvent, EventKind};
@@ -25,7 +26,8 @@ pub(crate) struct InFlight {
 pub(crate) struct ClientThread {
     /// Index of the preferred node, modulo the node count.
     pub preferred: usize,
-    /// Incremented for each new logical process, so that events addressed to a retired process can be ignored.
+    /// Incremented for each new logical process, so that events addressed to a retired process can
+    /// be ignored.
     pub generation: u64,
     pub logic: Option<ClientLogic>,
     pub in_flight: Option<InFlight>,
@@ -35,7 +37,13 @@ pub(crate) struct ClientThread {
 
 impl ClientThread {
     pub fn new(number: usize) -> ClientThread {
-        ClientThread { preferred: number, generation: 0, logic: None, in_flight: None, next_wake_ms: None }
+        ClientThread {
+            preferred: number,
+            generation: 0,
+            logic: None,
+            in_flight: None,
+            next_wake_ms: None,
+        }
     }
 
     /// Returns the client logic of `process`, creating it with a new session if necessary.
@@ -53,7 +61,8 @@ impl ClientThread {
         })
     }
 
-    /// Retires the thread's logical process, as Jepsen does after an `info` result. The next operation gets a new client.
+    /// Retires the thread's logical process, as Jepsen does after an `info` result. The next
+    /// operation gets a new client.
     fn retire(&mut self) {
         self.generation += 1;
         self.logic = None;
@@ -67,7 +76,8 @@ pub(crate) enum Remaining {
     More,
     /// Exhausted, with no operation in flight.
     Exhausted,
-    /// Waiting for a completion although no operation is in flight, which is a bug in the generator.
+    /// Waiting for a completion although no operation is in flight, which is a bug in the
+    /// generator.
     Stuck,
 }
 
@@ -110,9 +120,11 @@ impl World {
         let invocation = self.record(op.invocation(process));
         let transactions = TransactionMode::for_client(number, &self.config.consistency);
         let (execution, next) = Execution::begin(op, transactions);
-        let timeout_ms = u64::try_from(self.config.operation_timeout.as_millis()).unwrap_or(u64::MAX);
+        let timeout_ms =
+            u64::try_from(self.config.operation_timeout.as_millis()).unwrap_or(u64::MAX);
         let deadline_ms = self.now_ms().saturating_add(timeout_ms);
-        let in_flight = InFlight { execution, invocation, process: number, deadline_ms, node: None };
+        let in_flight =
+            InFlight { execution, invocation, process: number, deadline_ms, node: None };
         self.clients[client].in_flight = Some(in_flight);
         self.continue_operation(client, next);
     }
@@ -126,12 +138,15 @@ impl World {
     }
 
     fn begin_request(&mut self, client: usize, request: Request) {
-        let Some(InFlight { process, deadline_ms, .. }) = &self.clients[client].in_flight else { return };
+        let Some(InFlight { process, deadline_ms, .. }) = &self.clients[client].in_flight else {
+            return;
+        };
         let process = *process;
         let deadline_ms = *deadline_ms;
         let now_ms = self.now_ms();
         let seed = self.config.seed.fork("workload");
-        let logic = self.clients[client].logic_of(process, &self.addresses, &self.client_options, seed);
+        let logic =
+            self.clients[client].logic_of(process, &self.addresses, &self.client_options, seed);
         let mut actions = Vec::new();
         logic.begin(now_ms, request, deadline_ms, &mut actions);
         self.perform_actions(client, actions);
@@ -146,7 +161,13 @@ impl World {
         self.deliver_to_client(client, ClientEvent::Tick);
     }
 
-    pub(crate) fn on_reply(&mut self, client: usize, generation: u64, request: RequestId, reply: Reply) {
+    pub(crate) fn on_reply(
+        &mut self,
+        client: usize,
+        generation: u64,
+        request: RequestId,
+        reply: Reply,
+    ) {
         if self.clients[client].generation == generation {
             self.deliver_to_client(client, ClientEvent::Reply { request, reply });
         }
@@ -186,19 +207,25 @@ impl World {
     pub(crate) fn schedule_client_wake(&mut self, client: usize) {
         let now_ms = self.now_ms();
         let thread = &mut self.clients[client];
-        let Some(next_wake_ms) = thread.logic.as_ref().and_then(|logic| logic.wake_at_ms()) else { return };
+        let Some(next_wake_ms) = thread.logic.as_ref().and_then(|logic| logic.wake_at_ms()) else {
+            return;
+        };
         if thread.next_wake_ms.is_some_and(|planned_ms| planned_ms <= next_wake_ms) {
             return;
         }
         thread.next_wake_ms = Some(next_wake_ms);
         let generation = thread.generation;
-        // Always advance time, or a client with a deadline in the current millisecond would spin forever.
+        // Always advance time, or a client with a deadline in the current millisecond would spin
+        // forever.
         let at_ns = next_wake_ms.max(now_ms) * 1_000_000;
-        self.event_queue.push(at_ns.max(self.now_ns + 1_000), Event::ClientWake { client, generation });
+        self.event_queue
+            .push(at_ns.max(self.now_ns + 1_000), Event::ClientWake { client, generation });
     }
 
     pub(crate) fn complete(&mut self, client: usize, outcome: Outcome) {
-        let Some(InFlight { invocation, node, .. }) = self.clients[client].in_flight.take() else { return };
+        let Some(InFlight { invocation, node, .. }) = self.clients[client].in_flight.take() else {
+            return;
+        };
         if matches!(outcome, Outcome::Info { .. }) {
             self.clients[client].retire();
         }

@@ -1,5 +1,6 @@
-//! Liveness checks, run after all faults are undone. Safety must always hold, but liveness only once the network is stable (Dwork, Lynch
-//! and Stockmeyer, J. ACM 1988). A store that fails a liveness check is *unavailable*.
+//! Liveness checks, run after all faults are undone. Safety must always hold, but liveness only
+//! once the network is stable (Dwork, Lynch and Stockmeyer, J. ACM 1988). A store that fails a
+//! liveness check is *unavailable*.
 
 use std::cell::Cell;
 
@@ -24,7 +25,8 @@ fn timeout_ns(world: &World) -> u64 {
     DEADLINE_ELECTION_TIMEOUTS * world.election_timeout_ns() + 5 * SECOND_NS
 }
 
-/// Kills all nodes except a random majority (the *core*), checks that a probe write still succeeds, and restarts the killed nodes.
+/// Kills all nodes except a random majority (the *core*), checks that a probe write still succeeds,
+/// and restarts the killed nodes.
 pub(crate) fn core_makes_progress(world: &mut World) -> Result<(), Ended> {
     let count = world.nodes.len();
     let mut order: Vec<usize> = (0..count).collect();
@@ -53,17 +55,25 @@ pub(crate) fn wait_for_full_membership(world: &mut World, recovery_ns: u64) -> R
     if !world.operator.is_active {
         return Ok(());
     }
-    // Allow four times the usual timeout: a new member must receive the whole log, perhaps one entry at a time.
-    wait(world, recovery_ns.saturating_mul(4), "the membership is not restored", World::has_all_members)
+    // Allow four times the usual timeout: a new member must receive the whole log, perhaps one
+    // entry at a time.
+    wait(
+        world,
+        recovery_ns.saturating_mul(4),
+        "the membership is not restored",
+        World::has_all_members,
+    )
 }
 
-/// Removes `node` from the cluster until [`Operator::removed`](crate::members::Operator::removed) is cleared.
+/// Removes `node` from the cluster until [`Operator::removed`](crate::members::Operator::removed)
+/// is cleared.
 fn remove(world: &mut World, node: usize) -> Result<(), Ended> {
     let id = world.nodes[node].id();
     let name = world.nodes[node].name.clone();
     world.operator.removed = Some(node);
     world.change_members(MembershipChange::Remove, &[node]);
-    let is_removed = |world: &World| world.certain_membership().is_some_and(|members| !members.contains(id));
+    let is_removed =
+        |world: &World| world.certain_membership().is_some_and(|members| !members.contains(id));
     wait(world, timeout_ns(world), &format!("the cluster does not remove {name}"), is_removed)
 }
 
@@ -82,8 +92,9 @@ fn keeps_a_leader(world: &mut World, message: &str) -> Result<(), Ended> {
     })
 }
 
-/// Waits for the cluster to recover, and then drops all messages from the other nodes to one node, which can still send. If that node is
-/// the leader, checks that a write still succeeds. Otherwise, checks that the cluster keeps a stable leader.
+/// Waits for the cluster to recover, and then drops all messages from the other nodes to one node,
+/// which can still send. If that node is the leader, checks that a write still succeeds. Otherwise,
+/// checks that the cluster keeps a stable leader.
 pub(crate) fn progress_with_inbound_cut(
     world: &mut World,
     inbound_cut: InboundCut,
@@ -128,7 +139,12 @@ impl World {
         let now_ms = self.now_ms();
         let seed = self.config.seed.fork("probe").fork_index(probe as u64);
         let mut actions = Vec::new();
-        let logic = self.clients[probe].logic_of(u64::MAX, &self.addresses, &ClientOptions::default(), seed);
+        let logic = self.clients[probe].logic_of(
+            u64::MAX,
+            &self.addresses,
+            &ClientOptions::default(),
+            seed,
+        );
         let request = Request::Write(Operation::put("labrys-probe", "alive"));
         logic.begin(now_ms, request, u64::MAX, &mut actions);
         for action in actions {

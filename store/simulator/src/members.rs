@@ -1,12 +1,15 @@
-//! Membership faults. A simulated operator reconciles the cluster's membership with the membership that the active faults call for.
+//! Membership faults. A simulated operator reconciles the cluster's membership with the membership
+//! that the active faults call for.
 //!
-//! Every few milliseconds, the operator asks every node that considers itself leader to make every outstanding change, whether or not it
-//! has already requested that change. Changes are therefore lost, repeated, concurrent and sent to deposed leaders, and some try to re-add
-//! a removed node under its old ID. A correct store rejects the unsafe ones.
+//! Every few milliseconds, the operator asks every node that considers itself leader to make every
+//! outstanding change, whether or not it has already requested that change. Changes are therefore
+//! lost, repeated, concurrent and sent to deposed leaders, and some try to re-add a removed node
+//! under its old ID. A correct store rejects the unsafe ones.
 //!
-//! A removed node later rejoins as a new member with an empty disk. Wiping the disk is the only action of the operator that could harm a
-//! correct store, so the operator first waits until a *certain* configuration excludes the node. A configuration is certain if a leader has
-//! committed it and a majority of its voters follow that leader.
+//! A removed node later rejoins as a new member with an empty disk. Wiping the disk is the only
+//! action of the operator that could harm a correct store, so the operator first waits until a
+//! *certain* configuration excludes the node. A configuration is certain if a leader has committed
+//! it and a majority of its voters follow that leader.
 
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
@@ -22,8 +25,9 @@ use rand::Rng as _;
 use crate::world::{Event, ID_STEP, World, address_of, position};
 
 const POLL_INTERVAL_NS: RangeInclusive<u64> = 1_000_000..=20_000_000;
-/// Start of the range of tokens that identify the operator's requests. It lies far from the other two ranges: client tokens count up from
-/// 1, and the store's internal tokens count down from `u64::MAX`.
+/// Start of the range of tokens that identify the operator's requests. It lies far from the other
+/// two ranges: client tokens count up from 1, and the store's internal tokens count down from
+/// `u64::MAX`.
 const FIRST_TOKEN: u64 = 1 << 62;
 
 /// A node's membership status, ordered from least to most privileged.
@@ -67,7 +71,8 @@ impl World {
         match change {
             MembershipChange::Transfer => self.transfer_leadership(targets),
             MembershipChange::Replace => {
-                let members: Vec<NodeId> = targets.iter().map(|node| self.nodes[*node].id()).collect();
+                let members: Vec<NodeId> =
+                    targets.iter().map(|node| self.nodes[*node].id()).collect();
                 self.operator.replaced.extend(members);
             }
             MembershipChange::Remove | MembershipChange::Demote => {}
@@ -78,7 +83,8 @@ impl World {
         }
     }
 
-    /// Asks the leader to transfer leadership to the first target, or to any other node if that target is already the leader.
+    /// Asks the leader to transfer leadership to the first target, or to any other node if that
+    /// target is already the leader.
     fn transfer_leadership(&mut self, targets: &[usize]) {
         let leader = self.leading().first().copied();
         let (Some((_, leader)), Some(target)) = (leader, targets.first().copied()) else { return };
@@ -116,7 +122,8 @@ impl World {
         self.schedule_in(after_ns, Event::Reconcile);
     }
 
-    /// Sends `leader` a request for each change needed to turn its configuration into the desired one.
+    /// Sends `leader` a request for each change needed to turn its configuration into the desired
+    /// one.
     pub(crate) fn request_changes(&mut self, leader: usize) {
         let machine = &self.nodes[leader];
         if !machine.is_running() {
@@ -136,7 +143,8 @@ impl World {
             let node = position(id);
             let is_voter = membership.is_voter(id);
             let is_present = self.nodes[node].id() == id;
-            let desired_status = if is_present { self.desired_status(node) } else { MemberStatus::Out };
+            let desired_status =
+                if is_present { self.desired_status(node) } else { MemberStatus::Out };
             let list = match desired_status {
                 MemberStatus::Out => &mut remove,
                 MemberStatus::Learner if is_voter => &mut demote,
@@ -151,12 +159,13 @@ impl World {
             }
         }
         let ids = self.nodes.iter().map(|node| node.id()).enumerate();
-        let newcomers = ids
-            .filter(|(node, id)| !membership.contains(*id) && self.desired_status(*node) > MemberStatus::Out);
+        let newcomers = ids.filter(|(node, id)| {
+            !membership.contains(*id) && self.desired_status(*node) > MemberStatus::Out
+        });
         let mut changes: Vec<Change> =
             newcomers.map(|(_, id)| Change::AddLearner { id, address: address_of(id) }).collect();
-        // Half of the time, request removals and promotions one by one. Otherwise, request them all at once through a joint configuration.
-        // Demotions always need a joint configuration.
+        // Half of the time, request removals and promotions one by one. Otherwise, request them all
+        // at once through a joint configuration. Demotions always need a joint configuration.
         if self.operator.rng.random() {
             changes.extend(remove.drain(..).map(|id| Change::Remove { id }));
             changes.extend(promote.drain(..).map(|id| Change::Promote { id }));
@@ -172,18 +181,20 @@ impl World {
     fn desired_status(&self, node: usize) -> MemberStatus {
         let machine = &self.nodes[node];
         let is_replaced = self.operator.replaced.contains(&machine.id());
-        let from_faults = self.nemesis.membership_changes(&machine.name).map(|change| match change {
-            MembershipChange::Remove => MemberStatus::Out,
-            MembershipChange::Replace if is_replaced => MemberStatus::Out,
-            MembershipChange::Demote => MemberStatus::Learner,
-            MembershipChange::Replace | MembershipChange::Transfer => MemberStatus::Voter,
-        });
-        let from_liveness_check = (self.operator.removed == Some(node)).then_some(MemberStatus::Out);
+        let from_faults =
+            self.nemesis.membership_changes(&machine.name).map(|change| match change {
+                MembershipChange::Remove => MemberStatus::Out,
+                MembershipChange::Replace if is_replaced => MemberStatus::Out,
+                MembershipChange::Demote => MemberStatus::Learner,
+                MembershipChange::Replace | MembershipChange::Transfer => MemberStatus::Voter,
+            });
+        let from_liveness_check =
+            (self.operator.removed == Some(node)).then_some(MemberStatus::Out);
         from_faults.chain(from_liveness_check).min().unwrap_or(MemberStatus::Voter)
     }
 
-    /// Returns the current membership if it is certain: the leader has committed it and a majority of its voters are in that
-    /// leader's term, so no later leader can have changed it.
+    /// Returns the current membership if it is certain: the leader has committed it and a majority
+    /// of its voters are in that leader's term, so no later leader can have changed it.
     pub(crate) fn certain_membership(&self) -> Option<Membership> {
         let (_, leader) = *self.leading().first()?;
         let replica = &self.nodes[leader].process.as_ref()?.replica;

@@ -26,7 +26,8 @@ impl Fault {
 /// Message counts by (sender, receiver).
 pub type MessageCounts = BTreeMap<(usize, usize), u64>;
 
-/// The links between nodes. Each link delivers messages in order, like a TCP stream, unless a fault reorders them.
+/// The links between nodes. Each link delivers messages in order, like a TCP stream, unless a fault
+/// reorders them.
 #[derive(Debug)]
 pub struct Network {
     rng: Rng,
@@ -43,7 +44,8 @@ pub struct Network {
 }
 
 impl Network {
-    /// Creates a healthy network. See [`SimulationOptions`](crate::SimulationOptions) for `message_us`.
+    /// Creates a healthy network. See [`SimulationOptions`](crate::SimulationOptions) for
+    /// `message_us`.
     pub fn new(message_us: (u64, u64), rng: Rng) -> Network {
         Network {
             rng,
@@ -77,7 +79,8 @@ impl Network {
         duration_ns(self.message_us, 1_000, &mut self.rng)
     }
 
-    /// Returns whether a partition drops a message on this link, and counts the drop. Used for client links, which only partitions affect.
+    /// Returns whether a partition drops a message on this link, and counts the drop. Used for
+    /// client links, which only partitions affect.
     pub fn loses(&mut self, from: usize, to: usize) -> bool {
         let Network { faults, affected, .. } = self;
         let mut is_lost = false;
@@ -88,10 +91,15 @@ impl Network {
         is_lost
     }
 
-    /// Returns the arrival times of a message sent now: none if it is lost, several if it is duplicated.
+    /// Returns the arrival times of a message sent now: none if it is lost, several if it is
+    /// duplicated.
     pub fn deliver(&mut self, now_ns: u64, from: usize, to: usize, bytes: u64) -> Vec<u64> {
-        let mut delivery =
-            Delivery { arrives_ns: now_ns + self.latency_ns(), copies: 1, reordered: false, reset: false };
+        let mut delivery = Delivery {
+            arrives_ns: now_ns + self.latency_ns(),
+            copies: 1,
+            reordered: false,
+            reset: false,
+        };
         let Network { rng, faults, affected, idle_at_ns, begun_ns, .. } = self;
         for (id, fault) in faults.iter() {
             let is_affected = match fault {
@@ -118,7 +126,8 @@ impl Network {
             arrives_ns = arrives_ns.max(*last_ns + 1);
             *last_ns = arrives_ns;
         }
-        let mut later_ns = |copy: u32| if copy == 0 { 0 } else { self.rng.random_range(0..=100_000_000) };
+        let mut later_ns =
+            |copy: u32| if copy == 0 { 0 } else { self.rng.random_range(0..=100_000_000) };
         (0..copies).map(|copy| arrives_ns + later_ns(copy)).collect()
     }
 
@@ -151,10 +160,12 @@ impl Delivery {
         let lost = happens(fault.loss_permille);
         let duplicated = happens(fault.duplicate_permille);
         let late = happens(fault.reorder_permille);
-        // The receiver's kernel drops corrupt packets, and a message that triggers a connection reset is lost too.
+        // The receiver's kernel drops corrupt packets, and a message that triggers a connection
+        // reset is lost too.
         let corrupted = happens(fault.corrupt_permille);
         let reset = happens(fault.reset_permille);
-        self.copies = if lost || corrupted || reset { 0 } else { self.copies * (1 + u32::from(duplicated)) };
+        self.copies =
+            if lost || corrupted || reset { 0 } else { self.copies * (1 + u32::from(duplicated)) };
         self.reset |= reset;
         self.reordered |= late || duplicated;
         let delay_ns = fault.delay_ms * 1_000_000;
@@ -169,8 +180,15 @@ impl Delivery {
         lost || corrupted || reset || duplicated || late || delay_ns > 0
     }
 
-    /// Queues the message on a bandwidth-limited link that is next idle at `link_idle_ns`, as the real bandwidth fault does.
-    fn throttle(&mut self, bandwidth_kbit: u64, link_idle_ns: &mut u64, now_ns: u64, bytes: u64) -> bool {
+    /// Queues the message on a bandwidth-limited link that is next idle at `link_idle_ns`, as the
+    /// real bandwidth fault does.
+    fn throttle(
+        &mut self,
+        bandwidth_kbit: u64,
+        link_idle_ns: &mut u64,
+        now_ns: u64,
+        bytes: u64,
+    ) -> bool {
         if bandwidth_kbit == 0 {
             return false;
         }
@@ -249,10 +267,12 @@ mod tests {
         network.degrade(1, BTreeSet::from([0]), fault);
         let arrivals: Vec<Vec<u64>> =
             (0..1_000).map(|step| network.deliver(step * 1_000_000, 0, 1, 200)).collect();
-        let count_with_copies = |length| arrivals.iter().filter(|copies| copies.len() == length).count();
+        let count_with_copies =
+            |length| arrivals.iter().filter(|copies| copies.len() == length).count();
         assert!((150..250).contains(&count_with_copies(0)), "{}", count_with_copies(0));
         assert!((100..220).contains(&count_with_copies(2)), "{}", count_with_copies(2));
-        let firsts: Vec<u64> = arrivals.iter().filter_map(|copies| copies.first().copied()).collect();
+        let firsts: Vec<u64> =
+            arrivals.iter().filter_map(|copies| copies.first().copied()).collect();
         assert!(firsts.windows(2).filter(|pair| pair[0] > pair[1]).count() > 50);
         assert!(network.heal(1)[&(0, 1)] > 400);
     }
@@ -263,9 +283,11 @@ mod tests {
         let fault = LinkFault { delay_ms: 500, growth_ms: 1_000, ..LinkFault::default() };
         network.degrade(1, BTreeSet::from([0]), fault);
         let sent_ms = 0..2_000;
-        let arrivals_ms = sent_ms.map(|ms| network.deliver(ms * 1_000_000, 0, 1, 200)[0] / 1_000_000);
+        let arrivals_ms =
+            sent_ms.map(|ms| network.deliver(ms * 1_000_000, 0, 1, 200)[0] / 1_000_000);
         let arrivals_ms: Vec<u64> = arrivals_ms.collect();
-        // Latency occasionally spikes to 10 ms. Applying the 500 ms delay at once would leave a much larger gap.
+        // Latency occasionally spikes to 10 ms. Applying the 500 ms delay at once would leave a
+        // much larger gap.
         let gap_ms = arrivals_ms.windows(2).map(|pair| pair[1] - pair[0]).max();
         assert!(gap_ms.is_some_and(|gap_ms| gap_ms < 20), "{gap_ms:?}");
         assert!((2_499..=2_500).contains(&arrivals_ms[1_999]), "{}", arrivals_ms[1_999]);
@@ -284,7 +306,11 @@ mod tests {
             assert_eq!(network.heal(1), MessageCounts::from([((0, 1), 1)]));
         }
         let mut network = network();
-        network.degrade(1, BTreeSet::from([1]), LinkFault { bandwidth_kbit: 80, ..LinkFault::default() });
+        network.degrade(
+            1,
+            BTreeSet::from([1]),
+            LinkFault { bandwidth_kbit: 80, ..LinkFault::default() },
+        );
         // 1,000 bytes take 100 ms, and the backlog is limited to 500 ms.
         let arrivals: Vec<usize> = (0..10).map(|_| network.deliver(0, 0, 1, 1_000).len()).collect();
         assert_eq!(arrivals, [1, 1, 1, 1, 1, 1, 0, 0, 0, 0]);

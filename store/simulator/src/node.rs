@@ -1,5 +1,6 @@
-//! A simulated machine with a disk and a clock, and the store process on it. The process runs the server's own code, with an
-//! inbox instead of its channel and scheduled events instead of its threads.
+//! A simulated machine with a disk and a clock, and the store process on it. The process runs the
+//! server's own code, with an inbox instead of its channel and scheduled events instead of its
+//! threads.
 
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -12,8 +13,8 @@ use labrys_store::disk::{FailureKind, SimulatedDisk, StorageError};
 use labrys_store::raft::{LogIndex, Membership, NodeId, PersistBatch, Sequence, Token};
 use labrys_store::server::snapshot_thread::work;
 use labrys_store::server::{
-    Applier, ApplyJob, ClientRequest, Replica, ReplicaInput, ReplicaOutput, Restored, ServerOptions,
-    SnapshotEvent, SnapshotJob, restore,
+    Applier, ApplyJob, ClientRequest, Replica, ReplicaInput, ReplicaOutput, Restored,
+    ServerOptions, SnapshotEvent, SnapshotJob, restore,
 };
 use labrys_store::snapshots::SnapshotStore;
 use labrys_store::wal::Wal;
@@ -76,7 +77,8 @@ pub struct Process {
     /// Requests that have been accepted and still await a reply.
     pub waiting: BTreeMap<Token, Requester>,
     next_token: u64,
-    /// If the process was paused in the middle of a step, the outputs of that step that it has yet to execute.
+    /// If the process was paused in the middle of a step, the outputs of that step that it has yet
+    /// to execute.
     pub remaining_outputs: Vec<ReplicaOutput>,
     /// The clock's reading when the process started.
     started_ns: u64,
@@ -118,14 +120,16 @@ impl SimulatedNode {
         self.options.raft.id
     }
 
-    /// Wipes the disk, so that the next process starts as the new member `id` and waits to be added.
+    /// Wipes the disk, so that the next process starts as the new member `id` and waits to be
+    /// added.
     pub fn join_as(&mut self, id: NodeId) {
         (self.options.raft.id, self.options.raft.initial) = (id, Membership::default());
         self.options.peers = BTreeMap::from([(id.0, address_of(id))]);
         self.disk = SimulatedDisk::new();
     }
 
-    /// Sets the disk's persistent failures to match the active faults. A fault that fails only the next sync is not reapplied.
+    /// Sets the disk's persistent failures to match the active faults. A fault that fails only the
+    /// next sync is not reapplied.
     pub fn apply_disk_faults(&self) {
         self.disk.clear_failures();
         for fault in self.failing.values() {
@@ -194,7 +198,9 @@ impl SimulatedNode {
             let is_stalled = now_ms % APPLIER_PERIOD_MS >= APPLIER_PERIOD_MS - APPLIER_STALL_MS;
             for job in if is_stalled { Vec::new() } else { std::mem::take(unapplied) } {
                 inputs.extend(
-                    applier.handle(job, now_ms, &mut |reply| outputs.push(reply)).map(ReplicaInput::Applied),
+                    applier
+                        .handle(job, now_ms, &mut |reply| outputs.push(reply))
+                        .map(ReplicaInput::Applied),
                 );
             }
             replica.handle(inputs, &mut outputs);
@@ -202,8 +208,8 @@ impl SimulatedNode {
         Ok(outputs)
     }
 
-    /// Kills the process partway through its pending disk operations; `choose` picks how many complete. Returns the clients that were still
-    /// waiting for a reply.
+    /// Kills the process partway through its pending disk operations; `choose` picks how many
+    /// complete. Returns the clients that were still waiting for a reply.
     pub fn kill(&mut self, choose: &mut dyn FnMut(u64) -> u64) -> Vec<Requester> {
         let Some(mut process) = self.process.take() else { return Vec::new() };
         if let Some(group) = process.writing.take() {
@@ -233,7 +239,8 @@ impl Process {
         self.begin_write()
     }
 
-    /// Starts writing the queued batches. Returns `false` if the disk is busy or the queue is empty.
+    /// Starts writing the queued batches. Returns `false` if the disk is busy or the queue is
+    /// empty.
     pub fn begin_write(&mut self) -> bool {
         if self.writing.is_some() || self.queue.is_empty() {
             return false;
@@ -268,8 +275,9 @@ thread_local! {
     static IN_STORE: Cell<bool> = const { Cell::new(false) };
 }
 
-/// Returns whether this thread is running the simulated store's code. A panic in that code is a test result and is reported in the verdict.
-/// It is not a bug in Labrys, so the panic hook does not print it.
+/// Returns whether this thread is running the simulated store's code. A panic in that code is a
+/// test result and is reported in the verdict. It is not a bug in Labrys, so the panic hook does
+/// not print it.
 pub fn is_in_store() -> bool {
     IN_STORE.get()
 }
@@ -281,7 +289,8 @@ pub(crate) fn catch_panic<T>(body: impl FnOnce() -> T) -> Result<T, ExitCause> {
     IN_STORE.set(false);
     let read = result.map_err(|panic| {
         let message = panic.downcast_ref::<String>().cloned();
-        let message = message.or_else(|| panic.downcast_ref::<&str>().map(|text| (*text).to_owned()));
+        let message =
+            message.or_else(|| panic.downcast_ref::<&str>().map(|text| (*text).to_owned()));
         let detail = message.unwrap_or_else(|| "without a message".to_owned());
         ExitCause { status: "panic", may_be_disk: false, detail }
     })?;

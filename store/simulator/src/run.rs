@@ -5,12 +5,14 @@
 //! 1. The cluster starts.
 //! 2. Clients and the nemesis run (*safety*).
 //! 3. All faults are undone.
-//! 4. Only a random majority, the *core*, stays alive and must make progress within a deadline (*liveness*). A store that misses the
-//!    deadline is *unavailable*, which is reported separately from safety violations.
-//! 5. The other nodes return, the cluster recovers, the workload's final phase runs, and the nodes' state digests are compared.
+//! 4. Only a random majority, the *core*, stays alive and must make progress within a deadline
+//!    (*liveness*). A store that misses the deadline is *unavailable*, which is reported separately
+//!    from safety violations.
+//! 5. The other nodes return, the cluster recovers, the workload's final phase runs, and the nodes'
+//!    state digests are compared.
 //!
-//! The split into safety and liveness phases follows TigerBeetle's simulator, the VOPR. The idea of a stable core is from Dwork,
-//! Lynch and Stockmeyer, J. ACM 1988.
+//! The split into safety and liveness phases follows TigerBeetle's simulator, the VOPR. The idea of
+//! a stable core is from Dwork, Lynch and Stockmeyer, J. ACM 1988.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -79,12 +81,12 @@ const MILLISECOND: u64 = 1_000_000;
 /// Polling interval of [`wait`].
 const CHECK_EVERY_NS: u64 = 5 * MILLISECOND;
 
-/// Simulates a run and checks it. `budget` limits only the checkers, and never affects the run. With `is_traced`, messages are
-/// recorded for a diagram.
+/// Simulates a run and checks it. `budget` limits only the checkers, and never affects the run.
+/// With `is_traced`, messages are recorded for a diagram.
 ///
 /// # Errors
-/// Fails if the configuration is invalid, or because of a bug in Labrys. A misbehaving store is not an error: it is reported in the
-/// verdict.
+/// Fails if the configuration is invalid, or because of a bug in Labrys. A misbehaving store is not
+/// an error: it is reported in the verdict.
 pub fn run(run: &Config, budget: Budget<'_>, is_traced: bool) -> Result<Simulated> {
     let config = &run.test;
     let plan = planned(config)?;
@@ -95,15 +97,21 @@ pub fn run(run: &Config, budget: Budget<'_>, is_traced: bool) -> Result<Simulate
     let ends_ms = u64::try_from(config.time_limit.as_millis()).unwrap_or(u64::MAX);
     let steps = PlannedFaults::new(&plan.schedule, ends_ms, world.nemesis.signals());
     let skipped_faults = steps.skipped_faults();
-    let workload =
-        Workload { generator: any(vec![generator, steps.boxed()]).boxed(), again, old_keys, final_generator };
+    let workload = Workload {
+        generator: any(vec![generator, steps.boxed()]).boxed(),
+        again,
+        old_keys,
+        final_generator,
+    };
     // A simulated node starts at once.
     let announcement = announce(config, &plan, config.node_names(), Duration::ZERO)?;
     let ended = match phases(&mut world, config, &announcement, workload, &skipped_faults) {
         Ok(()) => world.observe_finally(),
         Err(Stopped::Ended(ended)) => ended,
         Err(Stopped::Stuck) => {
-            bail!("the generator is stuck: it waits for a completion, but no operation is in flight")
+            bail!(
+                "the generator is stuck: it waits for a completion, but no operation is in flight"
+            )
         }
     };
     check_world(world, ended, budget)
@@ -120,11 +128,14 @@ pub(crate) fn node_options(config: &Config) -> Result<impl Fn(u64) -> ServerOpti
     })
 }
 
-fn store_options(Config { test: config, simulation }: &Config) -> Result<ServerOptions, ConfigError> {
+fn store_options(
+    Config { test: config, simulation }: &Config,
+) -> Result<ServerOptions, ConfigError> {
     reference_store::ReferenceStore.check(config)?;
     let mut options = parsed_options(config)?;
-    options = options
-        .with_initial_members((1..=config.nodes as u64).map(|id| (id, address_of(NodeId(id)))).collect());
+    options = options.with_initial_members(
+        (1..=config.nodes as u64).map(|id| (id, address_of(NodeId(id)))).collect(),
+    );
     options.raft.defects = defects(config)?;
     if simulation.randomize_store {
         randomize_store(&mut options, config);
@@ -137,7 +148,8 @@ fn store_options(Config { test: config, simulation }: &Config) -> Result<ServerO
 
 /// Parses the node flags as the store's own process would. They have already been validated.
 fn parsed_options(test: &TestConfig) -> Result<ServerOptions, ConfigError> {
-    let fixed_flags = ["labrys-store", "--id=1", "--peers=1=n1:7000", "--data-dir=/simulated", "--seed=0"];
+    let fixed_flags =
+        ["labrys-store", "--id=1", "--peers=1=n1:7000", "--data-dir=/simulated", "--seed=0"];
     let arguments = fixed_flags.into_iter().map(str::to_owned).chain(node_flags(test));
     let invalid_option = |problem: String| invalid("--option", problem);
     let arguments =
@@ -219,12 +231,14 @@ fn perform(world: &mut World, generator: &mut dyn Generator) -> Result<(), Stopp
         if !world.advance() {
             return Err(Stopped::Stuck);
         }
-        // The generator's next operation can change only when the time that it last returned arrives, or when an operation completes.
+        // The generator's next operation can change only when the time that it last returned
+        // arrives, or when an operation completes.
         needs_peek = world.scheduled_ns.is_none() || !world.completed.is_empty();
     }
 }
 
-/// Advances the simulation until `condition` holds. Fails if that takes longer than `timeout_ns` or an oracle is violated.
+/// Advances the simulation until `condition` holds. Fails if that takes longer than `timeout_ns` or
+/// an oracle is violated.
 pub(crate) fn wait(
     world: &mut World,
     timeout_ns: u64,
@@ -245,20 +259,25 @@ pub(crate) fn wait(
         }
         if world.now_ns > until_ns || !world.advance() {
             let after = Duration::from_nanos(timeout_ns);
-            let what = format!("{message} within {after:?} of simulated time ({})", world.describe_nodes());
+            let what = format!(
+                "{message} within {after:?} of simulated time ({})",
+                world.describe_nodes()
+            );
             return Err(Ended::Unavailable { what });
         }
     }
 }
 
 impl World {
-    /// Returns whether all nodes are up and a majority follows a leader that has committed an entry.
+    /// Returns whether all nodes are up and a majority follows a leader that has committed an
+    /// entry.
     fn is_ready(&self) -> bool {
         self.nodes.iter().all(|node| node.process.is_some())
             && self.follow_one_leader(self.nodes.len() / 2 + 1, 1)
     }
 
-    /// Returns whether all nodes are running, follow the same leader, and have applied every committed entry.
+    /// Returns whether all nodes are running, follow the same leader, and have applied every
+    /// committed entry.
     pub(crate) fn has_converged(&self) -> bool {
         let commit = self.statuses().map(|(_, status)| status.commit).max().unwrap_or_default();
         self.nodes.iter().all(|node| node.is_running())
@@ -269,8 +288,9 @@ impl World {
     fn follow_one_leader(&self, followers: usize, commit: u64) -> bool {
         let leaders = self.statuses().filter(|(_, status)| status.leader == Some(status.id));
         let Some((_, newest)) = leaders.max_by_key(|(_, status)| status.term) else { return false };
-        let follows_leader =
-            |(_, status): &(usize, Status)| (status.term, status.leader) == (newest.term, newest.leader);
+        let follows_leader = |(_, status): &(usize, Status)| {
+            (status.term, status.leader) == (newest.term, newest.leader)
+        };
         self.statuses().filter(follows_leader).count() >= followers && newest.commit.0 >= commit
     }
 
@@ -279,7 +299,8 @@ impl World {
         let describe = |node: usize| {
             let name = &self.nodes[node].name;
             let Some(status) = self.status_of(node) else { return format!("{name} is down") };
-            let leader = status.leader.map_or_else(|| "no leader".to_owned(), |leader| format!("n{leader}"));
+            let leader =
+                status.leader.map_or_else(|| "no leader".to_owned(), |leader| format!("n{leader}"));
             format!(
                 "{name} follows {leader} in term {}, {} of {} committed, {} applied",
                 status.term, status.commit, status.last_index, status.applied
@@ -297,7 +318,11 @@ impl World {
             self.oracles.ended(self.now_ns, position, &process.replica);
             if let Some(digest) = process.applier.machine().digest(index) {
                 let digest = format!("{digest:016x}");
-                seen.push(Observation::Digest { node: node.name.clone(), applied: index.0, digest });
+                seen.push(Observation::Digest {
+                    node: node.name.clone(),
+                    applied: index.0,
+                    digest,
+                });
             }
         }
         for observation in seen {
@@ -341,8 +366,8 @@ pub(crate) fn check_world(mut world: World, ended: Ended, budget: Budget<'_>) ->
     })
 }
 
-/// Returns the simulated time that counts as 0 in the messages of violations: the start of the history, or the start of the simulation if
-/// the clients never started.
+/// Returns the simulated time that counts as 0 in the messages of violations: the start of the
+/// history, or the start of the simulation if the clients never started.
 fn clock_origin_ns(world: &World) -> u64 {
     if world.origin_ns == u64::MAX { 0 } else { world.origin_ns }
 }
@@ -350,11 +375,19 @@ fn clock_origin_ns(world: &World) -> u64 {
 /// Records the results of the oracles and of the liveness checks, and closes the history.
 fn record_end(world: &mut World, ended: &Ended) {
     let mut seen = BTreeSet::new();
-    let violations = world.oracles.violations.iter().filter(|violation| seen.insert(violation.property));
+    let violations =
+        world.oracles.violations.iter().filter(|violation| seen.insert(violation.property));
     let mut events: Vec<_> = violations
-        .map(|found| Violation { at_ns: found.at_ns.saturating_sub(clock_origin_ns(world)), ..found.clone() })
+        .map(|found| Violation {
+            at_ns: found.at_ns.saturating_sub(clock_origin_ns(world)),
+            ..found.clone()
+        })
         .map(|violation| {
-            Observation::check_result(violation.property.name(), Validity::Invalid, &violation.to_string())
+            Observation::check_result(
+                violation.property.name(),
+                Validity::Invalid,
+                &violation.to_string(),
+            )
         })
         .collect();
     if events.is_empty() && world.config.checks == Checks::All {
@@ -370,9 +403,12 @@ fn record_end(world: &mut World, ended: &Ended) {
             Validity::Valid,
             "the cluster met the simulator's deadline for progress after the faults",
         )),
-        Ended::Unavailable { what } => Some(Observation::check_result("available", Validity::Invalid, what)),
+        Ended::Unavailable { what } => {
+            Some(Observation::check_result("available", Validity::Invalid, what))
+        }
         Ended::Interrupted(interrupted) => {
-            let reason = format!("{interrupted} after {:.1} simulated s", world.time_ns() as f64 / 1e9);
+            let reason =
+                format!("{interrupted} after {:.1} simulated s", world.time_ns() as f64 / 1e9);
             Some(Observation::StoppedEarly { what: reason })
         }
         Ended::Violated => None,
@@ -382,7 +418,8 @@ fn record_end(world: &mut World, ended: &Ended) {
     }
 }
 
-/// The checkers' memory limit in [`simulate`]. They have no time limit, because a time limit would make results depend on the machine.
+/// The checkers' memory limit in [`simulate`]. They have no time limit, because a time limit would
+/// make results depend on the machine.
 const CHECKER_BYTES: usize = 256 << 20;
 
 /// Runs `config` with a deterministic checker budget and no trace.

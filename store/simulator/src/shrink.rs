@@ -1,10 +1,12 @@
 //! Shrinking in the simulator.
 //!
-//! Any reduction changes all later random choices, so the original seed may no longer trigger the violation. Each candidate is therefore
-//! tried with several seeds, and keeps the first seed with which it fails.
+//! Any reduction changes all later random choices, so the original seed may no longer trigger the
+//! violation. Each candidate is therefore tried with several seeds, and keeps the first seed with
+//! which it fails.
 //!
-//! Shrinking also preserves the cause. If the original run passes once its defects are disabled, then a candidate must pass without them
-//! too. This rejects a candidate that fails for an unrelated reason, e.g. because it dropped an option that the store needs.
+//! Shrinking also preserves the cause. If the original run passes once its defects are disabled,
+//! then a candidate must pass without them too. This rejects a candidate that fails for an
+//! unrelated reason, e.g. because it dropped an option that the store needs.
 
 use std::cell::RefCell;
 
@@ -25,8 +27,9 @@ const SIMPLIFICATIONS: [fn(&mut SimulationOptions); 4] = [
     |simulation| simulation.log_write_us = SimulationOptions::default().log_write_us,
 ];
 
-/// Shrinks `config` using at most `limits.runs` runs, or returns `None` if it does not fail. `violates` names the property or checker
-/// to preserve, and defaults to the first one violated. `report` is called on each improvement.
+/// Shrinks `config` using at most `limits.runs` runs, or returns `None` if it does not fail.
+/// `violates` names the property or checker to preserve, and defaults to the first one violated.
+/// `report` is called on each improvement.
 pub fn shrink(
     config: &Config,
     violates: Option<&str>,
@@ -38,18 +41,30 @@ pub fn shrink(
     let before = failed.size;
     let violates = violates.unwrap_or(&failed.violation.id.checker).to_owned();
     let blames_defect = !config.test.defect.is_empty() && !fails_without_defect(config, &violates);
-    let simulation =
-        RefCell::new(SimulationOptions { violates: Some(violates.clone()), ..config.simulation.clone() });
+    let simulation = RefCell::new(SimulationOptions {
+        violates: Some(violates.clone()),
+        ..config.simulation.clone()
+    });
     let trials = &mut Simulations { simulation: &simulation, violates, blames_defect };
-    let mut search =
-        Search { best: config.test.clone(), failed, runs: 1, limits, required_violations: 1, trials, report };
+    let mut search = Search {
+        best: config.test.clone(),
+        failed,
+        runs: 1,
+        limits,
+        required_violations: 1,
+        trials,
+        report,
+    };
     let listed = search.accept(explicit(&config.test, &simulated));
     let is_minimal = listed.and_then(|_| reduce(&mut search, &simulation)).is_ok();
     let shrunk = search.finish(before, is_minimal);
     Ok(Some((Config { test: shrunk.config.clone(), simulation: simulation.into_inner() }, shrunk)))
 }
 
-fn reduce(search: &mut Search<'_>, simulation: &RefCell<SimulationOptions>) -> Result<(), OutOfRuns> {
+fn reduce(
+    search: &mut Search<'_>,
+    simulation: &RefCell<SimulationOptions>,
+) -> Result<(), OutOfRuns> {
     search.reduce()?;
     let before = simulation.borrow().clone();
     simplify(search, simulation)?;
@@ -57,7 +72,10 @@ fn reduce(search: &mut Search<'_>, simulation: &RefCell<SimulationOptions>) -> R
 }
 
 /// Keeps those of the [`SIMPLIFICATIONS`] with which the best run still fails.
-fn simplify(search: &mut Search<'_>, simulation: &RefCell<SimulationOptions>) -> Result<(), OutOfRuns> {
+fn simplify(
+    search: &mut Search<'_>,
+    simulation: &RefCell<SimulationOptions>,
+) -> Result<(), OutOfRuns> {
     for change in SIMPLIFICATIONS {
         let before = simulation.borrow().clone();
         change(&mut simulation.borrow_mut());
@@ -88,7 +106,9 @@ impl Trials for Simulations<'_> {
         };
         let Ok(simulated) = simulate(&candidate) else { return Ok(Trial::Rejected) };
         Ok(match failed(&candidate.test, &simulated, Some(&self.violates)) {
-            Some(failed) if !(self.blames_defect && fails_without_defect(&candidate, &self.violates)) => {
+            Some(failed)
+                if !(self.blames_defect && fails_without_defect(&candidate, &self.violates)) =>
+            {
                 Trial::Failed(Box::new(candidate.test), failed)
             }
             _ => Trial::Passed,
@@ -101,8 +121,9 @@ impl Trials for Simulations<'_> {
 }
 
 fn failed(config: &TestConfig, simulated: &Simulated, violates: Option<&str>) -> Option<Failed> {
-    let is_client_event =
-        |event: &&Event| event.process != Process::observer() && event.process != Process::nemesis();
+    let is_client_event = |event: &&Event| {
+        event.process != Process::observer() && event.process != Process::nemesis()
+    };
     let last = simulated.history.events().iter().rev().find(is_client_event);
     Some(Failed {
         violation: violation::first(&simulated.verdict, violates)?,
@@ -111,14 +132,17 @@ fn failed(config: &TestConfig, simulated: &Simulated, violates: Option<&str>) ->
     })
 }
 
-/// Returns whether `config` still violates the property or checker `violates` when its defects are disabled.
+/// Returns whether `config` still violates the property or checker `violates` when its defects are
+/// disabled.
 fn fails_without_defect(config: &Config, violates: &str) -> bool {
     let mut correct = config.clone();
     correct.test.defect.clear();
-    simulate(&correct).is_ok_and(|simulated| violation::first(&simulated.verdict, Some(violates)).is_some())
+    simulate(&correct)
+        .is_ok_and(|simulated| violation::first(&simulated.verdict, Some(violates)).is_some())
 }
 
-/// Returns `config` with an explicit list of the injected faults, each aimed at the nodes that it actually hit.
+/// Returns `config` with an explicit list of the injected faults, each aimed at the nodes that it
+/// actually hit.
 fn explicit(config: &TestConfig, simulated: &Simulated) -> TestConfig {
     let faults = simulated.schedule.iter().filter_map(|fault| {
         let planned = fault.planned.clone()?;
@@ -129,15 +153,16 @@ fn explicit(config: &TestConfig, simulated: &Simulated) -> TestConfig {
     with_faults(config, faults.into_iter().map(TimedFault::from).collect())
 }
 
-/// Simulates `config` repeatedly, first with its own seed and then with other seeds, each of which gives a different interleaving.
-/// Yields the configuration of each run that fails, and `None` for the others. If `violates` is given, only a violation of that
-/// property or checker counts.
+/// Simulates `config` repeatedly, first with its own seed and then with other seeds, each of which
+/// gives a different interleaving. Yields the configuration of each run that fails, and `None` for
+/// the others. If `violates` is given, only a violation of that property or checker counts.
 pub fn reproductions(
     config: &Config,
     violates: Option<&str>,
 ) -> impl Iterator<Item = anyhow::Result<Option<Config>>> {
     (0..).map(move |attempt| {
-        let config = Config { test: reseeded(&config.test, "reproduction", attempt), ..config.clone() };
+        let config =
+            Config { test: reseeded(&config.test, "reproduction", attempt), ..config.clone() };
         Ok(violation::first(&simulate(&config)?.verdict, violates).map(|_| config))
     })
 }

@@ -64,7 +64,13 @@ pub struct Trace {
 
 impl Trace {
     /// Records a sent message and returns its number, which `record_arrival` takes.
-    pub(crate) fn record_send(&mut self, sent_ns: u64, from: usize, to: usize, message: &Message) -> u64 {
+    pub(crate) fn record_send(
+        &mut self,
+        sent_ns: u64,
+        from: usize,
+        to: usize,
+        message: &Message,
+    ) -> u64 {
         if !self.is_kept {
             return 0;
         }
@@ -73,7 +79,8 @@ impl Trace {
         self.messages.len() as u64 - 1
     }
 
-    /// Records the arrival of a message. If the network duplicated the message, only the first arrival is kept.
+    /// Records the arrival of a message. If the network duplicated the message, only the first
+    /// arrival is kept.
     pub(crate) fn record_arrival(&mut self, number: u64, at_ns: u64) {
         let message = usize::try_from(number).ok().and_then(|number| self.messages.get_mut(number));
         if let Some(message) = message {
@@ -96,8 +103,13 @@ impl Trace {
         }
     }
 
-    /// Finishes the trace. Messages still in flight are removed, so that they are not drawn as lost.
-    pub(crate) fn finish(mut self, mut event_queue: EventQueue<Event>, history_begins_ns: u64) -> Trace {
+    /// Finishes the trace. Messages still in flight are removed, so that they are not drawn as
+    /// lost.
+    pub(crate) fn finish(
+        mut self,
+        mut event_queue: EventQueue<Event>,
+        history_begins_ns: u64,
+    ) -> Trace {
         self.history_begins_ns = history_begins_ns;
         let mut in_flight = BTreeSet::new();
         while let Some((_, event)) = event_queue.pop()
@@ -122,7 +134,8 @@ impl Trace {
         }
     }
 
-    /// Records the result of a membership change or leadership transfer that the simulated operator requested.
+    /// Records the result of a membership change or leadership transfer that the simulated operator
+    /// requested.
     pub(crate) fn record_operator_reply(&mut self, at_ns: u64, node: usize, reply: &Reply) {
         match reply {
             Reply::Ok(Success::MembershipChanged { .. }) => {
@@ -139,7 +152,8 @@ impl Trace {
     }
 }
 
-/// Returns the label of a message's arrow. Narrow diagrams show only about 20 characters, so AppendEntries is shortened to `Append`.
+/// Returns the label of a message's arrow. Narrow diagrams show only about 20 characters, so
+/// AppendEntries is shortened to `Append`.
 pub(crate) fn label_of(message: &Message) -> String {
     let term = message.term;
     match &message.body {
@@ -154,7 +168,9 @@ pub(crate) fn label_of(message: &Message) -> String {
             Some(last) if entries.len() == 1 => format!("Append {}, commit={commit}", last.index),
             Some(last) => format!("Append {}–{}, commit={commit}", prev_index.0 + 1, last.index),
         },
-        MessageBody::AppendReply { outcome: Ok(matched), .. } => format!("Append ok, match={matched}"),
+        MessageBody::AppendReply { outcome: Ok(matched), .. } => {
+            format!("Append ok, match={matched}")
+        }
         MessageBody::AppendReply { outcome: Err(rejection), .. } => {
             format!("Append rejected at {}", rejection.rejected)
         }
@@ -181,8 +197,9 @@ fn label_of_reply(reply: &Reply) -> String {
 }
 
 impl Trace {
-    /// Returns for each message whether it is routine. A heartbeat or a successful append reply is routine if the previous message of the
-    /// same kind on its link had the same label and the same outcome (delivered or lost). O(n).
+    /// Returns for each message whether it is routine. A heartbeat or a successful append reply is
+    /// routine if the previous message of the same kind on its link had the same label and the same
+    /// outcome (delivered or lost). O(n).
     pub fn routine(&self) -> Vec<bool> {
         let mut last: BTreeMap<(usize, usize, bool), (&str, bool)> = BTreeMap::new();
         let mut routine = Vec::with_capacity(self.messages.len());
@@ -194,7 +211,8 @@ impl Trace {
             }
             let now = (message.label.as_str(), message.arrived_ns.is_some());
             let before = last.insert((message.from, message.to, is_heartbeat), now);
-            // The first heartbeat or reply on a link is routine if the commit or match index that it reports is 0.
+            // The first heartbeat or reply on a link is routine if the commit or match index that
+            // it reports is 0.
             routine.push(before.map_or(message.label.ends_with("=0"), |before| before == now));
         }
         routine

@@ -1,4 +1,5 @@
-//! Simulated watches. A client polls its node every few milliseconds, whereas a real client receives a stream.
+//! Simulated watches. A client polls its node every few milliseconds, whereas a real client
+//! receives a stream.
 
 use labrys_catalog::reference_store::{PendingWatch, watch_ended};
 use labrys_store::machine::ChangeBatch;
@@ -19,7 +20,8 @@ pub(crate) struct Watch {
     watching: PendingWatch,
     /// Index of the watched node, modulo the node count.
     node: usize,
-    /// Incarnation of the process that serves the watch. After a restart, the watch must be resumed.
+    /// Incarnation of the process that serves the watch. After a restart, the watch must be
+    /// resumed.
     incarnation: Option<u64>,
 }
 
@@ -31,7 +33,8 @@ impl World {
         self.schedule_in(after_ns, Event::PollWatch { client, watch });
     }
 
-    /// Polls a watch. This is the only place where a watch operation completes, so it also checks the deadline.
+    /// Polls a watch. This is the only place where a watch operation completes, so it also checks
+    /// the deadline.
     pub(crate) fn poll_watch(&mut self, client: usize, mut watch: Watch) {
         let deadline_ms =
             self.clients[client].in_flight.as_ref().map_or(0, |in_flight| in_flight.deadline_ms);
@@ -40,7 +43,8 @@ impl World {
         }
         let node = watch.node % self.nodes.len();
         let client_endpoint = self.nodes.len();
-        let is_cut = self.network.loses(client_endpoint, node) || self.network.loses(node, client_endpoint);
+        let is_cut =
+            self.network.loses(client_endpoint, node) || self.network.loses(node, client_endpoint);
         let machine = &self.nodes[node];
         let process = if machine.is_running() && !is_cut { machine.process.as_ref() } else { None };
         let Some(process) = process else {
@@ -58,13 +62,16 @@ impl World {
                 self.exited(node, cause);
                 self.schedule_in(POLL_INTERVAL_NS, Event::PollWatch { client, watch });
             }
-            Ok(Err(first)) => {
-                self.complete(client, watch_ended(format!("the revisions before {first} are compacted")))
+            Ok(Err(first)) => self.complete(
+                client,
+                watch_ended(format!("the revisions before {first} are compacted")),
+            ),
+            Ok(Ok(ChangeBatch { revisions, through })) => {
+                match watching.receive(revisions, through) {
+                    Some(outcome) => self.complete(client, outcome),
+                    None => self.schedule_in(POLL_INTERVAL_NS, Event::PollWatch { client, watch }),
+                }
             }
-            Ok(Ok(ChangeBatch { revisions, through })) => match watching.receive(revisions, through) {
-                Some(outcome) => self.complete(client, outcome),
-                None => self.schedule_in(POLL_INTERVAL_NS, Event::PollWatch { client, watch }),
-            },
         }
     }
 }

@@ -1,11 +1,13 @@
 //! The simulated world: machines, links, clients and time, in one thread.
 //!
-//! Everything that happens is an `Event` in one queue, and handling an event schedules others. All randomness comes from named
-//! streams of the run's seed, and nothing depends on the real world, so a run is a function of its configuration.
+//! Everything that happens is an `Event` in one queue, and handling an event schedules others. All
+//! randomness comes from named streams of the run's seed, and nothing depends on the real world, so
+//! a run is a function of its configuration.
 //!
-//! A node runs the server's code without its threads: the work of the node loop, the disk thread and the snapshot thread is done
-//! here, in event order. In one *step*, a process handles its queued inputs and produces outputs, such as messages and log writes. It can
-//! be killed or paused between any two outputs of a step, and in the middle of a write.
+//! A node runs the server's code without its threads: the work of the node loop, the disk thread
+//! and the snapshot thread is done here, in event order. In one *step*, a process handles its
+//! queued inputs and produces outputs, such as messages and log writes. It can be killed or paused
+//! between any two outputs of a step, and in the middle of a write.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,7 +20,9 @@ use labrys_store::client::AttemptError;
 use labrys_store::client::logic::{Attempt, ClientOptions, Reply, RequestId, Success};
 use labrys_store::disk::SimulatedDisk;
 use labrys_store::raft::{Config, Message, NodeId, Role, Status, Term};
-use labrys_store::server::{ReplicaInput, ReplicaOutput, ServerOptions, SnapshotEvent, SnapshotJob};
+use labrys_store::server::{
+    ReplicaInput, ReplicaOutput, ServerOptions, SnapshotEvent, SnapshotJob,
+};
 use labrys_workloads::generator::{Thread, Threads};
 use rand::Rng as _;
 
@@ -35,8 +39,8 @@ use crate::oracles::Oracles;
 use crate::trace::Trace;
 use crate::watches::Watch;
 
-/// A scheduled event. An event for a process is dropped if the node has restarted since the event was scheduled, which changes its
-/// `incarnation`.
+/// A scheduled event. An event for a process is dropped if the node has restarted since the event
+/// was scheduled, which changes its `incarnation`.
 #[derive(Debug)]
 pub(crate) enum Event {
     Start { node: usize, incarnation: u64 },
@@ -103,7 +107,8 @@ pub struct World {
     pub(crate) snapshots_installed: u64,
     pub(crate) handled: u64,
     pub(crate) scheduled_ns: Option<u64>,
-    /// Disables randomness in crashes, for scenarios: unfinished disk writes are always lost entirely.
+    /// Disables randomness in crashes, for scenarios: unfinished disk writes are always lost
+    /// entirely.
     pub(crate) is_exact: bool,
     /// Messages held back until their link is released, by (sender, receiver).
     pub(crate) held_links: BTreeMap<(usize, usize), Vec<(Message, u64)>>,
@@ -124,7 +129,8 @@ impl World {
     ) -> World {
         let seed = config.seed.fork("simulation");
         let mut rng = seed.fork("world").rng();
-        let applier_lags = simulation.randomize_store && seed.fork("applier").rng().random_ratio(1, 4);
+        let applier_lags =
+            simulation.randomize_store && seed.fork("applier").rng().random_ratio(1, 4);
         let nodes: Vec<SimulatedNode> = (1..=config.nodes as u64)
             .map(|id| {
                 let clock = NodeClock::starting_at(rng.random_range(0..3_600_000 * MILLISECOND));
@@ -141,11 +147,18 @@ impl World {
             rng,
             clients: (0..config.threads()).map(ClientThread::new).collect(),
             addresses: nodes.iter().map(|node| address_of(node.id())).collect(),
-            threads: Threads::new(config.threads(), config.seed.fork("interpreter").fork("threads")),
+            threads: Threads::new(
+                config.threads(),
+                config.seed.fork("interpreter").fork("threads"),
+            ),
             nemesis: Nemesis::new(schedule, config.seed.fork("nemesis")),
             operator: Operator::new(nodes.iter().map(|node| node.id()), seed.fork("operator")),
             history: Vec::new(),
-            oracles: if config.checks == Checks::BlackBox { Oracles::off() } else { Oracles::default() },
+            oracles: if config.checks == Checks::BlackBox {
+                Oracles::off()
+            } else {
+                Oracles::default()
+            },
             trace: Trace::default(),
             handled: 0,
             snapshots_installed: 0,
@@ -187,7 +200,9 @@ impl World {
         self.now_ns = self.now_ns.max(at_ns);
         self.handled += 1;
         match event {
-            Event::Request { node, requester, attempt } => self.on_request(node, requester, attempt),
+            Event::Request { node, requester, attempt } => {
+                self.on_request(node, requester, attempt)
+            }
             Event::Reply { client, generation, request, reply } => {
                 self.on_reply(client, generation, request, reply);
             }
@@ -249,7 +264,10 @@ impl World {
 
     fn start_now(&mut self, node: usize, incarnation: u64) {
         let machine = &mut self.nodes[node];
-        if machine.process.is_some() || machine.incarnation != incarnation || !machine.down_by.is_empty() {
+        if machine.process.is_some()
+            || machine.incarnation != incarnation
+            || !machine.down_by.is_empty()
+        {
             return;
         }
         match machine.start(self.now_ns) {
@@ -258,7 +276,12 @@ impl World {
                 let machine = &self.nodes[node];
                 if let Some(process) = &machine.process {
                     self.oracles.started(self.now_ns, node, &process.replica);
-                    self.oracles.stepped(self.now_ns, node, &process.replica, process.applier.machine());
+                    self.oracles.stepped(
+                        self.now_ns,
+                        node,
+                        &process.replica,
+                        process.applier.machine(),
+                    );
                 }
                 self.trace.record_mark(self.now_ns, node, "starts");
                 self.schedule_tick(node);
@@ -293,7 +316,8 @@ impl World {
     pub(crate) fn wake(&mut self, node: usize) {
         let machine = &mut self.nodes[node];
         let incarnation = machine.incarnation;
-        let Some(process) = machine.process.as_mut().filter(|process| !process.is_step_scheduled) else {
+        let Some(process) = machine.process.as_mut().filter(|process| !process.is_step_scheduled)
+        else {
             return;
         };
         process.is_step_scheduled = true;
@@ -306,7 +330,12 @@ impl World {
             Err(cause) => self.exited(node, cause),
             Ok(outputs) => {
                 if let Some(process) = &self.nodes[node].process {
-                    self.oracles.stepped(self.now_ns, node, &process.replica, process.applier.machine());
+                    self.oracles.stepped(
+                        self.now_ns,
+                        node,
+                        &process.replica,
+                        process.applier.machine(),
+                    );
                 }
                 self.execute(node, outputs);
             }
@@ -315,7 +344,8 @@ impl World {
 
     /// Executes the outputs of a step. Pending faults are injected at a random point between them.
     fn execute(&mut self, node: usize, outputs: Vec<ReplicaOutput>) {
-        let pending_faults = if outputs.is_empty() { None } else { self.pending_faults.remove(&node) };
+        let pending_faults =
+            if outputs.is_empty() { None } else { self.pending_faults.remove(&node) };
         let Some(pending_faults) = pending_faults else {
             outputs.into_iter().for_each(|output| self.execute_output(node, output));
             return;
@@ -335,17 +365,21 @@ impl World {
     }
 
     fn finish_step(&mut self, node: usize) {
-        let rest =
-            self.nodes[node].process.as_mut().map(|process| std::mem::take(&mut process.remaining_outputs));
+        let rest = self.nodes[node]
+            .process
+            .as_mut()
+            .map(|process| std::mem::take(&mut process.remaining_outputs));
         self.execute(node, rest.unwrap_or_default());
     }
 
-    /// Resumes a paused process. As in the server, everything that arrived during the pause is queued before its next step.
+    /// Resumes a paused process. As in the server, everything that arrived during the pause is
+    /// queued before its next step.
     pub(crate) fn resume(&mut self, node: usize) {
         self.finish_step(node);
         let held = self.held.remove(&node).unwrap_or_default();
-        let (timers, arrivals): (Vec<_>, Vec<_>) =
-            held.into_iter().partition(|event| matches!(event, Event::Tick { .. } | Event::Wake { .. }));
+        let (timers, arrivals): (Vec<_>, Vec<_>) = held
+            .into_iter()
+            .partition(|event| matches!(event, Event::Tick { .. } | Event::Wake { .. }));
         for event in arrivals.into_iter().chain(timers) {
             self.schedule_in(0, event);
         }
@@ -397,7 +431,8 @@ impl World {
                     self.oracles.served_lease_read(now_ns, node, &status);
                 }
                 let process = self.nodes[node].process.as_mut();
-                if let Some(requester) = process.and_then(|process| process.waiting.remove(&token)) {
+                if let Some(requester) = process.and_then(|process| process.waiting.remove(&token))
+                {
                     self.check_and_reply(
                         node,
                         requester,
@@ -413,8 +448,8 @@ impl World {
                     let name = self.nodes[node].name.clone();
                     self.record(Observation::Leader { node: name, term: term.0 }.draft());
                     if self.operator.is_active {
-                        // Request the changes at once, to test that a new leader rejects them until it has committed an entry of its own
-                        // term.
+                        // Request the changes at once, to test that a new leader rejects them until
+                        // it has committed an entry of its own term.
                         self.request_changes(node);
                     }
                 }
@@ -434,12 +469,21 @@ impl World {
     fn invariant_broken(&mut self, node: usize, what: String) {
         let name = self.nodes[node].name.clone();
         self.record(
-            Observation::Invariant { name: None, node: name, what: what.clone(), line: None, age_ms: None }
-                .draft(),
+            Observation::Invariant {
+                name: None,
+                node: name,
+                what: what.clone(),
+                line: None,
+                age_ms: None,
+            }
+            .draft(),
         );
         // Like the server, keep running if a defect is enabled.
         if self.config.defect.is_empty() {
-            self.exited(node, ExitCause { status: "broken invariant", may_be_disk: false, detail: what });
+            self.exited(
+                node,
+                ExitCause { status: "broken invariant", may_be_disk: false, detail: what },
+            );
         }
     }
 
@@ -529,7 +573,11 @@ impl World {
     fn on_request(&mut self, node: usize, requester: Requester, attempt: Attempt) {
         if self.nodes[node].process.is_none() {
             let detail = format!("no process listens on {}", self.addresses[node]);
-            self.reply(node, requester, Reply::Failed { error: AttemptError::CannotConnect, detail });
+            self.reply(
+                node,
+                requester,
+                Reply::Failed { error: AttemptError::CannotConnect, detail },
+            );
             return;
         }
         if !self.nodes[node].paused_by.is_empty() {
@@ -552,7 +600,12 @@ impl World {
     fn reply(&mut self, node: usize, requester: Requester, reply: Reply) {
         let clients = self.nodes.len();
         if self.lost_replies.remove(&requester.client) || self.network.loses(node, clients) {
-            return self.trace.record_call((self.now_ns, None), requester.client, node, Some(&reply));
+            return self.trace.record_call(
+                (self.now_ns, None),
+                requester.client,
+                node,
+                Some(&reply),
+            );
         }
         let after_ns = self.network.latency_ns();
         self.trace.record_call(
@@ -573,23 +626,31 @@ impl World {
             return self.trace.record_call((self.now_ns, None), client, attempt.node, None);
         }
         let after_ns = self.network.latency_ns();
-        self.trace.record_call((self.now_ns, Some(self.now_ns + after_ns)), client, attempt.node, None);
+        self.trace.record_call(
+            (self.now_ns, Some(self.now_ns + after_ns)),
+            client,
+            attempt.node,
+            None,
+        );
         self.schedule_in(after_ns, Event::Request { node: attempt.node, requester, attempt });
     }
 
-    /// Kills the process on `node`, optionally with a power loss. Its waiting clients see their connections close.
+    /// Kills the process on `node`, optionally with a power loss. Its waiting clients see their
+    /// connections close.
     pub(crate) fn kill(&mut self, node: usize, power: Option<PowerLoss>) {
         let rng = &mut self.rng;
         let is_exact = self.is_exact;
         let mut choose = |limit: u64| if is_exact { 0 } else { rng.random_range(0..=limit) };
         let requesters = self.nodes[node].kill(&mut choose);
         if let Some(loss) = power {
-            // Of the unsynced data, nothing survives a quarter of the time, everything survives another quarter, and a random part survives
-            // otherwise. With uniformly random lengths, a write that has its full length but lacks some blocks would almost never occur.
+            // Of the unsynced data, nothing survives a quarter of the time, everything survives
+            // another quarter, and a random part survives otherwise. With uniformly random lengths,
+            // a write that has its full length but lacks some blocks would almost never occur.
             self.nodes[node].disk.lose_power(&mut |limit| match loss {
                 PowerLoss::Everything => 0,
-                // The disk calls this with `HOLE_LIMIT` for each block of the surviving prefix, and loses the block if the result is 0. A
-                // torn write has no such holes, so never return 0.
+                // The disk calls this with `HOLE_LIMIT` for each block of the surviving prefix, and
+                // loses the block if the result is 0. A torn write has no such holes, so never
+                // return 0.
                 PowerLoss::Torn if limit == SimulatedDisk::HOLE_LIMIT => limit,
                 PowerLoss::Torn | PowerLoss::Reordered => match choose(3) {
                     0 => 0,
@@ -602,7 +663,11 @@ impl World {
         self.pending_faults.remove(&node);
         for requester in requesters {
             let detail = format!("{} closed the connection", self.addresses[node]);
-            self.reply(node, requester, Reply::Failed { error: AttemptError::ConnectionLost, detail });
+            self.reply(
+                node,
+                requester,
+                Reply::Failed { error: AttemptError::ConnectionLost, detail },
+            );
         }
     }
 
@@ -637,7 +702,8 @@ impl World {
         (0..self.nodes.len()).filter_map(move |node| Some((node, self.status_of(node)?)))
     }
 
-    /// Returns the term and the node index of each node that considers itself leader, newest term first.
+    /// Returns the term and the node index of each node that considers itself leader, newest term
+    /// first.
     pub(crate) fn leading(&self) -> Vec<(Term, usize)> {
         let leaders = self.statuses().filter(|(_, status)| status.role == Role::Leader);
         let mut leading: Vec<_> = leaders.map(|(node, status)| (status.term, node)).collect();
@@ -646,8 +712,9 @@ impl World {
     }
 }
 
-/// The member IDs of one node differ by multiples of this value. A node that rejoins gets an ID above all earlier ones: for example, n3 is
-/// member 3 and then 1003. The value exceeds any cluster's node count, so IDs of different nodes never collide.
+/// The member IDs of one node differ by multiples of this value. A node that rejoins gets an ID
+/// above all earlier ones: for example, n3 is member 3 and then 1003. The value exceeds any
+/// cluster's node count, so IDs of different nodes never collide.
 pub(crate) const ID_STEP: u64 = 1_000;
 
 /// Returns the index of the node that hosts `member`.

@@ -29,7 +29,11 @@ pub struct Container {
 }
 
 impl Container {
-    pub fn new(discipline: Discipline, [insert, remove]: [&'static str; 2], draw: &mut Draw) -> Container {
+    pub fn new(
+        discipline: Discipline,
+        [insert, remove]: [&'static str; 2],
+        draw: &mut Draw,
+    ) -> Container {
         let nothing = draw.pick(&[Outcome::of(Data::Nil), Outcome::Rejected("empty")]);
         Container { discipline, insert, remove, nothing, values: Vec::new() }
     }
@@ -44,7 +48,9 @@ fn arrangements(values: &[Data]) -> BTreeSet<Vec<Data>> {
     let mut all = BTreeSet::from([Vec::new()]);
     for (position, first) in values.iter().enumerate() {
         let others = [&values[..position], &values[position + 1..]].concat();
-        all.extend(arrangements(&others).into_iter().map(|rest| [vec![first.clone()], rest].concat()));
+        all.extend(
+            arrangements(&others).into_iter().map(|rest| [vec![first.clone()], rest].concat()),
+        );
     }
     all
 }
@@ -88,8 +94,11 @@ impl Object for Container {
 
     /// An initial value that no removal returned explains nothing.
     fn initial_states(&self, operations: &[&Operation]) -> Vec<Container> {
-        let removed: Vec<Data> =
-            results(operations, self.remove).into_iter().filter(|value| !value.is_nil()).cloned().collect();
+        let removed: Vec<Data> = results(operations, self.remove)
+            .into_iter()
+            .filter(|value| !value.is_nil())
+            .cloned()
+            .collect();
         arrangements(&removed).into_iter().map(|values| self.holding(values)).collect()
     }
 }
@@ -142,8 +151,10 @@ impl Object for Set {
     fn initial_states(&self, operations: &[&Operation]) -> Vec<Set> {
         let read = results(operations, "read").into_iter().flat_map(Data::items);
         let arguments = operations.iter().map(|operation| &operation.call.argument);
-        let mentioned: BTreeSet<&Data> = read.chain(arguments).filter(|value| !value.is_nil()).collect();
-        let holding = |members: Vec<&Data>| Set { members: members.into_iter().cloned().collect(), ..*self };
+        let mentioned: BTreeSet<&Data> =
+            read.chain(arguments).filter(|value| !value.is_nil()).collect();
+        let holding =
+            |members: Vec<&Data>| Set { members: members.into_iter().cloned().collect(), ..*self };
         subsets(mentioned).into_iter().map(holding).collect()
     }
 }
@@ -153,7 +164,11 @@ pub struct List(Vec<Data>);
 
 impl Object for List {
     fn call(&self, _: usize, draw: &mut Draw) -> Call {
-        if draw.chance(0.5) { Call::new("append", draw.value()) } else { Call::new("read", Data::Nil) }
+        if draw.chance(0.5) {
+            Call::new("append", draw.value())
+        } else {
+            Call::new("read", Data::Nil)
+        }
     }
 
     fn answers(&self, _: usize, call: &Call) -> Vec<(Outcome, List)> {
@@ -194,11 +209,15 @@ impl Object for Log {
             let next = Log([self.0.clone(), vec![call.argument.clone()]].concat(), self.1);
             return vec![(Outcome::of(Data::count(self.0.len())), next)];
         }
-        let records =
-            self.0.iter().enumerate().map(|(offset, value)| Data::list([Data::count(offset), value.clone()]));
+        let records = self
+            .0
+            .iter()
+            .enumerate()
+            .map(|(offset, value)| Data::list([Data::count(offset), value.clone()]));
         let records: Vec<Data> =
             records.skip(usize::try_from(call.argument.int()).unwrap().max(self.1)).collect();
-        let poll = |count: usize| (Outcome::of(Data::List(records[..count].to_vec())), self.clone());
+        let poll =
+            |count: usize| (Outcome::of(Data::List(records[..count].to_vec())), self.clone());
         (records.len().min(1)..=records.len()).rev().map(poll).collect()
     }
 
@@ -211,13 +230,15 @@ impl Object for Log {
     }
 
     fn initial_states(&self, operations: &[&Operation]) -> Vec<Log> {
-        let polled: Vec<&Data> = results(operations, "poll").into_iter().flat_map(Data::items).collect();
+        let polled: Vec<&Data> =
+            results(operations, "poll").into_iter().flat_map(Data::items).collect();
         let record = |offset| {
             let found = polled.iter().find(|record| record.items()[0] == Data::count(offset));
             found.map_or(Data::text("other"), |record| record.items()[1].clone())
         };
-        let of_length =
-            |length| (0..=length).map(move |deleted| Log((0..length).map(record).collect(), deleted));
+        let of_length = |length| {
+            (0..=length).map(move |deleted| Log((0..length).map(record).collect(), deleted))
+        };
         (0..16).flat_map(of_length).collect()
     }
 }

@@ -38,17 +38,24 @@ impl Lock {
         }
     }
 
-    /// Returns whether the lock makes no difference between `process` and its holder, if it has one.
+    /// Returns whether the lock makes no difference between `process` and its holder, if it has
+    /// one.
     fn admits(&self, process: usize) -> bool {
-        matches!(self.kind, Kind::Mutex | Kind::Semaphore) || self.taken == 0 || self.holder == Some(process)
+        matches!(self.kind, Kind::Mutex | Kind::Semaphore)
+            || self.taken == 0
+            || self.holder == Some(process)
     }
 }
 
 impl Object for Lock {
     fn call(&self, process: usize, draw: &mut Draw) -> Call {
         let can_release = self.taken > 0 && self.admits(process);
-        let f = if draw.chance(if can_release { 0.7 } else { 0.15 }) { "release" } else { "acquire" };
-        Call::new(f, if self.kind == Kind::Semaphore { Data::Int(draw.pick(&[1, 1, 2])) } else { Data::Nil })
+        let f =
+            if draw.chance(if can_release { 0.7 } else { 0.15 }) { "release" } else { "acquire" };
+        Call::new(
+            f,
+            if self.kind == Kind::Semaphore { Data::Int(draw.pick(&[1, 1, 2])) } else { Data::Nil },
+        )
     }
 
     fn answers(&self, process: usize, call: &Call) -> Vec<(Outcome, Lock)> {
@@ -57,7 +64,9 @@ impl Object for Lock {
         if !self.admits(process) || !(0..=self.capacity).contains(&taken) {
             let outcome = match (call.f, self.kind) {
                 ("acquire", Kind::Semaphore) => Outcome::Rejected("unavailable"),
-                ("acquire", Kind::Mutex | Kind::Reentrant | Kind::Fenced) => Outcome::Rejected("held"),
+                ("acquire", Kind::Mutex | Kind::Reentrant | Kind::Fenced) => {
+                    Outcome::Rejected("held")
+                }
                 (_, Kind::Semaphore) => Outcome::Failed,
                 (_, Kind::Mutex) => Outcome::Rejected("free"),
                 (_, Kind::Reentrant | Kind::Fenced) => Outcome::Rejected("not-holder"),
@@ -78,7 +87,9 @@ impl Object for Lock {
             Kind::Reentrant if draw.start.is_hidden() => {
                 (Lock { taken: 2, holder: Some(0), ..*self }, Data::Nil)
             }
-            Kind::Reentrant => (Lock { capacity: 2, ..*self }, Data::record([("limit", Data::Int(2))])),
+            Kind::Reentrant => {
+                (Lock { capacity: 2, ..*self }, Data::record([("limit", Data::Int(2))]))
+            }
             Kind::Semaphore => (Lock { capacity: 3, ..*self }, Data::Int(3)),
             Kind::Fenced if draw.start.is_hidden() => {
                 (Lock { taken: 1, holder: Some(0), token: 5, ..*self }, Data::Nil)
@@ -115,7 +126,8 @@ impl Object for FencedRegister {
     }
 
     fn answers(&self, _: usize, call: &Call) -> Vec<(Outcome, FencedRegister)> {
-        let next = |token, is_held, value: &Data| FencedRegister { token, is_held, value: value.clone() };
+        let next =
+            |token, is_held, value: &Data| FencedRegister { token, is_held, value: value.clone() };
         let used = match (call.f, call.argument.items()) {
             ("read", _) => return vec![(Outcome::of(self.value.clone()), self.clone())],
             ("acquire", _) => {
@@ -135,11 +147,15 @@ impl Object for FencedRegister {
     }
 
     fn initial_states(&self, operations: &[&Operation]) -> Vec<FencedRegister> {
-        register_values(operations).into_iter().map(|value| FencedRegister { value, ..*self }).collect()
+        register_values(operations)
+            .into_iter()
+            .map(|value| FencedRegister { value, ..*self })
+            .collect()
     }
 }
 
-/// A key that is attached to a lease. Leases last for 1 ms, which is less than any operation takes, so they may expire at any time.
+/// A key that is attached to a lease. Leases last for 1 ms, which is less than any operation takes,
+/// so they may expire at any time.
 #[derive(Clone, Default)]
 pub struct Leases {
     /// Whether each lease that was granted is still live.
@@ -148,7 +164,8 @@ pub struct Leases {
     key: Option<(i64, Data)>,
 }
 
-/// The ID of a lease from before the history. The generator never grants it, so that it does not look like that of another key.
+/// The ID of a lease from before the history. The generator never grants it, so that it does not
+/// look like that of another key.
 const EARLIER: i64 = 10;
 
 impl Leases {
@@ -164,8 +181,12 @@ impl Leases {
         }
         let lease = call.argument.items().first().unwrap_or(&call.argument).int();
         match (call.f, call.argument.items()) {
-            _ if self.is_live.get(&lease) != Some(&true) => (Outcome::Rejected("lease-unknown"), self),
-            ("put", [_, value]) => (Outcome::DONE, Leases { key: Some((lease, value.clone())), ..self }),
+            _ if self.is_live.get(&lease) != Some(&true) => {
+                (Outcome::Rejected("lease-unknown"), self)
+            }
+            ("put", [_, value]) => {
+                (Outcome::DONE, Leases { key: Some((lease, value.clone())), ..self })
+            }
             ("revoke", _) => (Outcome::DONE, self.ended(lease)),
             _ => (Outcome::DONE, self),
         }
@@ -195,7 +216,8 @@ impl Object for Leases {
                 next.is_live.insert(lease, true);
                 (Outcome::of(Data::list([Data::Int(lease), call.argument.clone()])), next)
             };
-            // Any ID is legal. The generator takes one of the first, so that no two keys get the same, as in etcd.
+            // Any ID is legal. The generator takes one of the first, so that no two keys get the
+            // same, as in etcd.
             let is_second = Shape::ALL.iter().any(|shape| call.key == Some(shape.key(1)));
             return (11..50)
                 .map(|lease| if is_second { 60 - lease } else { lease })
@@ -205,27 +227,40 @@ impl Object for Leases {
                 .collect();
         }
         let live = self.is_live.iter().filter(|(_, is_live)| **is_live).map(|(lease, _)| *lease);
-        let after = |expired: Vec<i64>| expired.into_iter().fold(self.clone(), Leases::ended).execute(call);
+        let after =
+            |expired: Vec<i64>| expired.into_iter().fold(self.clone(), Leases::ended).execute(call);
         subsets(live).into_iter().map(after).collect()
     }
 
     /// `--initial` cannot describe this state.
     fn preloaded(&self, draw: &mut Draw) -> (Leases, Data) {
-        (Leases { is_live: BTreeMap::from([(EARLIER, true)]), key: Some((EARLIER, draw.value())) }, Data::Nil)
+        (
+            Leases {
+                is_live: BTreeMap::from([(EARLIER, true)]),
+                key: Some((EARLIER, draw.value())),
+            },
+            Data::Nil,
+        )
     }
 
     fn initial_states(&self, operations: &[&Operation]) -> Vec<Leases> {
         let granted: Vec<i64> =
             results(operations, "grant").iter().map(|grant| grant.items()[0].int()).collect();
-        let uses = operations.iter().filter(|operation| !["grant", "read"].contains(&operation.call.f));
-        let used =
-            uses.map(|Operation { call, .. }| call.argument.items().first().unwrap_or(&call.argument).int());
+        let uses =
+            operations.iter().filter(|operation| !["grant", "read"].contains(&operation.call.f));
+        let used = uses.map(|Operation { call, .. }| {
+            call.argument.items().first().unwrap_or(&call.argument).int()
+        });
         // No operation mentions lease 99.
-        let is_live: BTreeMap<i64, bool> =
-            used.chain([99]).filter(|lease| !granted.contains(lease)).map(|lease| (lease, true)).collect();
+        let is_live: BTreeMap<i64, bool> = used
+            .chain([99])
+            .filter(|lease| !granted.contains(lease))
+            .map(|lease| (lease, true))
+            .collect();
         let values = register_values(operations);
-        let keys =
-            is_live.keys().flat_map(|&lease| values.iter().map(move |value| Some((lease, value.clone()))));
+        let keys = is_live
+            .keys()
+            .flat_map(|&lease| values.iter().map(move |value| Some((lease, value.clone()))));
         keys.chain([None]).map(|key| Leases { is_live: is_live.clone(), key }).collect()
     }
 }

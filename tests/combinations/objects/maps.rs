@@ -52,7 +52,8 @@ impl Store {
     /// Returns one to three steps `[f key value]`.
     fn steps(&self, [read, write]: [&'static str; 2], draw: &mut Draw) -> Data {
         Data::list((0..=draw.below(3)).map(|_| {
-            let (f, value) = if draw.chance(0.5) { (read, Data::Nil) } else { (write, draw.value()) };
+            let (f, value) =
+                if draw.chance(0.5) { (read, Data::Nil) } else { (write, draw.value()) };
             Data::list([Data::Name(f), draw.pick(&self.keys), value])
         }))
     }
@@ -97,8 +98,12 @@ impl Store {
         let is_on_key = |operation: &&Operation| {
             operation.call.key.as_ref() == Some(key) && operation.call.fields.is_empty()
         };
-        let mut values = register_values(&operations.iter().copied().filter(is_on_key).collect::<Vec<_>>());
-        for item in operations.iter().filter_map(|operation| operation.outcome.result()).flat_map(Data::items)
+        let mut values =
+            register_values(&operations.iter().copied().filter(is_on_key).collect::<Vec<_>>());
+        for item in operations
+            .iter()
+            .filter_map(|operation| operation.outcome.result())
+            .flat_map(Data::items)
         {
             if let [.., of, value] = item.items()
                 && of == key

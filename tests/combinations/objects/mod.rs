@@ -16,8 +16,8 @@ fn results<'o>(operations: &[&'o Operation], f: &str) -> Vec<&'o Data> {
     of_function.filter_map(|operation| operation.outcome.result()).collect()
 }
 
-/// Returns the values that a register may have held before `operations`: nil, each value that they read or expect, and one that they
-/// do not mention.
+/// Returns the values that a register may have held before `operations`: nil, each value that they
+/// read or expect, and one that they do not mention.
 fn register_values(operations: &[&Operation]) -> BTreeSet<Data> {
     let swaps = operations.iter().filter(|operation| operation.call.f == "cas");
     let expected = swaps.map(|operation| &operation.call.argument.items()[0]);
@@ -28,7 +28,8 @@ fn register_values(operations: &[&Operation]) -> BTreeSet<Data> {
 /// Returns every way to choose one element from each set.
 fn product<T: Clone>(sets: impl IntoIterator<Item = impl IntoIterator<Item = T>>) -> Vec<Vec<T>> {
     sets.into_iter().fold(vec![Vec::new()], |chosen, set| {
-        let extend = |next: T| chosen.iter().map(move |some| [some.clone(), vec![next.clone()]].concat());
+        let extend =
+            |next: T| chosen.iter().map(move |some| [some.clone(), vec![next.clone()]].concat());
         set.into_iter().flat_map(extend).collect()
     })
 }

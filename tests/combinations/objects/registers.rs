@@ -25,7 +25,8 @@ pub fn cas(current: &Data, draw: &mut Draw) -> Call {
     Call::new("cas", Data::list([expected, draw.value()]))
 }
 
-/// Executes a read, a write or a `cas` on a register that holds `current`. Returns the outcome and the next value.
+/// Executes a read, a write or a `cas` on a register that holds `current`. Returns the outcome and
+/// the next value.
 pub fn access(current: &Data, call: &Call) -> (Outcome, Data) {
     match (call.f, call.argument.items()) {
         ("read" | "get", _) => (Outcome::of(current.clone()), current.clone()),
@@ -87,7 +88,10 @@ impl Object for SessionRegister {
         if call.f == "read" {
             let readable = self.seen.get(&process).copied().unwrap_or(0)..self.versions.len();
             let read = |version: usize| {
-                (Outcome::of(self.versions[version].clone()), self.clone().seen_by(process, version))
+                (
+                    Outcome::of(self.versions[version].clone()),
+                    self.clone().seen_by(process, version),
+                )
             };
             return readable.rev().map(read).collect();
         }
@@ -130,15 +134,16 @@ pub struct VersionedRegister {
 }
 
 impl VersionedRegister {
-    /// The model allows other ETags and revisions than this register issues. With those schemes, the oracle can therefore only show
-    /// that a history is valid.
+    /// The model allows other ETags and revisions than this register issues. With those schemes,
+    /// the oracle can therefore only show that a history is valid.
     pub fn new(draw: &mut Draw) -> VersionedRegister {
         let schemes = [Scheme::Versions, Scheme::Etags, Scheme::Revisions];
         let scheme = if draw.is_valid { draw.pick(&schemes) } else { Scheme::Versions };
         VersionedRegister { scheme, value: Data::Nil, changes: 0 }
     }
 
-    /// Returns the names of the fields that hold the stamp: in the condition of a write, its result, and the result of a read.
+    /// Returns the names of the fields that hold the stamp: in the condition of a write, its
+    /// result, and the result of a read.
     fn fields(&self) -> [&'static str; 3] {
         match self.scheme {
             Scheme::Versions => ["if_version", "new_version", "version"],
@@ -152,9 +157,10 @@ impl VersionedRegister {
         match self.scheme {
             Scheme::Versions => Some(Data::count(self.changes)),
             Scheme::Etags | Scheme::Revisions if self.value.is_nil() => None,
-            Scheme::Etags => {
-                Some(Data::Text(format!("e{}", self.value.edn().replace(|c: char| !c.is_ascii_digit(), ""))))
-            }
+            Scheme::Etags => Some(Data::Text(format!(
+                "e{}",
+                self.value.edn().replace(|c: char| !c.is_ascii_digit(), "")
+            ))),
             Scheme::Revisions => Some(Data::count(2 * self.changes)),
         }
     }
@@ -171,8 +177,11 @@ impl Object for VersionedRegister {
     }
 
     fn call(&self, _: usize, draw: &mut Draw) -> Call {
-        let believed =
-            if draw.chance(0.7) { self.clone() } else { self.holding(draw.value(), 1 + draw.below(2)) };
+        let believed = if draw.chance(0.7) {
+            self.clone()
+        } else {
+            self.holding(draw.value(), 1 + draw.below(2))
+        };
         match (draw.below(10), believed.stamp()) {
             (0..4, _) => Call::new("get", Data::Nil),
             (4..7, Some(stamp)) => Call::new("put", draw.value()).with(self.fields()[0], stamp),
@@ -184,8 +193,9 @@ impl Object for VersionedRegister {
 
     fn answers(&self, _: usize, call: &Call) -> Vec<(Outcome, VersionedRegister)> {
         let [condition, written, read] = self.fields();
-        let stamped =
-            |name, state: &VersionedRegister| state.stamp().map(|stamp| (name, stamp)).collect::<Vec<_>>();
+        let stamped = |name, state: &VersionedRegister| {
+            state.stamp().map(|stamp| (name, stamp)).collect::<Vec<_>>()
+        };
         let is_rejected =
             call.field(condition).is_some_and(|expected| Some(expected) != self.stamp().as_ref())
                 || call.field("if_absent").is_some() && !self.value.is_nil();
@@ -212,7 +222,8 @@ impl Object for VersionedRegister {
     }
 
     fn initial_states(&self, operations: &[&Operation]) -> Vec<VersionedRegister> {
-        let versions = |value: Data| (0..16).map(move |changes| self.holding(value.clone(), changes));
+        let versions =
+            |value: Data| (0..16).map(move |changes| self.holding(value.clone(), changes));
         register_values(operations).into_iter().flat_map(versions).collect()
     }
 }
@@ -270,7 +281,9 @@ impl Accounts {
 
     pub fn snapshot(&self) -> Data {
         Data::Map(
-            (0..2).map(|account| (self.names.key(account), Data::Int(self.balances[account]))).collect(),
+            (0..2)
+                .map(|account| (self.names.key(account), Data::Int(self.balances[account])))
+                .collect(),
         )
     }
 }
@@ -282,7 +295,8 @@ impl Object for Accounts {
         }
         let from = draw.below(2);
         let amount = Data::count(1 + draw.below(3));
-        let fields = [("from", self.names.key(from)), ("to", self.names.key(1 - from)), ("amount", amount)];
+        let fields =
+            [("from", self.names.key(from)), ("to", self.names.key(1 - from)), ("amount", amount)];
         Call::new("transfer", Data::record(fields))
     }
 
@@ -303,9 +317,13 @@ impl Object for Accounts {
     }
 
     fn initial_states(&self, operations: &[&Operation]) -> Vec<Accounts> {
-        let Some(Data::Map(read)) = results(operations, "read").pop() else { return vec![self.clone()] };
+        let Some(Data::Map(read)) = results(operations, "read").pop() else {
+            return vec![self.clone()];
+        };
         let first = read[0].1.int();
         let second = read[1].1.int();
-        (-40..=40).map(|moved| Accounts { balances: [first + moved, second - moved], ..*self }).collect()
+        (-40..=40)
+            .map(|moved| Accounts { balances: [first + moved, second - moved], ..*self })
+            .collect()
     }
 }

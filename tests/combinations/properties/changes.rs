@@ -22,8 +22,9 @@ fn incremented(fields: &Fields) -> Vec<Fields> {
     copies
 }
 
-/// Returns copies of a successful operation that differ from it in one field, each with the kind of that field. New values come from
-/// similar operations among `all`, so that they have the right type.
+/// Returns copies of a successful operation that differ from it in one field, each with the kind of
+/// that field. New values come from similar operations among `all`, so that they have the right
+/// type.
 fn variants(operation: &Operation, all: &[Operation]) -> Vec<(&'static str, Operation)> {
     let Outcome::Ok(result, result_fields) = &operation.outcome else { return Vec::new() };
     let mut variants = Vec::new();
@@ -41,27 +42,37 @@ fn variants(operation: &Operation, all: &[Operation]) -> Vec<(&'static str, Oper
         vary("field of a call", &|copy| copy.call.fields.clone_from(&fields));
     }
     for fields in incremented(result_fields) {
-        vary("field of a result", &|copy| copy.outcome = Outcome::Ok(result.clone(), fields.clone()));
+        vary("field of a result", &|copy| {
+            copy.outcome = Outcome::Ok(result.clone(), fields.clone())
+        });
     }
-    let is_similar =
-        |other: &&Operation| other.call.f == operation.call.f && other.call.fields == operation.call.fields;
+    let is_similar = |other: &&Operation| {
+        other.call.f == operation.call.f && other.call.fields == operation.call.fields
+    };
     for other in all.iter().filter(is_similar) {
         vary("key", &|copy| copy.call.key.clone_from(&other.call.key));
-        // The result of a transaction repeats its argument, and some styles write only one of the two.
+        // The result of a transaction repeats its argument, and some styles write only one of the
+        // two.
         if let ("txn" | "batch", true) = (other.call.f, other.outcome.is_ok()) {
-            vary("steps", &|copy| (copy.call, copy.outcome) = (other.call.clone(), other.outcome.clone()));
+            vary("steps", &|copy| {
+                (copy.call, copy.outcome) = (other.call.clone(), other.outcome.clone())
+            });
         } else if let Outcome::Ok(result, _) = &other.outcome {
             vary("argument", &|copy| copy.call.argument = other.call.argument.clone());
-            vary("result", &|copy| copy.outcome = Outcome::Ok(result.clone(), result_fields.clone()));
+            vary("result", &|copy| {
+                copy.outcome = Outcome::Ok(result.clone(), result_fields.clone())
+            });
         }
     }
     variants
 }
 
-/// Checks that the verdict does not survive a change that reverses the oracle's. If an invocation and its completion both have the field,
-/// it must not survive the change of either.
+/// Checks that the verdict does not survive a change that reverses the oracle's. If an invocation
+/// and its completion both have the field, it must not survive the change of either.
 fn change_operations(sample: &Sample, generated: &Generated, tally: &mut Tally) {
-    let (Some(oracle), all) = (&generated.history.oracle, &generated.history.operations) else { return };
+    let (Some(oracle), all) = (&generated.history.oracle, &generated.history.operations) else {
+        return;
+    };
     for (position, operation) in all.iter().enumerate() {
         for (kind, variant) in variants(operation, all) {
             let mut changed = all.clone();
@@ -78,7 +89,8 @@ fn change_operations(sample: &Sample, generated: &Generated, tally: &mut Tally) 
             }
             let lines: Vec<&str> = sample.text.lines().collect();
             for (number, line) in edit.text.lines().enumerate() {
-                let text = [&lines[..number], &[line], &lines[number + 1..]].concat().join("\n") + "\n";
+                let text =
+                    [&lines[..number], &[line], &lines[number + 1..]].concat().join("\n") + "\n";
                 if text != sample.text && text != edit.text {
                     let description = format!("with another {kind} only in line {}", number + 1);
                     tally.forbid(sample.is_valid, sample, &Edit { description, text });
@@ -89,16 +101,18 @@ fn change_operations(sample: &Sample, generated: &Generated, tally: &mut Tally) 
     }
 }
 
-/// Checks that another number in a key, an argument or a result reaches the checker, or is refused. This is for the files whose
-/// verdicts were planted, so that there is no oracle to ask again.
+/// Checks that another number in a key, an argument or a result reaches the checker, or is refused.
+/// This is for the files whose verdicts were planted, so that there is no oracle to ask again.
 fn change_cells(sample: &Sample, tally: &mut Tally) {
     let model_fields = sample.model().map_or(&[][..], |model| model.declaration().fields);
     let options = ReadOptions { model_fields, ..ReadOptions::default() };
-    let read = |text: &str| read_bytes(text.as_bytes(), "history", &options).ok().map(|read| read.history);
+    let read =
+        |text: &str| read_bytes(text.as_bytes(), "history", &options).ok().map(|read| read.history);
     let Some(sheet) = sample.sheet() else { return };
     let Some(original) = read(&sheet.text()) else { return };
-    let is_data =
-        |cell: &Cell| cell.is(&["key", "value", "result", "expected", "new"]) || cell.is(model_fields);
+    let is_data = |cell: &Cell| {
+        cell.is(&["key", "value", "result", "expected", "new"]) || cell.is(model_fields)
+    };
     for (number, row) in sheet.rows.iter().enumerate() {
         // No oracle reads the result of an operation that did not succeed.
         if matches!(word_of(row, &["type", "kind"]), Some("fail" | "info")) {
@@ -117,15 +131,23 @@ fn change_cells(sample: &Sample, tally: &mut Tally) {
             if read(&edit.text).as_ref() == Some(&original) {
                 tally.fail(sample, &edit, "It is read as the same history.\n");
             }
-            tally.count(if sample.generated.is_some() { "generated cell" } else { "cell of the corpus" });
+            tally.count(if sample.generated.is_some() {
+                "generated cell"
+            } else {
+                "cell of the corpus"
+            });
         }
     }
 }
 
 #[test]
 fn changing_a_field_that_the_oracle_reads_is_never_without_effect() {
-    let amount =
-        Amount { histories_per_model: 6, histories_per_level: 1, styles_per_history: 2, has_invalid: true };
+    let amount = Amount {
+        histories_per_model: 6,
+        histories_per_level: 1,
+        styles_per_history: 2,
+        has_invalid: true,
+    };
     let mut tally = Tally::default();
     for sample in generated(&amount).iter().chain(&corpus()) {
         match &sample.generated {

@@ -18,20 +18,22 @@ fn recorded_by(operations: &[Operation], now: usize) -> Vec<Operation> {
     begun
 }
 
-/// Returns whether a transaction had by `now` read a value whose writer began later. Most isolation levels allow that, but the prefix
-/// then lacks the write, so it is exempt.
+/// Returns whether a transaction had by `now` read a value whose writer began later. Most isolation
+/// levels allow that, but the prefix then lacks the write, so it is exempt.
 fn has_read_the_future(operations: &[Operation], now: usize) -> bool {
     let later = operations.iter().filter(|operation| operation.start > now);
     let future: Vec<&Data> = later.flat_map(|operation| operation.call.argument.items()).collect();
     let past = recorded_by(operations, now);
-    past.iter().filter_map(|operation| operation.outcome.result()).flat_map(Data::items).any(|read| {
-        future.iter().any(|write| match (read.items(), write.items()) {
-            ([Data::Name("r"), key, seen], [Data::Name("w" | "append"), written, value]) => {
-                key == written && (seen == value || seen.items().contains(value))
-            }
-            _ => false,
-        })
-    })
+    past.iter().filter_map(|operation| operation.outcome.result()).flat_map(Data::items).any(
+        |read| {
+            future.iter().any(|write| match (read.items(), write.items()) {
+                ([Data::Name("r"), key, seen], [Data::Name("w" | "append"), written, value]) => {
+                    key == written && (seen == value || seen.items().contains(value))
+                }
+                _ => false,
+            })
+        },
+    )
 }
 
 /// Returns the file as it was after each event, if its style can express that.
@@ -55,7 +57,8 @@ fn prefixes_in_time(generated: &Generated) -> Vec<Edit> {
     edits
 }
 
-/// Returns the first rows of a file, wherever its times do not contradict that all other rows happened later.
+/// Returns the first rows of a file, wherever its times do not contradict that all other rows
+/// happened later.
 fn first_rows(sheet: &Sheet) -> Vec<Edit> {
     let times = |rows: &[Vec<Cell>], names: &[&str]| -> Vec<f64> {
         rows.iter().filter_map(|row| word_of(row, names)?.parse().ok()).collect()
@@ -73,16 +76,20 @@ fn first_rows(sheet: &Sheet) -> Vec<Edit> {
     edits
 }
 
-/// Returns whether the user has chosen a model that judges how a run ends. A file alone does not show that its end is missing, so it is
-/// exempt. The directory of a run does show it.
+/// Returns whether the user has chosen a model that judges how a run ends. A file alone does not
+/// show that its end is missing, so it is exempt. The directory of a run does show it.
 fn judges_the_end(sample: &Sample) -> bool {
     matches!(sample.model(), Some(ModelId::SetFull))
 }
 
 #[test]
 fn a_prefix_of_a_valid_history_is_never_invalid() {
-    let amount =
-        Amount { histories_per_model: 4, histories_per_level: 1, styles_per_history: 1, has_invalid: false };
+    let amount = Amount {
+        histories_per_model: 4,
+        histories_per_level: 1,
+        styles_per_history: 1,
+        has_invalid: false,
+    };
     let mut tally = Tally::default();
     for sample in generated(&amount).iter().chain(&corpus()).filter(|sample| sample.is_valid) {
         let edits = match (&sample.generated, sample.sheet()) {
@@ -96,7 +103,9 @@ fn a_prefix_of_a_valid_history_is_never_invalid() {
         }
     }
     // An interrupted run of Jepsen leaves only its log.
-    for sample in generated(&Amount { histories_per_level: 0, styles_per_history: usize::MAX, ..amount }) {
+    for sample in
+        generated(&Amount { histories_per_level: 0, styles_per_history: usize::MAX, ..amount })
+    {
         if let Some(generated @ Generated { style: Style::JepsenLog, .. }) = &sample.generated
             && judges_the_end(&sample)
         {
@@ -107,5 +116,9 @@ fn a_prefix_of_a_valid_history_is_never_invalid() {
             }
         }
     }
-    tally.finish(&[("generated, decided", 1_000), ("corpus, decided", 25), ("interrupted run", 20)]);
+    tally.finish(&[
+        ("generated, decided", 1_000),
+        ("corpus, decided", 25),
+        ("interrupted run", 20),
+    ]);
 }

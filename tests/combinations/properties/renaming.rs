@@ -21,15 +21,18 @@ fn renamed_fields(sample: &Sample, sheet: &Sheet) -> Vec<Edit> {
     let rename = |old: &str| {
         let new = *unused.choose(&mut rng).unwrap();
         let text = sheet.edited(|row| {
-            row.iter_mut().filter(|cell| cell.name == old).for_each(|cell| cell.name = new.to_owned());
+            row.iter_mut()
+                .filter(|cell| cell.name == old)
+                .for_each(|cell| cell.name = new.to_owned());
         });
         Edit { description: format!("with the field {old} as {new}"), text }
     };
     columns.into_iter().map(rename).collect()
 }
 
-/// Returns whether a violation may rest on `cell` as the reason of a failure. Any text may be such a reason, and one that Labrys does not
-/// know says only that nothing happened. Renaming it is exempt, because that removes an observation.
+/// Returns whether a violation may rest on `cell` as the reason of a failure. Any text may be such
+/// a reason, and one that Labrys does not know says only that nothing happened. Renaming it is
+/// exempt, because that removes an observation.
 fn is_exempt(sample: &Sample, row: &[Cell], cell: &Cell) -> bool {
     !sample.is_valid
         && cell.is(&["error"])
@@ -40,15 +43,18 @@ fn renamed_outcomes(sample: &Sample, sheet: &Sheet) -> Vec<Edit> {
     let mut outcomes = BTreeSet::new();
     let mut rng = sample.rng();
     for row in &sheet.rows {
-        let is_outcome =
-            |cell: &&Cell| cell.is(OUTCOME_COLUMNS) && !cell.text.is_empty() && !is_exempt(sample, row, cell);
+        let is_outcome = |cell: &&Cell| {
+            cell.is(OUTCOME_COLUMNS) && !cell.text.is_empty() && !is_exempt(sample, row, cell)
+        };
         outcomes.extend(row.iter().filter(is_outcome).map(Cell::word));
     }
-    let unused: Vec<&str> = OUTCOMES.iter().copied().filter(|name| !sample.text.contains(name)).collect();
+    let unused: Vec<&str> =
+        OUTCOMES.iter().copied().filter(|name| !sample.text.contains(name)).collect();
     let rename = |old: &str| {
         let new = *unused.choose(&mut rng).unwrap();
         let text = sheet.edited(|row| {
-            for cell in row.iter_mut().filter(|cell| cell.is(OUTCOME_COLUMNS) && cell.word() == old) {
+            for cell in row.iter_mut().filter(|cell| cell.is(OUTCOME_COLUMNS) && cell.word() == old)
+            {
                 cell.text = sheet.spelled(new);
             }
         });
@@ -59,8 +65,12 @@ fn renamed_outcomes(sample: &Sample, sheet: &Sheet) -> Vec<Edit> {
 
 #[test]
 fn renaming_a_field_or_an_outcome_never_gives_the_opposite_verdict() {
-    let amount =
-        Amount { histories_per_model: 2, histories_per_level: 1, styles_per_history: 1, has_invalid: true };
+    let amount = Amount {
+        histories_per_model: 2,
+        histories_per_level: 1,
+        styles_per_history: 1,
+        has_invalid: true,
+    };
     let mut tally = Tally::default();
     for sample in generated(&amount).iter().chain(&corpus()) {
         let Some(sheet) = sample.sheet() else { continue };
@@ -75,5 +85,10 @@ fn renaming_a_field_or_an_outcome_never_gives_the_opposite_verdict() {
             tally.count(kind);
         }
     }
-    tally.finish(&[("field", 100), ("outcome", 30), ("generated, decided", 10), ("corpus, undecided", 100)]);
+    tally.finish(&[
+        ("field", 100),
+        ("outcome", 30),
+        ("generated, decided", 10),
+        ("corpus, undecided", 100),
+    ]);
 }

@@ -1,4 +1,5 @@
-//! Files with known verdicts, from the generators and from the corpus, and the check of an edited copy.
+//! Files with known verdicts, from the generators and from the corpus, and the check of an edited
+//! copy.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -61,7 +62,8 @@ impl Sample {
         Seed(0).fork(&self.origin).fork(&self.path).fork(&self.options.concat()).rng()
     }
 
-    /// Returns `count` of `choices`, times `LABRYS_COMBINATIONS`. If the sample was selected, returns all of them.
+    /// Returns `count` of `choices`, times `LABRYS_COMBINATIONS`. If the sample was selected,
+    /// returns all of them.
     pub fn some<T>(&self, count: usize, mut choices: Vec<T>) -> Vec<T> {
         if only().is_none() {
             choices.shuffle(&mut self.rng());
@@ -83,8 +85,11 @@ pub struct Amount {
 pub fn generated(amount: &Amount) -> Vec<Sample> {
     let mut samples = Vec::new();
     for subject in table::models().into_iter().chain(table::levels()) {
-        let count =
-            if subject.level.is_none() { amount.histories_per_model } else { amount.histories_per_level };
+        let count = if subject.level.is_none() {
+            amount.histories_per_model
+        } else {
+            amount.histories_per_level
+        };
         for seed in seeds(&subject, count) {
             let name = subject.name();
             let mut results = Results::default();
@@ -100,8 +105,9 @@ pub fn generated(amount: &Amount) -> Vec<Sample> {
             let mut styles = case.styles();
             styles.retain(|style| case.expected_code(*style) != USAGE);
             let styles = styles.choose_multiple(&mut random.rng(), amount.styles_per_history);
-            let specs: Vec<_> =
-                styles.map(|style| (*style, CheckSpec { finished: None, ..case.spec(*style) })).collect();
+            let specs: Vec<_> = styles
+                .map(|style| (*style, CheckSpec { finished: None, ..case.spec(*style) }))
+                .collect();
             let history = Rc::new(case.history);
             for (style, spec) in specs {
                 let generated = Generated { history: history.clone(), style, spec };
@@ -122,7 +128,8 @@ pub fn generated(amount: &Amount) -> Vec<Sample> {
 /// Returns the cases of the corpus that are single files, and valid or invalid.
 pub fn corpus() -> Vec<Sample> {
     let corpus = fs::read_to_string(root().join("tests/corpus/verdicts.txt")).unwrap();
-    let lines: Vec<&str> = corpus.lines().filter(|line| !line.is_empty() && !line.starts_with('#')).collect();
+    let lines: Vec<&str> =
+        corpus.lines().filter(|line| !line.is_empty() && !line.starts_with('#')).collect();
     let mut files = BTreeMap::new();
     let mut samples = Vec::new();
     for case in lines.chunk_by(|_, next| !next.starts_with("== ") && !next.starts_with("-- ")) {
@@ -132,7 +139,8 @@ pub fn corpus() -> Vec<Sample> {
         if case.len() > 1 {
             files.insert(path.clone(), case[1..].join("\n") + "\n");
         }
-        if let (Some(text), Some(code @ ("0" | "1"))) = (files.get(&path), expected.split(',').next())
+        if let (Some(text), Some(code @ ("0" | "1"))) =
+            (files.get(&path), expected.split(',').next())
             && !arguments.contains(" | ")
             && only().is_none_or(|only| only == path)
         {
@@ -174,12 +182,13 @@ impl Tally {
     pub fn fail(&mut self, sample: &Sample, edit: &Edit, evidence: &str) {
         let Sample { origin, path, .. } = sample;
         let Edit { description, text } = edit;
-        self.failures
-            .push(format!("FAILED LABRYS_COMBINATION={origin}: {path} {description}\n{text}{evidence}"));
+        self.failures.push(format!(
+            "FAILED LABRYS_COMBINATION={origin}: {path} {description}\n{text}{evidence}"
+        ));
     }
 
-    /// Checks that the edited file does not get the verdict `is_valid`. A generated file goes to the library, which is twenty times as
-    /// fast, and to the program only if it fails there.
+    /// Checks that the edited file does not get the verdict `is_valid`. A generated file goes to
+    /// the library, which is twenty times as fast, and to the program only if it fails there.
     pub fn forbid(&mut self, is_valid: bool, sample: &Sample, edit: &Edit) {
         match sample.generated.as_ref().map(|generated| exit_code(&edit.text, &generated.spec)) {
             Some(code) if code != code_of(is_valid) => self.count_answer(sample, code),
@@ -187,7 +196,8 @@ impl Tally {
         }
     }
 
-    /// Stores the edited file at `path`, and checks that the program does not give it the verdict `is_valid`.
+    /// Stores the edited file at `path`, and checks that the program does not give it the verdict
+    /// `is_valid`.
     pub fn forbid_to_user(&mut self, is_valid: bool, sample: &Sample, edit: &Edit, path: &str) {
         let user = User::with(&Files::from([(path.to_owned(), edit.text.clone().into())]));
         let mut arguments = sample.options.clone();
@@ -205,14 +215,18 @@ impl Tally {
         }
     }
 
-    /// Asserts that nothing has failed, and that each count has reached its minimum, so that the property was not vacuous.
+    /// Asserts that nothing has failed, and that each count has reached its minimum, so that the
+    /// property was not vacuous.
     pub fn finish(self, minimums: &[(&str, usize)]) {
         let Tally { counts, failures } = self;
         println!("{counts:?}");
         assert!(failures.is_empty(), "\n{}\n{} failures", failures.join("\n"), failures.len());
         if only().is_none() {
             for (what, minimum) in minimums {
-                assert!(counts.get(*what) >= Some(minimum), "expected at least {minimum} of `{what}`");
+                assert!(
+                    counts.get(*what) >= Some(minimum),
+                    "expected at least {minimum} of `{what}`"
+                );
             }
         }
     }

@@ -1,4 +1,5 @@
-//! A file in EDN, JSON or CSV as rows of named cells, so that the same edits apply to generated files and to those of the corpus.
+//! A file in EDN, JSON or CSV as rows of named cells, so that the same edits apply to generated
+//! files and to those of the corpus.
 
 use std::collections::BTreeSet;
 
@@ -61,7 +62,10 @@ fn cells_of(map: &str, syntax: Syntax, parent: Option<&str>) -> Option<Vec<Cell>
     for pair in parts.chunks(2) {
         let &[name, text] = pair else { return None };
         let name = name.trim_matches(['"', ':']);
-        if parent.is_none() && ["Input", "Output", "Value"].contains(&name) && text.starts_with("{\"") {
+        if parent.is_none()
+            && ["Input", "Output", "Value"].contains(&name)
+            && text.starts_with("{\"")
+        {
             cells.extend(cells_of(text, syntax, Some(name))?);
         } else {
             cells.push(Cell {
@@ -90,8 +94,10 @@ impl Sheet {
                 name: (*name).to_owned(),
                 text: text.to_owned(),
             };
-            let rows =
-                text.lines().skip(1).map(|line| names.iter().zip(split(line, ",")).map(cell).collect());
+            let rows = text
+                .lines()
+                .skip(1)
+                .map(|line| names.iter().zip(split(line, ",")).map(cell).collect());
             return Some(Sheet { syntax: Syntax::Csv, rows: rows.collect() });
         }
         let text = text.trim().trim_matches(['[', ']']);
@@ -112,7 +118,10 @@ impl Sheet {
         };
         let line = |row: &Vec<Cell>| match self.syntax {
             Syntax::Edn => {
-                format!("{{{}}}", join(row.iter().map(|cell| format!(":{} {}", cell.name, cell.text)), " "))
+                format!(
+                    "{{{}}}",
+                    join(row.iter().map(|cell| format!(":{} {}", cell.name, cell.text)), " ")
+                )
             }
             Syntax::Json => {
                 format!("{{{}}}", join(row.chunk_by(|a, b| a.parent == b.parent).map(members), ","))

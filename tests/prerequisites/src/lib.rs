@@ -1,11 +1,13 @@
 //! `#[requires(...)]` reports a test as ignored on a machine that cannot run it.
 //!
-//! Rust's test harness cannot skip a test at run time, and a test that returns early counts as passed. So, like Cargo's own test suite,
-//! we probe the machine at compile time. `cargo xtask test` sets `TEST_MACHINE` to a value that changes with the user and the
-//! installed programs, and Cargo then recompiles the tests that were ignored. With `--all`, it runs ignored tests too, which turns a missing
-//! prerequisite into a failure.
+//! Rust's test harness cannot skip a test at run time, and a test that returns early counts as
+//! passed. So, like Cargo's own test suite, we probe the machine at compile time.
+//! `cargo xtask test` sets `TEST_MACHINE` to a value that changes with the user and the installed
+//! programs, and Cargo then recompiles the tests that were ignored. With `--all`, it runs ignored
+//! tests too, which turns a missing prerequisite into a failure.
 //!
-//! This is for the second tier. The tests of plain `cargo test` have no prerequisites, apart from those in `tests/smoke/`.
+//! This is for the second tier. The tests of plain `cargo test` have no prerequisites, apart from
+//! those in `tests/smoke/`.
 
 use std::process::{Command, Stdio};
 
@@ -20,9 +22,11 @@ const PROBES: &[(&str, &str)] = &[
     ("a browser", "command -v chromium || command -v chromium-browser || command -v google-chrome"),
 ];
 
-/// Adds `#[ignore]` to a test unless all listed prerequisites are met: `#[requires("root", "sshd")]`.
+/// Adds `#[ignore]` to a test unless all listed prerequisites are met:
+/// `#[requires("root", "sshd")]`.
 ///
-/// A prerequisite is a name from `PROBES`, a path relative to the test's package (`"../../shared"`), or a program in `PATH`.
+/// A prerequisite is a name from `PROBES`, a path relative to the test's package
+/// (`"../../shared"`), or a program in `PATH`.
 #[proc_macro_attribute]
 pub fn requires(prerequisites: TokenStream, test: TokenStream) -> TokenStream {
     // A second `#[ignore]` would be a warning.
@@ -33,8 +37,9 @@ pub fn requires(prerequisites: TokenStream, test: TokenStream) -> TokenStream {
     let mut names = list.split(',').map(|name| name.trim().trim_matches('"'));
     let Some(missing) = names.find(|name| !is_met(name)) else { return test };
     // Cargo tracks the variables that a crate reads.
-    let prefix =
-        format!(r#"const _: Option<&str> = option_env!("TEST_MACHINE"); #[ignore = "requires {missing}"]"#);
+    let prefix = format!(
+        r#"const _: Option<&str> = option_env!("TEST_MACHINE"); #[ignore = "requires {missing}"]"#
+    );
     let mut ignored: TokenStream = prefix.parse().expect("prerequisites are string literals");
     ignored.extend(test);
     ignored

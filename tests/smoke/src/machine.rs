@@ -1,4 +1,5 @@
-//! Finds out whether this machine can run the simulator. Labrys itself is not asked, because a bug in it would then turn off its tests.
+//! Finds out whether this machine can run the simulator. Labrys itself is not asked, because a bug
+//! in it would then turn off its tests.
 
 use std::os::unix::process::CommandExt as _;
 use std::process::Command;
@@ -16,7 +17,11 @@ pub fn check_simulator() -> Result<(), String> {
     }
     create_namespaces()?;
     trace_a_child().map_err(|error| {
-        format!("It forbids ptrace ({error}). To allow it:\n    sudo sysctl -w kernel.yama.ptrace_scope=1 (if it is 3, change /etc/sysctl.d and reboot)\n    {IN_A_CONTAINER}")
+        format!(
+            "It forbids ptrace ({error}). To allow it:\n    sudo sysctl -w \
+             kernel.yama.ptrace_scope=1 (if it is 3, change /etc/sysctl.d and reboot)\n    \
+             {IN_A_CONTAINER}"
+        )
     })
 }
 
@@ -27,7 +32,16 @@ fn kernel_version() -> Vec<u32> {
 
 fn create_namespaces() -> Result<(), String> {
     let output = Command::new("unshare")
-        .args(["--map-root-user", "--net", "--ipc", "--uts", "--pid", "--fork", "--mount-proc", "true"])
+        .args([
+            "--map-root-user",
+            "--net",
+            "--ipc",
+            "--uts",
+            "--pid",
+            "--fork",
+            "--mount-proc",
+            "true",
+        ])
         .output()
         .map_err(|error| format!("`unshare` does not start ({error}). Install util-linux."))?;
     if output.status.success() {

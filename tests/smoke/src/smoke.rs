@@ -1,7 +1,8 @@
 //! The last tests of `cargo test`: the built program runs the reference store in the simulator.
 //!
-//! They are the only tests of the first tier that some machines cannot run, so they probe the machine each time, and end by saying what was
-//! not tested. Run them alone with `cargo test smoke::`, because `-p` or `--test` would not rebuild the program.
+//! They are the only tests of the first tier that some machines cannot run, so they probe the
+//! machine each time, and end by saying what was not tested. Run them alone with
+//! `cargo test smoke::`, because `-p` or `--test` would not rebuild the program.
 
 #[path = "../../common/mod.rs"]
 mod common;
@@ -33,8 +34,13 @@ fn main() -> ExitCode {
     });
     let conclusion = libtest_mimic::run(&arguments, trials.into());
     if !arguments.list && arguments.filter.is_none() {
-        println!("Tests of real clusters, other systems, ssh and the browser are not part of `cargo test`.");
-        println!("`cargo xtask test` runs them too, and installs what they need with sudo apt-get.\n");
+        println!(
+            "Tests of real clusters, other systems, ssh and the browser are not part of `cargo \
+             test`."
+        );
+        println!(
+            "`cargo xtask test` runs them too, and installs what they need with sudo apt-get.\n"
+        );
     }
     if let Some(obstacle) = obstacle
         && conclusion.num_ignored > 0
@@ -70,22 +76,29 @@ fn correct_store(home: &Path) {
 
 fn defective_store(home: &Path) {
     fs::write(home.join("faults.toml"), FAULTS).unwrap();
-    // The series stops at the first violation. The later seeds are there in case a change shifts the schedule.
+    // The series stops at the first violation. The later seeds are there in case a change shifts
+    // the schedule.
     run(home, "sim faults.toml --defect follower-read --seed 1 --test-count 20 --jobs 1")
         .expect_code(INVALID);
     let directory = home.join("labrys-runs/latest");
     assert_eq!(check_of(&verdict(&directory), "linearizable")["validity"], "invalid");
     assert!(directory.join("report/index.html").is_file());
     expect_same_verdict_from_check(&directory);
-    run(home, "sim labrys-runs/latest/test.toml").expect_code(INVALID).expect_words(&["replayed: identical"]);
+    run(home, "sim labrys-runs/latest/test.toml")
+        .expect_code(INVALID)
+        .expect_words(&["replayed: identical"]);
 }
 
 fn gate(home: &Path) {
-    let campaign = "testbed = 'sim'\nswarm = false\nnodes = 1\nconcurrency = 2\ntime-limit = '500ms'\nrate = 100.0\nnemesis = ['none']";
+    let campaign = "testbed = 'sim'\nswarm = false\nnodes = 1\nconcurrency = 2\n\
+        time-limit = '500ms'\nrate = 100.0\nnemesis = ['none']";
     // Every run exceeds this limit, in virtual time.
-    let gate = format!("[campaigns.correct]\n{campaign}\n[campaigns.strict]\n{campaign}\nmax-outage = '1ms'");
+    let gate = format!(
+        "[campaigns.correct]\n{campaign}\n[campaigns.strict]\n{campaign}\nmax-outage = '1ms'"
+    );
     fs::write(home.join("gate.toml"), gate).unwrap();
-    let report = run(home, "gate gate.toml --seed 2 --test-count 1 --json").expect_code(INVALID).json();
+    let report =
+        run(home, "gate gate.toml --seed 2 --test-count 1 --json").expect_code(INVALID).json();
     let campaigns = &report["summary"]["campaigns"];
     assert_eq!(campaigns["correct"]["valid"], 1, "{report:#}");
     assert_eq!(campaigns["strict"]["new_violations"], 1, "{report:#}");

@@ -28,8 +28,9 @@ pub struct Model {
 }
 
 impl Model {
-    /// Resolves `name` to a built-in model or a program. If `name` is a path, this executes the program at that path. `name` must
-    /// therefore come from the user, never from a run directory, which may be untrusted.
+    /// Resolves `name` to a built-in model or a program. If `name` is a path, this executes the
+    /// program at that path. `name` must therefore come from the user, never from a run directory,
+    /// which may be untrusted.
     ///
     /// # Errors
     /// Fails if the program fails, or provides neither a model nor a checker.
@@ -50,8 +51,8 @@ impl Program {
     /// Returns the name of the built-in model that a workload program declares for its histories.
     ///
     /// # Errors
-    /// Fails if no built-in model has that name. Also fails if the program has a model or a checker of its own as well, because these
-    /// would be silently ignored.
+    /// Fails if no built-in model has that name. Also fails if the program has a model or a checker
+    /// of its own as well, because these would be silently ignored.
     fn built_in_model(&self) -> Result<Option<&str>, ProgramError> {
         let model = self.hello.model.as_deref();
         let problem = match model {
@@ -66,12 +67,14 @@ impl Program {
         Err(self.error(problem.to_owned().into(), |_| None))
     }
 
-    /// Returns a linearizability checker if the program provides `step`, followed by a whole-history checker if it provides `check`.
+    /// Returns a linearizability checker if the program provides `step`, followed by a
+    /// whole-history checker if it provides `check`.
     ///
     /// # Errors
     /// Fails if it provides neither.
     pub fn checkers(&self) -> Result<Vec<Arc<dyn Checker>>, ProgramError> {
-        let provided = [Capability::Step, Capability::Check].into_iter().filter(|&kind| self.provides(kind));
+        let provided =
+            [Capability::Step, Capability::Check].into_iter().filter(|&kind| self.provides(kind));
         let checker = |kind| Arc::new(ProgramChecker(self.clone(), kind)) as Arc<dyn Checker>;
         let checkers: Vec<Arc<dyn Checker>> = provided.map(checker).collect();
         if checkers.is_empty() {
@@ -101,11 +104,14 @@ impl Checker for ProgramChecker {
         };
         match checked {
             Ok(verdict) => Ok(verdict),
-            // Ctrl-C also reaches the program and may kill it, so a failure after cancellation is not reported as an error.
-            Err(_) if is_cancelled(&context.budget) => Ok(unknown(self.name(), "the check was cancelled")),
-            Err(failure) => {
-                Err(CheckError::Program(self.0.error(failure, wire::by_id(&operations)).to_string()))
+            // Ctrl-C also reaches the program and may kill it, so a failure after cancellation is
+            // not reported as an error.
+            Err(_) if is_cancelled(&context.budget) => {
+                Ok(unknown(self.name(), "the check was cancelled"))
             }
+            Err(failure) => Err(CheckError::Program(
+                self.0.error(failure, wire::by_id(&operations)).to_string(),
+            )),
         }
     }
 }
@@ -132,14 +138,16 @@ struct Violation {
 
 /// Returns whether `name` is a single word, as a part of the name of a known violation must be.
 fn is_name(name: &str) -> bool {
-    !name.is_empty() && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_'))
+    !name.is_empty()
+        && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_'))
 }
 
 /// Returns the first violations of each name, so that a frequent one cannot hide the others.
 fn evidence(mut violations: Vec<Violation>) -> Vec<Evidence> {
     let mut counts = BTreeMap::new();
     violations.retain(|found| {
-        *counts.entry(found.name.clone()).and_modify(|count| *count += 1).or_insert(1) <= VIOLATIONS_SHOWN
+        *counts.entry(found.name.clone()).and_modify(|count| *count += 1).or_insert(1)
+            <= VIOLATIONS_SHOWN
     });
     let broken = |Violation { name, message, operations, follow }| Broken {
         anomaly: Anomaly::BrokenInvariant,
@@ -161,7 +169,8 @@ fn check_whole(
 ) -> Result<CheckVerdict, Failure> {
     let (mut process, _) = program.start()?;
     for batch in operations.chunks(BATCH) {
-        let batch = batch.iter().map(|operation| (operation.invoke_index(), wire::members(operation, ALL)));
+        let batch =
+            batch.iter().map(|operation| (operation.invoke_index(), wire::members(operation, ALL)));
         process.request::<OperationsResponse>(wire::operations_request(batch), program.timeout)?;
     }
     let should_stop = || is_past(budget, Duration::ZERO);
@@ -169,19 +178,25 @@ fn check_whole(
     let Some(CheckResponse { violations, unknown: unknown_reason }) =
         process.ask(request, &should_stop)?.transpose()?
     else {
-        let why = if is_cancelled(budget) { "the check was cancelled" } else { "the time limit ran out" };
+        let why =
+            if is_cancelled(budget) { "the check was cancelled" } else { "the time limit ran out" };
         return Ok(unknown(program.name(), &process.interrupt(why).problem));
     };
     let exists = |id: &&u64| operations.binary_search_by_key(*id, Operation::invoke_index).is_ok();
-    if let Some(id) = violations.iter().flat_map(|violation| &violation.operations).find(|id| !exists(id)) {
+    if let Some(id) =
+        violations.iter().flat_map(|violation| &violation.operations).find(|id| !exists(id))
+    {
         return Err(format!("a violation names the operation {id}, which does not exist").into());
     }
-    if let Some(name) =
-        violations.iter().filter_map(|violation| violation.name.as_deref()).find(|name| !is_name(name))
+    if let Some(name) = violations
+        .iter()
+        .filter_map(|violation| violation.name.as_deref())
+        .find(|name| !is_name(name))
     {
-        return Err(
-            format!("a violation has the name {name:?}. Use only letters, digits, `-` and `_`").into()
-        );
+        return Err(format!(
+            "a violation has the name {name:?}. Use only letters, digits, `-` and `_`"
+        )
+        .into());
     }
     let has_ok = operations.iter().any(|operation| operation.completion().kind() == EventKind::Ok);
     let (validity, reason) = match (violations.as_slice(), unknown_reason) {

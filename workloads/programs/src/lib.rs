@@ -1,10 +1,13 @@
-//! Models, checkers and workloads that are external programs. They speak the JSON Lines protocol of `docs/protocol.md`.
+//! Models, checkers and workloads that are external programs. They speak the JSON Lines protocol of
+//! `docs/protocol.md`.
 //!
-//! A [`Program`] is an executable, a Python file, or a Unix socket on which a test serves its model. For a Python file, `python3`
-//! runs an embedded copy of `sdk/python/labrys/program.py`, which loads the file and speaks the protocol on its behalf. A program's first
-//! response says what it provides:
+//! A [`Program`] is an executable, a Python file, or a Unix socket on which a test serves its
+//! model. For a Python file, `python3` runs an embedded copy of `sdk/python/labrys/program.py`,
+//! which loads the file and speaks the protocol on its behalf. A program's first response says what
+//! it provides:
 //!
-//! - `step`: a model. The search for a linearization stays in `labrys-checker`, and asks the program for transitions.
+//! - `step`: a model. The search for a linearization stays in `labrys-checker`, and asks the
+//!   program for transitions.
 //! - `check`: a checker of whole histories.
 //! - `generate`: a workload.
 //!

@@ -1,15 +1,17 @@
 //! A [`Model`] whose transitions come from a program.
 //!
-//! - **States are handles**: integers that the program assigns, with 0 for the initial state. A step may lead to several states, so
-//!   the search's state is a set of handles (the subset construction).
-//! - **Transitions are cached.** A round trip costs far more than a step, so a cache miss also requests the transitions that the search
-//!   will probably need next ([`crate::transitions`]).
-//! - **Each search thread runs its own process of the program**, up to `MAX_PROCESSES`, beyond which threads share them. Handles are
-//!   valid only within one process, so each partition of the history (usually a key) stays with the process of the thread that first
-//!   searched it.
-//! - **Failures are deferred.** [`Model::step`] cannot fail, so the first failure is stored and all uncached steps are then refused,
-//!   which ends the search. The verdict of that search is discarded, and the failure is returned instead. The same happens if an answer
-//!   is still missing well after the time limit, except that the verdict is then unknown.
+//! - **States are handles**: integers that the program assigns, with 0 for the initial state. A
+//!   step may lead to several states, so the search's state is a set of handles (the subset
+//!   construction).
+//! - **Transitions are cached.** A round trip costs far more than a step, so a cache miss also
+//!   requests the transitions that the search will probably need next ([`crate::transitions`]).
+//! - **Each search thread runs its own process of the program**, up to `MAX_PROCESSES`, beyond
+//!   which threads share them. Handles are valid only within one process, so each partition of the
+//!   history (usually a key) stays with the process of the thread that first searched it.
+//! - **Failures are deferred.** [`Model::step`] cannot fail, so the first failure is stored and all
+//!   uncached steps are then refused, which ends the search. The verdict of that search is
+//!   discarded, and the failure is returned instead. The same happens if an answer is still missing
+//!   well after the time limit, except that the verdict is then unknown.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, OnceLock, PoisonError};
@@ -30,7 +32,8 @@ use crate::wire::{self, BATCH, OperationsResponse};
 use crate::worker::{Stop, Worker, is_past};
 
 const MAX_PROCESSES: usize = 8;
-/// The least and the greatest number of transitions that are requested again from each process, to detect a nondeterministic `step`.
+/// The least and the greatest number of transitions that are requested again from each process, to
+/// detect a nondeterministic `step`.
 const RECHECKED: (usize, usize) = (16, 20_000);
 /// Beyond the least number, the recheck may take the duration of the search divided by this.
 const RECHECK_TIME_DIVISOR: u32 = 8;
@@ -72,9 +75,12 @@ fn check_until_stopped(
         check_with(model, operations, context).map_err(|error| Failure::from(error.to_string()))
     };
     let mut verdict = run(&model)?;
-    if model.has_branched.load(Ordering::Relaxed) && model.calls.iter().any(|call| call.is_read_only) {
-        // The model turned out to be nondeterministic, so the search's states are sets of model states. A read leaves each model state
-        // unchanged, but can rule some out and so shrink the set. Search again, without treating any call as read-only.
+    if model.has_branched.load(Ordering::Relaxed)
+        && model.calls.iter().any(|call| call.is_read_only)
+    {
+        // The model turned out to be nondeterministic, so the search's states are sets of model
+        // states. A read leaves each model state unchanged, but can rule some out and so shrink the
+        // set. Search again, without treating any call as read-only.
         model.calls.iter_mut().for_each(|call| call.is_read_only = false);
         verdict = run(&model)?;
     }
@@ -87,7 +93,8 @@ fn check_until_stopped(
     let failures = operations.len() - model.call_of.len();
     if failures > 0 {
         verdict.not_checked.push(format!(
-            "the errors of {failures} failed operations. The model gets them with `include = [\"failed\"]`"
+            "the errors of {failures} failed operations. The model gets them with `include = \
+             [\"failed\"]`"
         ));
     }
     model.stop.into_inner().map_or(Ok(verdict), Err)
@@ -127,7 +134,8 @@ impl<'p> Server<'p> {
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct State {
-    /// The process that knows the handles. For the initial state, which every process knows, this is 0.
+    /// The process that knows the handles. For the initial state, which every process knows, this
+    /// is 0.
     server: usize,
     handles: Handles,
 }
@@ -147,7 +155,11 @@ struct ProgramModel<'p, 'h> {
 }
 
 impl<'p, 'h> ProgramModel<'p, 'h> {
-    fn new(program: &'p Program, operations: &[Operation<'h>], budget: Budget<'p>) -> Result<Self, Stop> {
+    fn new(
+        program: &'p Program,
+        operations: &[Operation<'h>],
+        budget: Budget<'p>,
+    ) -> Result<Self, Stop> {
         let include = &program.hello.include;
         let is_seen = |operation: &&Operation| {
             operation.completion().kind() != EventKind::Fail || include.contains(&Include::Failed)
@@ -157,12 +169,20 @@ impl<'p, 'h> ProgramModel<'p, 'h> {
         let mut spans = Vec::new();
         let mut by_members: FxHashMap<String, u32> = FxHashMap::default();
         for &operation in operations.iter().filter(is_seen) {
-            let call = *by_members.entry(wire::members(&operation, include)).or_insert_with_key(|members| {
-                let members = members.clone();
-                let was_accepted = AtomicBool::new(false);
-                calls.push(Call { operation, members, is_read_only: false, partition: 0, was_accepted });
-                calls.len() as u32 - 1
-            });
+            let call = *by_members.entry(wire::members(&operation, include)).or_insert_with_key(
+                |members| {
+                    let members = members.clone();
+                    let was_accepted = AtomicBool::new(false);
+                    calls.push(Call {
+                        operation,
+                        members,
+                        is_read_only: false,
+                        partition: 0,
+                        was_accepted,
+                    });
+                    calls.len() as u32 - 1
+                },
+            );
             call_of.insert(operation.invoke_index(), call);
             spans.push(Span {
                 call,
@@ -179,21 +199,33 @@ impl<'p, 'h> ProgramModel<'p, 'h> {
         let servers = std::iter::once(Some(first)).chain(others).map(Mutex::new).collect();
         let has_branched = AtomicBool::new(false);
         let stop = OnceLock::new();
-        Ok(ProgramModel { program, budget, calls, call_of, partitions, servers, has_branched, stop })
+        Ok(ProgramModel {
+            program,
+            budget,
+            calls,
+            call_of,
+            partitions,
+            servers,
+            has_branched,
+            stop,
+        })
     }
 
     fn id(&self, call: u32) -> u64 {
         self.calls[call as usize].operation.invoke_index()
     }
 
-    /// Returns the index of the server of `partition`. On first use, chooses the server and sends it the partition's operations.
+    /// Returns the index of the server of `partition`. On first use, chooses the server and sends
+    /// it the partition's operations.
     fn server_of(&self, partition: usize) -> usize {
         let Partition { server, calls, .. } = &self.partitions[partition];
         *server.get_or_init(|| {
             let number = rayon::current_thread_index().unwrap_or(0) % self.servers.len();
             if number > 0 && self.stop.get().is_none() {
                 let mut slot = self.servers[number].lock().unwrap_or_else(PoisonError::into_inner);
-                let worker = &mut slot.get_or_insert_with(|| Server::start(self.program, self.budget)).worker;
+                let worker = &mut slot
+                    .get_or_insert_with(|| Server::start(self.program, self.budget))
+                    .worker;
                 self.record(calls.chunks(BATCH).try_for_each(|batch| {
                     define(worker, batch.iter().map(|&call| &self.calls[call as usize])).map(drop)
                 }));
@@ -202,8 +234,8 @@ impl<'p, 'h> ProgramModel<'p, 'h> {
         })
     }
 
-    /// Runs `action` on a server. Returns `None` if the server was never started, or if `action` fails, in which case the failure is
-    /// recorded.
+    /// Runs `action` on a server. Returns `None` if the server was never started, or if `action`
+    /// fails, in which case the failure is recorded.
     fn with_started<T>(
         &self,
         server: usize,
@@ -217,7 +249,8 @@ impl<'p, 'h> ProgramModel<'p, 'h> {
         result.map_err(|stop| self.stop.set(stop)).ok()
     }
 
-    /// Fails if any server has stopped. Cached transitions remain available, so that the search sees a consistent model.
+    /// Fails if any server has stopped. Cached transitions remain available, so that the search
+    /// sees a consistent model.
     fn expect_running(&self) -> Result<(), Stop> {
         self.stop.get().cloned().map_or(Ok(()), Err)
     }
@@ -239,7 +272,8 @@ impl<'p, 'h> ProgramModel<'p, 'h> {
                 server.worker.fetch(transitions, (handle, call), |call| self.id(call))?;
             };
             if is_read_only && next.iter().any(|&next| next != handle) {
-                let problem = "it calls the operation read-only, but `step` changed the state".to_owned();
+                let problem =
+                    "it calls the operation read-only, but `step` changed the state".to_owned();
                 return Err(Failure { problem, operation: Some(self.id(call)) }.into());
             }
             after.extend_from_slice(next);
@@ -255,11 +289,13 @@ impl<'p, 'h> ProgramModel<'p, 'h> {
         self.with_started(server, describe).flatten()
     }
 
-    /// Returns whether the model accepts some operation with the function of `call`, in the states that are known to have been tried.
+    /// Returns whether the model accepts some operation with the function of `call`, in the states
+    /// that are known to have been tried.
     fn knows_function(&self, call: u32) -> bool {
         let Call { operation, partition, .. } = &self.calls[call as usize];
-        let is_accepted =
-            |other: &Call| other.was_accepted.load(Ordering::Relaxed) && other.operation.f() == operation.f();
+        let is_accepted = |other: &Call| {
+            other.was_accepted.load(Ordering::Relaxed) && other.operation.f() == operation.f()
+        };
         let is_accepted_initially = |server: &mut Server| {
             // The search may not need this step, so neither an error nor the time limit counts.
             let answer = server.worker.try_steps([(Source::State(0), self.id(call))].into_iter());
@@ -269,18 +305,27 @@ impl<'p, 'h> ProgramModel<'p, 'h> {
             || self.with_started(self.server_of(*partition), is_accepted_initially) != Some(false)
     }
 
-    /// Requests some of the cached transitions again, in another order, and fails if a response differs.
-    fn recheck(&self, Server { worker, transitions }: &mut Server, time: Duration) -> Result<(), Stop> {
+    /// Requests some of the cached transitions again, in another order, and fails if a response
+    /// differs.
+    fn recheck(
+        &self,
+        Server { worker, transitions }: &mut Server,
+        time: Duration,
+    ) -> Result<(), Stop> {
         self.expect_running()?;
-        let stride =
-            transitions.values().map(|known| known.steps().len()).sum::<usize>().div_ceil(RECHECKED.1);
+        let stride = transitions
+            .values()
+            .map(|known| known.steps().len())
+            .sum::<usize>()
+            .div_ceil(RECHECKED.1);
         let mut steps: Vec<(u32, u32)> =
             transitions.values().flat_map(Transitions::steps).step_by(stride.max(1)).collect();
         steps.sort_unstable_by(|a, b| b.cmp(a));
         let started = Instant::now();
         let mut rest = &steps[..];
-        let is_over =
-            |rest: &[(u32, u32)]| steps.len() - rest.len() >= RECHECKED.0 && started.elapsed() > time;
+        let is_over = |rest: &[(u32, u32)]| {
+            steps.len() - rest.len() >= RECHECKED.0 && started.elapsed() > time
+        };
         while !(rest.is_empty() || is_over(rest) || is_past(&self.budget, Duration::ZERO)) {
             let batch;
             (batch, rest) = rest.split_at(rest.len().min(worker.max_steps()));
@@ -294,8 +339,9 @@ impl<'p, 'h> ProgramModel<'p, 'h> {
                 let first = transitions[&self.calls[call as usize].partition].get(state, call);
                 if first.map(|first| sorted(first.into())) != Some(sorted(answer.into())) {
                     let problem = format!(
-                        "it gave two different results for the same state and operation. `step` must depend only on its \
-                         arguments and must not change them, and states must compare by value{}",
+                        "it gave two different results for the same state and operation. `step` \
+                         must depend only on its arguments and must not change them, and states \
+                         must compare by value{}",
                         worker
                             .describe("state", state.into())?
                             .map(|state| format!("\nState: {state}"))
@@ -313,11 +359,13 @@ fn define<'c, 'h: 'c>(
     worker: &mut Worker,
     calls: impl Iterator<Item = &'c Call<'h>>,
 ) -> Result<OperationsResponse, Stop> {
-    worker.request(wire::operations_request(calls.map(|call| (call.operation.invoke_index(), &call.members))))
+    worker.request(wire::operations_request(
+        calls.map(|call| (call.operation.invoke_index(), &call.members)),
+    ))
 }
 
-/// Sends all calls to `worker`, and stores in each call the program's answer: its partition and whether it is read-only. Returns the
-/// partitions, without their spans.
+/// Sends all calls to `worker`, and stores in each call the program's answer: its partition and
+/// whether it is read-only. Returns the partitions, without their spans.
 fn classify(worker: &mut Worker, calls: &mut [Call]) -> Result<Vec<Partition>, Stop> {
     let mut partitions: Vec<Partition> = Vec::new();
     let mut by_key: FxHashMap<Option<Value>, usize> = FxHashMap::default();
@@ -329,15 +377,16 @@ fn classify(worker: &mut Worker, calls: &mut [Call]) -> Result<Vec<Partition>, S
         wire::expect_length("read_only", &read_only, batch.len())?;
         for (position, (call, key)) in batch.iter_mut().zip(keys).enumerate() {
             call.is_read_only = read_only[position];
-            call.partition = *by_key.entry(Some(key).filter(|key| !key.is_nil())).or_insert_with_key(|key| {
-                partitions.push(Partition { key: key.clone(), ..Partition::default() });
-                partitions.len() - 1
-            });
+            call.partition =
+                *by_key.entry(Some(key).filter(|key| !key.is_nil())).or_insert_with_key(|key| {
+                    partitions.push(Partition { key: key.clone(), ..Partition::default() });
+                    partitions.len() - 1
+                });
             partitions[call.partition].calls.push(first + position as u32);
         }
     }
-    // Either every operation has a partition or none has. Otherwise an operation without one, e.g. a scan of all keys, would be checked
-    // separately from the operations that it interacts with.
+    // Either every operation has a partition or none has. Otherwise an operation without one, e.g.
+    // a scan of all keys, would be checked separately from the operations that it interacts with.
     if let (Some(&unnamed), 2..) = (by_key.get(&None), partitions.len()) {
         let problem = "it gave this operation no partition, but gave one to others".to_owned();
         let operation = Some(calls[partitions[unnamed].calls[0] as usize].operation.invoke_index());
@@ -375,13 +424,17 @@ impl Model for ProgramModel<'_, '_> {
     fn partition(&self, operation: &Operation) -> Option<Value> {
         // An operation that the model does not see is counted with the first partition.
         let call = self.call_of.get(&operation.invoke_index());
-        self.partitions.get(call.map_or(0, |&call| self.calls[call as usize].partition))?.key.clone()
+        self.partitions
+            .get(call.map_or(0, |&call| self.calls[call as usize].partition))?
+            .key
+            .clone()
     }
 
     fn step(&self, state: &State, &call: &u32) -> Option<State> {
         let Call { partition, was_accepted, .. } = &self.calls[call as usize];
         let server = self.server_of(*partition);
-        let handles = self.with_started(server, |server| self.successors(server, &state.handles, call))?;
+        let handles =
+            self.with_started(server, |server| self.successors(server, &state.handles, call))?;
         if handles.is_empty() {
             return None;
         }
@@ -393,14 +446,16 @@ impl Model for ProgramModel<'_, '_> {
     }
 
     fn refusal(&self, state: &State, &call: &u32) -> String {
-        // An operation whose `f` the model does not handle is rejected just like one with a wrong result. To help the user tell these
-        // apart, add a hint if the model never accepted any operation with this `f`.
+        // An operation whose `f` the model does not handle is rejected just like one with a wrong
+        // result. To help the user tell these apart, add a hint if the model never accepted any
+        // operation with this `f`.
         let hint = if self.knows_function(call) {
             String::new()
         } else {
             let f = self.calls[call as usize].operation.f();
             format!(
-                "; the model accepted no `{f}` in any state: either this result is wrong, or `step` does not handle `{f}`"
+                "; the model accepted no `{f}` in any state: either this result is wrong, or \
+                 `step` does not handle `{f}`"
             )
         };
         format!("impossible with {}{hint}", self.describe_state(state))
@@ -423,9 +478,11 @@ impl Model for ProgramModel<'_, '_> {
 
     fn describe_state(&self, state: &State) -> String {
         let describe = |&handle: &u32| {
-            self.describe(state.server, "state", handle.into()).unwrap_or_else(|| format!("number {handle}"))
+            self.describe(state.server, "state", handle.into())
+                .unwrap_or_else(|| format!("number {handle}"))
         };
-        // Sort by description, for a deterministic report: the order of the handles depends on the scheduling of threads.
+        // Sort by description, for a deterministic report: the order of the handles depends on the
+        // scheduling of threads.
         let mut texts: Vec<String> = state.handles.iter().map(describe).collect();
         texts.sort_unstable();
         if texts.len() > STATES_DESCRIBED {

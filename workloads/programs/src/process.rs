@@ -19,8 +19,9 @@ use crate::workload::Generated;
 
 pub(crate) const PYTHON_HOST: &str = include_str!("../../../sdk/python/labrys/program.py");
 
-/// Python code that reads [`PYTHON_HOST`] from standard input and runs it. It first removes the working directory, which `python3 -c`
-/// adds, from the module path, because that directory may be an untrusted run directory.
+/// Python code that reads [`PYTHON_HOST`] from standard input and runs it. It first removes the
+/// working directory, which `python3 -c` adds, from the module path, because that directory may be
+/// an untrusted run directory.
 const PYTHON_BOOT: &str = "import sys; sys.path[:] = filter(None, sys.path); \
                            exec(sys.stdin.buffer.read(int(sys.stdin.buffer.readline())))";
 
@@ -71,8 +72,9 @@ pub(crate) enum Capability {
     Generate,
 }
 
-/// Data that a model receives only if it asks for it with `include`. It is withheld by default because it slows the check down:
-/// operations that differ in this data cannot share cached transitions.
+/// Data that a model receives only if it asks for it with `include`. It is withheld by default
+/// because it slows the check down: operations that differ in this data cannot share cached
+/// transitions.
 #[derive(Clone, Copy, Debug, Deserialize, PartialEq, Eq)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Include {
@@ -98,8 +100,8 @@ pub(crate) struct Hello {
     pub ready: Option<Generated>,
 }
 
-/// A model, checker or workload in a file. This is not a running process: each check or workload session starts its own, or opens its
-/// own connection if the file is a socket.
+/// A model, checker or workload in a file. This is not a running process: each check or workload
+/// session starts its own, or opens its own connection if the file is a socket.
 #[derive(Clone, Debug)]
 pub struct Program {
     path: PathBuf,
@@ -125,7 +127,8 @@ impl Program {
         Ok(Program { hello, ..program })
     }
 
-    /// Sets the time after which a model or workload counts as hung. The default is ten seconds for each request.
+    /// Sets the time after which a model or workload counts as hung. The default is ten seconds for
+    /// each request.
     #[must_use]
     pub fn with_timeout(self, timeout: Duration) -> Program {
         Program { timeout, ..self }
@@ -142,23 +145,32 @@ impl Program {
     }
 
     /// Converts `failure` to an error. `describe` formats the operation that the failure names.
-    pub(crate) fn error(&self, failure: Failure, describe: impl Fn(u64) -> Option<String>) -> ProgramError {
+    pub(crate) fn error(
+        &self,
+        failure: Failure,
+        describe: impl Fn(u64) -> Option<String>,
+    ) -> ProgramError {
         let operation = failure.operation.and_then(describe);
-        ProgramError { program: self.path.display().to_string(), operation, problem: failure.problem }
+        ProgramError {
+            program: self.path.display().to_string(),
+            operation,
+            problem: failure.problem,
+        }
     }
 
     pub(crate) fn start(&self) -> Result<(Process, Hello), Failure> {
         let metadata = self.path.metadata().map_err(|error| format!("cannot read it: {error}"))?;
         if metadata.file_type().is_socket() {
-            let mut process =
-                Process::connect(&self.path).map_err(|error| format!("cannot connect to it: {error}"))?;
+            let mut process = Process::connect(&self.path)
+                .map_err(|error| format!("cannot connect to it: {error}"))?;
             let hello = process.request(HELLO.to_owned(), START_TIMEOUT)?;
             return Ok((process, hello));
         }
         let (mut command, first_request, hint);
         if self.path.extension().is_some_and(|extension| extension == "py") {
             command = Command::new("python3");
-            // A fixed hash seed keeps the order of sets, and with it the report, the same in every run.
+            // A fixed hash seed keeps the order of sets, and with it the report, the same in every
+            // run.
             command.args(["-B", "-c", PYTHON_BOOT]).arg(&self.path).env("PYTHONHASHSEED", "0");
             first_request = format!("{}\n{PYTHON_HOST}{HELLO}", PYTHON_HOST.len());
             hint = "Install python3";
@@ -176,7 +188,8 @@ impl Program {
     }
 }
 
-/// A running program, or a connection to one. A child's standard error is inherited, and the child is killed when this is dropped.
+/// A running program, or a connection to one. A child's standard error is inherited, and the child
+/// is killed when this is dropped.
 #[derive(Debug)]
 pub(crate) struct Process {
     child: Option<Child>,
@@ -198,7 +211,8 @@ impl Drop for Process {
 impl Process {
     fn spawn(mut command: Command) -> std::io::Result<Process> {
         let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
-        let (input, output) = child.stdin.take().zip(child.stdout.take()).ok_or(ErrorKind::BrokenPipe)?;
+        let (input, output) =
+            child.stdin.take().zip(child.stdout.take()).ok_or(ErrorKind::BrokenPipe)?;
         Process::new(Some(child), input.into(), output.into())
     }
 
@@ -208,22 +222,31 @@ impl Process {
     }
 
     fn new(child: Option<Child>, input: OwnedFd, output: OwnedFd) -> std::io::Result<Process> {
-        let process =
-            Process { child, input: input.into(), output: output.into(), buffer: vec![0; 1 << 16].into() };
+        let process = Process {
+            child,
+            input: input.into(),
+            output: output.into(),
+            buffer: vec![0; 1 << 16].into(),
+        };
         // A program that does not read its input must not block us beyond the deadline.
         rustix::io::ioctl_fionbio(&process.input, true)?;
         Ok(process)
     }
 
-    /// Sends a request and returns the response. After an error, the process must not be used again.
-    pub fn request<T: DeserializeOwned>(&mut self, request: String, timeout: Duration) -> Result<T, Failure> {
+    /// Sends a request and returns the response. After an error, the process must not be used
+    /// again.
+    pub fn request<T: DeserializeOwned>(
+        &mut self,
+        request: String,
+        timeout: Duration,
+    ) -> Result<T, Failure> {
         let deadline = Instant::now() + timeout;
         let response = self.ask(request, &|| Instant::now() >= deadline)?.transpose()?;
         response.ok_or_else(|| self.interrupt(&format!("it did not answer within {timeout:?}")))
     }
 
-    /// Like [`Process::request`], but returns `None` as soon as `should_stop` returns true. An error with
-    /// which the program responds is the inner one. The process remains usable after it.
+    /// Like [`Process::request`], but returns `None` as soon as `should_stop` returns true. An
+    /// error with which the program responds is the inner one. The process remains usable after it.
     pub fn ask<T: DeserializeOwned>(
         &mut self,
         mut request: String,
@@ -233,7 +256,8 @@ impl Process {
         Ok(self.exchange(request.as_bytes(), should_stop)?.map(|line| parse(&line)).transpose()?)
     }
 
-    /// Sends SIGUSR1 to a hung program, which asks it to report where it is stuck. Returns `problem`, followed by that report if any.
+    /// Sends SIGUSR1 to a hung program, which asks it to report where it is stuck. Returns
+    /// `problem`, followed by that report if any.
     pub fn interrupt(&mut self, problem: &str) -> Failure {
         let Some(child) = &self.child else { return problem.to_owned().into() };
         let _ = kill_process(Pid::from_child(child), Signal::USR1);
@@ -255,7 +279,8 @@ impl Process {
         loop {
             let (is_readable, is_writable) = self.wait(!request.is_empty())?;
             if is_readable {
-                let length = self.output.read(&mut self.buffer).map_err(|error| error.to_string())?;
+                let length =
+                    self.output.read(&mut self.buffer).map_err(|error| error.to_string())?;
                 let chunk = &self.buffer[..length];
                 line.extend_from_slice(chunk);
                 let end = chunk.iter().position(|&byte| byte == b'\n');
@@ -278,9 +303,11 @@ impl Process {
         }
     }
 
-    /// Waits for at most one tick. Returns whether the output is readable, and whether the input is writable.
+    /// Waits for at most one tick. Returns whether the output is readable, and whether the input is
+    /// writable.
     fn wait(&self, wants_to_write: bool) -> Result<(bool, bool), String> {
-        let mut pipes = [PollFd::new(&self.output, PollFlags::IN), PollFd::new(&self.input, PollFlags::OUT)];
+        let mut pipes =
+            [PollFd::new(&self.output, PollFlags::IN), PollFd::new(&self.input, PollFlags::OUT)];
         match poll(&mut pipes[..1 + usize::from(wants_to_write)], Some(&TICK)) {
             Ok(_) => Ok((!pipes[0].revents().is_empty(), !pipes[1].revents().is_empty())),
             Err(rustix::io::Errno::INTR) => Ok((false, false)),
@@ -301,7 +328,8 @@ impl Process {
     }
 }
 
-/// Returns the response, or the error with which the program responded. Fails if the line is neither.
+/// Returns the response, or the error with which the program responded. Fails if the line is
+/// neither.
 fn parse<T: DeserializeOwned>(line: &[u8]) -> Result<Result<T, Failure>, String> {
     serde_json::from_slice(line).map(Ok).or_else(|error| {
         // A syntax error adds nothing to the quoted line.
@@ -311,8 +339,10 @@ fn parse<T: DeserializeOwned>(line: &[u8]) -> Result<Result<T, Failure>, String>
 }
 
 fn malformed_response(output: &[u8], why: &str) -> String {
-    let quoted: String = String::from_utf8_lossy(output).trim_end().chars().take(MAX_QUOTED_CHARS).collect();
+    let quoted: String =
+        String::from_utf8_lossy(output).trim_end().chars().take(MAX_QUOTED_CHARS).collect();
     format!(
-        "it printed `{quoted}`, which is not a valid response to the request{why}. Print logs to standard error"
+        "it printed `{quoted}`, which is not a valid response to the request{why}. Print logs to \
+         standard error"
     )
 }

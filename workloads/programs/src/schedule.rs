@@ -1,11 +1,13 @@
-//! The real-time order of one partition, from which [`crate::transitions`] predicts the steps that a search will ask for.
+//! The real-time order of one partition, from which [`crate::transitions`] predicts the steps that
+//! a search will ask for.
 //!
 //! Nothing here affects a verdict: a wrong prediction only costs time.
 
 use rustc_hash::FxHashMap;
 use smallvec::SmallVec;
 
-/// An operation that lasts for this many completions or more is a stray, so that a [`Place`] fits in 128 bits.
+/// An operation that lasts for this many completions or more is a stray, so that a [`Place`] fits
+/// in 128 bits.
 const MAX_COMPLETIONS: u32 = 120;
 /// The number of completions for which a state is expected to last.
 pub(crate) const AHEAD: u32 = 2;
@@ -19,7 +21,8 @@ pub(crate) struct Span {
     pub completed_at: Option<u64>,
 }
 
-/// A guess at the operations that a search has linearized. An operation's *rank* is its position in the order of completions.
+/// A guess at the operations that a search has linearized. An operation's *rank* is its position in
+/// the order of completions.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Place {
     /// The lowest rank that is not linearized.
@@ -30,7 +33,8 @@ pub(crate) struct Place {
 
 impl Place {
     pub fn has(self, rank: u32) -> bool {
-        rank < self.level || self.done.checked_shr(rank - self.level).is_some_and(|bits| bits & 1 == 1)
+        rank < self.level
+            || self.done.checked_shr(rank - self.level).is_some_and(|bits| bits & 1 == 1)
     }
 
     fn advanced(self, ranks: u32) -> Place {
@@ -53,7 +57,8 @@ pub(crate) struct Schedule {
     reach: Vec<u32>,
     /// The ranks of each call, in ascending order.
     ranks: FxHashMap<u32, SmallVec<[u32; 2]>>,
-    /// The *strays*: operations with an unknown outcome, and very long ones. They have no rank. In order of invocation.
+    /// The *strays*: operations with an unknown outcome, and very long ones. They have no rank. In
+    /// order of invocation.
     strays: Vec<Slot>,
 }
 
@@ -68,7 +73,8 @@ impl Schedule {
         };
         let ends = ends_of(spans);
         let is_short = |span: &&Span| {
-            let length = |end: u64| before(&ends, end.saturating_add(1)) - before(&ends, span.invoked_at);
+            let length =
+                |end: u64| before(&ends, end.saturating_add(1)) - before(&ends, span.invoked_at);
             span.completed_at.is_some_and(|end| length(end) < MAX_COMPLETIONS)
         };
         let (mut ranked, strays): (Vec<Span>, Vec<Span>) = spans.iter().partition(is_short);
@@ -92,7 +98,8 @@ impl Schedule {
         self.slots[rank as usize].call
     }
 
-    /// Returns the operation that a search most likely means by `call` at `place`, or `None` if only strays have that call.
+    /// Returns the operation that a search most likely means by `call` at `place`, or `None` if
+    /// only strays have that call.
     pub fn rank_of(&self, call: u32, place: Place) -> Option<u32> {
         let ranks = self.ranks.get(&call)?;
         let (behind, ahead) = ranks.split_at(ranks.partition_point(|&rank| rank < place.level));
@@ -107,7 +114,11 @@ impl Schedule {
     /// Returns the nearest place at which `rank` can be linearized next.
     pub fn before(&self, place: Place, rank: u32) -> Place {
         let from = self.slots[rank as usize].from;
-        if place.has(rank) { self.invocation(rank) } else { place.advanced(from.saturating_sub(place.level)) }
+        if place.has(rank) {
+            self.invocation(rank)
+        } else {
+            place.advanced(from.saturating_sub(place.level))
+        }
     }
 
     /// Returns the earliest place at which `rank` can be linearized.
@@ -122,14 +133,17 @@ impl Schedule {
         place.advanced(place.done.trailing_ones())
     }
 
-    /// Returns the operations that can be linearized next, or after `ahead` more completions, in order of completion.
+    /// Returns the operations that can be linearized next, or after `ahead` more completions, in
+    /// order of completion.
     pub fn window(&self, place: Place, ahead: u32) -> impl Iterator<Item = u32> {
         let horizon = (place.level + ahead).min(self.slots.len().saturating_sub(1) as u32);
         let end = self.reach.get(horizon as usize).copied().unwrap_or(0);
-        (place.level..end).filter(move |&rank| self.slots[rank as usize].from <= horizon && !place.has(rank))
+        (place.level..end)
+            .filter(move |&rank| self.slots[rank as usize].from <= horizon && !place.has(rank))
     }
 
-    /// Returns `rank`, and the operations that can follow it directly in some order of the operations around it.
+    /// Returns `rank`, and the operations that can follow it directly in some order of the
+    /// operations around it.
     pub fn followers(&self, rank: u32) -> impl Iterator<Item = u32> {
         let start = self.invocation(rank);
         self.window(start, rank + 1 - start.level)
@@ -150,14 +164,16 @@ mod tests {
 
     use super::*;
 
-    /// Linearizes random operations, and compares each window with the definition of the real-time order.
+    /// Linearizes random operations, and compares each window with the definition of the real-time
+    /// order.
     #[test]
     fn a_window_has_exactly_the_operations_that_nothing_must_precede() {
         let mut rng = Seed(7).rng();
         for longest in [1, 3, 10, 60] {
             let mut spans: Vec<Span> = Vec::new();
             for call in 0..300 {
-                let invoked_at = spans.last().map_or(0, |span| span.invoked_at) + rng.random_range(0..4);
+                let invoked_at =
+                    spans.last().map_or(0, |span| span.invoked_at) + rng.random_range(0..4);
                 spans.push(Span {
                     call,
                     invoked_at,
@@ -167,8 +183,10 @@ mod tests {
             let schedule = Schedule::new(&spans);
             let mut place = Place::default();
             while let Some(first_end) = spans.iter().filter_map(|span| span.completed_at).min() {
-                let expected = spans.iter().filter(|span| span.invoked_at <= first_end).map(|span| span.call);
-                let mut found: Vec<u32> = schedule.window(place, 0).map(|rank| schedule.call(rank)).collect();
+                let expected =
+                    spans.iter().filter(|span| span.invoked_at <= first_end).map(|span| span.call);
+                let mut found: Vec<u32> =
+                    schedule.window(place, 0).map(|rank| schedule.call(rank)).collect();
                 found.sort_unstable();
                 assert_eq!(found, Vec::from_iter(expected));
                 let call = found.into_iter().choose(&mut rng).unwrap();

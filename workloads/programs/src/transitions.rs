@@ -1,15 +1,19 @@
 //! The cached transitions of one partition, and the choice of what to ask for when one is missing.
 //!
-//! A round trip to a program costs as much as a hundred steps of a compiled model, so each request also has steps that the search will
-//! probably need. They come in *rows*, each of which applies several calls to one state:
+//! A round trip to a program costs as much as a hundred steps of a compiled model, so each request
+//! also has steps that the search will probably need. They come in *rows*, each of which applies
+//! several calls to one state:
 //!
 //! - The row of the missing step has the operations that are in flight with it.
-//! - *Ahead* are the states that follow if the next operations take effect in the order of their completions. That serves a search
-//!   that rarely backtracks. These states have no numbers yet, so the program must accept relative ones.
-//! - *Aside* are the states that other orders of the operations in flight lead to. That serves a search that must try them all.
+//! - *Ahead* are the states that follow if the next operations take effect in the order of their
+//!   completions. That serves a search that rarely backtracks. These states have no numbers yet, so
+//!   the program must accept relative ones.
+//! - *Aside* are the states that other orders of the operations in flight lead to. That serves a
+//!   search that must try them all.
 //!
-//! Rows ahead and aside are paid from two accounts, which earn whenever the search uses such a row. So the steps that are wasted take
-//! at most a constant factor of the time that round trips would have taken.
+//! Rows ahead and aside are paid from two accounts, which earn whenever the search uses such a row.
+//! So the steps that are wasted take at most a constant factor of the time that round trips would
+//! have taken.
 
 use rustc_hash::{FxHashMap, FxHashSet};
 
@@ -21,7 +25,8 @@ const MAX_PLACES: usize = 1 << 16;
 const RECENT_REQUESTS: u32 = 2;
 /// Each request adds the spare steps divided by this to both accounts, so that guessing can begin.
 const ALLOWANCE_DIVISOR: usize = 8;
-/// A guessed row that is used pays for itself and for this many others, but for no more than the round trip that it saved.
+/// A guessed row that is used pays for itself and for this many others, but for no more than the
+/// round trip that it saved.
 const WASTE_FACTOR: usize = 4;
 
 /// The number of steps that a request can afford.
@@ -80,13 +85,15 @@ pub(crate) struct Transitions {
     /// By state and call.
     known: FxHashMap<(u32, u32), Transition>,
     successors: Vec<u32>,
-    /// For each row that was guessed and is not used yet: its account, and what the account earns from it.
+    /// For each row that was guessed and is not used yet: its account, and what the account earns
+    /// from it.
     rows: Vec<Option<(Guess, u32)>>,
     /// The steps that each [`Guess`] may spend.
     accounts: [usize; 2],
     /// Where the search last reached each state.
     places: FxHashMap<u32, Place>,
-    /// The call that first led to each state. Searches apply it again, to learn whether it overwrites the state.
+    /// The call that first led to each state. Searches apply it again, to learn whether it
+    /// overwrites the state.
     origins: FxHashMap<u32, u32>,
     /// States and places from which to guess aside, the most likely last.
     open: Vec<(u32, Place)>,
@@ -111,7 +118,9 @@ impl Transitions {
 
     /// Returns the states that `call` can lead to, if they are known.
     pub fn get(&self, state: u32, call: u32) -> Option<&[u32]> {
-        self.known.get(&(state, call)).map(|found| &self.successors[found.start as usize..found.end as usize])
+        self.known
+            .get(&(state, call))
+            .map(|found| &self.successors[found.start as usize..found.end as usize])
     }
 
     /// Like [`Transitions::get`], for a step that the search takes. It informs the next guesses.
@@ -183,7 +192,10 @@ impl Transitions {
 
     /// Returns the calls of `ranks`, followed by the strays that the search is asking for.
     fn row(&self, ranks: impl Iterator<Item = u32>) -> Vec<u32> {
-        ranks.map(|rank| self.schedule.call(rank)).chain(self.recent_strays.keys().copied()).collect()
+        ranks
+            .map(|rank| self.schedule.call(rank))
+            .chain(self.recent_strays.keys().copied())
+            .collect()
     }
 
     /// Adds the steps that are neither known nor planned, as far as the limits allow.
@@ -196,7 +208,9 @@ impl Transitions {
                 break;
             }
             if let Source::State(state) = source {
-                if self.known.contains_key(&(state, call)) || plan.positions.contains_key(&(state, call)) {
+                if self.known.contains_key(&(state, call))
+                    || plan.positions.contains_key(&(state, call))
+                {
                     continue;
                 }
                 plan.positions.insert((state, call), plan.steps.len());
@@ -214,7 +228,8 @@ impl Transitions {
     }
 
     fn can_afford(&self, plan: &Plan, guess: Guess) -> bool {
-        plan.steps.len() < plan.limits.total && self.accounts[guess as usize] > plan.limits.spare / 4
+        plan.steps.len() < plan.limits.total
+            && self.accounts[guess as usize] > plan.limits.spare / 4
     }
 
     fn guess_ahead(&mut self, plan: &mut Plan, state: u32, mut place: Place) {
@@ -226,8 +241,9 @@ impl Transitions {
                 return;
             }
             let call = self.schedule.call(rank);
-            let planned =
-                plan.steps[row_start..].iter().position(|step| (step.source, step.call) == (source, call));
+            let planned = plan.steps[row_start..]
+                .iter()
+                .position(|step| (step.source, step.call) == (source, call));
             source = match (source, planned) {
                 (_, Some(position)) => Source::EndOf(row_start + position),
                 (Source::State(state), None) => match self.get(state, call) {
@@ -270,7 +286,8 @@ impl Transitions {
         self.open.extend(waiting.into_iter().rev());
     }
 
-    /// Returns the place after all operations that are known to be possible in `state` and to leave it as it is.
+    /// Returns the place after all operations that are known to be possible in `state` and to leave
+    /// it as it is.
     fn after_reads(&self, state: u32, mut place: Place) -> Place {
         let is_read = |&rank: &u32| self.get(state, self.schedule.call(rank)) == Some(&[state]);
         while let Some(rank) = self.schedule.window(place, 0).find(is_read) {
@@ -279,7 +296,8 @@ impl Transitions {
         place
     }
 
-    /// Stores the program's answers, one for each step. A transition that is known already keeps its first answer.
+    /// Stores the program's answers, one for each step. A transition that is known already keeps
+    /// its first answer.
     pub fn store(&mut self, steps: &[ModelStep], answers: &[Vec<u32>]) {
         let mut ends: Vec<u32> = Vec::with_capacity(steps.len());
         for (step, answer) in steps.iter().zip(answers) {
@@ -341,8 +359,11 @@ mod tests {
 
         fn step(&mut self, state: u32, call: u32) -> u32 {
             if self.transitions.get(state, call).is_none() {
-                let steps =
-                    self.transitions.plan(state, call, Limits { spare: 96, total: 2_000, is_relative: true });
+                let steps = self.transitions.plan(
+                    state,
+                    call,
+                    Limits { spare: 96, total: 2_000, is_relative: true },
+                );
                 let mut answers: Vec<Vec<u32>> = Vec::new();
                 for step in &steps {
                     let from = match step.source {

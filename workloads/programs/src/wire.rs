@@ -7,7 +7,8 @@ use serde::Deserialize;
 
 use crate::process::{Failure, Include};
 
-/// Maximum number of operations or steps in one request, so that the timeout does not depend on the size of the history.
+/// Maximum number of operations or steps in one request, so that the timeout does not depend on the
+/// size of the history.
 pub(crate) const BATCH: usize = 1_000;
 
 /// All optional data. Whole-history checkers always receive it.
@@ -22,7 +23,9 @@ pub(crate) struct OperationsResponse {
 }
 
 /// Returns the request that defines these operations, each given by its ID and its [`members`].
-pub(crate) fn operations_request<S: AsRef<str>>(operations: impl Iterator<Item = (u64, S)>) -> String {
+pub(crate) fn operations_request<S: AsRef<str>>(
+    operations: impl Iterator<Item = (u64, S)>,
+) -> String {
     let mut request = r#"{"request":"operations","operations":"#.to_owned();
     list(&mut request, ['[', ']'], operations, |out, (id, members)| {
         let _ = write!(out, r#"{{"id":{id},{}}}"#, members.as_ref());
@@ -30,8 +33,8 @@ pub(crate) fn operations_request<S: AsRef<str>>(operations: impl Iterator<Item =
     request + "}"
 }
 
-/// Returns the `"name":value` members of an operation's JSON object, without the ID and the braces. Two operations give the same text if
-/// a model cannot tell them apart.
+/// Returns the `"name":value` members of an operation's JSON object, without the ID and the braces.
+/// Two operations give the same text if a model cannot tell them apart.
 pub(crate) fn members(operation: &Operation, include: &[Include]) -> String {
     let mut out = r#""f":"#.to_owned();
     string(&mut out, operation.f());
@@ -41,8 +44,12 @@ pub(crate) fn members(operation: &Operation, include: &[Include]) -> String {
         Completion::Ok { value, .. } => (Some(value), None),
         Completion::Fail { error, .. } | Completion::Info { error, .. } => (None, error),
     };
-    let values =
-        [("key", operation.key()), ("value", Some(operation.value())), ("result", result), ("error", error)];
+    let values = [
+        ("key", operation.key()),
+        ("value", Some(operation.value())),
+        ("result", result),
+        ("error", error),
+    ];
     for (name, value) in values {
         if let Some(value) = value.filter(|value| !value.is_nil()) {
             let _ = write!(out, r#","{name}":"#);
@@ -53,9 +60,10 @@ pub(crate) fn members(operation: &Operation, include: &[Include]) -> String {
         .result_fields()
         .iter()
         .filter(|field| include.contains(&Include::Process) || !is_routing(field));
-    for (name, fields) in
-        [("fields", operation.fields().iter().collect::<Vec<_>>()), ("result_fields", returned.collect())]
-    {
+    for (name, fields) in [
+        ("fields", operation.fields().iter().collect::<Vec<_>>()),
+        ("result_fields", returned.collect()),
+    ] {
         if !fields.is_empty() {
             let _ = write!(out, r#","{name}":"#);
             object(&mut out, fields.iter().map(|(name, value)| (name.to_string(), value)));
@@ -80,17 +88,24 @@ fn is_routing((name, _): &(Text, Value)) -> bool {
 }
 
 fn times(out: &mut String, operation: &Operation) {
-    let _ =
-        write!(out, r#","start_ns":{},"invoked_at":{}"#, operation.invoke_time_ns(), operation.invoked_at());
-    // An operation with an unknown outcome gets no end time, because it may take effect after its client gave up.
-    if let Completion::Ok { time_ns, .. } | Completion::Fail { time_ns, .. } = operation.completion()
+    let _ = write!(
+        out,
+        r#","start_ns":{},"invoked_at":{}"#,
+        operation.invoke_time_ns(),
+        operation.invoked_at()
+    );
+    // An operation with an unknown outcome gets no end time, because it may take effect after its
+    // client gave up.
+    if let Completion::Ok { time_ns, .. } | Completion::Fail { time_ns, .. } =
+        operation.completion()
         && let Some(at) = operation.completed_at()
     {
         let _ = write!(out, r#","end_ns":{time_ns},"completed_at":{at}"#);
     }
 }
 
-/// Appends `value` as plain JSON. Keywords become strings, and lists and sets become arrays. Sets and maps are sorted.
+/// Appends `value` as plain JSON. Keywords become strings, and lists and sets become arrays. Sets
+/// and maps are sorted.
 pub(crate) fn json(out: &mut String, value: &Value) {
     // What JSON lacks is sent as EDN, whichever file it came from.
     let _notation = labrys_history::Notation::Edn.enter();
@@ -100,7 +115,9 @@ pub(crate) fn json(out: &mut String, value: &Value) {
         Value::BigInt(digits) => out.push_str(digits),
         Value::Float(number) if number.is_finite() => out.push_str(&format!("{number:?}")),
         Value::String(text) | Value::Keyword(text) | Value::Symbol(text) => string(out, text),
-        Value::List(elements) | Value::Vector(elements) => list(out, ['[', ']'], elements.iter(), json),
+        Value::List(elements) | Value::Vector(elements) => {
+            list(out, ['[', ']'], elements.iter(), json)
+        }
         Value::Set(elements) => {
             let mut sorted: Vec<&Value> = elements.iter().collect();
             sorted.sort_unstable();
@@ -145,7 +162,8 @@ pub(crate) fn list<T>(
     out.push(brackets[1]);
 }
 
-/// Describes an operation: `put "x" 3 version=1`, `get "x" → 3`. The key is left out if it names the operation's `partition`.
+/// Describes an operation: `put "x" 3 version=1`, `get "x" → 3`. The key is left out if it names
+/// the operation's `partition`.
 pub(crate) fn describe(operation: &Operation, partition: Option<&Value>) -> String {
     let show = |(name, value): &(Text, Value)| format!(" {name}={value}");
     let key = operation.key().filter(|&key| Some(key) != partition);
@@ -163,7 +181,8 @@ pub(crate) fn describe(operation: &Operation, partition: Option<&Value>) -> Stri
         Completion::Info { .. } => " → unknown".to_owned(),
     };
     let given: String = operation.fields().iter().map(show).collect();
-    // An operation that was read from a single record has the same fields on its invocation and its completion. Show them once.
+    // An operation that was read from a single record has the same fields on its invocation and its
+    // completion. Show them once.
     let returned: String = operation
         .result_fields()
         .iter()
@@ -181,10 +200,18 @@ pub(crate) fn by_id<'o>(operations: &'o [Operation]) -> impl Fn(u64) -> Option<S
     }
 }
 
-/// Fails unless the list `name` in a response has `expected` elements, one for each item of the request.
-pub(crate) fn expect_length<T>(name: &str, responses: &[T], expected: usize) -> Result<(), Failure> {
+/// Fails unless the list `name` in a response has `expected` elements, one for each item of the
+/// request.
+pub(crate) fn expect_length<T>(
+    name: &str,
+    responses: &[T],
+    expected: usize,
+) -> Result<(), Failure> {
     match responses.len() {
         length if length == expected => Ok(()),
-        length => Err(format!("`{name}` in its response has {length} elements instead of {expected}").into()),
+        length => {
+            Err(format!("`{name}` in its response has {length} elements instead of {expected}")
+                .into())
+        }
     }
 }

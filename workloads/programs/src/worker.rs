@@ -13,8 +13,9 @@ use crate::process::{Failure, Process, Program};
 use crate::transitions::{Limits, Source, Transitions};
 use crate::wire;
 
-/// How long after the time limit requests are still answered. Searches stop by themselves at the limit, and a violation that they have
-/// found by then needs a few more answers for its explanation.
+/// How long after the time limit requests are still answered. Searches stop by themselves at the
+/// limit, and a violation that they have found by then needs a few more answers for its
+/// explanation.
 const OVERTIME: Duration = Duration::from_secs(1);
 /// The time that the guesses in a row may take: twice the fastest round trip, within these bounds.
 const SPARE_TIME: (Duration, Duration) = (Duration::from_micros(100), Duration::from_millis(1));
@@ -55,11 +56,13 @@ struct DescribeResponse {
     text: Option<String>,
 }
 
-/// Measures a model's speed, to choose the size of requests. It uses the fastest recent requests, because a busy machine only adds time.
+/// Measures a model's speed, to choose the size of requests. It uses the fastest recent requests,
+/// because a busy machine only adds time.
 struct Pace {
     per_step: Duration,
     per_request: Duration,
-    /// It doubles after a quick request, and falls after a slow one, in case only some steps are slow.
+    /// It doubles after a quick request, and falls after a slow one, in case only some steps are
+    /// slow.
     max_steps: usize,
 }
 
@@ -68,8 +71,11 @@ impl Pace {
         let forgotten = self.per_step + self.per_step / 64;
         self.per_step = forgotten.min(elapsed / steps as u32).max(Duration::from_nanos(64));
         self.per_request = self.per_request.min(elapsed);
-        self.max_steps =
-            if elapsed < SLOW_REQUEST { MAX_STEPS.min(2 * self.max_steps) } else { steps.div_ceil(2) };
+        self.max_steps = if elapsed < SLOW_REQUEST {
+            MAX_STEPS.min(2 * self.max_steps)
+        } else {
+            steps.div_ceil(2)
+        };
     }
 
     fn spare_steps(&self) -> usize {
@@ -92,7 +98,14 @@ impl<'p> Worker<'p> {
     pub fn start(program: &'p Program, budget: Budget<'p>) -> Worker<'p> {
         let process = program.start().map(|(process, _)| process).map_err(Stop::Failed);
         let pace = Pace { per_step: program.timeout, per_request: program.timeout, max_steps: 1 };
-        Worker { program, budget, process, pace, wrong_guesses: 0, descriptions: FxHashMap::default() }
+        Worker {
+            program,
+            budget,
+            process,
+            pace,
+            wrong_guesses: 0,
+            descriptions: FxHashMap::default(),
+        }
     }
 
     /// Returns the number of steps that the next request should have at most.
@@ -100,7 +113,8 @@ impl<'p> Worker<'p> {
         (REQUEST_TIME.div_duration_f64(self.pace.per_step) as usize).clamp(1, self.pace.max_steps)
     }
 
-    /// Returns the response, or the error with which the program responded. `items` is the number of things that it must work on.
+    /// Returns the response, or the error with which the program responded. `items` is the number
+    /// of things that it must work on.
     fn try_request<T: DeserializeOwned>(
         &mut self,
         request: String,
@@ -119,7 +133,9 @@ impl<'p> Worker<'p> {
         let stop = match answered {
             Ok(Some(response)) => return Ok(response),
             Ok(None) if is_late() => Stop::OutOfTime,
-            Ok(None) => Stop::Failed(process.interrupt(&format!("it did not answer within {timeout:?}"))),
+            Ok(None) => {
+                Stop::Failed(process.interrupt(&format!("it did not answer within {timeout:?}")))
+            }
             Err(failure) => Stop::Failed(failure),
         };
         self.process = Err(stop.clone());
@@ -130,7 +146,8 @@ impl<'p> Worker<'p> {
         Ok(self.try_request(request, 1)??)
     }
 
-    /// Returns the states that each step leads to, or the error with which the program responded. A step is a source and an operation's ID.
+    /// Returns the states that each step leads to, or the error with which the program responded. A
+    /// step is a source and an operation's ID.
     pub fn try_steps(
         &mut self,
         steps: impl ExactSizeIterator<Item = (Source, u64)>,
@@ -150,21 +167,27 @@ impl<'p> Worker<'p> {
         if let Ok(StepResponse { states }) = &response {
             wire::expect_length("states", states, count)?;
         }
-        Ok(response.map(|response| response.states.into_iter().map(Option::unwrap_or_default).collect()))
+        Ok(response
+            .map(|response| response.states.into_iter().map(Option::unwrap_or_default).collect()))
     }
 
-    /// Adds a missing transition to `transitions`, together with others that the search may need. `id` returns a call's ID.
+    /// Adds a missing transition to `transitions`, together with others that the search may need.
+    /// `id` returns a call's ID.
     pub fn fetch(
         &mut self,
         transitions: &mut Transitions,
         (state, call): (u32, u32),
         id: impl Fn(u32) -> u64,
     ) -> Result<(), Stop> {
-        let may_guess = self.wrong_guesses < MAX_WRONG_GUESSES && !is_past(&self.budget, Duration::ZERO);
+        let may_guess =
+            self.wrong_guesses < MAX_WRONG_GUESSES && !is_past(&self.budget, Duration::ZERO);
         let spare = self.pace.spare_steps();
         let total = if may_guess && spare > 0 { self.max_steps() } else { 1 };
-        let mut steps =
-            transitions.plan(state, call, Limits { spare, total, is_relative: self.program.hello.relative });
+        let mut steps = transitions.plan(
+            state,
+            call,
+            Limits { spare, total, is_relative: self.program.hello.relative },
+        );
         loop {
             match self.try_steps(steps.iter().map(|step| (step.source, id(step.call))))? {
                 Ok(answers) => {
@@ -172,7 +195,8 @@ impl<'p> Worker<'p> {
                     return Ok(());
                 }
                 Err(failure) if steps.len() == 1 => return Err(failure.into()),
-                // A guess may combine a state and an operation that cannot meet, and that the model is not prepared for.
+                // A guess may combine a state and an operation that cannot meet, and that the model
+                // is not prepared for.
                 Err(_) => {
                     self.wrong_guesses += 1;
                     steps.truncate(1);
@@ -181,7 +205,8 @@ impl<'p> Worker<'p> {
         }
     }
 
-    /// Returns the program's text for a `"state"` or an `"operation"`, or `None` if it has none or the time is up.
+    /// Returns the program's text for a `"state"` or an `"operation"`, or `None` if it has none or
+    /// the time is up.
     pub fn describe(&mut self, subject: &str, number: u64) -> Result<Option<String>, Stop> {
         let request = format!(r#"{{"request":"describe","{subject}":{number}}}"#);
         if let Some(known) = self.descriptions.get(&request) {

@@ -1,10 +1,11 @@
 //! Generators whose operations come from a program.
 //!
-//! The program is started once, and generates the operations of all clients in all phases (set-up, main and final). It can therefore share
-//! state between clients and phases. When a client's operation completes, Labrys asks the program for that client's next operation.
+//! The program is started once, and generates the operations of all clients in all phases (set-up,
+//! main and final). It can therefore share state between clients and phases. When a client's
+//! operation completes, Labrys asks the program for that client's next operation.
 //!
-//! While Labrys waits for the answer, no client gets a new operation. Operations that are already in flight keep running, so a slow program
-//! cannot shorten the recorded interval of an operation.
+//! While Labrys waits for the answer, no client gets a new operation. Operations that are already
+//! in flight keep running, so a slow program cannot shorten the recorded interval of an operation.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -25,7 +26,8 @@ use crate::wire;
 /// Delay before a set-up or final operation is tried again.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 
-/// The pauses that a program asks for in its set-up or final phase may add up to so many recovery timeouts.
+/// The pauses that a program asks for in its set-up or final phase may add up to so many recovery
+/// timeouts.
 const MAX_WAITED_TIMEOUTS: u32 = 10;
 
 /// An operation as a program writes it.
@@ -94,12 +96,17 @@ impl Program {
     /// # Errors
     /// Fails if the program does not provide `generate`.
     pub fn require_workload(&self) -> Result<(), ProgramError> {
-        let problem =
-            || self.error("it does not define `generate`. See docs/workloads.md".to_owned().into(), |_| None);
+        let problem = || {
+            self.error(
+                "it does not define `generate`. See docs/workloads.md".to_owned().into(),
+                |_| None,
+            )
+        };
         self.provides(Capability::Generate).then_some(()).ok_or_else(problem)
     }
 
-    /// Starts the program as a workload. `abort` is called if the program or its set-up fails; the generators then end.
+    /// Starts the program as a workload. `abort` is called if the program or its set-up fails; the
+    /// generators then end.
     ///
     /// # Errors
     /// Fails if it is not a workload, or cannot be started.
@@ -122,13 +129,19 @@ impl Program {
 }
 
 impl Session {
-    /// Returns the generator of the set-up phase, which must run first, and a workload with the generators of the main and final phases.
-    /// Call this only once.
+    /// Returns the generator of the set-up phase, which must run first, and a workload with the
+    /// generators of the main and final phases. Call this only once.
     #[must_use]
     pub fn generators(&self) -> (BoxGenerator, Workload) {
-        // Wrapped in `phases`, the set-up ends only when its last operation has completed, not when that operation is invoked.
+        // Wrapped in `phases`, the set-up ends only when its last operation has completed, not when
+        // that operation is invoked.
         let setup = clients(phases(vec![self.generator(Phase::Setup)])).boxed();
-        (setup, self.0.options.resumed_workload(self.generator(Phase::Main), self.generator(Phase::Final)))
+        (
+            setup,
+            self.0
+                .options
+                .resumed_workload(self.generator(Phase::Main), self.generator(Phase::Final)),
+        )
     }
 
     /// Returns the program's first failure.
@@ -143,7 +156,8 @@ impl Session {
         self.0.incomplete[Phase::Setup as usize].get().map(String::as_str)
     }
 
-    /// If the final phase was abandoned, returns the reason. In that case the run must not be reported as valid.
+    /// If the final phase was abandoned, returns the reason. In that case the run must not be
+    /// reported as valid.
     #[must_use]
     pub fn incomplete_final_phase(&self) -> Option<&str> {
         self.0.incomplete[Phase::Final as usize].get().map(String::as_str)
@@ -189,7 +203,8 @@ impl Client {
         {
             return next;
         }
-        let previous = self.last.as_ref().zip(completion).map(|(op, completion)| as_history(op, completion));
+        let previous =
+            self.last.as_ref().zip(completion).map(|(op, completion)| as_history(op, completion));
         if self.session.error().is_some() || self.session.incomplete_setup().is_some() {
             return Next::Done;
         }
@@ -206,8 +221,9 @@ impl Client {
         })
     }
 
-    /// Returns the next step of the set-up or the final phase, unless it is for the program to choose. An operation is repeated until
-    /// it is answered, and the phase is abandoned after the recovery timeout.
+    /// Returns the next step of the set-up or the final phase, unless it is for the program to
+    /// choose. An operation is repeated until it is answered, and the phase is abandoned after the
+    /// recovery timeout.
     fn retry(&mut self, now_ns: u64, completion: Option<&Event>) -> Option<Next> {
         if let Some(completion) = completion {
             let error = completion.error().map(|error| format!(" ({error})")).unwrap_or_default();
@@ -222,12 +238,19 @@ impl Client {
         let limit = Duration::from_millis(self.session.0.options.recovery_ms);
         let limit = limit + self.waited.min(limit * MAX_WAITED_TIMEOUTS);
         if Duration::from_nanos(now_ns - *self.began_ns.get_or_insert(now_ns)) > limit {
-            let failure = self.failure.as_ref().map(|failure| format!("{failure}, and ")).unwrap_or_default();
-            self.give_up(format!("{failure}it did not end within {limit:?}. Raise --recovery-timeout"));
+            let failure =
+                self.failure.as_ref().map(|failure| format!("{failure}, and ")).unwrap_or_default();
+            self.give_up(format!(
+                "{failure}it did not end within {limit:?}. Raise --recovery-timeout"
+            ));
             return Some(Next::Done);
         }
         self.failure.as_ref()?;
-        if completion.is_some() { Some(Next::Wait(RETRY_DELAY)) } else { self.last.clone().map(Next::Run) }
+        if completion.is_some() {
+            Some(Next::Wait(RETRY_DELAY))
+        } else {
+            self.last.clone().map(Next::Run)
+        }
     }
 
     fn give_up(&self, why: String) {
@@ -243,18 +266,24 @@ impl Client {
         let client = self.number;
         // Only 53 bits of the seed are sent, because many languages parse JSON integers as doubles.
         let Seed(seed) = options.seed.fork(phase).fork_index(client as u64);
-        let mut request =
-            format!(r#"{{"request":"next","phase":"{phase}","client":{client},"seed":{}"#, seed >> 11);
+        let mut request = format!(
+            r#"{{"request":"next","phase":"{phase}","client":{client},"seed":{}"#,
+            seed >> 11
+        );
         let _ = write!(request, r#","recovery_ms":{}"#, options.recovery_ms);
-        if let Some(operation) = previous.and_then(|history| history.operations().into_iter().next()) {
+        if let Some(operation) =
+            previous.and_then(|history| history.operations().into_iter().next())
+        {
             let _ = write!(
                 request,
                 r#","previous":{{"id":0,{}}}"#,
                 wire::members(&operation, &[Include::Process])
             );
         }
-        let response =
-            process.lock().unwrap_or_else(PoisonError::into_inner).request(request + "}", program.timeout)?;
+        let response = process
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .request(request + "}", program.timeout)?;
         Ok(match response {
             NextResponse { operation: Some(_), wait_ms: Some(_) } => {
                 return Err("it answered with both `operation` and `wait_ms`".to_owned().into());

@@ -1,5 +1,5 @@
-//! An in-memory map for testing the whole pipeline without a cluster. Linearizable unless a bug is enabled. O(log keys) per
-//! operation.
+//! An in-memory map for testing the whole pipeline without a cluster. Linearizable unless a bug is
+//! enabled. O(log keys) per operation.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -28,12 +28,13 @@ pub enum Breakage {
     None,
     /// Reads return the key's previous value.
     StaleReads,
-    /// Preconditions are ignored: compare-and-set always succeeds, locks are granted to everyone and not checked on writes, and
-    /// rows are inserted even if one exists.
+    /// Preconditions are ignored: compare-and-set always succeeds, locks are granted to everyone
+    /// and not checked on writes, and rows are inserted even if one exists.
     SetsWithoutComparing,
 }
 
-/// The map, which is also its own client. Clones share state. Locks never expire, and leases only in [`InMemory::perform_at`].
+/// The map, which is also its own client. Clones share state. Locks never expire, and leases only
+/// in [`InMemory::perform_at`].
 #[derive(Clone, Debug)]
 pub struct InMemory(Arc<Mutex<State>>);
 
@@ -154,7 +155,8 @@ impl State {
         match lease_op {
             LeaseOp::Grant { ttl_ms } => {
                 self.last_id += 1;
-                self.leases.insert(self.last_id, Lease { key: None, ttl_ms, renewed_ns: self.now_ns });
+                self.leases
+                    .insert(self.last_id, Lease { key: None, ttl_ms, renewed_ns: self.now_ns });
                 return Some(lease::granted(self.last_id, ttl_ms));
             }
             LeaseOp::Put { lease, value } => {
@@ -180,7 +182,9 @@ impl State {
                 self.locks.insert(op.key.clone(), self.last_id);
                 Outcome::Ok(Value::Int(self.last_id.cast_signed()))
             }
-            LockOp::Write { token, .. } if holder != Some(token) && checks_preconditions => fail(NOT_HOLDER),
+            LockOp::Write { token, .. } if holder != Some(token) && checks_preconditions => {
+                fail(NOT_HOLDER)
+            }
             LockOp::Write { value, .. } => {
                 self.write(&op.key, value);
                 Outcome::Ok(op.value.clone())
@@ -223,7 +227,8 @@ impl State {
             return Value::Int(records.last().map_or(0, |(offset, _)| offset + 1));
         }
         let records = records.filter(|(offset, _)| Some(*offset) >= op.value.as_int());
-        let pairs = records.map(|(offset, value)| Value::vector(vec![Value::Int(offset), value.clone()]));
+        let pairs =
+            records.map(|(offset, value)| Value::vector(vec![Value::Int(offset), value.clone()]));
         Value::vector(pairs.collect::<Vec<_>>())
     }
 
@@ -280,10 +285,12 @@ impl State {
         self.write(key, Value::Int(before.saturating_add(by)));
     }
 
-    /// Executes a bank operation. Each account is stored as its difference from the initial balance.
+    /// Executes a bank operation. Each account is stored as its difference from the initial
+    /// balance.
     fn apply_to_bank(&mut self, op: &Op, bank_op: BankOp) -> Outcome {
-        let key =
-            |account: &Value| Some(Value::vector(vec![op.key.clone().unwrap_or_default(), account.clone()]));
+        let key = |account: &Value| {
+            Some(Value::vector(vec![op.key.clone().unwrap_or_default(), account.clone()]))
+        };
         Outcome::Ok(match bank_op {
             BankOp::Transfer { from, to, amount } => {
                 self.increase(&key(&from), amount.saturating_neg());
@@ -336,7 +343,8 @@ impl State {
     }
 }
 
-/// Returns `ok` with `value` and its ETag. Written values are unique, so the value itself serves as the ETag.
+/// Returns `ok` with `value` and its ETag. Written values are unique, so the value itself serves as
+/// the ETag.
 fn with_etag(value: Value) -> Outcome {
     Outcome::WithFields(Box::new(Outcome::Ok(value.clone())), vec![(ETAG.into(), value)])
 }

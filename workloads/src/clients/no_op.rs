@@ -1,4 +1,5 @@
-//! A client that completes every operation immediately as `ok`. Used to measure the interpreter's overhead.
+//! A client that completes every operation immediately as `ok`. Used to measure the interpreter's
+//! overhead.
 
 use std::time::Duration;
 

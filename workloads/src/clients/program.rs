@@ -1,14 +1,16 @@
-//! Clients that are external programs. They read operations from stdin and write completions to stdout, as JSON Lines.
+//! Clients that are external programs. They read operations from stdin and write completions to
+//! stdout, as JSON Lines.
 //!
 //! ```text
 //! → {"id":7,"process":3,"f":"write","key":0,"value":4,"timeout_ms":1000}
 //! ← {"id":7,"type":"ok"}
 //! ```
 //!
-//! Each open client has its own running program, which handles one operation at a time. When the client is closed, the program returns
-//! to its node's pool for another client to reuse. If an operation times out, the program returns to the pool only after its late
-//! reply, which is discarded. If no reply comes within ten seconds after the timeout, the program is killed. `docs/clients.md` is the
-//! guide for authors.
+//! Each open client has its own running program, which handles one operation at a time. When the
+//! client is closed, the program returns to its node's pool for another client to reuse. If an
+//! operation times out, the program returns to the pool only after its late reply, which is
+//! discarded. If no reply comes within ten seconds after the timeout, the program is killed.
+//! `docs/clients.md` is the guide for authors.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -32,12 +34,14 @@ use crate::{Client, ClientFactory, Op, OpenError, Outcome};
 /// How long to wait for a late reply before killing the program.
 const LATE_REPLY_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Maximum number of programs starting at once per node; further clients wait. Without a limit, every timeout starts another
-/// program, and the starting programs compete for the CPU until none replies in time.
+/// Maximum number of programs starting at once per node; further clients wait. Without a limit,
+/// every timeout starts another program, and the starting programs compete for the CPU until none
+/// replies in time.
 const MAX_STARTING: usize = 2;
 
-/// A program counts as starting until its first reply, but at most this long. Without this limit, programs that are blocked on a paused
-/// node would keep further programs from starting, and few requests would be waiting when the node resumes.
+/// A program counts as starting until its first reply, but at most this long. Without this limit,
+/// programs that are blocked on a paused node would keep further programs from starting, and few
+/// requests would be waiting when the node resumes.
 const START_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The command that starts a client for one node.
@@ -63,16 +67,18 @@ pub struct Programs {
     late_failure: LateFailure,
     /// Additional environment variables.
     pub environment: Vec<(&'static str, OsString)>,
-    /// A variable that names a file for the program's own output, and the directory of these files. Each program gets a new one.
+    /// A variable that names a file for the program's own output, and the directory of these files.
+    /// Each program gets a new one.
     pub own_file: Option<(&'static str, PathBuf)>,
-    /// Determines the result of an `ok` reply that has no value. If set, the result is the operation's argument, as the built-in
-    /// workloads expect. Otherwise it is nil.
+    /// Determines the result of an `ok` reply that has no value. If set, the result is the
+    /// operation's argument, as the built-in workloads expect. Otherwise it is nil.
     pub echoes_arguments: bool,
 }
 
 type Idle = watch::Sender<Vec<Running>>;
 
-/// How a program failed after its operation had timed out. The next operation reports it, because a crash can hide a violation.
+/// How a program failed after its operation had timed out. The next operation reports it, because a
+/// crash can hide a violation.
 type LateFailure = watch::Sender<Option<String>>;
 
 /// A running client program.
@@ -177,8 +183,10 @@ impl Programs {
         if let Some((variable, directory)) = &self.own_file {
             static STARTED: AtomicU64 = AtomicU64::new(0);
             std::fs::create_dir_all(directory)?;
-            command
-                .env(variable, directory.join(format!("{}.jsonl", STARTED.fetch_add(1, Ordering::Relaxed))));
+            command.env(
+                variable,
+                directory.join(format!("{}.jsonl", STARTED.fetch_add(1, Ordering::Relaxed))),
+            );
         }
         let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(log).spawn()?;
         let (starting, started) = oneshot::channel();
@@ -188,7 +196,13 @@ impl Programs {
         });
         let pipes = child.stdin.take().zip(child.stdout.take());
         let (input, output) = pipes.ok_or(std::io::ErrorKind::BrokenPipe)?;
-        Ok(Running { child, input, output: BufReader::new(output), id: 0, starting: Some(starting) })
+        Ok(Running {
+            child,
+            input,
+            output: BufReader::new(output),
+            id: 0,
+            starting: Some(starting),
+        })
     }
 }
 
@@ -230,7 +244,8 @@ impl Drop for ProgramClient {
 }
 
 impl Running {
-    /// Returns whether the program has printed an unsolicited line, which would be mistaken for the next reply.
+    /// Returns whether the program has printed an unsolicited line, which would be mistaken for the
+    /// next reply.
     async fn has_unsolicited_output(&mut self) -> bool {
         // An empty buffer means EOF, which the next request will detect.
         !is_silent(&mut self.output).await && !self.output.buffer().is_empty()
@@ -251,8 +266,9 @@ impl Client for ProgramClient {
         };
         if running.has_unsolicited_output().await {
             let detail = "the program printed more than one line for an operation, and is replaced";
-            // The operation was not sent, but return `info` anyway, so that this client is replaced. After `fail`, the process would
-            // keep using it, although it no longer has a program.
+            // The operation was not sent, but return `info` anyway, so that this client is
+            // replaced. After `fail`, the process would keep using it, although it no longer has a
+            // program.
             return Outcome::Info { error: error("client-failed", detail) };
         }
         running.id += 1;
@@ -267,10 +283,13 @@ impl Client for ProgramClient {
         };
         let mut line = match serde_json::to_vec(&request) {
             Ok(line) => line,
-            Err(problem) => return Outcome::Fail { error: error("unsupported-value", &problem.to_string()) },
+            Err(problem) => {
+                return Outcome::Fail { error: error("unsupported-value", &problem.to_string()) };
+            }
         };
         line.push(b'\n');
-        // Run in this task: spawning one per operation would cost as much as a fast program's round trip.
+        // Run in this task: spawning one per operation would cost as much as a fast program's round
+        // trip.
         let mut pending = Box::pin(async move {
             let reply = round_trip(&mut running, &line).await;
             running.starting = None;
@@ -316,16 +335,17 @@ async fn round_trip(running: &mut Running, line: &[u8]) -> Result<Completion, St
         Ok(_) => {}
         Err(problem) => return Err(describe_exit(running, &problem.to_string()).await),
     }
-    let parsed: Completion =
-        serde_json::from_slice(&with_exact_numbers(reply.as_bytes())).map_err(|problem| {
+    let parsed: Completion = serde_json::from_slice(&with_exact_numbers(reply.as_bytes()))
+        .map_err(|problem| {
             // Syntax errors add nothing to the quoted line.
             let why = if problem.is_data() { format!(": {problem}") } else { String::new() };
             format!("the program printed `{}`, which is not a completion{why}", reply.trim_end())
         })?;
     match parsed.id {
-        Some(id) if id != running.id => {
-            Err(format!("the program replied to operation {id} instead of operation {}", running.id))
-        }
+        Some(id) if id != running.id => Err(format!(
+            "the program replied to operation {id} instead of operation {}",
+            running.id
+        )),
         _ => Ok(parsed),
     }
 }
@@ -342,7 +362,9 @@ async fn describe_exit(running: &mut Running, otherwise: &str) -> String {
 fn outcome_of(reply: Completion, default: Option<&Value>) -> Outcome {
     let error = reply.error.unwrap_or(Value::Nil);
     let outcome = match reply.kind {
-        CompletionKind::Ok => Outcome::Ok(reply.value.or_else(|| default.cloned()).unwrap_or_default()),
+        CompletionKind::Ok => {
+            Outcome::Ok(reply.value.or_else(|| default.cloned()).unwrap_or_default())
+        }
         CompletionKind::Fail => Outcome::Fail { error },
         CompletionKind::Info => Outcome::Info { error },
     };
@@ -361,7 +383,8 @@ mod tests {
 
     use super::*;
 
-    /// Returns a factory for a shell program that runs `body` for each input line, available as `$line`.
+    /// Returns a factory for a shell program that runs `body` for each input line, available as
+    /// `$line`.
     fn factory(directory: &std::path::Path, body: &str) -> Programs {
         let script = format!("while read -r line; do {body}; done");
         let command = ["sh", "-c", &script].map(str::to_owned).to_vec();
@@ -424,17 +447,24 @@ mod tests {
         let wait = directory.path().join("wait");
         std::fs::write(&wait, "").expect("written");
         // Holds its first reply until the file is removed.
-        let body =
-            r#"while [ -e wait ]; do sleep 0.01; done; n=$((n+1)); echo "{\"type\":\"ok\",\"value\":$n}""#;
+        let body = r#"while [ -e wait ]; do sleep 0.01; done; n=$((n+1)); echo "{\"type\":\"ok\",\"value\":$n}""#;
         let programs = factory(directory.path(), body);
         let mut client = programs.open(0, 0).await.expect("sh starts");
         let late = client.invoke(&read(), Duration::from_millis(1)).await;
         assert_eq!(late, Outcome::Info { error: Value::keyword("timeout") });
         drop(client);
         std::fs::remove_file(&wait).expect("removed");
-        programs.pools[0].0.subscribe().wait_for(|idle| !idle.is_empty()).await.expect("the pool is alive");
+        programs.pools[0]
+            .0
+            .subscribe()
+            .wait_for(|idle| !idle.is_empty())
+            .await
+            .expect("the pool is alive");
         let mut client = programs.open(1, 0).await.expect("an idle program is available");
-        assert_eq!(client.invoke(&read(), Duration::from_secs(10)).await, Outcome::Ok(Value::Int(2)));
+        assert_eq!(
+            client.invoke(&read(), Duration::from_secs(10)).await,
+            Outcome::Ok(Value::Int(2))
+        );
     }
 
     #[tokio::test]
@@ -445,14 +475,23 @@ mod tests {
         let late = client.invoke(&read(), Duration::from_millis(1)).await;
         assert_eq!(late, Outcome::Info { error: Value::keyword("timeout") });
         std::fs::write(directory.path().join("crash"), "").expect("written");
-        programs.late_failure.subscribe().wait_for(Option::is_some).await.expect("the pool is alive");
+        programs
+            .late_failure
+            .subscribe()
+            .wait_for(Option::is_some)
+            .await
+            .expect("the pool is alive");
         let mut client = programs.open(1, 0).await.expect("sh starts");
         let next = client.invoke(&read(), Duration::from_secs(10)).await;
         let Outcome::Info { error } = next else { panic!("{next:?}") };
-        assert!(labrys_history::is_lost_result(&error) && error.to_string().contains("timed out"), "{error}");
+        assert!(
+            labrys_history::is_lost_result(&error) && error.to_string().contains("timed out"),
+            "{error}"
+        );
     }
 
-    /// Returns clients that hold all start permits, and the pending `open` of one more client. Pauses tokio's clock.
+    /// Returns clients that hold all start permits, and the pending `open` of one more client.
+    /// Pauses tokio's clock.
     async fn with_waiting_client(
         programs: &Programs,
     ) -> (Vec<Box<dyn Client>>, impl Future<Output = Result<Box<dyn Client>, OpenError>>) {
@@ -493,8 +532,8 @@ mod tests {
             let directory = tempfile::tempdir().expect("a directory");
             let programs = factory(directory.path(), body);
             let (mut starting, next) = with_waiting_client(&programs).await;
-            // A running blocking task stops the paused clock from auto-advancing, so no timeout fires, however long the program takes
-            // in real time.
+            // A running blocking task stops the paused clock from auto-advancing, so no timeout
+            // fires, however long the program takes in real time.
             let (replied, has_replied) = oneshot::channel::<()>();
             let clock_blocker = tokio::task::spawn_blocking(|| has_replied.blocking_recv().ok());
             starting[0].invoke(&read(), START_TIMEOUT).await;
@@ -520,7 +559,9 @@ mod tests {
     #[tokio::test]
     async fn malformed_or_mismatched_replies_are_info() {
         for wrong in ["echo hello", r#"echo '{"id":7,"type":"ok"}'"#, r#"echo '{"type":"done"}'"#] {
-            let [outcome] = &outcomes(wrong, &[read()]).await[..] else { panic!("expected one outcome") };
+            let [outcome] = &outcomes(wrong, &[read()]).await[..] else {
+                panic!("expected one outcome")
+            };
             assert!(matches!(outcome, Outcome::Info { .. }), "{wrong}: {outcome:?}");
         }
     }

@@ -1,4 +1,5 @@
-//! Combinators that stop a generator after a number of operations, a duration, a number of processes, or a success.
+//! Combinators that stop a generator after a number of operations, a duration, a number of
+//! processes, or a success.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -46,7 +47,8 @@ impl Bound for Limit {
     }
 }
 
-/// Exhausted as soon as the next operation is known to fall after the deadline, which can be before the deadline itself.
+/// Exhausted as soon as the next operation is known to fall after the deadline, which can be before
+/// the deadline itself.
 pub(super) struct TimeLimit {
     pub duration: Duration,
     pub end_ns: Option<u64>,
@@ -54,7 +56,8 @@ pub(super) struct TimeLimit {
 
 impl Bound for TimeLimit {
     fn peek(&mut self, context: &Context<'_>, inner: &mut impl Generator) -> Peek {
-        let end_ns = *self.end_ns.get_or_insert(context.time_ns.saturating_add(nanoseconds(self.duration)));
+        let end_ns =
+            *self.end_ns.get_or_insert(context.time_ns.saturating_add(nanoseconds(self.duration)));
         let peeked = if context.time_ns < end_ns { inner.peek(context) } else { Peek::Exhausted };
         match peeked {
             Peek::At(at_ns) if at_ns >= end_ns => {
@@ -75,7 +78,8 @@ pub(super) struct Patience {
 
 impl Bound for Patience {
     fn peek(&mut self, context: &Context<'_>, inner: &mut impl Generator) -> Peek {
-        let end_ns = *self.end_ns.get_or_insert(context.time_ns.saturating_add(nanoseconds(self.duration)));
+        let end_ns =
+            *self.end_ns.get_or_insert(context.time_ns.saturating_add(nanoseconds(self.duration)));
         self.has_ended |= context.time_ns > end_ns;
         if self.has_ended { Peek::Exhausted } else { inner.peek(context) }
     }
@@ -92,8 +96,9 @@ pub(super) fn nanoseconds(duration: Duration) -> u64 {
     u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX)
 }
 
-/// Exhausted once more than `maximum` processes *could* have taken part. Every process that a thread in scope has had is counted, even
-/// if it has invoked no operation. The bound therefore holds regardless of which thread runs next. Counting starts at the first peek.
+/// Exhausted once more than `maximum` processes *could* have taken part. Every process that a
+/// thread in scope has had is counted, even if it has invoked no operation. The bound therefore
+/// holds regardless of which thread runs next. Counting starts at the first peek.
 #[derive(Default)]
 pub(super) struct ProcessLimit {
     pub maximum: usize,
@@ -106,7 +111,9 @@ impl Bound for ProcessLimit {
     fn peek(&mut self, context: &Context<'_>, inner: &mut impl Generator) -> Peek {
         let retired = Some(context.threads().retired());
         if self.retired != retired {
-            self.seen.extend(context.scope().clients().map(|number| context.process(Thread::Client(number))));
+            self.seen.extend(
+                context.scope().clients().map(|number| context.process(Thread::Client(number))),
+            );
             self.retired = retired;
         }
         if self.seen.len() > self.maximum { Peek::Exhausted } else { inner.peek(context) }

@@ -1,4 +1,5 @@
-//! Choice between generators: [`mix_weighted`] picks at random, [`any`] picks the first that is ready.
+//! Choice between generators: [`mix_weighted`] picks at random, [`any`] picks the first that is
+//! ready.
 
 use labrys_history::Event;
 use labrys_seed::{Rng, Seed};
@@ -6,11 +7,12 @@ use rand::Rng as _;
 
 use super::{BoxGenerator, Context, Generator, Invocation, Peek, ThreadSet};
 
-/// Takes each operation from a random child, in proportion to the weights, which must be non-zero. Exhausted children are
-/// dropped.
+/// Takes each operation from a random child, in proportion to the weights, which must be non-zero.
+/// Exhausted children are dropped.
 ///
-/// The child is chosen once per operation. While that child is pending, the whole mix is pending, even if another child is ready. So
-/// mix only generators that use the same threads, and combine others with [`any`].
+/// The child is chosen once per operation. While that child is pending, the whole mix is pending,
+/// even if another child is ready. So mix only generators that use the same threads, and combine
+/// others with [`any`].
 pub fn mix_weighted(seed: Seed, children: Vec<(u32, BoxGenerator)>) -> impl Generator {
     let mut mix = Mix { rng: seed.rng(), children, drawn: 0 };
     mix.draw();
@@ -68,17 +70,22 @@ impl Generator for Mix {
     }
 }
 
-/// Takes each operation from the child that is ready first. Ties are broken at random, so no child starves. All children that are
-/// already due count as tied. Exhausted when all children are.
+/// Takes each operation from the child that is ready first. Ties are broken at random, so no child
+/// starves. All children that are already due count as tied. Exhausted when all children are.
 pub fn any(children: Vec<BoxGenerator>) -> impl Generator {
     Split::new(move |scope| {
-        children.into_iter().map(|child| Part { threads: scope.clone(), weight: 1, child }).collect()
+        children
+            .into_iter()
+            .map(|child| Part { threads: scope.clone(), weight: 1, child })
+            .collect()
     })
 }
 
-/// Runs one generator on each subset of the threads, and takes the next operation from the first that is ready.
+/// Runs one generator on each subset of the threads, and takes the next operation from the first
+/// that is ready.
 pub(super) struct Split {
-    /// Divides the threads that this generator may use into `parts`. It is called on the first peek, when those threads become known.
+    /// Divides the threads that this generator may use into `parts`. It is called on the first
+    /// peek, when those threads become known.
     divide: Option<Box<dyn FnOnce(&ThreadSet) -> Vec<Part> + Send>>,
     parts: Vec<Part>,
     chosen: Option<usize>,
@@ -143,11 +150,12 @@ impl Generator for Split {
     }
 }
 
-/// Selects the earliest of several peek results, breaking ties by weighted reservoir sampling (Vitter, "Random sampling with a
-/// reservoir", 1985).
+/// Selects the earliest of several peek results, breaking ties by weighted reservoir sampling
+/// (Vitter, "Random sampling with a reservoir", 1985).
 ///
-/// The caller offers the peek result of each part in order, and removes the exhausted parts from its list as it goes. Exhausted parts are
-/// therefore not counted here, so that the winner's position is an index into the remaining list.
+/// The caller offers the peek result of each part in order, and removes the exhausted parts from
+/// its list as it goes. Exhausted parts are therefore not counted here, so that the winner's
+/// position is an index into the remaining list.
 struct Earliest<'c, 'a> {
     context: &'c Context<'a>,
     /// Number of parts offered so far that are not exhausted.
@@ -175,7 +183,8 @@ impl Earliest<'_, '_> {
             Some((best_ns, _)) if at_ns == best_ns => self.weight += weight,
             _ => self.weight = weight,
         }
-        if self.weight == weight || self.context.draw(self.candidates as u64) % self.weight < weight {
+        if self.weight == weight || self.context.draw(self.candidates as u64) % self.weight < weight
+        {
             self.best = Some((at_ns, self.candidates));
         }
     }

@@ -13,7 +13,8 @@ pub enum Thread {
     Nemesis(usize),
 }
 
-/// A bitset of threads. Intersection costs a few instructions per 64 threads, and does not allocate for up to 128 client threads.
+/// A bitset of threads. Intersection costs a few instructions per 64 threads, and does not allocate
+/// for up to 128 client threads.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct ThreadSet {
     clients: SmallVec<[u64; 2]>,
@@ -57,9 +58,10 @@ impl ThreadSet {
     pub fn contains(&self, thread: Thread) -> bool {
         match thread {
             Thread::Nemesis(number) => self.nemeses >> number & 1 == 1,
-            Thread::Client(number) => {
-                self.clients.get(number / WORD_BITS).is_some_and(|word| word >> (number % WORD_BITS) & 1 == 1)
-            }
+            Thread::Client(number) => self
+                .clients
+                .get(number / WORD_BITS)
+                .is_some_and(|word| word >> (number % WORD_BITS) & 1 == 1),
         }
     }
 
@@ -81,12 +83,14 @@ impl ThreadSet {
 
     /// Iterates in order, with the nemesis last.
     pub fn iter(&self) -> impl Iterator<Item = Thread> + '_ {
-        let nemeses = (0..u8::BITS as usize).map(Thread::Nemesis).filter(|thread| self.contains(*thread));
+        let nemeses =
+            (0..u8::BITS as usize).map(Thread::Nemesis).filter(|thread| self.contains(*thread));
         self.clients().map(Thread::Client).chain(nemeses)
     }
 
     pub fn clients(&self) -> impl Iterator<Item = usize> + '_ {
-        (0..self.clients.len() * WORD_BITS).filter(move |number| self.contains(Thread::Client(*number)))
+        (0..self.clients.len() * WORD_BITS)
+            .filter(move |number| self.contains(Thread::Client(*number)))
     }
 }
 
@@ -102,9 +106,10 @@ impl FromIterator<Thread> for ThreadSet {
 
 /// The interpreter's record of which threads are free and of each thread's current process.
 ///
-/// Thread `n` starts as process `n`. When an operation completes as `info`, its process is retired and the thread continues as a new
-/// process. As in Jepsen, the new process number is the old one plus the number of client threads. Process `p` therefore always belongs
-/// to thread `p % client_count`.
+/// Thread `n` starts as process `n`. When an operation completes as `info`, its process is retired
+/// and the thread continues as a new process. As in Jepsen, the new process number is the old one
+/// plus the number of client threads. Process `p` therefore always belongs to thread
+/// `p % client_count`.
 #[derive(Clone, Debug)]
 pub struct Threads {
     all: ThreadSet,
@@ -120,8 +125,8 @@ impl Threads {
     /// The largest number of nemesis threads.
     pub const MAX_NEMESES: usize = u8::BITS as usize;
 
-    /// Creates `client_count` client threads and a nemesis, all free. `seed` breaks ties between free threads and between ready
-    /// generators.
+    /// Creates `client_count` client threads and a nemesis, all free. `seed` breaks ties between
+    /// free threads and between ready generators.
     pub fn new(client_count: usize, seed: Seed) -> Threads {
         Threads {
             all: ThreadSet::all(client_count),
@@ -171,7 +176,8 @@ impl Threads {
         self.draw = self.seed.fork_index(self.taken).0;
     }
 
-    /// Marks `thread` as free. If `retire` is set (the outcome was `info`), a client thread gets a new process.
+    /// Marks `thread` as free. If `retire` is set (the outcome was `info`), a client thread gets a
+    /// new process.
     pub fn release(&mut self, thread: Thread, retire: bool) {
         assert!(!self.free.contains(thread), "{thread:?} has no operation in flight");
         self.free.insert(thread);
@@ -189,7 +195,8 @@ impl Threads {
         }
     }
 
-    /// Returns the thread of a current or retired process, or `None` for a named process other than the nemesis.
+    /// Returns the thread of a current or retired process, or `None` for a named process other than
+    /// the nemesis.
     pub fn thread_of(&self, process: &Process) -> Option<Thread> {
         match process {
             Process::Client(number) => {
@@ -216,7 +223,8 @@ impl Threads {
     }
 }
 
-/// The current time, and the threads that a generator may use. These threads are called its *scope*.
+/// The current time, and the threads that a generator may use. These threads are called its
+/// *scope*.
 #[derive(Clone, Debug)]
 pub struct Context<'a> {
     /// Nanoseconds since the start of the run.
@@ -260,15 +268,17 @@ impl<'a> Context<'a> {
         self.scope.intersection(&self.threads.free)
     }
 
-    /// Picks a free thread in scope uniformly at random. Always picking the first would confine a slow workload to one thread,
-    /// and hence to one node.
+    /// Picks a free thread in scope uniformly at random. Always picking the first would confine a
+    /// slow workload to one thread, and hence to one node.
     pub fn choose_free(&self) -> Option<Thread> {
         let free = self.free();
         let mut rank = (self.draw % free.len().max(1) as u64) as u32;
         for (position, word) in free.clients.iter().enumerate() {
             if rank < word.count_ones() {
                 let above = (0..rank).fold(*word, |word, _| word & (word - 1));
-                return Some(Thread::Client(position * WORD_BITS + above.trailing_zeros() as usize));
+                return Some(Thread::Client(
+                    position * WORD_BITS + above.trailing_zeros() as usize,
+                ));
             }
             rank -= word.count_ones();
         }
@@ -285,12 +295,18 @@ impl<'a> Context<'a> {
         self.threads.thread_of(&event.process)
     }
 
-    /// Narrows the scope to `set`. Random choices in the new context are independent of those in this one.
+    /// Narrows the scope to `set`. Random choices in the new context are independent of those in
+    /// this one.
     pub(crate) fn restricted(&self, set: &ThreadSet) -> Context<'a> {
-        Context { scope: self.scope.intersection(set), draw: Seed(self.draw).fork_index(0).0, ..*self }
+        Context {
+            scope: self.scope.intersection(set),
+            draw: Seed(self.draw).fork_index(0).0,
+            ..*self
+        }
     }
 
-    /// Returns a random number for `index`. The same index gives the same number until the next operation is taken.
+    /// Returns a random number for `index`. The same index gives the same number until the next
+    /// operation is taken.
     pub fn draw(&self, index: u64) -> u64 {
         Seed(self.draw).fork_index(index.wrapping_add(1)).0
     }

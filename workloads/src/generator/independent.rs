@@ -1,8 +1,9 @@
 //! Independent keys: many short histories instead of a long one.
 //!
-//! The cost of checking linearizability is exponential in a history's concurrency and grows with its length. But linearizability
-//! is local (Herlihy and Wing, "Linearizability", TOPLAS 1990, theorem 1), so keys can be checked separately. The threads are
-//! split into groups, and each group works on its own key for a while before it moves to the next.
+//! The cost of checking linearizability is exponential in a history's concurrency and grows with
+//! its length. But linearizability is local (Herlihy and Wing, "Linearizability", TOPLAS 1990,
+//! theorem 1), so keys can be checked separately. The threads are split into groups, and each group
+//! works on its own key for a while before it moves to the next.
 
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -11,12 +12,12 @@ use labrys_history::{Event, Value};
 use super::choice::{Part, Split};
 use super::{BoxGenerator, Context, Generator, Invocation, Peek, Thread};
 
-/// Splits the client threads into groups of `threads_per_key` (at least one). Each group runs the generator `make(key)` until that
-/// generator is exhausted, and then takes the next of `keys`. The key is attached to every operation. Exhausted when no keys remain and
-/// all groups are done.
+/// Splits the client threads into groups of `threads_per_key` (at least one). Each group runs the
+/// generator `make(key)` until that generator is exhausted, and then takes the next of `keys`. The
+/// key is attached to every operation. Exhausted when no keys remain and all groups are done.
 ///
-/// Threads are assigned in order, and the last group gets the remainder. With fewer than `threads_per_key` threads there is one
-/// group.
+/// Threads are assigned in order, and the last group gets the remainder. With fewer than
+/// `threads_per_key` threads there is one group.
 pub fn concurrent_keys(
     threads_per_key: usize,
     keys: impl IntoIterator<Item = Value, IntoIter: Send + 'static>,

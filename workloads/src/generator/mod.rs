@@ -1,21 +1,25 @@
 //! Generators: pure state machines that decide which operation runs next, on which thread and when.
 //!
-//! A generator has no clock, threads or clients. Those belong to the interpreter (the harness's, the simulator's, or
-//! [`crate::testing`]), which passes the time and the free threads in a [`Context`] and reports completions through
-//! [`Generator::update`]. The same seed and the same completions at the same times produce the same operations.
+//! A generator has no clock, threads or clients. Those belong to the interpreter (the harness's,
+//! the simulator's, or [`crate::testing`]), which passes the time and the free threads in a
+//! [`Context`] and reports completions through [`Generator::update`]. The same seed and the same
+//! completions at the same times produce the same operations.
 //!
-//! The design and most names come from Jepsen. A Jepsen generator is immutable: it returns an operation together with its next state,
-//! and the caller can discard both. Ours are mutable, so [`Generator::peek`] returns only *when* the next operation is due, never the
-//! operation. [`any`], [`reserve`] and [`concurrent_keys`] peek several children and take from one; if a peek produced the operation,
-//! the operations of the children that were not chosen would be lost or go stale.
+//! The design and most names come from Jepsen. A Jepsen generator is immutable: it returns an
+//! operation together with its next state, and the caller can discard both. Ours are mutable, so
+//! [`Generator::peek`] returns only *when* the next operation is due, never the operation. [`any`],
+//! [`reserve`] and [`concurrent_keys`] peek several children and take from one; if a peek produced
+//! the operation, the operations of the children that were not chosen would be lost or go stale.
 //!
 //! Random choices that a peek depends on (the next child of a [`mix_weighted`], the next gap of a
-//! [`stagger`](GeneratorExt::stagger)) are made once per operation taken, so the number of peeks has no effect.
+//! [`stagger`](GeneratorExt::stagger)) are made once per operation taken, so the number of peeks
+//! has no effect.
 //!
 //! - `Exhausted` is final: every later peek returns it too.
-//! - `Pending` means "not before another completion". A generator that only waits for a time returns `At`. An interpreter with
-//!   nothing in flight may treat `Pending` as a deadlock.
-//! - A completion is delivered to every generator that could have produced the operation. Invocations are not delivered.
+//! - `Pending` means "not before another completion". A generator that only waits for a time
+//!   returns `At`. An interpreter with nothing in flight may treat `Pending` as a deadlock.
+//! - A completion is delivered to every generator that could have produced the operation.
+//!   Invocations are not delivered.
 
 mod bounds;
 mod choice;
@@ -52,7 +56,8 @@ use crate::Op;
 /// The result of [`Generator::peek`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Peek {
-    /// The next operation is due at this time, in nanoseconds since the start of the run. Never before the context's time.
+    /// The next operation is due at this time, in nanoseconds since the start of the run. Never
+    /// before the context's time.
     At(u64),
     /// No operation is available until another one completes.
     Pending,
@@ -65,7 +70,8 @@ pub enum Peek {
 pub struct Invocation {
     /// The thread, which must be free.
     pub thread: Thread,
-    /// The thread's current process: its identity in the history, which changes after each `info` outcome.
+    /// The thread's current process: its identity in the history, which changes after each `info`
+    /// outcome.
     pub process: Process,
     /// The operation.
     pub op: Op,
@@ -73,10 +79,11 @@ pub struct Invocation {
 
 /// A source of operations. See the [module documentation](self) for the contract.
 pub trait Generator: Send {
-    /// Returns when the next operation is due, assuming that only time passes. Must be cheap and idempotent: it is called at
-    /// least once per operation.
+    /// Returns when the next operation is due, assuming that only time passes. Must be cheap and
+    /// idempotent: it is called at least once per operation.
     ///
-    /// By default, an operation is ready whenever a thread is free. A generator that ends, or wraps another, must override this.
+    /// By default, an operation is ready whenever a thread is free. A generator that ends, or wraps
+    /// another, must override this.
     fn peek(&mut self, context: &Context<'_>) -> Peek {
         operations::when_free(context)
     }
@@ -84,12 +91,12 @@ pub trait Generator: Send {
     /// Returns the next operation, assigned to a free thread.
     ///
     /// # Panics
-    /// May panic unless `peek` has just been called with the same context, and has returned [`Peek::At`] with a time no later than
-    /// `context.time_ns`.
+    /// May panic unless `peek` has just been called with the same context, and has returned
+    /// [`Peek::At`] with a time no later than `context.time_ns`.
     fn take(&mut self, context: &Context<'_>) -> Invocation;
 
-    /// Reports a completion. In `context`, the thread that ran the operation is already free. If the outcome was `info`, that thread
-    /// already has its new process.
+    /// Reports a completion. In `context`, the thread that ran the operation is already free. If
+    /// the outcome was `info`, that thread already has its new process.
     fn update(&mut self, context: &Context<'_>, event: &Event) {
         let _ = (context, event);
     }
@@ -131,37 +138,44 @@ pub trait GeneratorExt: Generator + Sized + 'static {
 
     /// Stops before the history would have more than `processes` client processes.
     ///
-    /// A *process* is a client's identity in the history. After each `info` outcome, the client's thread continues as a new process. This
-    /// limit therefore bounds the number of `info` outcomes, each of which makes the search for a linearization harder.
+    /// A *process* is a client's identity in the history. After each `info` outcome, the client's
+    /// thread continues as a new process. This limit therefore bounds the number of `info`
+    /// outcomes, each of which makes the search for a linearization harder.
     fn process_limit(self, processes: usize) -> impl Generator + 'static {
         Bounded(self, bounds::ProcessLimit { maximum: processes, ..Default::default() })
     }
 
-    /// Stops once one of its operations completes as `ok`. Nemesis operations never complete as `ok`. With several free threads,
-    /// several attempts can be in flight.
+    /// Stops once one of its operations completes as `ok`. Nemesis operations never complete as
+    /// `ok`. With several free threads, several attempts can be in flight.
     fn until_ok(self) -> impl Generator + 'static {
         Bounded(self, bounds::UntilOk::default())
     }
 
-    /// Stops once no operation has [shown the state of its key](labrys_history::shows_final_state) for `duration`. A slow system may
-    /// thus take as long as it needs, provided that it makes progress.
+    /// Stops once no operation has [shown the state of its key](labrys_history::shows_final_state)
+    /// for `duration`. A slow system may thus take as long as it needs, provided that it makes
+    /// progress.
     fn patience(self, duration: Duration) -> impl Generator + 'static {
         Bounded(self, bounds::Patience { duration, end_ns: None, has_ended: false })
     }
 
-    /// Spaces operations as a Poisson process with a mean gap of `mean` across all threads. The first operation is delayed too.
+    /// Spaces operations as a Poisson process with a mean gap of `mean` across all threads. The
+    /// first operation is delayed too.
     fn stagger(self, mean: Duration, seed: Seed) -> impl Generator + 'static {
         Bounded(self, pace::Stagger::new(mean, seed))
     }
 
-    /// Calls `observe` with each completion of a client. The generator is exhausted only after its last operation has completed, so
-    /// that no completion is missed. No other generator may use the client threads meanwhile.
+    /// Calls `observe` with each completion of a client. The generator is exhausted only after its
+    /// last operation has completed, so that no completion is missed. No other generator may use
+    /// the client threads meanwhile.
     fn inspect(self, observe: impl FnMut(&Event) + Send + 'static) -> impl Generator + 'static {
         Bounded(self, bounds::Inspect { observe, in_flight: 0 })
     }
 
     /// Restricts the generator to the threads for which `belongs` returns `true`.
-    fn on_threads(self, belongs: impl Fn(Thread) -> bool + Send + 'static) -> impl Generator + 'static {
+    fn on_threads(
+        self,
+        belongs: impl Fn(Thread) -> bool + Send + 'static,
+    ) -> impl Generator + 'static {
         threads::OnThreads::new(self, belongs)
     }
 }

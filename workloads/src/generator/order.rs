@@ -7,7 +7,8 @@ use labrys_history::Event;
 
 use super::{BoxGenerator, Context, Generator, Invocation, Peek};
 
-/// Runs `children` in order. Each starts once its predecessor is exhausted *and* all threads in scope are free.
+/// Runs `children` in order. Each starts once its predecessor is exhausted *and* all threads in
+/// scope are free.
 pub fn phases(children: Vec<BoxGenerator>) -> impl Generator {
     Phases { children: children.into(), has_started: false }
 }
@@ -46,8 +47,9 @@ impl Generator for Phases {
     }
 }
 
-/// Runs `make(0)`, `make(1)` and so on, each as soon as its predecessor is exhausted. Stops at the first generator that yields no
-/// operation at all, because skipping such generators could make a peek loop forever.
+/// Runs `make(0)`, `make(1)` and so on, each as soon as its predecessor is exhausted. Stops at the
+/// first generator that yields no operation at all, because skipping such generators could make a
+/// peek loop forever.
 pub fn cycle<G: Generator>(make: impl FnMut(u64) -> G + Send) -> impl Generator {
     Cycle { make, round: 0, current: None, ended: false }
 }

@@ -8,10 +8,12 @@ use rand::Rng as _;
 use super::bounds::{Bound, nanoseconds};
 use super::{Context, Generator, Invocation, Peek};
 
-/// Returns the natural logarithm of a normal float in (0, 1], to about 1e-10, using only basic arithmetic. `f64::ln` is
-/// platform-dependent in its last bit, which would make runs differ between machines.
+/// Returns the natural logarithm of a normal float in (0, 1], to about 1e-10, using only basic
+/// arithmetic. `f64::ln` is platform-dependent in its last bit, which would make runs differ
+/// between machines.
 ///
-/// x = m·2^e with m in [1, 2); ln m = 2·artanh((m − 1)/(m + 1)), whose series converges with ((m − 1)/(m + 1))² ≤ 1/9.
+/// x = m·2^e with m in [1, 2); ln m = 2·artanh((m − 1)/(m + 1)), whose series converges with ((m −
+/// 1)/(m + 1))² ≤ 1/9.
 fn portable_ln(x: f64) -> f64 {
     let bits = x.to_bits();
     let exponent = ((bits >> 52) & 0x7ff) as i32 - 1023;
@@ -22,9 +24,10 @@ fn portable_ln(x: f64) -> f64 {
     f64::from(exponent) * std::f64::consts::LN_2 + 2.0 * t * series
 }
 
-/// Maximum lag that a stagger makes up for by running later operations sooner. It must make up for some lag, because OS timers fire
-/// about a millisecond late, which would otherwise lower a high rate. The limit prevents bursts: if all threads were stuck for a
-/// second, a second's worth of operations would otherwise follow at once.
+/// Maximum lag that a stagger makes up for by running later operations sooner. It must make up for
+/// some lag, because OS timers fire about a millisecond late, which would otherwise lower a high
+/// rate. The limit prevents bursts: if all threads were stuck for a second, a second's worth of
+/// operations would otherwise follow at once.
 const CATCH_UP_NS: u64 = 10_000_000;
 
 pub(super) struct Stagger {
@@ -38,7 +41,8 @@ impl Stagger {
         Stagger { mean_ns: nanoseconds(mean), rng: seed.rng(), next_ns: None }
     }
 
-    /// Returns `time_ns` plus an exponential gap, sampled by inversion: `-mean · ln(u)` for uniform u in (0, 1].
+    /// Returns `time_ns` plus an exponential gap, sampled by inversion: `-mean · ln(u)` for uniform
+    /// u in (0, 1].
     fn after(&mut self, time_ns: u64) -> u64 {
         let uniform = 1.0 - self.rng.random::<f64>();
         time_ns.saturating_add((-(self.mean_ns as f64) * portable_ln(uniform)) as u64)
@@ -57,7 +61,8 @@ impl Bound for Stagger {
 
     fn taken(&mut self, context: &Context<'_>, _: &Invocation) {
         let planned_ns = self.next_ns.unwrap_or(context.time_ns);
-        self.next_ns = Some(self.after(planned_ns.max(context.time_ns.saturating_sub(CATCH_UP_NS))));
+        self.next_ns =
+            Some(self.after(planned_ns.max(context.time_ns.saturating_sub(CATCH_UP_NS))));
     }
 }
 

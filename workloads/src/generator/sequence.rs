@@ -22,8 +22,8 @@ pub enum Next {
     Done,
 }
 
-/// Runs one operation at a time. `next` is called to choose each step. It receives the current time in nanoseconds and, if the previous
-/// step was an operation, that operation's completion.
+/// Runs one operation at a time. `next` is called to choose each step. It receives the current time
+/// in nanoseconds and, if the previous step was an operation, that operation's completion.
 pub fn in_sequence(next: impl FnMut(u64, Option<&Event>) -> Next + Send) -> impl Generator {
     Sequence { next, state: State::Idle(None) }
 }
@@ -49,7 +49,9 @@ impl<F: FnMut(u64, Option<&Event>) -> Next + Send> Generator for Sequence<F> {
                 State::InFlight(_) => return Peek::Pending,
                 _ if !context.any_free() => return Peek::Pending,
                 State::Due(_) => return Peek::At(context.time_ns),
-                State::Waiting { until_ns } if *until_ns > context.time_ns => return Peek::At(*until_ns),
+                State::Waiting { until_ns } if *until_ns > context.time_ns => {
+                    return Peek::At(*until_ns);
+                }
                 State::Waiting { .. } => None,
                 State::Idle(completion) => completion.as_ref(),
             };

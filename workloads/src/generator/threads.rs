@@ -29,8 +29,9 @@ impl<G, F: Fn(Thread) -> bool> OnThreads<G, F> {
 
     fn restricted<'a>(&mut self, context: &Context<'a>) -> Context<'a> {
         let all = context.threads().all();
-        let set =
-            self.set.get_or_insert_with(|| all.iter().filter(|thread| (self.belongs)(*thread)).collect());
+        let set = self
+            .set
+            .get_or_insert_with(|| all.iter().filter(|thread| (self.belongs)(*thread)).collect());
         context.restricted(set)
     }
 }
@@ -54,22 +55,25 @@ impl<G: Generator, F: Fn(Thread) -> bool + Send> Generator for OnThreads<G, F> {
     }
 }
 
-/// Reserves the given number of client threads for each of `parts`, in order, and gives the remainder to `rest`. This keeps a
-/// slow kind of operation from occupying every thread.
+/// Reserves the given number of client threads for each of `parts`, in order, and gives the
+/// remainder to `rest`. This keeps a slow kind of operation from occupying every thread.
 ///
-/// If there are too few threads, later parts get fewer or none; a part without threads counts as exhausted. No part gets the nemesis
-/// thread.
+/// If there are too few threads, later parts get fewer or none; a part without threads counts as
+/// exhausted. No part gets the nemesis thread.
 pub fn reserve(parts: Vec<(usize, BoxGenerator)>, rest: BoxGenerator) -> impl Generator {
     Split::new(move |scope| {
         let mut threads = scope.clients().map(Thread::Client);
         let parts = parts.into_iter().chain([(usize::MAX, rest)]);
-        let parts = parts.map(|(count, child)| Part::of(threads.by_ref().take(count).collect(), child));
+        let parts =
+            parts.map(|(count, child)| Part::of(threads.by_ref().take(count).collect(), child));
         parts.filter(|part| !part.threads.is_empty()).collect()
     })
 }
 
 /// Runs a separate generator on each thread in scope, including the nemesis.
-pub fn each_thread(mut make: impl FnMut(Thread) -> BoxGenerator + Send + 'static) -> impl Generator {
+pub fn each_thread(
+    mut make: impl FnMut(Thread) -> BoxGenerator + Send + 'static,
+) -> impl Generator {
     Split::new(move |scope| {
         scope.iter().map(|thread| Part::of([thread].into_iter().collect(), make(thread))).collect()
     })

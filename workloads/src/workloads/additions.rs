@@ -1,9 +1,11 @@
-//! The `set`, `counter`, `queue` and `ids` workloads, in which clients add to keys. A lost or duplicated addition to a set or
-//! counter shows in every later read, including the final one. Only the first element left in a queue at the end is checked. A busy queue is
-//! mostly empty, so every fourth queue gets just one element, which it must keep until the end.
+//! The `set`, `counter`, `queue` and `ids` workloads, in which clients add to keys. A lost or
+//! duplicated addition to a set or counter shows in every later read, including the final one. Only
+//! the first element left in a queue at the end is checked. A busy queue is mostly empty, so every
+//! fourth queue gets just one element, which it must keep until the end.
 //!
-//! Each group of threads works on its own key. For sets and counters, a third of the operations are reads; for queues, two thirds are
-//! dequeues. In `ids`, all clients share a few ID generators for the whole run, so that each ID generator is exposed to every fault.
+//! Each group of threads works on its own key. For sets and counters, a third of the operations are
+//! reads; for queues, two thirds are dequeues. In `ids`, all clients share a few ID generators for
+//! the whole run, so that each ID generator is exposed to every fault.
 //!
 //! | f | invoked with | `ok` with |
 //! | --- | --- | --- |
@@ -77,7 +79,8 @@ pub(crate) fn add(number: i64) -> Op {
     Op::new("add", Value::Int(number))
 }
 
-/// Returns an increment by 1. With mixed amounts, the checker would have to solve a subset-sum problem to explain a total.
+/// Returns an increment by 1. With mixed amounts, the checker would have to solve a subset-sum
+/// problem to explain a total.
 pub(crate) fn increment(_: i64) -> Op {
     Op::new("increment", Value::Int(1))
 }
@@ -98,7 +101,11 @@ pub(crate) fn set(options: &WorkloadOptions) -> Workload {
 
 pub(crate) fn counter(options: &WorkloadOptions) -> Workload {
     options
-        .per_key_workload(COUNTER, |_, seed, _| mix(seed, (1, read_counter()), increment), |_| read_counter())
+        .per_key_workload(
+            COUNTER,
+            |_, seed, _| mix(seed, (1, read_counter()), increment),
+            |_| read_counter(),
+        )
         .updating_old_keys(options, INCREMENT)
 }
 
@@ -116,14 +123,17 @@ pub(crate) fn queue(options: &WorkloadOptions) -> Workload {
 pub(crate) fn ids(options: &WorkloadOptions) -> Workload {
     let count = i64::try_from(options.key_count).unwrap_or(i64::MAX);
     let generator = |_| {
-        from_fn(options.seed.fork(IDS), move |rng| generate().on_key(Value::Int(rng.random_range(0..count))))
-            .boxed()
+        from_fn(options.seed.fork(IDS), move |rng| {
+            generate().on_key(Value::Int(rng.random_range(0..count)))
+        })
+        .boxed()
     };
-    options.workload(generator, options.final_reads(&Arc::new(AtomicI64::new(count)), |_| generate()))
+    options
+        .workload(generator, options.final_reads(&Arc::new(AtomicI64::new(count)), |_| generate()))
 }
 
-/// Returns the generator for one key. On average, `share` out of every three operations are `read`, and the rest are additions.
-/// `addition(n)` returns the n-th addition.
+/// Returns the generator for one key. On average, `share` out of every three operations are `read`,
+/// and the rest are additions. `addition(n)` returns the n-th addition.
 pub(crate) fn mix(seed: Seed, (share, read): (u32, Op), addition: fn(i64) -> Op) -> BoxGenerator {
     let additions = from_iter((1..).map(addition)).boxed();
     mix_weighted(seed, vec![(share, repeat(read).boxed()), (3 - share, additions)]).boxed()

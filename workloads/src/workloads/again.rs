@@ -1,4 +1,5 @@
-//! The first part of the final phase: after recovery, the workload runs again until every kind of operation has succeeded.
+//! The first part of the final phase: after recovery, the workload runs again until every kind of
+//! operation has succeeded.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -8,8 +9,8 @@ use labrys_history::{Event, Value, operation_kind};
 use crate::UNSUPPORTED_OPERATION;
 use crate::generator::{BoxGenerator, Context, Generator, Invocation, Peek};
 
-/// Number of operations after which a kind that has not come up is no longer waited for. A kind that makes up 2 % of a workload is
-/// missed once in 24,000 runs.
+/// Number of operations after which a kind that has not come up is no longer waited for. A kind
+/// that makes up 2 % of a workload is missed once in 24,000 runs.
 const OPERATIONS_FOR_RARE_KINDS: u64 = 500;
 
 /// The [kinds](operation_kind) of operation that the main phase has tried. Clones share them.
@@ -30,7 +31,8 @@ impl Kinds {
     }
 }
 
-/// Runs a generator until each kind of operation that it has produced, or that the main phase has, has succeeded.
+/// Runs a generator until each kind of operation that it has produced, or that the main phase has,
+/// has succeeded.
 pub(super) struct Again {
     inner: BoxGenerator,
     is_success: fn(&Event) -> bool,
@@ -55,8 +57,8 @@ impl Again {
 
 impl Generator for Again {
     fn peek(&mut self, context: &Context<'_>) -> Peek {
-        let has_tried_enough =
-            self.taken >= OPERATIONS_FOR_RARE_KINDS || self.of_main_phase.lock().is_subset(&self.tried);
+        let has_tried_enough = self.taken >= OPERATIONS_FOR_RARE_KINDS
+            || self.of_main_phase.lock().is_subset(&self.tried);
         if has_tried_enough && self.tried.is_subset(&self.succeeded) {
             Peek::Exhausted
         } else {
@@ -73,7 +75,9 @@ impl Generator for Again {
 
     fn update(&mut self, context: &Context<'_>, event: &Event) {
         // An operation that the clients lack is not waited for.
-        if (self.is_success)(event) || event.error().and_then(Value::as_text) == Some(UNSUPPORTED_OPERATION) {
+        if (self.is_success)(event)
+            || event.error().and_then(Value::as_text) == Some(UNSUPPORTED_OPERATION)
+        {
             self.succeeded.insert(operation_kind(&event.f, &event.value).to_owned());
         }
         self.inner.update(context, event);

@@ -1,7 +1,9 @@
-//! The `bank` workload: transfers between accounts, and reads of all balances, whose sum must never change.
+//! The `bank` workload: transfers between accounts, and reads of all balances, whose sum must never
+//! change.
 //!
-//! Each group of threads works on the accounts of its own key. Half of the operations are reads. All accounts start with the same
-//! balance, which is large enough that no transfer can overdraw it.
+//! Each group of threads works on the accounts of its own key. Half of the operations are reads.
+//! All accounts start with the same balance, which is large enough that no transfer can overdraw
+//! it.
 //!
 //! | f | invoked with | `ok` with |
 //! | --- | --- | --- |
@@ -60,18 +62,24 @@ pub fn balances(initial: Vec<(Value, Value)>, deltas: Vec<Value>) -> Value {
 
 /// Returns a read of all accounts, each of which starts with `balance`.
 pub(crate) fn read(balance: i64) -> Op {
-    Op::new("read", Value::map(ACCOUNTS.map(|account| (Value::from(account), Value::Int(balance))).to_vec()))
+    Op::new(
+        "read",
+        Value::map(ACCOUNTS.map(|account| (Value::from(account), Value::Int(balance))).to_vec()),
+    )
 }
 
 pub(crate) fn build(options: &WorkloadOptions) -> Workload {
     // The final phase makes one more transfer.
-    let balance =
-        i64::try_from(options.ops_per_key).unwrap_or(i64::MAX).saturating_add(1).saturating_mul(MAX_AMOUNT);
+    let balance = i64::try_from(options.ops_per_key)
+        .unwrap_or(i64::MAX)
+        .saturating_add(1)
+        .saturating_mul(MAX_AMOUNT);
     let read = read(balance);
     let last = read.clone();
     let operations = move |_: &Value, seed: Seed, _| {
         let transfers = from_fn(seed.fork("transfers"), transfer).boxed();
-        mix_weighted(seed.fork("mix"), vec![(1, repeat(read.clone()).boxed()), (1, transfers)]).boxed()
+        mix_weighted(seed.fork("mix"), vec![(1, repeat(read.clone()).boxed()), (1, transfers)])
+            .boxed()
     };
     options
         .per_key_workload(NAME, operations, move |_| last.clone())

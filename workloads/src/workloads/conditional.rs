@@ -1,4 +1,5 @@
-//! The `conditional-write` workload: optimistic concurrency control with ETags, versions or revisions.
+//! The `conditional-write` workload: optimistic concurrency control with ETags, versions or
+//! revisions.
 //!
 //! | f | invoked with | `ok` with |
 //! | --- | --- | --- |
@@ -6,8 +7,8 @@
 //! | `create` | a unique value | the field `etag`, if the key was missing |
 //! | `put` | a unique value, and the field `if_match` | the field `etag`, if the key's ETag was `if_match` |
 //!
-//! A write whose condition does not hold is `fail` with `precondition-failed`. An ETag is any value that identifies one version of
-//! a key. The model is `versioned-register`.
+//! A write whose condition does not hold is `fail` with `precondition-failed`. An ETag is any value
+//! that identifies one version of a key. The model is `versioned-register`.
 
 use labrys_history::{Event, EventKind, Value};
 use labrys_seed::{Rng, Seed};
@@ -23,8 +24,8 @@ pub(crate) const IF_MATCH: &str = "if_match";
 
 /// Number of recent ETags from which a write chooses its condition.
 const RECENT_ETAGS: usize = 3;
-/// Used as the condition of writes if a `get` returned a value without an ETag. No `put` succeeds with it, so a client that omits ETags
-/// gets the verdict unknown instead of passing untested.
+/// Used as the condition of writes if a `get` returned a value without an ETag. No `put` succeeds
+/// with it, so a client that omits ETags gets the verdict unknown instead of passing untested.
 const MISSING_ETAG: &str = "the-client-returned-no-etag";
 
 pub(crate) fn get() -> Op {
@@ -32,8 +33,9 @@ pub(crate) fn get() -> Op {
 }
 
 pub(crate) fn build(options: &WorkloadOptions) -> Workload {
-    let writers =
-        |_: &Value, seed: Seed, _| Writers { rng: seed.rng(), written: 0, etags: Vec::new() }.boxed();
+    let writers = |_: &Value, seed: Seed, _| {
+        Writers { rng: seed.rng(), written: 0, etags: Vec::new() }.boxed()
+    };
     let write = |key, number, read: &Event| match etag_of(read) {
         Some(etag) => Op::new("put", Value::Int(number)).with_field(IF_MATCH, etag).on_key(key),
         None => Op::new("create", Value::Int(number)).on_key(key),

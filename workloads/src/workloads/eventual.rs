@@ -1,16 +1,18 @@
-//! The `set`, `counter` and `queue` workloads for systems that promise only eventual consistency or at-least-once delivery.
+//! The `set`, `counter` and `queue` workloads for systems that promise only eventual consistency or
+//! at-least-once delivery.
 //!
 //! The operations are those of [`additions`](super::additions). The final phase has two parts:
 //!
-//! 1. Each key is read through every node until the result includes everything that was acknowledged or that another read has returned.
-//!    For a queue, clients dequeue until it is drained. The whole pass is repeated as long as it reveals something new, for at most
+//! 1. Each key is read through every node until the result includes everything that was
+//!    acknowledged or that another read has returned. For a queue, clients dequeue until it is
+//!    drained. The whole pass is repeated as long as it reveals something new, for at most
 //!    [`WorkloadOptions::recovery_ms`].
-//! 2. Each key gets one more read, or one more dequeue, through every node. These operations have the field `final`, and the checkers
-//!    require them to be up to date.
+//! 2. Each key gets one more read, or one more dequeue, through every node. These operations have
+//!    the field `final`, and the checkers require them to be up to date.
 //!
-//! Half of the queues get no dequeues before the final phase, so they hold elements during every fault. This also makes losses easier
-//! to prove: every dequeue with an unknown outcome can explain one missing element, and these queues have no such dequeues from the
-//! main phase.
+//! Half of the queues get no dequeues before the final phase, so they hold elements during every
+//! fault. This also makes losses easier to prove: every dequeue with an unknown outcome can explain
+//! one missing element, and these queues have no such dequeues from the main phase.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicI64, Ordering};
@@ -33,13 +35,15 @@ const FINAL: &str = "final";
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 pub(crate) fn set(options: &WorkloadOptions) -> Workload {
-    let operations = |_: &Value, seed, _| additions::mix(seed, (1, additions::read_set()), additions::add);
+    let operations =
+        |_: &Value, seed, _| additions::mix(seed, (1, additions::read_set()), additions::add);
     build(SET, additions::read_set(), additions::ADD, operations, options)
 }
 
 pub(crate) fn counter(options: &WorkloadOptions) -> Workload {
-    let operations =
-        |_: &Value, seed, _| additions::mix(seed, (1, additions::read_counter()), additions::increment);
+    let operations = |_: &Value, seed, _| {
+        additions::mix(seed, (1, additions::read_counter()), additions::increment)
+    };
     build(COUNTER, additions::read_counter(), additions::INCREMENT, operations, options)
 }
 
@@ -123,7 +127,8 @@ impl Known {
         self.seen.len() as i128 + i128::from(self.increments.max(self.highest_read))
     }
 
-    /// Returns whether a successful read or dequeue shows that its node has caught up. The event must already have been recorded.
+    /// Returns whether a successful read or dequeue shows that its node has caught up. The event
+    /// must already have been recorded.
     fn is_caught_up(&self, event: &Event) -> bool {
         match (&*event.f, &event.value) {
             (DEQUEUE, element) => element.is_nil() && self.queued.len() <= self.unknown_dequeues,
@@ -136,8 +141,9 @@ impl Known {
 #[derive(Default)]
 struct Shared {
     by_key: BTreeMap<i64, Known>,
-    /// When the final phase stops waiting for the system to converge. Set by its first operation. The wait restarts whenever an
-    /// acknowledged element is dequeued for the first time, so that there is time to drain a long queue.
+    /// When the final phase stops waiting for the system to converge. Set by its first operation.
+    /// The wait restarts whenever an acknowledged element is dequeued for the first time, so that
+    /// there is time to drain a long queue.
     deadline_ns: Option<u64>,
     is_overdue: bool,
 }
@@ -147,7 +153,8 @@ struct FinalPhase {
     read: Op,
     /// The number of keys that were used.
     keys: Arc<AtomicI64>,
-    /// Thread `t` uses node `t % nodes`, so each group of `nodes` consecutive threads reaches them all.
+    /// Thread `t` uses node `t % nodes`, so each group of `nodes` consecutive threads reaches them
+    /// all.
     nodes: usize,
     groups: usize,
     recovery_ns: u64,
@@ -161,7 +168,10 @@ impl FinalPhase {
 
     fn record(&self, event: &Event) {
         let mut shared = self.lock();
-        let known = shared.by_key.entry(event.key.as_ref().and_then(Value::as_int).unwrap_or(0)).or_default();
+        let known = shared
+            .by_key
+            .entry(event.key.as_ref().and_then(Value::as_int).unwrap_or(0))
+            .or_default();
         let queued = known.queued.len();
         known.record(event);
         if known.queued.len() < queued {
@@ -187,13 +197,15 @@ impl FinalPhase {
         phases(vec![rounds.boxed(), self.on_each_thread(FinalPhase::confirm)]).boxed()
     }
 
-    /// Divides the keys among the groups, and runs `make` on every thread with the keys of its group.
+    /// Divides the keys among the groups, and runs `make` on every thread with the keys of its
+    /// group.
     fn on_each_thread(&self, make: fn(FinalPhase, Vec<i64>) -> BoxGenerator) -> BoxGenerator {
         let this = self.clone();
         let of_thread = move |thread| {
-            let group = if let Thread::Client(number) = thread { number / this.nodes } else { this.groups };
-            let keys =
-                (0..this.keys.load(Ordering::SeqCst)).filter(|key| *key as usize % this.groups == group);
+            let group =
+                if let Thread::Client(number) = thread { number / this.nodes } else { this.groups };
+            let keys = (0..this.keys.load(Ordering::SeqCst))
+                .filter(|key| *key as usize % this.groups == group);
             make(this.clone(), keys.collect())
         };
         each_thread(of_thread).boxed()
@@ -202,8 +214,8 @@ impl FinalPhase {
     fn settle(self, mut keys: Vec<i64>) -> BoxGenerator {
         let next = move |now_ns: u64, previous: Option<&Event>| {
             let mut shared = self.lock();
-            shared.is_overdue |=
-                now_ns >= *shared.deadline_ns.get_or_insert(now_ns.saturating_add(self.recovery_ns));
+            shared.is_overdue |= now_ns
+                >= *shared.deadline_ns.get_or_insert(now_ns.saturating_add(self.recovery_ns));
             if let Some((event, key)) = previous.zip(keys.last()) {
                 let is_ok = event.kind == EventKind::Ok;
                 if is_ok && shared.by_key.entry(*key).or_default().is_caught_up(event) {
@@ -215,7 +227,9 @@ impl FinalPhase {
                 }
             }
             match keys.last() {
-                Some(&key) if !shared.is_overdue => Next::Run(self.read.clone().on_key(Value::Int(key))),
+                Some(&key) if !shared.is_overdue => {
+                    Next::Run(self.read.clone().on_key(Value::Int(key)))
+                }
                 _ => Next::Done,
             }
         };

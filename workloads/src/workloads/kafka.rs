@@ -1,13 +1,15 @@
-//! The `kafka` workload: each key is a log, to which clients append records and from which they fetch them by offset.
+//! The `kafka` workload: each key is a log, to which clients append records and from which they
+//! fetch them by offset.
 //!
 //! | f | invoked with | `ok` with |
 //! | --- | --- | --- |
 //! | `produce` | a unique string | its offset |
 //! | `fetch` | an offset | `[[offset value] …]`: any number of consecutive records from there on |
 //!
-//! Offsets may have gaps, and a fetch may be stale. At the end, one more record is produced to each log, and the log is fetched from
-//! its start up to that record. This exposes records that were lost from the end of the log: either the fetch skips their offsets, or
-//! the new record reuses one of them.
+//! Offsets may have gaps, and a fetch may be stale. At the end, one more record is produced to each
+//! log, and the log is fetched from its start up to that record. This exposes records that were
+//! lost from the end of the log: either the fetch skips their offsets, or the new record reuses one
+//! of them.
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -19,7 +21,8 @@ use rand::Rng as _;
 use super::{Workload, WorkloadOptions, used_keys};
 use crate::Op;
 use crate::generator::{
-    BoxGenerator, Context, Generator, GeneratorExt, Invocation, Next, assign, concurrent_keys, in_sequence,
+    BoxGenerator, Context, Generator, GeneratorExt, Invocation, Next, assign, concurrent_keys,
+    in_sequence,
 };
 
 pub(crate) const NAME: &str = "kafka";
@@ -27,15 +30,16 @@ pub(crate) const PRODUCE: &str = "produce";
 pub(crate) const FETCH: &str = "fetch";
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// After the recovery deadline, the final read of a log is retried at most this many times when an attempt makes no progress.
+/// After the recovery deadline, the final read of a log is retried at most this many times when an
+/// attempt makes no progress.
 const LATE_ATTEMPTS: u32 = 2;
 
 pub(crate) fn fetch(offset: i64) -> Op {
     Op::new(FETCH, Value::Int(offset))
 }
 
-/// Returns a `produce` operation. Its value is a string: a completion may echo the operation's value, and an integer there would be
-/// mistaken for an offset.
+/// Returns a `produce` operation. Its value is a string: a completion may echo the operation's
+/// value, and an integer there would be mistaken for an offset.
 fn produce(name: impl std::fmt::Display) -> Op {
     Op::new(PRODUCE, Value::from(format!("#{name}")))
 }
@@ -51,13 +55,16 @@ fn end_of(event: &Event) -> Option<i64> {
 
 pub(crate) fn build(options: &WorkloadOptions) -> Workload {
     let keys = Arc::default();
-    let logs =
-        options.on_keys(NAME, &keys, |_, seed: Seed, _| Log { rng: seed.rng(), produced: 0, end: 0 }.boxed());
+    let logs = options.on_keys(NAME, &keys, |_, seed: Seed, _| {
+        Log { rng: seed.rng(), produced: 0, end: 0 }.boxed()
+    });
     let recovery_ns = options.recovery_ms.saturating_mul(1_000_000);
     let deadline_ns = Arc::new(OnceLock::new());
     let read_all = move |_: &Value| {
         let deadline_ns = Arc::clone(&deadline_ns);
-        read_to_end(move |now_ns| now_ns >= *deadline_ns.get_or_init(|| now_ns.saturating_add(recovery_ns)))
+        read_to_end(move |now_ns| {
+            now_ns >= *deadline_ns.get_or_init(|| now_ns.saturating_add(recovery_ns))
+        })
     };
     options.workload(logs, concurrent_keys(1, used_keys(Arc::clone(&keys)), read_all).boxed())
 }

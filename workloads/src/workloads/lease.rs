@@ -3,12 +3,12 @@
 //! Each group of threads works on its own key, which goes through one lifecycle:
 //!
 //! 1. A lease is granted, with a TTL of at most three seconds, and the key is put with it.
-//! 2. The lease is renewed three times per TTL, for up to 20 seconds, so that some leases outlive faults and leaders. One lease in four
-//!    is never renewed.
+//! 2. The lease is renewed three times per TTL, for up to 20 seconds, so that some leases outlive
+//!    faults and leaders. One lease in four is never renewed.
 //! 3. One lease in four is then revoked. The others are left to expire.
 //!
-//! Meanwhile the key is read about 20 times per second, and a few more times after it disappears. The final phase waits for
-//! the remaining leases to expire.
+//! Meanwhile the key is read about 20 times per second, and a few more times after it disappears.
+//! The final phase waits for the remaining leases to expire.
 //!
 //! | f | invoked with | `ok` with |
 //! | --- | --- | --- |
@@ -18,11 +18,13 @@
 //! | `revoke` | the lease | the same |
 //! | `read` | nil | the value; nil if the key does not exist |
 //!
-//! An operation on an expired or revoked lease is `fail` with the error `:lease-unknown`, which the checkers treat as evidence that the
-//! lease had ended. Any other `fail` means only that the operation had no effect.
+//! An operation on an expired or revoked lease is `fail` with the error `:lease-unknown`, which the
+//! checkers treat as evidence that the lease had ended. Any other `fail` means only that the
+//! operation had no effect.
 //!
-//! The `lease` model checks that an ended lease stays ended; the `lease-ttl` checker checks that no lease expires early. The
-//! lifecycle limits the load to about 25 operations per second per key, even if the rate allows more.
+//! The `lease` model checks that an ended lease stays ended; the `lease-ttl` checker checks that no
+//! lease expires early. The lifecycle limits the load to about 25 operations per second per key,
+//! even if the rate allows more.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -34,8 +36,8 @@ use rand::Rng as _;
 use super::{Round, Workload, WorkloadOptions, used_keys};
 use crate::Op;
 use crate::generator::{
-    BoxGenerator, Context, Generator, GeneratorExt, Invocation, Next, Peek, concurrent_keys, in_sequence,
-    phases,
+    BoxGenerator, Context, Generator, GeneratorExt, Invocation, Next, Peek, concurrent_keys,
+    in_sequence, phases,
 };
 use crate::register::read;
 
@@ -45,8 +47,9 @@ pub const NAME: &str = "lease";
 pub const LEASE_UNKNOWN: &str = "lease-unknown";
 
 const MILLISECOND_NS: u64 = 1_000_000;
-/// Minimum TTL, as a multiple of the time that a failover takes. TTLs range from one to three times this minimum. That is long enough
-/// to renew a lease through a new leader, but short enough that a fault on the old leader can last longer than the TTL.
+/// Minimum TTL, as a multiple of the time that a failover takes. TTLs range from one to three times
+/// this minimum. That is long enough to renew a lease through a new leader, but short enough that a
+/// fault on the old leader can last longer than the TTL.
 const MIN_TTL_FAILOVERS: u64 = 3;
 /// Bounds on the minimum TTL. With longer TTLs, few leases would expire during a run.
 const MIN_TTL_MS: (u64, u64) = (100, 1_000);
@@ -56,8 +59,8 @@ const MAX_RENEWAL_MS: u64 = 20_000;
 const READ_GAP_MS: (u64, u64) = (20, 80);
 /// Delay before a failed operation is retried.
 const RETRY_DELAY_MS: u64 = 20;
-/// How long a key that has not disappeared is still read after its lease should have expired. This is long enough for the `lease-ttl`
-/// checker to prove that the lease failed to expire.
+/// How long a key that has not disappeared is still read after its lease should have expired. This
+/// is long enough for the `lease-ttl` checker to prove that the lease failed to expire.
 const WATCHED_MS: u64 = 15_000;
 /// Number of nil reads after which a key is abandoned.
 const FINAL_NIL_READS: u32 = 4;
@@ -85,7 +88,9 @@ impl LeaseOp {
         match &*op.f {
             "grant" => Some(LeaseOp::Grant { ttl_ms: number(&op.value)? }),
             "put" => match op.value.as_sequence()? {
-                [lease, value] => Some(LeaseOp::Put { lease: number(lease)?, value: value.clone() }),
+                [lease, value] => {
+                    Some(LeaseOp::Put { lease: number(lease)?, value: value.clone() })
+                }
                 _ => None,
             },
             "keep-alive" => Some(LeaseOp::KeepAlive { lease: number(&op.value)? }),
@@ -105,15 +110,20 @@ pub(crate) fn build(options: &WorkloadOptions) -> Workload {
     let min_ttl_ms = options.failover_ms.saturating_mul(MIN_TTL_FAILOVERS);
     let min_ttl_ms = min_ttl_ms.clamp(MIN_TTL_MS.0, MIN_TTL_MS.1);
     let used = Arc::default();
-    let lifecycles =
-        options.on_keys(NAME, &used, move |_, seed, round| Lifecycle::new(seed, min_ttl_ms, round).boxed());
-    let expiries = concurrent_keys(1, used_keys(Arc::clone(&used)), move |_| await_expiry(min_ttl_ms));
+    let lifecycles = options.on_keys(NAME, &used, move |_, seed, round| {
+        Lifecycle::new(seed, min_ttl_ms, round).boxed()
+    });
+    let expiries =
+        concurrent_keys(1, used_keys(Arc::clone(&used)), move |_| await_expiry(min_ttl_ms));
     let expiries = expiries.time_limit(Duration::from_millis(3 * min_ttl_ms + WATCHED_MS));
-    options
-        .workload(lifecycles, phases(vec![expiries.boxed(), options.final_reads(&used, |_| read())]).boxed())
+    options.workload(
+        lifecycles,
+        phases(vec![expiries.boxed(), options.final_reads(&used, |_| read())]).boxed(),
+    )
 }
 
-/// Reads a key until it is gone. Now and then it grants a lease, which shows that the system could have committed the expiry.
+/// Reads a key until it is gone. Now and then it grants a lease, which shows that the system could
+/// have committed the expiry.
 fn await_expiry(ttl_ms: u64) -> BoxGenerator {
     let mut operations = 0_u64;
     let next = move |_, completion: Option<&Event>| match completion {
@@ -122,7 +132,11 @@ fn await_expiry(ttl_ms: u64) -> BoxGenerator {
         None => {
             operations += 1;
             let is_grant = operations.is_multiple_of(10);
-            Next::Run(if is_grant { Op::new("grant", Value::Int(ttl_ms.cast_signed())) } else { read() })
+            Next::Run(if is_grant {
+                Op::new("grant", Value::Int(ttl_ms.cast_signed()))
+            } else {
+                read()
+            })
         }
     };
     in_sequence(next).boxed()
@@ -139,7 +153,8 @@ enum HolderAction {
     Watch,
 }
 
-/// The lifecycle of one key. One thread at a time acts as the holder, which grants, puts, renews and revokes. The others read.
+/// The lifecycle of one key. One thread at a time acts as the holder, which grants, puts, renews
+/// and revokes. The others read.
 struct Lifecycle {
     rng: Rng,
     ttl_ms: u64,
@@ -169,7 +184,8 @@ impl Lifecycle {
     fn new(seed: Seed, min_ttl_ms: u64, round: Round) -> Lifecycle {
         let mut rng = seed.rng();
         let ttl_ms = rng.random_range(min_ttl_ms..=3 * min_ttl_ms);
-        let renewal_ms = if rng.random_range(0..4) == 0 { 0 } else { rng.random_range(1..=MAX_RENEWAL_MS) };
+        let renewal_ms =
+            if rng.random_range(0..4) == 0 { 0 } else { rng.random_range(1..=MAX_RENEWAL_MS) };
         let is_revoked = rng.random_range(0..4) == 0;
         Lifecycle {
             rng,
@@ -200,7 +216,8 @@ impl Lifecycle {
         (self.step != HolderAction::Watch && self.in_flight.is_none()).then_some(self.due_ns)
     }
 
-    /// Returns when the next read is due. With two or more threads, one is kept free for the holder.
+    /// Returns when the next read is due. With two or more threads, one is kept free for the
+    /// holder.
     fn read_due_ns(&self, context: &Context<'_>) -> Option<u64> {
         let has_room = match self.step {
             HolderAction::Grant | HolderAction::Put => false,
@@ -239,8 +256,12 @@ impl Lifecycle {
                 }
                 _ => (HolderAction::Grant, after(RETRY_DELAY_MS)),
             },
-            HolderAction::Put if is_ok && self.round == Round::Again => (HolderAction::KeepAlive, time_ns),
-            HolderAction::KeepAlive if is_ok && self.round == Round::Again => (HolderAction::Revoke, time_ns),
+            HolderAction::Put if is_ok && self.round == Round::Again => {
+                (HolderAction::KeepAlive, time_ns)
+            }
+            HolderAction::KeepAlive if is_ok && self.round == Round::Again => {
+                (HolderAction::Revoke, time_ns)
+            }
             HolderAction::Put if is_ok => {
                 self.renew_until_ns = after(self.renewal_ms);
                 self.after_renewal(time_ns, invoked_ns)
@@ -249,7 +270,10 @@ impl Lifecycle {
             HolderAction::Revoke => {
                 self.revocations += 1;
                 let is_done = is_ok || self.revocations >= MAX_REVOKE_ATTEMPTS;
-                (if is_done { HolderAction::Watch } else { HolderAction::Revoke }, after(RETRY_DELAY_MS))
+                (
+                    if is_done { HolderAction::Watch } else { HolderAction::Revoke },
+                    after(RETRY_DELAY_MS),
+                )
             }
             step => (step, after(RETRY_DELAY_MS)),
         };
@@ -285,7 +309,8 @@ impl Generator for Lifecycle {
     }
 
     fn take(&mut self, context: &Context<'_>) -> Invocation {
-        let thread = context.choose_free().expect("an operation is only taken while a thread is free");
+        let thread =
+            context.choose_free().expect("an operation is only taken while a thread is free");
         let process = context.process(thread);
         let op = if self.holder_due_ns().is_some_and(|due_ns| due_ns <= context.time_ns) {
             self.in_flight = Some((process.clone(), context.time_ns));

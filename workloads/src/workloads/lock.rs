@@ -1,8 +1,9 @@
-//! The `lock` workload: keys that only the lock holder may write, and clients that keep writing after they have lost the lock.
+//! The `lock` workload: keys that only the lock holder may write, and clients that keep writing
+//! after they have lost the lock.
 //!
-//! Each group of threads works on its own key. Locks are acquired for 0.5 to 2 seconds and rarely released, so most expire. Three
-//! in four writes use the newest fencing token. The rest use any of the last three, like a holder that was paused and does not
-//! know that its lock has expired.
+//! Each group of threads works on its own key. Locks are acquired for 0.5 to 2 seconds and rarely
+//! released, so most expire. Three in four writes use the newest fencing token. The rest use any of
+//! the last three, like a holder that was paused and does not know that its lock has expired.
 //!
 //! | f | invoked with | `ok` with |
 //! | --- | --- | --- |
@@ -11,7 +12,8 @@
 //! | `release` | the token | the same |
 //! | `read` | nil | the value; nil if the key does not exist |
 //!
-//! The model is `fenced-register`: tokens increase with every acquisition, and only a write with the latest token may succeed.
+//! The model is `fenced-register`: tokens increase with every acquisition, and only a write with
+//! the latest token may succeed.
 
 use labrys_history::{Event, EventKind, Value};
 use labrys_seed::{Rng, Seed};
@@ -53,7 +55,9 @@ impl LockOp {
         match &*op.f {
             "acquire" => Some(LockOp::Acquire { ttl_ms: number(&op.value)? }),
             "write-if-held" => match op.value.as_sequence()? {
-                [token, value] => Some(LockOp::Write { token: number(token)?, value: value.clone() }),
+                [token, value] => {
+                    Some(LockOp::Write { token: number(token)?, value: value.clone() })
+                }
                 _ => None,
             },
             "release" => Some(LockOp::Release { token: number(&op.value)? }),
@@ -83,7 +87,8 @@ struct Holders {
 impl Generator for Holders {
     fn take(&mut self, context: &Context<'_>) -> Invocation {
         let roll = self.rng.random_range(0..50);
-        // The final phase waits for a release that succeeds. If clients are slow, a lock would expire before a rare one comes.
+        // The final phase waits for a release that succeeds. If clients are slow, a lock would
+        // expire before a rare one comes.
         let releases = if self.round == Round::Again { 12 } else { 1 };
         let op = match self.tokens.last() {
             _ if roll < 12 => read(),

@@ -1,5 +1,5 @@
-//! The table of workloads and their shared code. A [`Workload`] is built from [`WorkloadOptions`], which come from the command
-//! line or a campaign file.
+//! The table of workloads and their shared code. A [`Workload`] is built from [`WorkloadOptions`],
+//! which come from the command line or a campaign file.
 
 pub mod additions;
 mod again;
@@ -34,7 +34,8 @@ use self::again::{Again, Kinds};
 use self::old_keys::Update;
 use crate::Op;
 use crate::generator::{
-    BoxGenerator, GeneratorExt, Shared, clients as on_clients, concurrent_keys, from_iter, with_retries,
+    BoxGenerator, GeneratorExt, Shared, clients as on_clients, concurrent_keys, from_iter,
+    with_retries,
 };
 
 /// All workloads.
@@ -64,7 +65,8 @@ pub const WORKLOADS: &[WorkloadEntry] = &[
         summary: "transactions that append to lists and read them; must satisfy the isolation level",
         checked_by: CheckedBy::Model(ModelId::ListAppend),
         clients: transactions::LIST_APPEND,
-        // A list preserves a lost or duplicated write forever; in a register, the next write hides it.
+        // A list preserves a lost or duplicated write forever; in a register, the next write hides
+        // it.
         weight: 6,
         build: transactions::list_append,
         weaker: None,
@@ -172,7 +174,8 @@ pub const WORKLOADS: &[WorkloadEntry] = &[
     },
     WorkloadEntry {
         name: kafka::NAME,
-        summary: "records appended to logs and fetched by offset; none may be lost, skipped or duplicated",
+        summary: "records appended to logs and fetched by offset; none may be lost, skipped or \
+                  duplicated",
         checked_by: CheckedBy::Model(ModelId::Kafka),
         clients: kafka::NAME,
         weight: 1,
@@ -192,21 +195,26 @@ pub const WORKLOADS: &[WorkloadEntry] = &[
     },
 ];
 
-/// Bounds on the rate of [`Workload::again`], in operations per second. A low rate would leave too few attempts for a rare function, and
-/// no limit would flood the history if the system refuses everything.
+/// Bounds on the rate of [`Workload::again`], in operations per second. A low rate would leave too
+/// few attempts for a rare function, and no limit would flood the history if the system refuses
+/// everything.
 const AGAIN_RATES: (f64, f64) = (200.0, 1_000.0);
 
-/// The generators that drive the clients of a run. They share state, so each must not be peeked until the one before is exhausted.
+/// The generators that drive the clients of a run. They share state, so each must not be peeked
+/// until the one before is exhausted.
 pub struct Workload {
-    /// The main phase, including rate and time limit. Uses only client threads; add nemesis operations with
-    /// [`any`](crate::generator::any).
+    /// The main phase, including rate and time limit. Uses only client threads; add nemesis
+    /// operations with [`any`](crate::generator::any).
     pub generator: BoxGenerator,
-    /// The first part of the final phase, run once the system has recovered: the workload's operations, until each kind has succeeded,
-    /// for at most [`WorkloadOptions::recovery_ms`]. Built-in workloads use fresh keys, since a new write could hide the loss of an old one.
+    /// The first part of the final phase, run once the system has recovered: the workload's
+    /// operations, until each kind has succeeded, for at most [`WorkloadOptions::recovery_ms`].
+    /// Built-in workloads use fresh keys, since a new write could hide the loss of an old one.
     pub again: BoxGenerator,
-    /// The second part: one more update of each key of the main phase, after a read if it would hide a loss.
+    /// The second part: one more update of each key of the main phase, after a read if it would
+    /// hide a loss.
     pub old_keys: BoxGenerator,
-    /// The final reads. They are retried until none has succeeded for [`WorkloadOptions::recovery_ms`].
+    /// The final reads. They are retried until none has succeeded for
+    /// [`WorkloadOptions::recovery_ms`].
     pub final_generator: BoxGenerator,
 }
 
@@ -241,15 +249,16 @@ pub struct WorkloadOptions {
     pub key_count: usize,
     /// Number of operations after which a group moves to a new key.
     pub ops_per_key: u64,
-    /// Maximum number of processes per key. Every `info` outcome starts a new process, and the old one stays concurrent with the
-    /// rest of the key's history. Defaults to twice the threads per key, and at least 20.
+    /// Maximum number of processes per key. Every `info` outcome starts a new process, and the old
+    /// one stays concurrent with the rest of the key's history. Defaults to twice the threads per
+    /// key, and at least 20.
     pub processes_per_key: Option<usize>,
     /// How written values are chosen.
     pub values: WrittenValues,
     /// Whether register workloads include compare-and-set.
     pub compare_and_set: bool,
-    /// Whether a key that was unavailable is read before it is overwritten. The reference store's simulator needs no such help,
-    /// because it sees lost entries in the nodes.
+    /// Whether a key that was unavailable is read before it is overwritten. The reference store's
+    /// simulator needs no such help, because it sees lost entries in the nodes.
     #[serde(skip)]
     pub reads_after_outages: bool,
     /// Duration of the main phase. No operation is invoked after it.
@@ -262,8 +271,8 @@ pub struct WorkloadOptions {
     pub nodes: usize,
     /// How long the final phase may wait for the system, e.g. for its replicas to converge.
     pub recovery_ms: u64,
-    /// The model that will check the history. It matters only if it names the workload's weaker checker, which needs a different
-    /// variant of the workload. See [`WorkloadEntry::weaker`].
+    /// The model that will check the history. It matters only if it names the workload's weaker
+    /// checker, which needs a different variant of the workload. See [`WorkloadEntry::weaker`].
     pub model: String,
 }
 
@@ -299,9 +308,14 @@ impl WorkloadOptions {
         Duration::from_millis(self.recovery_ms)
     }
 
-    /// Builds a workload from one generator, which is stopped at the time limit and resumed in the final phase. It may have used up
-    /// what it can change by then, so a rejection such as `precondition-failed` counts as a success there.
-    pub fn resumed_workload(&self, operations: BoxGenerator, final_generator: BoxGenerator) -> Workload {
+    /// Builds a workload from one generator, which is stopped at the time limit and resumed in the
+    /// final phase. It may have used up what it can change by then, so a rejection such as
+    /// `precondition-failed` counts as a success there.
+    pub fn resumed_workload(
+        &self,
+        operations: BoxGenerator,
+        final_generator: BoxGenerator,
+    ) -> Workload {
         let operations = Shared::new(operations);
         self.workload_with(
             |_| operations.clone().boxed(),
@@ -310,7 +324,8 @@ impl WorkloadOptions {
         )
     }
 
-    /// Builds a workload from the endless generator of each round, and applies the rates and the time limits.
+    /// Builds a workload from the endless generator of each round, and applies the rates and the
+    /// time limits.
     pub(crate) fn workload(
         &self,
         operations: impl Fn(Round) -> BoxGenerator,
@@ -327,13 +342,13 @@ impl WorkloadOptions {
     ) -> Workload {
         let paced = |round, rate: Option<f64>| match rate {
             None => operations(round),
-            Some(rate) => {
-                operations(round).stagger(Duration::from_secs_f64(1.0 / rate), self.seed.fork("rate")).boxed()
-            }
+            Some(rate) => operations(round)
+                .stagger(Duration::from_secs_f64(1.0 / rate), self.seed.fork("rate"))
+                .boxed(),
         };
         let kinds = Kinds::default();
-        let main =
-            paced(Round::Main, self.rate_per_second).time_limit(Duration::from_millis(self.time_limit_ms));
+        let main = paced(Round::Main, self.rate_per_second)
+            .time_limit(Duration::from_millis(self.time_limit_ms));
         let rate = self.rate_per_second.unwrap_or(f64::MAX).clamp(AGAIN_RATES.0, AGAIN_RATES.1);
         let again = Again::new(paced(Round::Again, Some(rate)), kinds.clone(), is_success);
         Workload {
@@ -344,7 +359,8 @@ impl WorkloadOptions {
         }
     }
 
-    /// Builds a workload over [independent keys](Self::on_keys). The final reads run `last` on every used key.
+    /// Builds a workload over [independent keys](Self::on_keys). The final reads run `last` on
+    /// every used key.
     pub(crate) fn per_key_workload(
         &self,
         name: &str,
@@ -355,8 +371,9 @@ impl WorkloadOptions {
         self.workload(self.on_keys(name, &used, operations), self.final_reads(&used, last))
     }
 
-    /// Returns the generators of a workload over the independent keys 0, 1, 2, … Each key runs `operations` with its own seed, up to
-    /// the per-key limits. `used` counts the keys, so that each round has its own.
+    /// Returns the generators of a workload over the independent keys 0, 1, 2, … Each key runs
+    /// `operations` with its own seed, up to the per-key limits. `used` counts the keys, so that
+    /// each round has its own.
     pub(crate) fn on_keys(
         &self,
         name: &str,
@@ -369,17 +386,21 @@ impl WorkloadOptions {
         move |round| {
             let used = Arc::clone(used);
             let operations = operations.clone();
-            let keys = std::iter::from_fn(move || Some(Value::Int(used.fetch_add(1, Ordering::SeqCst))));
+            let keys =
+                std::iter::from_fn(move || Some(Value::Int(used.fetch_add(1, Ordering::SeqCst))));
             let on_key = move |key: &Value| {
                 let seed = seed.fork_index(key.as_int().unwrap_or(0).cast_unsigned());
-                operations(key, seed, round).limit(ops_per_key).process_limit(processes_per_key).boxed()
+                operations(key, seed, round)
+                    .limit(ops_per_key)
+                    .process_limit(processes_per_key)
+                    .boxed()
             };
             concurrent_keys(self.threads_per_key(), keys, on_key).boxed()
         }
     }
 
-    /// Returns a generator that runs `last` on each key in `0..used`, with retries. `used` is read only when the generator runs, so it
-    /// may still grow after this call.
+    /// Returns a generator that runs `last` on each key in `0..used`, with retries. `used` is read
+    /// only when the generator runs, so it may still grow after this call.
     pub(crate) fn final_reads(
         &self,
         used: &Arc<AtomicI64>,
@@ -410,7 +431,10 @@ impl WorkloadOptions {
             return Err(WorkloadError::option("key-count", self.key_count, reason));
         }
         if self.process_limit() < self.largest_group() {
-            let reason = format!("must be at least the number of threads per key ({})", self.largest_group());
+            let reason = format!(
+                "must be at least the number of threads per key ({})",
+                self.largest_group()
+            );
             return Err(WorkloadError::option("processes-per-key", self.process_limit(), reason));
         }
         if self.values == WrittenValues::Below(0) {
@@ -436,7 +460,8 @@ impl WorkloadOptions {
     }
 }
 
-/// Iterates over the keys `0..used`. `used` is read at each step, so it may still grow after this call.
+/// Iterates over the keys `0..used`. `used` is read at each step, so it may still grow after this
+/// call.
 pub(crate) fn used_keys(used: Arc<AtomicI64>) -> impl Iterator<Item = Value> + Send {
     (0..).take_while(move |key| *key < used.load(Ordering::SeqCst)).map(Value::Int)
 }
@@ -455,7 +480,11 @@ pub enum WorkloadError {
 }
 
 impl WorkloadError {
-    fn option(option: &'static str, value: impl fmt::Display, reason: impl Into<String>) -> WorkloadError {
+    fn option(
+        option: &'static str,
+        value: impl fmt::Display,
+        reason: impl Into<String>,
+    ) -> WorkloadError {
         WorkloadError::Option { option, value: value.to_string(), reason: reason.into() }
     }
 }
@@ -469,17 +498,20 @@ pub struct WorkloadEntry {
     pub summary: &'static str,
     /// What checks the workload's histories, starting from an empty state.
     pub checked_by: CheckedBy,
-    /// The name of the workload whose operations a client must implement. It is usually this workload's own name. But `sessions`, for
-    /// example, names `register`, so every system that supports `register` also supports `sessions`.
+    /// The name of the workload whose operations a client must implement. It is usually this
+    /// workload's own name. But `sessions`, for example, names `register`, so every system that
+    /// supports `register` also supports `sessions`.
     pub clients: &'static str,
-    /// Relative probability of being picked when `--workload` is not given. A workload of weight 0 is left out if the system lists
-    /// many others, and otherwise has weight 1.
+    /// Relative probability of being picked when `--workload` is not given. A workload of weight 0
+    /// is left out if the system lists many others, and otherwise has weight 1.
     pub weight: u32,
     /// Builds the workload from validated options.
     pub build: fn(&WorkloadOptions) -> Workload,
-    /// A checker for a weaker guarantee, and the builder of the workload variant that this checker needs.
+    /// A checker for a weaker guarantee, and the builder of the workload variant that this checker
+    /// needs.
     pub weaker: Option<(ModelId, fn(&WorkloadOptions) -> Workload)>,
-    /// Returns an operation on the given key. The harness sends it to find out whether a node is ready to serve clients.
+    /// Returns an operation on the given key. The harness sends it to find out whether a node is
+    /// ready to serve clients.
     pub probe: fn(Value) -> Op,
 }
 
@@ -493,9 +525,11 @@ pub fn build(name: &str, options: &WorkloadOptions) -> Result<Workload, Workload
 
 /// Looks up the workload called `name`.
 pub fn entry(name: &str) -> Result<&'static WorkloadEntry, WorkloadError> {
-    WORKLOADS.iter().find(|entry| entry.name == name).ok_or_else(|| WorkloadError::UnknownWorkload {
-        name: name.to_owned(),
-        known: WORKLOADS.iter().map(|entry| entry.name).collect(),
+    WORKLOADS.iter().find(|entry| entry.name == name).ok_or_else(|| {
+        WorkloadError::UnknownWorkload {
+            name: name.to_owned(),
+            known: WORKLOADS.iter().map(|entry| entry.name).collect(),
+        }
     })
 }
 
@@ -537,7 +571,8 @@ mod tests {
     fn every_workload_is_a_function_of_its_seed() {
         for entry in WORKLOADS {
             let run = |seed| {
-                let options = WorkloadOptions { seed: Seed(seed), time_limit_ms: 200, ..Default::default() };
+                let options =
+                    WorkloadOptions { seed: Seed(seed), time_limit_ms: 200, ..Default::default() };
                 let workload = build(entry.name, &options).expect(entry.name);
                 Simulation::new(options.concurrency).run(workload.generator)
             };
@@ -550,7 +585,10 @@ mod tests {
     fn an_unknown_workload_is_an_error_that_names_the_known_ones() {
         let error = build("registry", &WorkloadOptions::default()).err().expect("it is unknown");
         let names: Vec<&str> = WORKLOADS.iter().map(|entry| entry.name).collect();
-        assert_eq!(error.to_string(), format!("unknown workload `registry`. Use {}", names.join(", ")));
+        assert_eq!(
+            error.to_string(),
+            format!("unknown workload `registry`. Use {}", names.join(", "))
+        );
     }
 
     #[test]
@@ -573,10 +611,16 @@ mod tests {
                 WorkloadOptions { processes_per_key: Some(4), ..WorkloadOptions::default() },
                 "processes-per-key",
             ),
-            (WorkloadOptions { values: WrittenValues::Below(0), ..WorkloadOptions::default() }, "values"),
+            (
+                WorkloadOptions { values: WrittenValues::Below(0), ..WorkloadOptions::default() },
+                "values",
+            ),
             (WorkloadOptions { rate_per_second: Some(0.0), ..WorkloadOptions::default() }, "rate"),
             (WorkloadOptions { rate_per_second: Some(-1.0), ..WorkloadOptions::default() }, "rate"),
-            (WorkloadOptions { rate_per_second: Some(f64::NAN), ..WorkloadOptions::default() }, "rate"),
+            (
+                WorkloadOptions { rate_per_second: Some(f64::NAN), ..WorkloadOptions::default() },
+                "rate",
+            ),
         ];
         for (options, expected) in refused {
             match build("register", &options).err() {

@@ -1,4 +1,5 @@
-//! Reading before overwriting, after an outage. A write that came first after a crash would hide that the key was lost.
+//! Reading before overwriting, after an outage. A write that came first after a crash would hide
+//! that the key was lost.
 
 use std::collections::BTreeSet;
 
@@ -8,7 +9,8 @@ use super::WorkloadOptions;
 use crate::Op;
 use crate::generator::{BoxGenerator, Context, Generator, GeneratorExt, Invocation, Peek};
 
-/// Number of operations without an answer, and without a success in between, from which the keys count as unavailable.
+/// Number of operations without an answer, and without a success in between, from which the keys
+/// count as unavailable.
 const FAILURES_OF_AN_OUTAGE: u32 = 3;
 
 /// How a workload's operations name their keys.
@@ -20,7 +22,8 @@ pub(crate) struct Keys {
     pub read_instead: fn(Op, &dyn Fn(&Value) -> bool) -> Op,
 }
 
-/// Returns `inner`, but after an outage no key is overwritten until an operation on it has succeeded.
+/// Returns `inner`, but after an outage no key is overwritten until an operation on it has
+/// succeeded.
 pub(crate) fn reading_after_outages(inner: BoxGenerator, keys: Keys) -> BoxGenerator {
     ReadAfterOutage { inner, keys, failures: 0, seen_since: None }.boxed()
 }
@@ -48,7 +51,10 @@ impl Generator for ReadAfterOutage {
     fn take(&mut self, context: &Context<'_>) -> Invocation {
         let invocation = self.inner.take(context);
         let Some(seen) = &self.seen_since else { return invocation };
-        Invocation { op: (self.keys.read_instead)(invocation.op, &|key| !seen.contains(key)), ..invocation }
+        Invocation {
+            op: (self.keys.read_instead)(invocation.op, &|key| !seen.contains(key)),
+            ..invocation
+        }
     }
 
     fn update(&mut self, context: &Context<'_>, event: &Event) {

@@ -1,8 +1,9 @@
 //! The `register` workload: reads, writes and compare-and-set on independent keys.
 //!
-//! The generator follows Jepsen's linearizable register. Each group of threads works on its own key for a bounded number of operations
-//! and processes. Half of a group only reads, so that reads continue while writers wait for timeouts. In the other half, one operation
-//! in three is a write, and the rest are compare-and-sets.
+//! The generator follows Jepsen's linearizable register. Each group of threads works on its own key
+//! for a bounded number of operations and processes. Half of a group only reads, so that reads
+//! continue while writers wait for timeouts. In the other half, one operation in three is a write,
+//! and the rest are compare-and-sets.
 //!
 //! | f | invoked with | `ok` with |
 //! | --- | --- | --- |
@@ -10,10 +11,12 @@
 //! | `write` | the value | the same |
 //! | `cas` | `[expected new]` | the same |
 //!
-//! A `cas` that finds a different value is `fail` with the error `:precondition-failed`, which the checker treats as evidence that the
-//! register did not hold the expected value. Any other `fail` means only that the operation had no effect.
+//! A `cas` that finds a different value is `fail` with the error `:precondition-failed`, which the
+//! checker treats as evidence that the register did not hold the expected value. Any other `fail`
+//! means only that the operation had no effect.
 //!
-//! Keys are numbered in order of use. Each key has its own random stream, so its operations depend only on its own completions.
+//! Keys are numbered in order of use. Each key has its own random stream, so its operations depend
+//! only on its own completions.
 
 use std::collections::VecDeque;
 
@@ -66,7 +69,8 @@ impl RegisterOp {
 
 pub(crate) fn build(options: &WorkloadOptions) -> Workload {
     let threads = options.threads_per_key();
-    // After a failover, the only node that accepts writes may be one that only readers use. So in the final phase every thread writes.
+    // After a failover, the only node that accepts writes may be one that only readers use. So in
+    // the final phase every thread writes.
     let readers = move |round| if round == Round::Main { threads / 2 } else { 0 };
     let WorkloadOptions { values, compare_and_set, reads_after_outages, .. } = *options;
     let updates = move || Updates { values, compare_and_set, written: 0, recent: VecDeque::new() };
@@ -93,7 +97,9 @@ pub(crate) fn read() -> Op {
 /// Each key has a generator of its own, to which all keys look the same.
 const ONE_KEY: Keys = Keys {
     of_event: |_| vec![Value::Nil],
-    read_instead: |op, is_unseen| if &*op.f == "write" && is_unseen(&Value::Nil) { read() } else { op },
+    read_instead: |op, is_unseen| {
+        if &*op.f == "write" && is_unseen(&Value::Nil) { read() } else { op }
+    },
 };
 
 /// Returns an endless generator for one key.
@@ -101,7 +107,8 @@ fn operations(readers: usize, mut updates: Updates, seed: Seed) -> BoxGenerator 
     let updates = from_fn(seed.fork("updates"), move |rng| updates.next(rng)).boxed();
     if readers == 0 {
         // Each thread issues reads, writes and compare-and-sets in the ratio 1:1:2.
-        return mix_weighted(seed.fork("mix"), vec![(1, repeat(read()).boxed()), (3, updates)]).boxed();
+        return mix_weighted(seed.fork("mix"), vec![(1, repeat(read()).boxed()), (3, updates)])
+            .boxed();
     }
     reserve(vec![(readers, repeat(read()).boxed())], updates).boxed()
 }
@@ -143,8 +150,9 @@ impl Updates {
         }
     }
 
-    /// Picks the expected value, or returns `None` if values are unique and none has been generated yet. Never picks nil, because most
-    /// systems need a different command to write a key only if it does not exist.
+    /// Picks the expected value, or returns `None` if values are unique and none has been generated
+    /// yet. Never picks nil, because most systems need a different command to write a key only if
+    /// it does not exist.
     fn expected(&mut self, rng: &mut Rng) -> Option<Value> {
         let expected = match self.values {
             WrittenValues::Below(bound) => i64::from(rng.random_range(0..bound.max(1))),

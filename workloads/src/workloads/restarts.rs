@@ -1,4 +1,5 @@
-//! Reading everything after a restart. A later write could hide that a key was lost, and the final reads would show it only at the end.
+//! Reading everything after a restart. A later write could hide that a key was lost, and the final
+//! reads would show it only at the end.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,8 +23,9 @@ const PATIENCE_NS: u64 = 250_000_000;
 const RETRY_NS: u64 = 50_000_000;
 
 impl WorkloadEntry {
-    /// Returns the workload's `main` generator, but after each event for which `is_restart` holds, every key that has been used since it was
-    /// last read in this way is read first. Changes nothing if the workload has no plain read.
+    /// Returns the workload's `main` generator, but after each event for which `is_restart` holds,
+    /// every key that has been used since it was last read in this way is read first. Changes
+    /// nothing if the workload has no plain read.
     pub fn reading_after_restarts(
         &self,
         main: BoxGenerator,
@@ -33,7 +35,9 @@ impl WorkloadEntry {
         use ModelId::{CasRegister, Counter, ListAppend, RwRegister, Set, VersionedRegister};
         if !matches!(
             self.checked_by,
-            CheckedBy::Model(CasRegister | Counter | ListAppend | RwRegister | Set | VersionedRegister)
+            CheckedBy::Model(
+                CasRegister | Counter | ListAppend | RwRegister | Set | VersionedRegister
+            )
         ) {
             return main;
         }
@@ -93,14 +97,16 @@ impl<F: Fn(&Event) -> bool + Send> Generator for ReadAfterRestart<F> {
         }
         // The newest keys are about to be written again.
         let key = self.unread.pop_last().expect("take follows a successful peek");
-        let invocation = Invocation { op: (self.read)(key.clone()), ..self.any_client.take(context) };
+        let invocation =
+            Invocation { op: (self.read)(key.clone()), ..self.any_client.take(context) };
         self.last_read_ns = context.time_ns;
         self.in_flight.insert(invocation.thread, key);
         invocation
     }
 
     fn update(&mut self, context: &Context<'_>, event: &Event) {
-        let Some(key) = context.thread_of(event).and_then(|thread| self.in_flight.remove(&thread)) else {
+        let Some(key) = context.thread_of(event).and_then(|thread| self.in_flight.remove(&thread))
+        else {
             if event.process.is_client() {
                 self.unread.extend(keys_of(event));
             } else if (self.is_restart)(event) {

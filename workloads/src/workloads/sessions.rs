@@ -1,13 +1,15 @@
-//! The `sessions` workload: reads and writes of a few shared keys, for systems whose reads may be stale.
+//! The `sessions` workload: reads and writes of a few shared keys, for systems whose reads may be
+//! stale.
 //!
-//! Every process is a session. With few keys, a session soon reads a key that it has written or read before. Half of the operations are
-//! writes. A key is replaced with a new one after `ops_per_key` operations. Every key is read once more at the end.
+//! Every process is a session. With few keys, a session soon reads a key that it has written or
+//! read before. Half of the operations are writes. A key is replaced with a new one after
+//! `ops_per_key` operations. Every key is read once more at the end.
 //!
-//! The operations are the `read` and `write` of the `register` workload. Values are unique per key, so a read identifies the
-//! write that it saw.
+//! The operations are the `read` and `write` of the `register` workload. Values are unique per key,
+//! so a read identifies the write that it saw.
 //!
-//! Checked against the guarantee given by `--consistency`; see Terry et al., "Session guarantees for weakly consistent replicated
-//! data", PDIS 1994.
+//! Checked against the guarantee given by `--consistency`; see Terry et al., "Session guarantees
+//! for weakly consistent replicated data", PDIS 1994.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicI64;
@@ -34,10 +36,13 @@ pub(crate) fn build(options: &WorkloadOptions) -> Workload {
     let used = Arc::new(AtomicI64::new(0));
     let generator = |_| {
         let mut keys = SharedKeys::new(Action::Write, options, Arc::clone(&used));
-        let operations = from_fn(options.seed.fork(NAME), move |rng| operation(keys.step(false, rng)));
+        let operations =
+            from_fn(options.seed.fork(NAME), move |rng| operation(keys.step(false, rng)));
         options.mind_outages(operations.boxed(), KEYS)
     };
-    options.workload(generator, options.final_reads(&used, |_| read())).updating_old_keys(options, OVERWRITE)
+    options
+        .workload(generator, options.final_reads(&used, |_| read()))
+        .updating_old_keys(options, OVERWRITE)
 }
 
 /// Converts a transaction step into a register operation.

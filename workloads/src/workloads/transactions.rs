@@ -1,10 +1,12 @@
 //! The `list-append` and `rw-register` workloads: transactions on a few shared keys.
 //!
-//! A transaction has one to four steps; one transaction in sixteen has up to sixteen steps. Each step picks an active key uniformly, so
-//! fewer keys mean more contention. One transaction in four is read-only; in the others, half of the steps are reads. To keep lists
-//! short, a key is replaced with a new one after `ops_per_key` steps. Every key is read once more at the end.
+//! A transaction has one to four steps; one transaction in sixteen has up to sixteen steps. Each
+//! step picks an active key uniformly, so fewer keys mean more contention. One transaction in four
+//! is read-only; in the others, half of the steps are reads. To keep lists short, a key is replaced
+//! with a new one after `ops_per_key` steps. Every key is read once more at the end.
 //!
-//! The function is `txn`. It is invoked with the steps, and returns the same steps, with the result of each read filled in:
+//! The function is `txn`. It is invoked with the steps, and returns the same steps, with the result
+//! of each read filled in:
 //!
 //! | step | what it does | workload |
 //! | --- | --- | --- |
@@ -12,8 +14,8 @@
 //! | `["append" key value]` | appends the value to the list under the key | `list-append` |
 //! | `["w" key value]` | writes the value to the key | `rw-register` |
 //!
-//! Values are unique per key, so a read identifies the transactions that it observed (Kingsbury and Alvaro, "Elle: inferring
-//! isolation anomalies from experimental observations", VLDB 2020).
+//! Values are unique per key, so a read identifies the transactions that it observed (Kingsbury and
+//! Alvaro, "Elle: inferring isolation anomalies from experimental observations", VLDB 2020).
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
@@ -37,7 +39,8 @@ const MAX_LONG_STEPS: usize = 16;
 const LONG_ONE_IN: u32 = 16;
 /// One in this many transactions is read-only.
 const READ_ONLY_ONE_IN: u32 = 4;
-/// Minimum number of active keys. With one key, every transaction would be a single-object operation.
+/// Minimum number of active keys. With one key, every transaction would be a single-object
+/// operation.
 const MIN_KEYS: usize = 2;
 /// Number of keys that each final transaction reads.
 const KEYS_PER_FINAL_READ: usize = 10;
@@ -185,14 +188,20 @@ pub(crate) struct SharedKeys {
 }
 
 impl SharedKeys {
-    /// Prepares for `options.key_count` keys, but at least two. They are allocated at the first step, and counted in `used`.
-    pub(crate) fn new(write: Action, options: &WorkloadOptions, used: Arc<AtomicI64>) -> SharedKeys {
+    /// Prepares for `options.key_count` keys, but at least two. They are allocated at the first
+    /// step, and counted in `used`.
+    pub(crate) fn new(
+        write: Action,
+        options: &WorkloadOptions,
+        used: Arc<AtomicI64>,
+    ) -> SharedKeys {
         let key_count = options.key_count.max(MIN_KEYS);
         SharedKeys { write, keys: Vec::new(), key_count, used, steps_per_key: options.ops_per_key }
     }
 
     fn next_transaction(&mut self, rng: &mut Rng) -> Op {
-        let max_steps = if rng.random_range(0..LONG_ONE_IN) == 0 { MAX_LONG_STEPS } else { MAX_STEPS };
+        let max_steps =
+            if rng.random_range(0..LONG_ONE_IN) == 0 { MAX_LONG_STEPS } else { MAX_STEPS };
         let only_reads = rng.random_range(0..READ_ONLY_ONE_IN) == 0;
         let count = rng.random_range(1..=max_steps);
         let steps: Vec<TransactionStep> = (0..count).map(|_| self.step(only_reads, rng)).collect();

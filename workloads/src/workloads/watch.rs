@@ -1,8 +1,10 @@
 //! The `watch` workload: clients observe writes through watches, which they resume repeatedly.
 //!
-//! Each group of threads works on its own key. Half of the operations write a new value. The others are watches. A watch starts just
-//! after a change that was already delivered, usually the latest, and returns all later changes. It thus resumes an earlier watch,
-//! often on a different node. Only the first watches of a key start from its first change. At the end, each key is watched once more.
+//! Each group of threads works on its own key. Half of the operations write a new value. The others
+//! are watches. A watch starts just after a change that was already delivered, usually the latest,
+//! and returns all later changes. It thus resumes an earlier watch, often on a different node. Only
+//! the first watches of a key start from its first change. At the end, each key is watched once
+//! more.
 //!
 //! The history is that of a log:
 //!
@@ -11,9 +13,11 @@
 //! | `send` | the new value of the key, a string | the same |
 //! | `poll` | nil: from the first change on; or `[n position]`: from the `n`-th change on, counted from 0 | `[[n value position] …]`: all changes from there on, in order; `[]`: there are no others |
 //!
-//! A position is whatever the system needs to resume a watch after that change. The checker ignores it.
+//! A position is whatever the system needs to resume a watch after that change. The checker ignores
+//! it.
 //!
-//! The model is `log`: every change is delivered exactly once and in order, and only real changes are delivered.
+//! The model is `log`: every change is delivered exactly once and in order, and only real changes
+//! are delivered.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -29,7 +33,8 @@ use crate::generator::{Context, Generator, GeneratorExt, Invocation, assign};
 /// The workload's name.
 pub const NAME: &str = "watch";
 
-/// Number of recent cursors that a watch may resume from. A cursor is the argument of a `poll`: `[n position]`, or nil.
+/// Number of recent cursors that a watch may resume from. A cursor is the argument of a `poll`:
+/// `[n position]`, or nil.
 const RECENT_CURSORS: usize = 3;
 
 /// An operation on a watched key.
@@ -55,7 +60,9 @@ impl WatchOp {
                 known: u64::try_from(known.as_int()?).ok()?,
                 position: position.clone(),
             }),
-            ("poll", None) if op.value.is_nil() => Some(WatchOp::Poll { known: 0, position: Value::Nil }),
+            ("poll", None) if op.value.is_nil() => {
+                Some(WatchOp::Poll { known: 0, position: Value::Nil })
+            }
             _ => None,
         }
     }
@@ -64,21 +71,24 @@ impl WatchOp {
 /// Returns the result of a poll: `changes` as (value, position) pairs, numbered from `known`.
 pub fn delivered(known: u64, changes: impl IntoIterator<Item = (Value, Value)>) -> Value {
     let numbered = (known.cast_signed()..).zip(changes);
-    let records = numbered.map(|(n, (value, position))| Value::vector(vec![Value::Int(n), value, position]));
+    let records =
+        numbered.map(|(n, (value, position))| Value::vector(vec![Value::Int(n), value, position]));
     Value::vector(records.collect::<Vec<Value>>())
 }
 
 pub(crate) fn build(options: &WorkloadOptions) -> Workload {
     let latest = Latest::default();
     let watchers_latest = latest.clone();
-    let watchers =
-        move |key: &Value, seed, _| Watchers::new(key.clone(), seed, watchers_latest.clone()).boxed();
+    let watchers = move |key: &Value, seed, _| {
+        Watchers::new(key.clone(), seed, watchers_latest.clone()).boxed()
+    };
     options
         .per_key_workload(NAME, watchers, move |key| Op::new("poll", latest.of(key)))
         .updating_old_keys(options, Update::Add(|key, number| send(number).on_key(key)))
 }
 
-/// The value is a string: the completion echoes it, and an integer there could be mistaken for an offset.
+/// The value is a string: the completion echoes it, and an integer there could be mistaken for an
+/// offset.
 fn send(number: i64) -> Op {
     Op::new("send", Value::from(format!("#{number}")))
 }

@@ -1,19 +1,21 @@
-//! The `write-skew` workload: several clients each insert a row under the same key, provided that the key has no row yet. At most one
-//! may succeed.
+//! The `write-skew` workload: several clients each insert a row under the same key, provided that
+//! the key has no row yet. At most one may succeed.
 //!
-//! Each group of threads makes two to four insertions in quick succession, and then moves to the next key. Before it inserts, a client
-//! runs a predicate query for *all* rows under the key. To prevent a second insertion, the system must therefore detect a phantom: a
-//! row that did not exist at the time of the read. Transactions on single keys, as in `list-append`, never exercise this.
+//! Each group of threads makes two to four insertions in quick succession, and then moves to the
+//! next key. Before it inserts, a client runs a predicate query for *all* rows under the key. To
+//! prevent a second insertion, the system must therefore detect a phantom: a row that did not exist
+//! at the time of the read. Transactions on single keys, as in `list-append`, never exercise this.
 //!
 //! | f | invoked with | `ok` with |
 //! | --- | --- | --- |
 //! | `insert` | `[row nil]` or `[nil row]`, where `row` is a number from 1 to 4 that is unique under the key | the same |
 //!
-//! An insertion that found a row is `fail` with the error `:not-empty`. At the end, row 1 is inserted under every key once more: if
-//! the system has lost the key's row, that insertion is the second to succeed.
+//! An insertion that found a row is `fail` with the error `:not-empty`. At the end, row 1 is
+//! inserted under every key once more: if the system has lost the key's row, that insertion is the
+//! second to succeed.
 //!
-//! The `write-skew` checker allows at most one `ok` insertion per key. This is Jepsen's `adya` workload, named after Adya's G2
-//! anomaly, which snapshot isolation permits.
+//! The `write-skew` checker allows at most one `ok` insertion per key. This is Jepsen's `adya`
+//! workload, named after Adya's G2 anomaly, which snapshot isolation permits.
 
 use labrys_history::Value;
 use labrys_seed::Seed;
@@ -49,6 +51,7 @@ pub(crate) fn build(options: &WorkloadOptions) -> Workload {
 }
 
 pub(crate) fn insertion(row: i64) -> Op {
-    let pair = if row % 2 == 1 { [Value::Int(row), Value::Nil] } else { [Value::Nil, Value::Int(row)] };
+    let pair =
+        if row % 2 == 1 { [Value::Int(row), Value::Nil] } else { [Value::Nil, Value::Int(row)] };
     Op::new(INSERT, Value::vector(pair.to_vec()))
 }

@@ -25,7 +25,9 @@ fn the_set_workload_is_one_third_reads_and_adds_unique_elements() {
 #[test]
 fn a_read_of_a_missing_key_returns_the_default_in_its_invocation() {
     let map = InMemory::new(Breakage::None);
-    let perform = |f: &str, value: Value, key| match map.perform(&Op::new(f, value).on_key(Value::Int(key))) {
+    let perform = |f: &str, value: Value, key| match map
+        .perform(&Op::new(f, value).on_key(Value::Int(key)))
+    {
         Outcome::Ok(value) => value.to_string(),
         other => panic!("{other:?}"),
     };
@@ -49,6 +51,8 @@ fn a_read_of_a_missing_key_returns_the_default_in_its_invocation() {
 fn ids_uses_the_same_keys_throughout_the_run() {
     let (simulated, last) = run_on_map("ids");
     assert_eq!(count(&simulated, "generate"), 10_000);
-    let keys = |simulated: &Simulated| -> Vec<i64> { by_key(simulated.invocations()).into_keys().collect() };
+    let keys = |simulated: &Simulated| -> Vec<i64> {
+        by_key(simulated.invocations()).into_keys().collect()
+    };
     assert_eq!([keys(&simulated), keys(&last)], [[0, 1], [0, 1]]);
 }

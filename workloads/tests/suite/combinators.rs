@@ -40,7 +40,8 @@ fn stagger_does_not_burst_after_a_stall() {
         .operation_limit(100)
         .run(clients(forever("read").stagger(MILLISECOND, Seed(1))));
     let times = times_ms(&simulated);
-    // When the stall ends, only the operation that was due and at most ten milliseconds' worth of backlog may run at once.
+    // When the stall ends, only the operation that was due and at most ten milliseconds' worth of
+    // backlog may run at once.
     let at_once = times.iter().skip(1).filter(|ms| **ms <= times[0] + 1_001).count();
     assert!((2..30).contains(&at_once), "{times:?}");
 }
@@ -127,8 +128,9 @@ fn a_cycle_starts_again_and_ends_at_the_first_empty_round() {
 
 #[test]
 fn until_ok_retries_until_one_of_its_own_operations_succeeds() {
-    let simulated =
-        Simulation::new(1).reply(ok_at_the_third_attempt()).run(clients(forever("read").until_ok()));
+    let simulated = Simulation::new(1)
+        .reply(ok_at_the_third_attempt())
+        .run(clients(forever("read").until_ok()));
     let kinds: Vec<EventKind> = simulated.events.iter().map(|event| event.kind).collect();
     use EventKind::{Fail, Info, Invoke, Ok};
     assert_eq!(kinds, [Invoke, Fail, Invoke, Info, Invoke, Ok]);
@@ -147,7 +149,8 @@ fn until_ok_retries_until_one_of_its_own_operations_succeeds() {
 fn a_process_limit_is_never_exceeded() {
     let limited = forever("read").process_limit(5);
     let simulated = Simulation::new(2).reply(|_| Reply::info(1)).run(limited);
-    let mut processes: Vec<_> = simulated.invocations().map(|event| event.process.clone()).collect();
+    let mut processes: Vec<_> =
+        simulated.invocations().map(|event| event.process.clone()).collect();
     processes.sort();
     processes.dedup();
     assert!(processes.len() <= 5, "{processes:?}");
@@ -174,7 +177,10 @@ fn from_fn_is_called_once_per_operation_with_its_seeded_rng() {
         random.limit(100).boxed(),
         forever("tick").stagger(Duration::from_micros(1), Seed(1)).limit(3000).boxed(),
     ]));
-    let written: Vec<i64> =
-        simulated.invocations().filter(|e| *e.f == *"write").filter_map(|e| e.value.as_int()).collect();
+    let written: Vec<i64> = simulated
+        .invocations()
+        .filter(|e| *e.f == *"write")
+        .filter_map(|e| e.value.as_int())
+        .collect();
     assert_eq!(written, expected);
 }

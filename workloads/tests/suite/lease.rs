@@ -31,7 +31,11 @@ fn run(options: &WorkloadOptions) -> Simulated {
 }
 
 fn invoked<'e>(events: &[&'e Event], f: &str) -> Vec<&'e Event> {
-    events.iter().copied().filter(|event| event.kind == EventKind::Invoke && *event.f == *f).collect()
+    events
+        .iter()
+        .copied()
+        .filter(|event| event.kind == EventKind::Invoke && *event.f == *f)
+        .collect()
 }
 
 #[test]
@@ -46,8 +50,11 @@ fn a_key_gets_one_lease_and_one_put_and_is_renewed_three_times_per_ttl() {
         assert_eq!((grants.len(), puts.len()), (1, 1), "key {key}");
         let ttl_ms = grants[0].value.as_int().expect("a time to live").cast_unsigned();
         assert!((1_000..=3_000).contains(&ttl_ms));
-        let times: Vec<u64> =
-            puts.into_iter().chain(invoked(events, "keep-alive")).map(|event| event.time_ns).collect();
+        let times: Vec<u64> = puts
+            .into_iter()
+            .chain(invoked(events, "keep-alive"))
+            .map(|event| event.time_ns)
+            .collect();
         for pair in times.windows(2) {
             let gap_ns = pair[1] - pair[0];
             assert!(gap_ns >= ttl_ms * MILLISECOND_NS / 3, "key {key}: {gap_ns} ns");
@@ -84,7 +91,8 @@ fn leases_are_revoked_or_left_to_expire_and_then_read() {
             .collect();
         if invoked(events, "revoke").is_empty() {
             left_alone += 1;
-            // Leases never expire in this map, so the key must be read for long enough that the checker could prove the missing expiry.
+            // Leases never expire in this map, so the key must be read for long enough that the
+            // checker could prove the missing expiry.
             let watched_ns = events.last().expect("events").time_ns - events[last].time_ns;
             assert!(watched_ns >= 15_000 * MILLISECOND_NS, "key {key}: {watched_ns} ns");
             assert!(reads.iter().all(|is_nil| !is_nil), "key {key}");
@@ -116,14 +124,20 @@ fn failed_operations_are_retried_unless_the_lease_has_ended() {
                 _ => reply(&map, op),
             }
         })
-        .run(build("lease", &WorkloadOptions { concurrency: 3, key_count: 1, ..options() }).generator);
+        .run(
+            build("lease", &WorkloadOptions { concurrency: 3, key_count: 1, ..options() })
+                .generator,
+        );
     let keys = by_key(&simulated.events);
     let mut ended = 0;
     for (key, events) in keys.iter().take(keys.len() - 1) {
         assert_eq!(invoked(events, "grant").len(), 3, "key {key}");
         let puts = invoked(events, "put");
         assert_eq!(puts.len(), 3, "key {key}");
-        assert!(puts.windows(2).all(|pair| pair[0].value != pair[1].value), "values must be unique");
+        assert!(
+            puts.windows(2).all(|pair| pair[0].value != pair[1].value),
+            "values must be unique"
+        );
         let renewals = invoked(events, "keep-alive").len();
         assert!(renewals <= 6, "key {key}: an ended lease was renewed");
         if renewals == 6 {
@@ -140,13 +154,18 @@ fn one_thread_stays_free_for_the_holder_when_reads_hang() {
     let simulated = Simulation::new(2)
         .reply(move |invocation| {
             let reply = reply(&map, &invocation.op);
-            let latency_ns = if *invocation.op.f == *"read" { 900 * MILLISECOND_NS } else { MILLISECOND_NS };
+            let latency_ns =
+                if *invocation.op.f == *"read" { 900 * MILLISECOND_NS } else { MILLISECOND_NS };
             Reply { latency_ns, ..reply }
         })
-        .run(build("lease", &WorkloadOptions { concurrency: 2, key_count: 1, ..options() }).generator);
+        .run(
+            build("lease", &WorkloadOptions { concurrency: 2, key_count: 1, ..options() })
+                .generator,
+        );
     assert!(count(&simulated, "keep-alive") > 30);
     for events in by_key(&simulated.events).values() {
-        let ttl_ms = invoked(events, "grant")[0].value.as_int().expect("a time to live").cast_unsigned();
+        let ttl_ms =
+            invoked(events, "grant")[0].value.as_int().expect("a time to live").cast_unsigned();
         for pair in invoked(events, "keep-alive").windows(2) {
             let gap_ns = pair[1].time_ns - pair[0].time_ns;
             assert!(gap_ns < ttl_ms * MILLISECOND_NS / 3 + 2 * MILLISECOND_NS, "{gap_ns} ns");
@@ -162,7 +181,8 @@ fn a_single_thread_both_renews_and_reads() {
 
 #[test]
 fn the_history_of_a_seed_never_changes_between_versions() {
-    let simulated = run(&WorkloadOptions { time_limit_ms: 1_000, concurrency: 2, key_count: 1, ..options() });
+    let simulated =
+        run(&WorkloadOptions { time_limit_ms: 1_000, concurrency: 2, key_count: 1, ..options() });
     let lines: Vec<String> = simulated
         .invocations()
         .take(6)

@@ -1,4 +1,5 @@
-//! The contract between generators and interpreters: peeking is idempotent, and equal completions produce equal operations.
+//! The contract between generators and interpreters: peeking is idempotent, and equal completions
+//! produce equal operations.
 
 use std::time::Duration;
 
@@ -6,8 +7,8 @@ use labrys_history::{Event, Value};
 use labrys_seed::Seed;
 use labrys_workloads::Op;
 use labrys_workloads::generator::{
-    BoxGenerator, Context, Generator, GeneratorExt, Invocation, Peek, any, clients, concurrent_keys, cycle,
-    from_fn, mix_weighted, nemesis, phases, reserve,
+    BoxGenerator, Context, Generator, GeneratorExt, Invocation, Peek, any, clients,
+    concurrent_keys, cycle, from_fn, mix_weighted, nemesis, phases, reserve,
 };
 use labrys_workloads::testing::{Reply, Simulated, Simulation};
 use proptest::prelude::*;
@@ -61,8 +62,9 @@ fn arbitrary(seed: Seed, depth: u32) -> BoxGenerator {
         4 => child("a").stagger(mean, seed).time_limit(Duration::from_millis(30)).boxed(),
         5 => {
             let keys = (0..rng.random_range(0..5)).map(Value::Int);
-            let on_key =
-                move |key: &Value| arbitrary(seed.fork_index(key.as_int().unwrap() as u64), depth - 1);
+            let on_key = move |key: &Value| {
+                arbitrary(seed.fork_index(key.as_int().unwrap() as u64), depth - 1)
+            };
             clients(concurrent_keys(2, keys, on_key)).boxed()
         }
         6 => child("a").until_ok().limit(10).boxed(),
@@ -120,7 +122,8 @@ proptest! {
 
 #[test]
 fn the_random_generators_produce_operations() {
-    let operations: usize =
-        (0..200).map(|seed| simulate(arbitrary(Seed(seed), 4), Seed(seed)).invocations().count()).sum();
+    let operations: usize = (0..200)
+        .map(|seed| simulate(arbitrary(Seed(seed), 4), Seed(seed)).invocations().count())
+        .sum();
     assert!(operations > 2_000, "{operations}");
 }

@@ -34,13 +34,18 @@ fn all_operations_are_register_operations_with_small_values() {
             RegisterOp::Write(value) => vec![value],
             RegisterOp::CompareAndSet { expected, new } => vec![expected, new],
         };
-        assert!(values.iter().all(|value| value.as_int().is_some_and(|number| (0..5).contains(&number))));
+        assert!(
+            values
+                .iter()
+                .all(|value| value.as_int().is_some_and(|number| (0..5).contains(&number)))
+        );
     }
 }
 
 #[test]
 fn unique_values_are_unique_on_their_key() {
-    let simulated = run("register", &WorkloadOptions { values: WrittenValues::Unique, ..options() });
+    let simulated =
+        run("register", &WorkloadOptions { values: WrittenValues::Unique, ..options() });
     let written = |event: &&Event| match &*event.f {
         "write" => event.value.as_int(),
         "cas" => event.value.as_sequence().and_then(|pair| pair[1].as_int()),
@@ -94,7 +99,10 @@ fn keys_are_independent() {
                 let slow = invocation.op.key.as_ref().and_then(Value::as_int) == Some(slow_key);
                 Reply::ok(&invocation.op, if slow { 50 * MILLISECOND_NS } else { MILLISECOND_NS })
             })
-            .run(build("register", &WorkloadOptions { concurrency: 2, key_count: 2, ..options() }).generator);
+            .run(
+                build("register", &WorkloadOptions { concurrency: 2, key_count: 2, ..options() })
+                    .generator,
+            );
         let mine = simulated.invocations().filter(|event| key_of(event) == 0);
         mine.map(|event| (event.f.to_string(), event.value.clone())).collect()
     };
@@ -103,7 +111,8 @@ fn keys_are_independent() {
 
 #[test]
 fn the_final_reads_read_every_touched_key_until_one_is_ok() {
-    let workload = build("register", &WorkloadOptions { ops_per_key: 10, time_limit_ms: 20, ..options() });
+    let workload =
+        build("register", &WorkloadOptions { ops_per_key: 10, time_limit_ms: 20, ..options() });
     let main = Simulation::new(10).run(workload.generator);
     let touched = main.invocations().map(key_of).max().unwrap();
     let last = Simulation::new(10).reply(ok_at_the_third_attempt()).run(workload.final_generator);
@@ -116,18 +125,24 @@ fn the_final_reads_read_every_touched_key_until_one_is_ok() {
 
 #[test]
 fn the_final_reads_give_up_on_a_key_that_cannot_be_read() {
-    let workload = build("register", &WorkloadOptions { ops_per_key: 10, time_limit_ms: 1, ..options() });
+    let workload =
+        build("register", &WorkloadOptions { ops_per_key: 10, time_limit_ms: 1, ..options() });
     Simulation::new(10).run(workload.generator);
     let last = Simulation::new(10).reply(|_| Reply::fail(1)).run(workload.final_generator);
     assert_eq!(by_key(last.invocations()).len(), 2);
     let tried_for_ms = last.events.last().unwrap().time_ns / MILLISECOND_NS;
-    assert!((29_800..=30_000).contains(&tried_for_ms), "{tried_for_ms} ms, but the recovery timeout is 30 s");
+    assert!(
+        (29_800..=30_000).contains(&tried_for_ms),
+        "{tried_for_ms} ms, but the recovery timeout is 30 s"
+    );
 }
 
 #[test]
 fn the_history_of_a_seed_never_changes_between_versions() {
-    let simulated =
-        run("register", &WorkloadOptions { time_limit_ms: 2, concurrency: 3, key_count: 1, ..options() });
+    let simulated = run(
+        "register",
+        &WorkloadOptions { time_limit_ms: 2, concurrency: 3, key_count: 1, ..options() },
+    );
     let lines: Vec<String> = simulated
         .invocations()
         .map(|event| {
@@ -140,8 +155,14 @@ fn the_history_of_a_seed_never_changes_between_versions() {
     assert_eq!(lines, RECORDED);
 }
 
-const RECORDED: [&str; 6] =
-    ["0 read 0 nil", "1 cas 0 [4 1]", "2 cas 0 [3 0]", "2 cas 0 [0 2]", "0 read 0 nil", "1 write 0 4"];
+const RECORDED: [&str; 6] = [
+    "0 read 0 nil",
+    "1 cas 0 [4 1]",
+    "2 cas 0 [3 0]",
+    "2 cas 0 [0 2]",
+    "0 read 0 nil",
+    "1 write 0 4",
+];
 
 #[test]
 fn no_write_is_the_first_to_succeed_after_an_outage() {

@@ -15,7 +15,10 @@ fn half_of_the_operations_write_unique_values_and_every_process_uses_several_key
     let mut keys: BTreeMap<&Process, BTreeSet<i64>> = BTreeMap::new();
     for event in simulated.invocations() {
         keys.entry(&event.process).or_default().insert(key_of(event));
-        assert!(&*event.f == "read" || written.insert((key_of(event), event.value.clone())), "{event:?}");
+        assert!(
+            &*event.f == "read" || written.insert((key_of(event), event.value.clone())),
+            "{event:?}"
+        );
     }
     assert!(keys.values().all(|keys| keys.len() > 10), "{keys:?}");
     let used: Vec<i64> = by_key(simulated.invocations()).into_keys().collect();

@@ -52,7 +52,8 @@ pub fn by_key<'e>(events: impl IntoIterator<Item = &'e Event>) -> BTreeMap<i64, 
     keys
 }
 
-/// Returns the client thread that produced `event` in a simulation with `client_count` threads, or `None` for the nemesis.
+/// Returns the client thread that produced `event` in a simulation with `client_count` threads, or
+/// `None` for the nemesis.
 pub fn thread(event: &Event, client_count: u64) -> Option<u64> {
     match event.process {
         Process::Client(number) => Some(number % client_count),
@@ -89,9 +90,11 @@ pub fn reply(map: &InMemory, op: &Op) -> Reply {
     Reply { latency_ns: MILLISECOND_NS, outcome: map.perform(op) }
 }
 
-/// Runs a workload against a correct map for one second. Returns the results of the main phase and of the final phase.
+/// Runs a workload against a correct map for one second. Returns the results of the main phase and
+/// of the final phase.
 pub fn run_on_map(workload: &str) -> (Simulated, Simulated) {
-    let options = WorkloadOptions { time_limit_ms: 1_000, seed: Seed(1), ..WorkloadOptions::default() };
+    let options =
+        WorkloadOptions { time_limit_ms: 1_000, seed: Seed(1), ..WorkloadOptions::default() };
     let Workload { generator, final_generator, .. } = build(workload, &options);
     let map = InMemory::new(Breakage::None);
     let run = |generator: BoxGenerator| {

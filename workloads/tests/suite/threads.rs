@@ -14,7 +14,8 @@ use crate::support::{by_key, count, forever, functions, key_of, numbered, thread
 
 #[test]
 fn reserve_gives_the_write_range_only_writes() {
-    let reserved = reserve(vec![(2, forever("write")), (3, forever("cas"))], forever("read")).limit(5_000);
+    let reserved =
+        reserve(vec![(2, forever("write")), (3, forever("cas"))], forever("read")).limit(5_000);
     let simulated = Simulation::new(10).run(clients(reserved));
     for event in simulated.invocations() {
         let expected = match thread(event, 10).expect("a client") {
@@ -45,7 +46,8 @@ fn reserve_leaves_out_parts_for_which_there_are_no_threads() {
 
 #[test]
 fn operations_for_the_nemesis_go_to_the_nemesis_and_those_for_clients_do_not() {
-    let both = any(vec![clients(numbered("read", 50)).boxed(), nemesis(numbered("break", 5)).boxed()]);
+    let both =
+        any(vec![clients(numbered("read", 50)).boxed(), nemesis(numbered("break", 5)).boxed()]);
     let simulated = Simulation::new(3).run(both);
     for event in &simulated.events {
         assert_eq!(event.process == Process::nemesis(), *event.f == *"break");
@@ -64,7 +66,8 @@ fn each_thread_gets_its_own_generator() {
     });
     let simulated = Simulation::new(3).run(own);
     for event in simulated.invocations() {
-        let expected = thread(event, 3).map_or("of-nemesis".to_owned(), |number| format!("of-{number}"));
+        let expected =
+            thread(event, 3).map_or("of-nemesis".to_owned(), |number| format!("of-{number}"));
         assert_eq!(*event.f, *expected);
     }
     assert_eq!(simulated.invocations().count(), 11);
@@ -110,9 +113,13 @@ fn keys(count: i64) -> impl Iterator<Item = Value> + Send {
 
 /// Threads by key.
 fn threads_by_key(simulated: &Simulated, client_count: u64) -> BTreeMap<i64, BTreeSet<u64>> {
-    let threads =
-        |events: Vec<&Event>| events.into_iter().filter_map(|event| thread(event, client_count)).collect();
-    by_key(simulated.invocations()).into_iter().map(|(key, events)| (key, threads(events))).collect()
+    let threads = |events: Vec<&Event>| {
+        events.into_iter().filter_map(|event| thread(event, client_count)).collect()
+    };
+    by_key(simulated.invocations())
+        .into_iter()
+        .map(|(key, events)| (key, threads(events)))
+        .collect()
 }
 
 #[test]
@@ -122,7 +129,8 @@ fn every_key_is_worked_on_by_one_group_of_threads() {
     let threads = threads_by_key(&simulated, 6);
     assert_eq!(threads.len(), 12);
     for (key, members) in &threads {
-        let group: BTreeSet<u64> = if members.contains(&0) { (0..3).collect() } else { (3..6).collect() };
+        let group: BTreeSet<u64> =
+            if members.contains(&0) { (0..3).collect() } else { (3..6).collect() };
         assert_eq!(*members, group, "key {key}");
     }
     for key in 0..12 {
@@ -165,8 +173,8 @@ fn a_group_takes_keys_in_order_and_skips_empty_ones() {
 
 #[test]
 fn a_late_completion_of_the_previous_key_does_not_count_for_the_next() {
-    // Key 0 is exhausted after two invocations. They succeed after the group has moved on to key 1, and must not count as a success on
-    // key 1.
+    // Key 0 is exhausted after two invocations. They succeed after the group has moved on to key 1,
+    // and must not count as a success on key 1.
     let generator = concurrent_keys(usize::MAX, keys(2), |key| match key.as_int() {
         Some(0) => forever("read").limit(2).boxed(),
         _ => forever("read").until_ok().limit(3).boxed(),

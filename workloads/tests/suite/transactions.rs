@@ -13,7 +13,12 @@ use crate::support::{build, ok_at_the_third_attempt, run};
 const NAMES: [&str; 2] = ["list-append", "rw-register"];
 
 fn options() -> WorkloadOptions {
-    WorkloadOptions { time_limit_ms: 1_000, key_count: 3, seed: Seed(11), ..WorkloadOptions::default() }
+    WorkloadOptions {
+        time_limit_ms: 1_000,
+        key_count: 3,
+        seed: Seed(11),
+        ..WorkloadOptions::default()
+    }
 }
 
 /// The steps of each transaction, in order.
@@ -32,7 +37,11 @@ fn a_few_transactions_are_long_and_a_quarter_are_read_only() {
         let several = all.iter().filter(|steps| steps.len() > 3);
         let (only_read, write): (Vec<_>, Vec<_>) =
             several.partition(|steps| steps.iter().all(|step| step.action == Action::Read));
-        assert!((only_read.len() * 2..only_read.len() * 3).contains(&write.len()), "{}", write.len());
+        assert!(
+            (only_read.len() * 2..only_read.len() * 3).contains(&write.len()),
+            "{}",
+            write.len()
+        );
     }
 }
 
@@ -52,7 +61,10 @@ fn a_value_is_written_once_and_a_key_is_replaced_after_its_steps() {
         }
         assert!(steps_of_key.len() > 100, "{name}: {}", steps_of_key.len());
         let incomplete = steps_of_key.values().filter(|steps| **steps != 200).count();
-        assert!(incomplete <= 3 && steps_of_key.values().all(|steps| *steps <= 200), "{name}: {incomplete}");
+        assert!(
+            incomplete <= 3 && steps_of_key.values().all(|steps| *steps <= 200),
+            "{name}: {incomplete}"
+        );
     }
 }
 
@@ -69,11 +81,14 @@ fn there_are_always_two_keys_for_a_transaction_to_access() {
 fn at_the_end_every_key_is_read_until_that_succeeds() {
     let workload = build("list-append", &WorkloadOptions { ops_per_key: 20, ..options() });
     let main = Simulation::new(10).run(workload.generator);
-    let used: BTreeSet<Value> = transactions(&main).into_iter().flatten().map(|step| step.key).collect();
+    let used: BTreeSet<Value> =
+        transactions(&main).into_iter().flatten().map(|step| step.key).collect();
     let last = Simulation::new(10).reply(ok_at_the_third_attempt()).run(workload.final_generator);
     let ok = last.events.iter().filter(|event| event.kind == EventKind::Ok);
-    let read: Vec<Value> =
-        ok.flat_map(|event| steps_in(&event.value).expect("a transaction")).map(|step| step.key).collect();
+    let read: Vec<Value> = ok
+        .flat_map(|event| steps_in(&event.value).expect("a transaction"))
+        .map(|step| step.key)
+        .collect();
     let once: BTreeSet<Value> = read.iter().cloned().collect();
     assert_eq!(read.len(), once.len(), "each key is read only once");
     assert!(once.is_superset(&used));

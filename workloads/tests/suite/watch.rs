@@ -11,7 +11,8 @@ use crate::support::{count, run_on_map};
 
 /// Returns the key and the last offset of each non-empty poll.
 fn last_delivered(simulated: &Simulated) -> Vec<(Option<Value>, i64)> {
-    let polls = simulated.events.iter().filter(|event| event.kind == EventKind::Ok && &*event.f == "poll");
+    let polls =
+        simulated.events.iter().filter(|event| event.kind == EventKind::Ok && &*event.f == "poll");
     let last = |event: &Event| {
         let last = event.value.as_sequence()?.last()?.as_sequence()?.first()?.as_int()?;
         Some((event.key.clone(), last))
@@ -22,7 +23,8 @@ fn last_delivered(simulated: &Simulated) -> Vec<(Option<Value>, i64)> {
 #[test]
 fn every_watch_resumes_after_a_delivered_change() {
     let (simulated, _) = run_on_map("watch");
-    let delivered: BTreeSet<(Option<Value>, i64)> = last_delivered(&simulated).into_iter().collect();
+    let delivered: BTreeSet<(Option<Value>, i64)> =
+        last_delivered(&simulated).into_iter().collect();
     let mut from_the_first = 0;
     let mut resumed = 0;
     for event in simulated.invocations().filter(|event| &*event.f == "poll") {
@@ -46,13 +48,21 @@ fn the_final_phase_watches_each_key_to_its_last_change() {
     assert_eq!(last.invocations().count(), keys.len());
     let mut resumed = 0;
     for invocation in last.invocations() {
-        let known = invocation.value.as_sequence().map_or(0, |cursor| cursor[0].as_int().expect("a number"));
-        let is_completion = |event: &&Event| event.kind == EventKind::Ok && event.key == invocation.key;
+        let known = invocation
+            .value
+            .as_sequence()
+            .map_or(0, |cursor| cursor[0].as_int().expect("a number"));
+        let is_completion =
+            |event: &&Event| event.kind == EventKind::Ok && event.key == invocation.key;
         let completion = last.events.iter().find(is_completion).expect("a completion");
         let rest = completion.value.as_sequence().expect("changes").len();
         let is_sent = |event: &&Event| &*event.f == "send" && event.key == invocation.key;
         resumed += usize::from(known > 0);
-        assert_eq!(known as usize + rest, main.invocations().filter(is_sent).count(), "{invocation:?}");
+        assert_eq!(
+            known as usize + rest,
+            main.invocations().filter(is_sent).count(),
+            "{invocation:?}"
+        );
     }
     assert!(resumed > 40, "{resumed}");
 }

@@ -10,7 +10,8 @@ use crate::support::{build, by_key, reply};
 
 #[test]
 fn two_to_four_clients_insert_a_row_under_each_key_and_one_of_them_succeeds() {
-    let options = WorkloadOptions { time_limit_ms: 1_000, seed: Seed(1), ..WorkloadOptions::default() };
+    let options =
+        WorkloadOptions { time_limit_ms: 1_000, seed: Seed(1), ..WorkloadOptions::default() };
     let map = InMemory::new(Breakage::None);
     let simulated = Simulation::new(options.concurrency)
         .reply(move |invocation| reply(&map, &invocation.op))

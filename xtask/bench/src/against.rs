@@ -25,8 +25,9 @@ pub(crate) struct Run {
 pub(crate) fn commands(options: &CheckOptions) -> anyhow::Result<Vec<String>> {
     let mut commands = options.against.clone();
     if !commands.is_empty() {
-        let labrys =
-            quoted(&std::env::current_exe().context("finding this program")?.with_file_name("labrys"));
+        let labrys = quoted(
+            &std::env::current_exe().context("finding this program")?.with_file_name("labrys"),
+        );
         let limit_ms = options.time_limit().as_millis();
         let flags = format!("--format {} --check-time-limit {limit_ms}ms", options.against_format);
         commands.insert(0, format!("{labrys} check {{}} --model {{model}} {flags}"));
@@ -34,13 +35,15 @@ pub(crate) fn commands(options: &CheckOptions) -> anyhow::Result<Vec<String>> {
     Ok(commands)
 }
 
-/// Runs each command on the history of `row`. A command is skipped if it did not decide its run in `before`, which had a smaller history.
+/// Runs each command on the history of `row`. A command is skipped if it did not decide its run in
+/// `before`, which had a smaller history.
 pub(crate) fn run(options: &CheckOptions, row: &Row, before: &[Run]) -> anyhow::Result<Vec<Run>> {
     let directory = tempfile::tempdir().context("a directory for histories")?;
     let format = options.against_format.name().to_owned();
     let file = directory.path().join(format!("history.{format}"));
     let write = Job::Write { row: *row, seed: options.seed, format, file: file.clone() };
-    jobs::execute::<()>(&write, Duration::MAX)?.with_context(|| format!("writing the history {row}"))?;
+    jobs::execute::<()>(&write, Duration::MAX)?
+        .with_context(|| format!("writing the history {row}"))?;
     let without_verdict = |note: String| Ran { note, ..Ran::default() };
     let gave_up = |run: &Run| matches!(run.ran.validity, None | Some(Validity::Unknown));
     let time = |ran: &Ran| ran.validity.is_some().then_some(ran.milliseconds);
@@ -49,7 +52,8 @@ pub(crate) fn run(options: &CheckOptions, row: &Row, before: &[Run]) -> anyhow::
         let ran = if before.get(number).is_some_and(gave_up) {
             without_verdict("skipped".to_owned())
         } else {
-            let command = command.replace("{model}", row.kind.model()).replace("{}", &quoted(&file));
+            let command =
+                command.replace("{model}", row.kind.model()).replace("{}", &quoted(&file));
             let job = Job::Run { command, memory_limit_bytes: options.memory_limit_bytes() };
             jobs::execute(&job, options.time_limit())?
                 .unwrap_or_else(|ended| without_verdict(ended.to_string()))

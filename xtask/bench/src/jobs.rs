@@ -41,23 +41,35 @@ pub(crate) enum Ended {
     Exited(ExitStatus),
 }
 
-/// Makes [`execute`] fail on SIGINT, SIGTERM or SIGHUP. On a second signal this process exits at once. That closes the children's standard
-/// input, so they exit too. Call it only once.
+/// Makes [`execute`] fail on SIGINT, SIGTERM or SIGHUP. On a second signal this process exits at
+/// once. That closes the children's standard input, so they exit too. Call it only once.
 pub(crate) fn handle_signals() -> anyhow::Result<()> {
-    for signal in [signal_hook::consts::SIGINT, signal_hook::consts::SIGTERM, signal_hook::consts::SIGHUP] {
-        signal_hook::flag::register_conditional_shutdown(signal, INTERRUPTED, IS_INTERRUPTED.clone())?;
+    for signal in
+        [signal_hook::consts::SIGINT, signal_hook::consts::SIGTERM, signal_hook::consts::SIGHUP]
+    {
+        signal_hook::flag::register_conditional_shutdown(
+            signal,
+            INTERRUPTED,
+            IS_INTERRUPTED.clone(),
+        )?;
         signal_hook::flag::register(signal, IS_INTERRUPTED.clone())?;
     }
     Ok(())
 }
 
-/// Runs `job` in a child process. `T` is the type that the job returns. `limit` starts when the child reports that it is ready.
-pub(crate) fn execute<T: DeserializeOwned>(job: &Job, limit: Duration) -> anyhow::Result<Result<T, Ended>> {
+/// Runs `job` in a child process. `T` is the type that the job returns. `limit` starts when the
+/// child reports that it is ready.
+pub(crate) fn execute<T: DeserializeOwned>(
+    job: &Job,
+    limit: Duration,
+) -> anyhow::Result<Result<T, Ended>> {
     let mut process = Process::start(job)?;
     let stdout = process.child.stdout.take().context("opening its standard output")?;
     let (sender, replies) = mpsc::channel();
     // Exits when the child and its descendants have closed their output.
-    std::thread::spawn(move || BufReader::new(stdout).lines().try_for_each(|line| sender.send(line)));
+    std::thread::spawn(move || {
+        BufReader::new(stdout).lines().try_for_each(|line| sender.send(line))
+    });
     let mut begun = Instant::now();
     let mut limit_now = PREPARATION_LIMIT;
     while !IS_INTERRUPTED.load(Ordering::Relaxed) {
@@ -72,7 +84,9 @@ pub(crate) fn execute<T: DeserializeOwned>(job: &Job, limit: Duration) -> anyhow
                 Reply::Failed(reason) => return Ok(Err(Ended::Failed(reason))),
             },
             Err(RecvTimeoutError::Disconnected) => return Ok(Err(process.wait()?)),
-            Err(RecvTimeoutError::Timeout) if left.is_zero() => return Ok(Err(Ended::TimedOut(limit_now))),
+            Err(RecvTimeoutError::Timeout) if left.is_zero() => {
+                return Ok(Err(Ended::TimedOut(limit_now)));
+            }
             Err(RecvTimeoutError::Timeout) => {}
         }
     }
@@ -83,7 +97,8 @@ pub(crate) fn execute<T: DeserializeOwned>(job: &Job, limit: Duration) -> anyhow
 struct Process {
     /// It exits when its standard input is closed.
     child: Child,
-    /// Whether the child has been reaped. After that its PID may be reused, so it must not be signalled.
+    /// Whether the child has been reaped. After that its PID may be reused, so it must not be
+    /// signalled.
     is_reaped: bool,
 }
 
@@ -103,7 +118,8 @@ impl Process {
         Ok(process)
     }
 
-    /// Waits for a child that has closed its output. This closes its input, so it exits if it has not yet.
+    /// Waits for a child that has closed its output. This closes its input, so it exits if it has
+    /// not yet.
     fn wait(&mut self) -> anyhow::Result<Ended> {
         let status = self.child.wait()?;
         self.is_reaped = true;
@@ -117,8 +133,8 @@ impl Process {
 
 impl Drop for Process {
     fn drop(&mut self) {
-        // Until the child is reaped, its PID still identifies its process group, even if the child has exited and only its descendants
-        // are left.
+        // Until the child is reaped, its PID still identifies its process group, even if the child
+        // has exited and only its descendants are left.
         if !self.is_reaped {
             let _ = killpg(Pid::from_raw(self.child.id() as i32), Signal::SIGKILL);
             let _ = self.child.wait();

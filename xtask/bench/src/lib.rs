@@ -1,12 +1,13 @@
-//! The benchmarks of `cargo xtask bench`: the checker ([`run`]), the reference store compared with etcd ([`store`]), and the
-//! [`simulation`].
+//! The benchmarks of `cargo xtask bench`: the checker ([`run`]), the reference store compared with
+//! etcd ([`store`]), and the [`simulation`].
 //!
-//! Each benchmark prints a table with one row per measurement. For the checker and the simulation, each row is measured in a child
-//! process, started with the hidden command [`ROW_COMMAND`]. A row's peak memory therefore includes nothing from other rows, and a row
-//! that exceeds its limits cannot affect them. No child outlives its parent.
+//! Each benchmark prints a table with one row per measurement. For the checker and the simulation,
+//! each row is measured in a child process, started with the hidden command [`ROW_COMMAND`]. A
+//! row's peak memory therefore includes nothing from other rows, and a row that exceeds its limits
+//! cannot affect them. No child outlives its parent.
 //!
-//! These are not tests: the exit code is 0 however slow a row is. It is 1 only if a verdict is wrong, for example if a history that was
-//! generated to be valid is reported as invalid.
+//! These are not tests: the exit code is 0 however slow a row is. It is 1 only if a verdict is
+//! wrong, for example if a history that was generated to be valid is reported as invalid.
 
 #![warn(missing_docs)]
 

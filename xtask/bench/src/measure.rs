@@ -1,7 +1,8 @@
 //! Runs the checker's benchmark, and prints each result as soon as it is known.
 //!
-//! A *row* is one benchmark case, and one line of the printed table: the parameters of a generated history, such as its length and its
-//! number of clients. A *series* is a list of rows that differ in one parameter. A *target* is a row with a bound on its time or memory.
+//! A *row* is one benchmark case, and one line of the printed table: the parameters of a generated
+//! history, such as its length and its number of clients. A *series* is a list of rows that differ
+//! in one parameter. A *target* is a row with a bound on its time or memory.
 
 use std::time::Duration;
 
@@ -34,14 +35,22 @@ pub(crate) struct Measurement {
 }
 
 impl Measurement {
-    fn without_verdict(row: &Row, validity: Option<Validity>, note: impl Into<String>) -> Measurement {
+    fn without_verdict(
+        row: &Row,
+        validity: Option<Validity>,
+        note: impl Into<String>,
+    ) -> Measurement {
         Measurement { row: *row, validity, note: note.into(), checked: None, against: Vec::new() }
     }
 
-    /// Returns whether the verdict is wrong: valid for a history with a planted violation, or invalid for a history without one.
+    /// Returns whether the verdict is wrong: valid for a history with a planted violation, or
+    /// invalid for a history without one.
     pub fn is_wrong(&self) -> bool {
-        let wrong_verdict =
-            if self.row.violation_at_percent.is_some() { Validity::Valid } else { Validity::Invalid };
+        let wrong_verdict = if self.row.violation_at_percent.is_some() {
+            Validity::Valid
+        } else {
+            Validity::Invalid
+        };
         self.validity == Some(wrong_verdict)
     }
 
@@ -51,20 +60,26 @@ impl Measurement {
         if is_decided { self.checked.as_ref().map(|checked| checked.milliseconds) } else { None }
     }
 
-    /// Returns whether `bound` was met. `None` if the row was not measured, or if a test of the memory limit hit `time_limit` first.
+    /// Returns whether `bound` was met. `None` if the row was not measured, or if a test of the
+    /// memory limit hit `time_limit` first.
     pub fn meets(&self, bound: &Bound, time_limit: Duration) -> Option<bool> {
         self.validity?;
         let Some(checked) = &self.checked else { return Some(false) };
         let is_unknown = self.validity == Some(Validity::Unknown);
         Some(match *bound {
             Bound::Decided { milliseconds, megabytes } => {
-                let is_small = megabytes.is_none_or(|megabytes| checked.peak_bytes as f64 / 1e6 < megabytes);
-                is_small && !self.is_wrong() && self.decided_ms().is_some_and(|ms| ms < milliseconds)
+                let is_small =
+                    megabytes.is_none_or(|megabytes| checked.peak_bytes as f64 / 1e6 < megabytes);
+                is_small
+                    && !self.is_wrong()
+                    && self.decided_ms().is_some_and(|ms| ms < milliseconds)
             }
             Bound::MemoryLimit { .. } if checked.milliseconds >= time_limit.as_secs_f64() * 1e3 => {
                 return None;
             }
-            Bound::MemoryLimit { bytes } => is_unknown && checked.own_bytes() as f64 <= 1.2 * bytes as f64,
+            Bound::MemoryLimit { bytes } => {
+                is_unknown && checked.own_bytes() as f64 <= 1.2 * bytes as f64
+            }
             Bound::DecidedOrTimeLimit { milliseconds } => {
                 !self.is_wrong() && checked.milliseconds <= 1.2 * milliseconds as f64
             }
@@ -94,13 +109,15 @@ pub(crate) struct Session<'a> {
 }
 
 impl Session<'_> {
-    /// Measures a series. Each row also reports its slope: the exponent with which the time grew since the previous row.
+    /// Measures a series. Each row also reports its slope: the exponent with which the time grew
+    /// since the previous row.
     pub fn series(&mut self, series: &Series) -> anyhow::Result<Value> {
         self.print_heading(&series.title(), "slope");
         let options = self.options;
         let mut rows: Vec<Measurement> = Vec::new();
         for row in &series.rows {
-            let mut measurement = self.check_row(row, options.time_limit(), options.memory_limit_bytes())?;
+            let mut measurement =
+                self.check_row(row, options.time_limit(), options.memory_limit_bytes())?;
             if !options.against.is_empty() && measurement.validity.is_some() {
                 let before = rows.last().map(|before| before.against.as_slice());
                 measurement.against = against::run(options, row, before.unwrap_or_default())?;
@@ -134,9 +151,18 @@ impl Session<'_> {
         Ok(json!({ "measurement": measurement, "bound": target.bound.to_string(), "met": met }))
     }
 
-    fn check_row(&self, row: &Row, time_limit: Duration, memory_bytes: usize) -> anyhow::Result<Measurement> {
-        let job =
-            Job::Check { row: *row, seed: self.options.seed, time_limit, memory_limit_bytes: memory_bytes };
+    fn check_row(
+        &self,
+        row: &Row,
+        time_limit: Duration,
+        memory_bytes: usize,
+    ) -> anyhow::Result<Measurement> {
+        let job = Job::Check {
+            row: *row,
+            seed: self.options.seed,
+            time_limit,
+            memory_limit_bytes: memory_bytes,
+        };
         // The check enforces its own time limit; this is a backstop.
         let kill_after = time_limit * 3 / 2 + Duration::from_secs(5);
         Ok(match jobs::execute::<Checked>(&job, kill_after)? {
@@ -144,10 +170,20 @@ impl Session<'_> {
                 let validity = Some(checked.validity);
                 let is_unknown = checked.validity == Validity::Unknown;
                 let note = if is_unknown { checked.reason.clone() } else { String::new() };
-                Measurement { row: *row, validity, note, checked: Some(checked), against: Vec::new() }
+                Measurement {
+                    row: *row,
+                    validity,
+                    note,
+                    checked: Some(checked),
+                    against: Vec::new(),
+                }
             }
-            Err(failed @ Ended::Failed(_)) => Measurement::without_verdict(row, None, failed.to_string()),
-            Err(ended) => Measurement::without_verdict(row, Some(Validity::Unknown), ended.to_string()),
+            Err(failed @ Ended::Failed(_)) => {
+                Measurement::without_verdict(row, None, failed.to_string())
+            }
+            Err(ended) => {
+                Measurement::without_verdict(row, Some(Validity::Unknown), ended.to_string())
+            }
         })
     }
 
@@ -158,9 +194,14 @@ impl Session<'_> {
 
     /// Prints a row, and below it a line for each `--against` command. Records a wrong verdict.
     fn print(&mut self, measurement: &Measurement, last_column: String) {
-        let mut cells = vec![measurement.validity.map_or("-".to_owned(), |validity| format!("{validity:?}"))];
+        let mut cells =
+            vec![measurement.validity.map_or("-".to_owned(), |validity| format!("{validity:?}"))];
         if let Some(checked) = &measurement.checked {
-            cells.extend(cost_cells(checked.milliseconds, checked.cpu_milliseconds, checked.peak_bytes));
+            cells.extend(cost_cells(
+                checked.milliseconds,
+                checked.cpu_milliseconds,
+                checked.peak_bytes,
+            ));
             cells.push(format!("{:.1}", checked.own_bytes() as f64 / 1e6));
         }
         cells.push(last_column);
@@ -172,7 +213,8 @@ impl Session<'_> {
         }
         self.table.row(measurement.row, &cells);
         for (number, Run { ran, ratio }) in measurement.against.iter().enumerate() {
-            let mut cells = vec![ran.validity.map_or(ran.note.clone(), |validity| format!("{validity:?}"))];
+            let mut cells =
+                vec![ran.validity.map_or(ran.note.clone(), |validity| format!("{validity:?}"))];
             if ran.validity.is_some() {
                 cells.extend(cost_cells(ran.milliseconds, ran.cpu_seconds * 1e3, ran.peak_bytes));
             }
@@ -186,7 +228,8 @@ fn cost_cells(ms: f64, cpu_ms: f64, peak_bytes: u64) -> [String; 3] {
     [format!("{ms:.3}"), format!("{cpu_ms:.3}"), format!("{:.0}", peak_bytes as f64 / 1e6)]
 }
 
-/// Returns the exponent with which the time grows along the axis between two rows: 1 is linear, and 2 is quadratic.
+/// Returns the exponent with which the time grows along the axis between two rows: 1 is linear, and
+/// 2 is quadratic.
 fn slope(along: Axis, before: &Measurement, after: &Measurement) -> Option<f64> {
     let before_ms = before.decided_ms()?;
     let after_ms = after.decided_ms()?;
@@ -202,7 +245,12 @@ mod tests {
 
     const LONG: Duration = Duration::from_secs(60);
 
-    fn measured(row: Row, validity: Validity, milliseconds: f64, own_megabytes: u64) -> Measurement {
+    fn measured(
+        row: Row,
+        validity: Validity,
+        milliseconds: f64,
+        own_megabytes: u64,
+    ) -> Measurement {
         let checked = Checked {
             validity,
             reason: String::new(),

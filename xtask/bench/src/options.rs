@@ -12,22 +12,25 @@ use crate::table::{self, Table};
 use crate::{Report, against, jobs, own, rows};
 
 /// The text below the options in `--help`.
-pub const AFTER_HELP: &str = "\
-The sweep covers registers with unique values (unique), with five values and compare-and-set (five), thirty such registers (keyed), \
-queues and other models, and transactions (list-append, rw-register). It varies the length, the clients and the share of crashed writes. Each \
-history is either valid or has one wrong result, at 50% or 90% of its length. The performance targets follow. \
-Histories depend only on the seed.
+pub const AFTER_HELP: &str = "The sweep covers registers with unique values (unique), with five \
+    values and compare-and-set (five), thirty such registers (keyed), queues and other models, \
+    and transactions (list-append, rw-register). It varies the length, the clients and the share \
+    of crashed writes. Each history is either valid or has one wrong result, at 50% or 90% of its \
+    length. The performance targets follow. Histories depend only on the seed.
 
-Each row runs in its own process. \"ms\" is the time of the check alone: the best of up to 20 rounds within 0.2 s. \"cpu ms\" sums all threads. \
-\"peak MB\" is the peak resident memory, including the history; \"own MB\" is what the check added. \"slope\" is the growth exponent from the \
-previous row: 1 is linear, 2 quadratic. A series stops at its first unknown verdict.
+Each row runs in its own process. \"ms\" is the time of the check alone: the best of up to 20 \
+    rounds within 0.2 s. \"cpu ms\" sums all threads. \"peak MB\" is the peak resident memory, \
+    including the history; \"own MB\" is what the check added. \"slope\" is the growth exponent \
+    from the previous row: 1 is linear, 2 quadratic. A series stops at its first unknown verdict.
 
-The rows named \"own\" come last. They check models as a user would write them, without hints, in Rust, Go and Python. With --porcupine, \
-the Go model also runs in Porcupine. Their times and their limit are CPU seconds. Rust and Go exclude reading the file; Python is a whole \
-`labrys check`.
+The rows named \"own\" come last. They check models as a user would write them, without hints, in \
+    Rust, Go and Python. With --porcupine, the Go model also runs in Porcupine. Their times and \
+    their limit are CPU seconds. Rust and Go exclude reading the file; Python is a whole `labrys \
+    check`.
 
-An --against command gets the history as a file, and its time includes reading it. For a fair ratio, `labrys check` runs on the same \
-file. Exit codes 0, 1 and 2 mean valid, invalid and unknown.
+An --against command gets the history as a file, and its time includes reading it. For a fair \
+    ratio, `labrys check` runs on the same file. Exit codes 0, 1 and 2 mean valid, invalid and \
+    unknown.
 
 Examples:
   cargo xtask bench check --quick                             a few minutes
@@ -37,7 +40,8 @@ Examples:
   cargo xtask bench check --only queue --against 'porcupine-check --model {model} {}'
   cargo xtask bench check --only transactions --against 'elle-cli --model {model} {}'
 
-Exit codes: 0, even if a row is slow; 1 if a verdict is wrong; 255 if a process cannot be started, or at Ctrl-C.";
+Exit codes: 0, even if a row is slow; 1 if a verdict is wrong; 255 if a process cannot be \
+    started, or at Ctrl-C.";
 
 /// Selects the rows and their limits.
 #[derive(Clone, Debug, clap::Args)]
@@ -48,7 +52,8 @@ pub struct CheckOptions {
     /// Measure only the performance targets
     #[arg(long)]
     pub targets: bool,
-    /// Measure only rows whose name has all these words, e.g. `unique stale` or `clients=40`; repeatable
+    /// Measure only rows whose name has all these words, e.g. `unique stale` or `clients=40`;
+    /// repeatable
     #[arg(long, value_name = "FILTER")]
     pub only: Vec<String>,
     /// The seed of all histories
@@ -60,7 +65,8 @@ pub struct CheckOptions {
     /// Memory limit per row, in MiB
     #[arg(long, value_name = "MIB", default_value_t = 4_096)]
     pub row_memory_limit: usize,
-    /// Also run this shell command on each history; {} is the file and {model} the model. Repeatable
+    /// Also run this shell command on each history; {} is the file and {model} the model.
+    /// Repeatable
     #[arg(long, value_name = "COMMAND")]
     pub against: Vec<String>,
     /// The format of the files for --against: edn, jsonl
@@ -114,7 +120,9 @@ pub fn run(options: &CheckOptions, to_stderr: bool) -> anyhow::Result<Option<Rep
     }
     let (series, targets) = options.chosen();
     let mut own_rows = if options.targets { Vec::new() } else { own::rows() };
-    own_rows.retain(|row| options.only.is_empty() || options.only.iter().any(|filter| row.matches(filter)));
+    own_rows.retain(|row| {
+        options.only.is_empty() || options.only.iter().any(|filter| row.matches(filter))
+    });
     if series.is_empty() && targets.is_empty() && own_rows.is_empty() {
         return Err(invalid("--only", "no row matches; --list shows their names".to_owned()).into());
     }
@@ -128,7 +136,8 @@ pub fn run(options: &CheckOptions, to_stderr: bool) -> anyhow::Result<Option<Rep
         return Ok(None);
     }
     jobs::handle_signals()?;
-    let mut session = Session { options, table: Table { to_stderr, text: String::new() }, is_wrong: false };
+    let mut session =
+        Session { options, table: Table { to_stderr, text: String::new() }, is_wrong: false };
     let version = env!("CARGO_PKG_VERSION");
     let build = if cfg!(debug_assertions) { ", A DEBUG BUILD" } else { "" };
     let setting = format!("labrys {version}{build}, seed {}; {}", options.seed, table::machine());
@@ -136,13 +145,18 @@ pub fn run(options: &CheckOptions, to_stderr: bool) -> anyhow::Result<Option<Rep
     for (number, command) in against::commands(options)?.iter().enumerate() {
         session.table.line(&format!("[{number}] {command}"));
     }
-    let series = series.iter().map(|series| session.series(series)).collect::<Result<Vec<_>, _>>()?;
+    let series =
+        series.iter().map(|series| session.series(series)).collect::<Result<Vec<_>, _>>()?;
     if !targets.is_empty() {
         session.print_heading("performance targets", "bound");
     }
-    let targets = targets.iter().map(|target| session.target(target)).collect::<Result<Vec<_>, _>>()?;
-    let own =
-        if own_rows.is_empty() { Vec::new() } else { own::all(options, &own_rows, &mut session.table)? };
+    let targets =
+        targets.iter().map(|target| session.target(target)).collect::<Result<Vec<_>, _>>()?;
+    let own = if own_rows.is_empty() {
+        Vec::new()
+    } else {
+        own::all(options, &own_rows, &mut session.table)?
+    };
     Ok(Some(Report {
         results: json!({ "setting": setting, "series": series, "targets": targets, "own_models": own }),
         table: session.table.text,

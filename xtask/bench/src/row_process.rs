@@ -1,6 +1,8 @@
-//! The child process that takes one measurement. It reads a [`Job`] as a line of JSON and writes [`Reply`]s.
+//! The child process that takes one measurement. It reads a [`Job`] as a line of JSON and writes
+//! [`Reply`]s.
 //!
-//! It leads its own process group, and kills that group when its standard input closes. So nothing outlives the parent.
+//! It leads its own process group, and kills that group when its standard input closes. So nothing
+//! outlives the parent.
 
 use std::collections::BTreeSet;
 use std::fs::File;
@@ -27,7 +29,8 @@ use crate::own;
 use crate::rows::Row;
 use crate::simulation::{self, Runs};
 
-/// A fast check is repeated for up to this long. The fastest round is reported, because noise only ever adds time.
+/// A fast check is repeated for up to this long. The fastest round is reported, because noise only
+/// ever adds time.
 const REPEAT_FOR: Duration = Duration::from_millis(200);
 const ROUNDS_LIMIT: u32 = 20;
 
@@ -76,7 +79,8 @@ pub(crate) struct Checked {
     pub milliseconds: f64,
     /// Wall-clock time of the first round.
     pub first_milliseconds: f64,
-    /// CPU time of the fastest round, summed over all threads. Unlike wall-clock time, it hardly depends on the machine's load.
+    /// CPU time of the fastest round, summed over all threads. Unlike wall-clock time, it hardly
+    /// depends on the machine's load.
     pub cpu_milliseconds: f64,
     pub rounds: u32,
     /// Resident memory before the first round: the program and the history.
@@ -116,7 +120,8 @@ fn execute(job: Job) -> anyhow::Result<Value> {
         Job::Write { row, seed, format, file } => {
             let history = row.recipe().history(Seed(seed))?;
             let mut out = BufWriter::new(File::create(&file).context("creating the file")?);
-            let format = Format::named(&format).ok_or_else(|| anyhow!("unknown format {format}"))?;
+            let format =
+                Format::named(&format).ok_or_else(|| anyhow!("unknown format {format}"))?;
             write_history(&mut out, &history, format)?;
             out.flush()?;
             Ok(Value::Null)
@@ -129,7 +134,9 @@ fn execute(job: Job) -> anyhow::Result<Value> {
             send(&Reply::Ready)?;
             Ok(json!(simulation::execute(&runs)?))
         }
-        Job::Run { command, memory_limit_bytes } => Ok(json!(run_command(&command, memory_limit_bytes)?)),
+        Job::Run { command, memory_limit_bytes } => {
+            Ok(json!(run_command(&command, memory_limit_bytes)?))
+        }
     }
 }
 
@@ -142,13 +149,19 @@ fn check_row(
     let history = row.recipe().history(Seed(seed))?;
     // The checker enforces its own limit; this is a backstop for memory that it does not track.
     let data_bytes = status_bytes("VmData")?;
-    limit_memory(data_bytes + memory_limit_bytes as u64 + memory_limit_bytes as u64 / 2 + (64 << 20))?;
-    // Reset the kernel's record of peak memory. If that fails, the peak also covers the generation of the history. That is harmless,
-    // because generating needs no more memory than the history itself.
+    limit_memory(
+        data_bytes + memory_limit_bytes as u64 + memory_limit_bytes as u64 / 2 + (64 << 20),
+    )?;
+    // Reset the kernel's record of peak memory. If that fails, the peak also covers the generation
+    // of the history. That is harmless, because generating needs no more memory than the history
+    // itself.
     let _ = std::fs::write("/proc/self/clear_refs", "5");
     let loaded_bytes = status_bytes("VmRSS")?;
     send(&Reply::Ready)?;
-    let spec = CheckSpec { allow_vacuous: true, ..spec_of_model(row.kind.model(), Level::default().name()) };
+    let spec = CheckSpec {
+        allow_vacuous: true,
+        ..spec_of_model(row.kind.model(), Level::default().name())
+    };
     let mut times: Vec<(Duration, Duration)> = Vec::new();
     let begun = Instant::now();
     let verdict = loop {
@@ -157,8 +170,11 @@ fn check_row(
         let clock = move || started.elapsed();
         let budget = Budget::unlimited().with_time_limit(&clock, time_limit);
         let budget = budget.with_memory_limit_bytes(memory_limit_bytes);
-        let context =
-            labrys_checker::Context { budget, algorithm: row.kind.algorithm(), ..Default::default() };
+        let context = labrys_checker::Context {
+            budget,
+            algorithm: row.kind.algorithm(),
+            ..Default::default()
+        };
         let verdict = labrys_checker::check(&history, &spec, &context)?;
         times.push((started.elapsed(), cpu_used()?.saturating_sub(before)));
         if begun.elapsed() >= REPEAT_FOR || times.len() >= ROUNDS_LIMIT as usize {
@@ -224,13 +240,16 @@ pub(crate) fn cpu_used() -> anyhow::Result<Duration> {
 
 fn cpu_used_by(who: UsageWho) -> anyhow::Result<Duration> {
     let usage = getrusage(who)?;
-    Ok(Duration::from_micros(u64::try_from((usage.user_time() + usage.system_time()).num_microseconds())?))
+    Ok(Duration::from_micros(u64::try_from(
+        (usage.user_time() + usage.system_time()).num_microseconds(),
+    )?))
 }
 
 /// Reads a size from `/proc/self/status`.
 pub(crate) fn status_bytes(name: &str) -> anyhow::Result<u64> {
     let text = std::fs::read_to_string("/proc/self/status")?;
     let line = text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'));
-    let kibibytes = line.and_then(|rest| rest.trim().strip_suffix("kB")?.trim().parse::<u64>().ok());
+    let kibibytes =
+        line.and_then(|rest| rest.trim().strip_suffix("kB")?.trim().parse::<u64>().ok());
     Ok(1024 * kibibytes.ok_or_else(|| anyhow!("/proc/self/status has no {name}"))?)
 }

@@ -84,7 +84,8 @@ pub(crate) struct Row {
     pub keys: usize,
     /// Share of writes that crash.
     pub crashed_per_mille: u32,
-    /// Position of a wrong result, such as a stale read, in percent of the history's length. `None` for a valid history.
+    /// Position of a wrong result, such as a stale read, in percent of the history's length. `None`
+    /// for a valid history.
     #[serde(rename = "stale_at_per_cent")]
     pub violation_at_percent: Option<u32>,
 }
@@ -101,8 +102,9 @@ impl Row {
         }
     }
 
-    /// Returns whether every word of `filter` matches this row. `stale` matches rows with a wrong result, and `transactions` matches
-    /// the transactional kinds. Any other word must occur in the row's name.
+    /// Returns whether every word of `filter` matches this row. `stale` matches rows with a wrong
+    /// result, and `transactions` matches the transactional kinds. Any other word must occur in the
+    /// row's name.
     pub fn matches(&self, filter: &str) -> bool {
         let name = self.to_string();
         filter.split_whitespace().all(|word| match word {
@@ -119,7 +121,10 @@ impl fmt::Display for Row {
         let crashed = f64::from(self.crashed_per_mille) / 10.0;
         let Row { operations, clients, keys, .. } = self;
         let kind = self.kind.name();
-        write!(formatter, "{kind} ops={operations} clients={clients} keys={keys} crashed={crashed}% ")?;
+        write!(
+            formatter,
+            "{kind} ops={operations} clients={clients} keys={keys} crashed={crashed}% "
+        )?;
         match self.violation_at_percent {
             Some(per_cent) => write!(formatter, "stale={per_cent}%"),
             None => formatter.write_str("valid"),
@@ -162,7 +167,8 @@ impl Series {
     /// Returns a title such as `unique, valid, by length`. The series must have a row.
     pub fn title(&self) -> String {
         let Row { kind, violation_at_percent, .. } = self.rows[0];
-        let verdict = violation_at_percent.map_or("valid".to_owned(), |at| format!("wrong at {at}%"));
+        let verdict =
+            violation_at_percent.map_or("valid".to_owned(), |at| format!("wrong at {at}%"));
         let along = match self.along {
             Axis::Operations => "length",
             Axis::Clients => "clients",
@@ -177,17 +183,43 @@ impl Series {
 const STALE: &[Option<u32>] = &[None, Some(50), Some(90)];
 const QUICK_STALE: &[Option<u32>] = &[None, Some(90)];
 
-/// A kind, followed by two fields for each of its three series. The first series varies the history length: its fields are the lengths
-/// and the fixed client count. The second varies the client count: its fields are the counts and the fixed length. The third varies the
-/// crash rate: its fields are the rates, per mille, and the fixed (length, client count).
-type Sizes = (Kind, &'static [usize], usize, &'static [usize], usize, &'static [u32], (usize, usize));
+/// A kind, followed by two fields for each of its three series. The first series varies the history
+/// length: its fields are the lengths and the fixed client count. The second varies the client
+/// count: its fields are the counts and the fixed length. The third varies the crash rate: its
+/// fields are the rates, per mille, and the fixed (length, client count).
+type Sizes =
+    (Kind, &'static [usize], usize, &'static [usize], usize, &'static [u32], (usize, usize));
 
 const FULL: &[Sizes] = &[
     (Kind::Unique, FULL_LENGTHS, 10, &[2, 5, 10, 20, 40], 10_000, &[0, 10, 20, 50], (2_000, 10)),
-    (Kind::Five, FULL_LENGTHS, 5, &[2, 5, 10, 15, 20, 30, 40], 1_000, &[0, 10, 20, 50], (2_000, 10)),
-    (Kind::Keyed, &[10_000, 100_000, 1_000_000], 10, &[2, 10, 40], 60_000, &[0, 10, 20, 50], (60_000, 10)),
+    (
+        Kind::Five,
+        FULL_LENGTHS,
+        5,
+        &[2, 5, 10, 15, 20, 30, 40],
+        1_000,
+        &[0, 10, 20, 50],
+        (2_000, 10),
+    ),
+    (
+        Kind::Keyed,
+        &[10_000, 100_000, 1_000_000],
+        10,
+        &[2, 10, 40],
+        60_000,
+        &[0, 10, 20, 50],
+        (60_000, 10),
+    ),
     (Kind::Queue, FULL_LENGTHS, 10, &[2, 5, 10, 20, 40], 10_000, &[0, 10, 20, 50], (2_000, 10)),
-    (Kind::Texts, &[2_000, 5_000, 20_000, 100_000], 20, &[10, 20, 50], 5_000, &[0, 20], (5_000, 50)),
+    (
+        Kind::Texts,
+        &[2_000, 5_000, 20_000, 100_000],
+        20,
+        &[10, 20, 50],
+        5_000,
+        &[0, 20],
+        (5_000, 50),
+    ),
     (Kind::List, &[1_000, 4_000], 5, &[5, 10, 20], 1_000, &[0, 20], (1_000, 5)),
     (Kind::Log, &[1_000, 10_000], 10, &[5, 10, 20], 1_000, &[0, 20], (1_000, 10)),
     (Kind::Counter, &[1_000, 10_000], 10, &[5, 10, 24], 1_000, &[0, 20], (1_000, 10)),
@@ -267,21 +299,26 @@ fn series(sizes: &Sizes, violation_at_percent: Option<u32>) -> [Series; 3] {
 /// A performance requirement.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum Bound {
-    /// The check decides correctly within this time. If `megabytes` is set, the peak memory of the whole process stays below that many
-    /// MB (10^6 bytes).
+    /// The check decides correctly within this time. If `megabytes` is set, the peak memory of the
+    /// whole process stays below that many MB (10^6 bytes).
     Decided { milliseconds: f64, megabytes: Option<f64> },
-    /// Under this memory limit the verdict is unknown, and the check exceeds the limit by at most 20%.
+    /// Under this memory limit the verdict is unknown, and the check exceeds the limit by at most
+    /// 20%.
     MemoryLimit { bytes: usize },
-    /// Under this time limit the verdict is unknown, and the check overruns the limit by at most 20%.
+    /// Under this time limit the verdict is unknown, and the check overruns the limit by at most
+    /// 20%.
     TimeLimit { milliseconds: u64 },
-    /// Under this time limit the verdict is correct or unknown, and the check overruns the limit by at most 20%.
+    /// Under this time limit the verdict is correct or unknown, and the check overruns the limit by
+    /// at most 20%.
     DecidedOrTimeLimit { milliseconds: u64 },
 }
 
 impl fmt::Display for Bound {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Bound::Decided { milliseconds, megabytes: None } => write!(formatter, "< {milliseconds} ms"),
+            Bound::Decided { milliseconds, megabytes: None } => {
+                write!(formatter, "< {milliseconds} ms")
+            }
             Bound::Decided { milliseconds, megabytes: Some(megabytes) } => {
                 write!(formatter, "< {milliseconds} ms, < {megabytes} MB")
             }
@@ -307,7 +344,12 @@ pub(crate) struct Target {
 /// Returns the project's performance targets.
 pub(crate) fn targets() -> Vec<Target> {
     let mut targets = Vec::new();
-    let mut add = |kind: Kind, operations, clients, crashed_per_mille, stale: &[Option<u32>], bound| {
+    let mut add = |kind: Kind,
+                   operations,
+                   clients,
+                   crashed_per_mille,
+                   stale: &[Option<u32>],
+                   bound| {
         let keys = kind.keys();
         targets.extend(stale.iter().map(|&violation_at_percent| Target {
             row: Row { kind, operations, clients, keys, crashed_per_mille, violation_at_percent },
@@ -315,7 +357,8 @@ pub(crate) fn targets() -> Vec<Target> {
         }));
     };
     let within = |milliseconds| Bound::Decided { milliseconds, megabytes: None };
-    let within_both = |milliseconds, megabytes| Bound::Decided { milliseconds, megabytes: Some(megabytes) };
+    let within_both =
+        |milliseconds, megabytes| Bound::Decided { milliseconds, megabytes: Some(megabytes) };
     add(Kind::Unique, 10_000, 40, 0, STALE, within(50.0));
     add(Kind::Unique, 1_000_000, 10, 0, QUICK_STALE, within_both(2_000.0, 400.0));
     add(Kind::Five, 1_000, 40, 0, STALE, within(1_000.0));
@@ -325,7 +368,8 @@ pub(crate) fn targets() -> Vec<Target> {
     add(Kind::Five, 2_000, 10, 50, &STALE[1..], within(200.0));
     add(Kind::Queue, 100_000, 10, 0, STALE, within(1_000.0));
     add(Kind::QueueSearch, 1_000, 5, 0, STALE, Bound::DecidedOrTimeLimit { milliseconds: 5_000 });
-    // These two targets must reach their limits, so they use only valid histories. A stale read would be found too quickly.
+    // These two targets must reach their limits, so they use only valid histories. A stale read
+    // would be found too quickly.
     add(Kind::Hundred, 2_000, 40, 0, &STALE[..1], Bound::MemoryLimit { bytes: 64 << 20 });
     add(Kind::Hundred, 2_000, 40, 0, &STALE[..1], Bound::TimeLimit { milliseconds: 1_000 });
     add(Kind::ListAppend, 1_000_000, 20, 0, &STALE[..1], within_both(10_000.0, 2_000.0));
@@ -355,7 +399,10 @@ mod tests {
     fn rows_of_a_series_differ_in_its_axis_and_grow() {
         for series in sweep(false).into_iter().chain(sweep(true)) {
             let along = series.along;
-            assert!(series.rows.windows(2).all(|pair| along.of(&pair[0]) < along.of(&pair[1])), "{series:?}");
+            assert!(
+                series.rows.windows(2).all(|pair| along.of(&pair[0]) < along.of(&pair[1])),
+                "{series:?}"
+            );
         }
     }
 

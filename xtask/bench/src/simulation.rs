@@ -1,7 +1,8 @@
-//! `cargo xtask bench store-sim`: how fast the store's simulator is, and how much memory a run uses.
+//! `cargo xtask bench store-sim`: how fast the store's simulator is, and how much memory a run
+//! uses.
 //!
-//! Each row runs in its own process on one core: one long run for memory, then several seeds for speed. A run includes the oracles and the
-//! checkers.
+//! Each row runs in its own process on one core: one long run for memory, then several seeds for
+//! speed. A run includes the oracles and the checkers.
 
 use std::time::Duration;
 
@@ -18,17 +19,18 @@ use crate::row_process::{Job, cpu_used, status_bytes};
 use crate::{Report, jobs, table};
 
 /// The text below the options in `--help`.
-pub const AFTER_HELP: &str = "\
-Each row: the register workload with 10 clients and 100 operations a second on 3 or 5 nodes; without faults, or with every family of \
-faults (--nemesis all). Times are single-core seconds for whole runs, from node start-up to the verdict. Memory is \
-the peak of a ten-minute run, including the history and the checkers, scaled to one hour.
+pub const AFTER_HELP: &str = "Each row: the register workload with 10 clients and 100 operations \
+    a second on 3 or 5 nodes; without faults, or with every family of faults (--nemesis all). \
+    Times are single-core seconds for whole runs, from node start-up to the verdict. Memory is \
+    the peak of a ten-minute run, including the history and the checkers, scaled to one hour.
 
 Examples:
   cargo xtask bench store-sim
   cargo xtask bench store-sim --seeds 50 --json
   cargo xtask bench store-sim --markdown docs/performance.md
 
-Exit codes: 0, even if a row is slow; 1 if a run was not valid; 255 if a process cannot be started, or at Ctrl-C.";
+Exit codes: 0, even if a row is slow; 1 if a run was not valid; 255 if a process cannot be \
+    started, or at Ctrl-C.";
 
 /// Options of `cargo xtask bench store-sim`.
 #[derive(Clone, Debug, clap::Args)]
@@ -77,7 +79,8 @@ pub fn run(&SimulationOptions { seeds }: &SimulationOptions) -> anyhow::Result<R
         let faults = if has_faults { "all kinds" } else { "none" };
         eprintln!("{nodes} nodes, faults: {faults}");
         let runs = Runs { nodes, has_faults, seeds };
-        let cost: Cost = jobs::execute(&Job::Simulate(runs), ROW_TIME_LIMIT)?.context("simulating")?;
+        let cost: Cost =
+            jobs::execute(&Job::Simulate(runs), ROW_TIME_LIMIT)?.context("simulating")?;
         rows.push(format!(
             "{nodes} | {CLIENTS} | {faults} | {:.0} × | {:.2} million | {:.0} | {:.0} MB | {seeds}",
             cost.simulated_s / cost.core_s,
@@ -89,8 +92,10 @@ pub fn run(&SimulationOptions { seeds }: &SimulationOptions) -> anyhow::Result<R
         results.push(json!({ "runs": runs, "cost": cost }));
     }
     let machine = table::machine();
-    let table =
-        format!("Machine: {machine}. Times are single-core seconds.\n\n{}", table::markdown(HEADING, &rows));
+    let table = format!(
+        "Machine: {machine}. Times are single-core seconds.\n\n{}",
+        table::markdown(HEADING, &rows)
+    );
     Ok(Report { results: json!({ "machine": machine, "rows": results }), table, is_wrong })
 }
 
@@ -119,8 +124,8 @@ pub(crate) fn execute(runs: &Runs) -> anyhow::Result<Cost> {
     for seed in 1..=runs.seeds {
         let config = config(runs, seed, LENGTH)?;
         let before = cpu_used()?;
-        let simulated =
-            simulate(&config, Budget::unlimited(), false).with_context(|| format!("seed {seed}"))?;
+        let simulated = simulate(&config, Budget::unlimited(), false)
+            .with_context(|| format!("seed {seed}"))?;
         cost.core_s += cpu_used()?.saturating_sub(before).as_secs_f64();
         cost.simulated_s += simulated.simulated.as_secs_f64();
         cost.events += simulated.events;

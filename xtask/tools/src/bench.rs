@@ -39,8 +39,8 @@ enum Bench {
     Sim(cost::Options),
 }
 
-/// Runs the chosen benchmark and returns the exit code: 0, or 1 if a verdict was wrong. For `store`, the exit code of the process
-/// inside the namespaces is passed on.
+/// Runs the chosen benchmark and returns the exit code: 0, or 1 if a verdict was wrong. For
+/// `store`, the exit code of the process inside the namespaces is passed on.
 pub fn run(arguments: &Arguments) -> anyhow::Result<u8> {
     let write = |bench: &str, table: &str| match &arguments.markdown {
         Some(file) => docs::replace(file, &format!("cargo xtask bench {bench}"), table),
@@ -61,15 +61,18 @@ pub fn run(arguments: &Arguments) -> anyhow::Result<u8> {
                 .only
                 .iter()
                 .map(|filter| format!(" --only {}", shlex::try_quote(filter).unwrap_or_default()));
-            write(&format!("check{}", only.collect::<String>()), &format!("```text\n{}```\n", report.table))?;
+            write(
+                &format!("check{}", only.collect::<String>()),
+                &format!("```text\n{}```\n", report.table),
+            )?;
             Ok(u8::from(report.is_wrong))
         }
-        Bench::Store(options) => {
-            in_namespaces(|inside| conclude("store", on_worker(store::run(options.clone(), inside))?))
-        }
-        Bench::Sharded(options) => {
-            in_namespaces(|inside| conclude("sharded", on_worker(sharded::run(options.clone(), inside))?))
-        }
+        Bench::Store(options) => in_namespaces(|inside| {
+            conclude("store", on_worker(store::run(options.clone(), inside))?)
+        }),
+        Bench::Sharded(options) => in_namespaces(|inside| {
+            conclude("sharded", on_worker(sharded::run(options.clone(), inside))?)
+        }),
         Bench::Sim(options) => conclude("sim", cost::measure(options)?),
         Bench::StoreSim(options) => conclude("store-sim", labrys_bench::simulation::run(options)?),
     }

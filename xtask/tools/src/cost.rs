@@ -1,4 +1,5 @@
-//! `cargo xtask bench sim`: what a simulated run costs, by program, and compared with the same run on real nodes.
+//! `cargo xtask bench sim`: what a simulated run costs, by program, and compared with the same run
+//! on real nodes.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -29,7 +30,9 @@ pub struct Options {
 
 /// Returns a table in Markdown, with a row for each system.
 pub fn measure(options: &Options) -> Result<Report> {
-    let mut table = "| system | real nodes, CPU s | simulated, CPU s | ratio | stops, thousands | seconds by program (starts) |\n".to_owned();
+    let mut table = "| system | real nodes, CPU s | simulated, CPU s | ratio | stops, thousands | \
+        seconds by program (starts) |\n"
+        .to_owned();
     table += "| --- | --- | --- | --- | --- | --- |\n";
     let mut results = Vec::new();
     for system in &options.systems {
@@ -46,7 +49,9 @@ pub fn measure(options: &Options) -> Result<Report> {
             format!("{name} {:.1} ({})", cost.time.as_secs_f64(), cost.starts)
         };
         let account = costs.iter().take(SHOWN_PROGRAMS).map(shown).collect::<Vec<_>>().join(", ");
-        results.push(serde_json::json!({ "system": system, "real_s": real_s, "simulated_s": simulated_s }));
+        results.push(
+            serde_json::json!({ "system": system, "real_s": real_s, "simulated_s": simulated_s }),
+        );
         let ratio = simulated_s / real_s;
         writeln!(
             table,

@@ -10,20 +10,23 @@ use labrys_store_simulator::diagram;
 use labrys_store_simulator::scenario::{SCENARIOS, Scenario};
 
 // The options of the runs in the screenshots.
-const STALE_READ: &str = "black-box.toml --swarm false --nodes 3 --rate 200 --time-limit 6s --unique-values true --seed 1 \
-    --defect local-leader-read --option check-quorum=false --nemesis partition:leader=1s";
-const WRITE_SKEW: &str =
-    "--swarm false --workload list-append --defect txn-commit-skips-read-check --time-limit 5s --seed 1";
-const SERIES: &str = "black-box.toml --swarm false --name nightly --rate 100 --time-limit 6s --test-count 12 --keep-going \
-    --defect local-leader-read --nemesis partition=1s,pause=1s";
+const STALE_READ: &str = "black-box.toml --swarm false --nodes 3 --rate 200 --time-limit 6s \
+    --unique-values true --seed 1 --defect local-leader-read --option check-quorum=false \
+    --nemesis partition:leader=1s";
+const WRITE_SKEW: &str = "--swarm false --workload list-append --defect \
+    txn-commit-skips-read-check --time-limit 5s --seed 1";
+const SERIES: &str = "black-box.toml --swarm false --name nightly --rate 100 --time-limit 6s \
+    --test-count 12 --keep-going --defect local-leader-read --nemesis partition=1s,pause=1s";
 
 #[derive(clap::Subcommand)]
 pub enum Target {
     /// Draw each scenario with its first defect into docs/images/scenarios/
     Scenarios,
-    /// Simulate a few runs, and take the screenshots of their reports in docs/images/. Needs Chromium
+    /// Simulate a few runs, and take the screenshots of their reports in docs/images/. Needs
+    /// Chromium
     Reports,
-    /// Simulate the scenarios that docs/textbook.md has pictures of, and copy those into docs/images/textbook/
+    /// Simulate the scenarios that docs/textbook.md has pictures of, and copy those into
+    /// docs/images/textbook/
     Textbook,
 }
 
@@ -35,7 +38,10 @@ pub fn run(target: &Target) -> anyhow::Result<()> {
             let file = format!("docs/images/scenarios/{name}.svg");
             let defects: Vec<_> =
                 scenario.defect.first().map(|defect| defect.name.clone()).into_iter().collect();
-            write_file(Path::new(&file), diagram::of_scenario(&scenario, &defects, &scenario.run(&defects)?))
+            write_file(
+                Path::new(&file),
+                diagram::of_scenario(&scenario, &defects, &scenario.run(&defects)?),
+            )
         }),
         Target::Reports => screenshots(),
     }
@@ -60,7 +66,10 @@ fn screenshots() -> anyhow::Result<()> {
     take(
         STALE_READ,
         report,
-        &[("violation.png", "header", ".violation .columns"), ("timeline.png", "#timeline", "#log-viewer")],
+        &[
+            ("violation.png", "header", ".violation .columns"),
+            ("timeline.png", "#timeline", "#log-viewer"),
+        ],
     )?;
     take(WRITE_SKEW, report, &[("cycle.png", ".violation", ".evidence")])?;
     take(SERIES, "index.html", &[("index.png", "header", ".runs tr:nth-child(8)")])
@@ -74,7 +83,8 @@ fn draw_textbook() -> anyhow::Result<()> {
     let links = page.split("(images/textbook/").skip(1);
     for (name, _) in links.filter_map(|rest| rest.split_once(".svg)")) {
         simulate_until_it_fails(name)?;
-        // For a bank workload, the plot of the total balance shows the violation better than the timeline does.
+        // For a bank workload, the plot of the total balance shows the violation better than the
+        // timeline does.
         let picture = std::fs::read("labrys-runs/latest/report/total.svg")
             .or_else(|_| std::fs::read("labrys-runs/latest/report/timeline.svg"))
             .context("reading the picture")?;
@@ -83,7 +93,8 @@ fn draw_textbook() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Simulates a scenario of the textbook with one seed after another, so that the latest run has its violation.
+/// Simulates a scenario of the textbook with one seed after another, so that the latest run has its
+/// violation.
 fn simulate_until_it_fails(name: &str) -> anyhow::Result<()> {
     for seed in ["1", "2", "3", "4", "5"] {
         if labrys(&["sim", "--system", "textbook", "--bug", name, "--name", name, "--seed", seed])?
@@ -98,7 +109,8 @@ fn simulate_until_it_fails(name: &str) -> anyhow::Result<()> {
 /// Runs `labrys` and returns its standard output. A violation is not an error.
 fn labrys(arguments: &[&str]) -> anyhow::Result<String> {
     let mut command = Command::new(crate::runner().program);
-    let output = command.args(arguments).stderr(Stdio::inherit()).output().context("starting labrys")?;
+    let output =
+        command.args(arguments).stderr(Stdio::inherit()).output().context("starting labrys")?;
     ensure!(
         matches!(output.status.code(), Some(0 | 1)),
         "`labrys {}` failed with {}",
@@ -118,8 +130,8 @@ pub fn replace(file: &Path, command: &str, text: &str) -> anyhow::Result<()> {
         let (_, after) = rest.split_once(&end)?;
         Some(format!("{before}{begin}{text}{end}{after}"))
     })();
-    let replaced =
-        replaced.with_context(|| format!("{}: no lines `{}` and `{end}`", file.display(), begin.trim()))?;
+    let replaced = replaced
+        .with_context(|| format!("{}: no lines `{}` and `{end}`", file.display(), begin.trim()))?;
     write_file(file, replaced)
 }
 
@@ -132,7 +144,9 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let file = directory.path().join("page.md");
         let marks = |command: &str, text: &str| {
-            format!("<!-- made by `{command}`: begin -->\n{text}\n<!-- made by `{command}`: end -->\n")
+            format!(
+                "<!-- made by `{command}`: begin -->\n{text}\n<!-- made by `{command}`: end -->\n"
+            )
         };
         std::fs::write(&file, format!("# A\n{}{}z\n", marks("a", "old"), marks("b", "b"))).unwrap();
         replace(&file, "a", "new\n").unwrap();

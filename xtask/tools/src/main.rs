@@ -1,4 +1,5 @@
-//! The tasks of `cargo xtask` that need the Labrys libraries. They start the `labrys` binary next to this one.
+//! The tasks of `cargo xtask` that need the Labrys libraries. They start the `labrys` binary next
+//! to this one.
 
 mod bench;
 mod cost;
@@ -36,7 +37,9 @@ fn main() -> ExitCode {
         Ok(Task::Bench(arguments)) => bench::run(&arguments),
         Ok(Task::Docs(target)) => docs::run(&target).map(|()| 0),
         Ok(Task::BenchRow) => labrys_bench::serve_row().map(|()| 0),
-        Err(error) => error.print().map(|()| if error.use_stderr() { USAGE } else { 0 }).map_err(Into::into),
+        Err(error) => {
+            error.print().map(|()| if error.use_stderr() { USAGE } else { 0 }).map_err(Into::into)
+        }
     };
     ExitCode::from(outcome.unwrap_or_else(|error| {
         eprintln!("error: {error:#}");
@@ -49,7 +52,8 @@ fn runner() -> Runner {
     Runner::new(program, |line| eprintln!("{line}"))
 }
 
-/// Prints `text`. If `json` is given, prints that on standard output instead, and `text` on standard error.
+/// Prints `text`. If `json` is given, prints that on standard output instead, and `text` on
+/// standard error.
 fn print_result(text: &str, json: Option<&impl serde::Serialize>) -> anyhow::Result<()> {
     match json {
         Some(json) => {

@@ -1,4 +1,5 @@
-//! Measures how much CPU time default simulated runs need to show each published bug in `tests/yardstick/bugs.toml`.
+//! Measures how much CPU time default simulated runs need to show each published bug in
+//! `tests/yardstick/bugs.toml`.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -13,9 +14,11 @@ use nix::sys::time::TimeValLike;
 use regex::bytes::Regex;
 use serde::Deserialize;
 
-const USAGE: &str = "Usage: cargo xtask yardstick [--labrys PATH] [--bug NAME]... [--budget SECONDS] [--vary OPTIONS]... [--runs N]";
+const USAGE: &str = "Usage: cargo xtask yardstick [--labrys PATH] [--bug NAME]... [--budget \
+    SECONDS] [--vary OPTIONS]... [--runs N]";
 
-/// The first seed of `--vary`. The yardstick itself counts from 1, so the defaults are not tuned to its seeds.
+/// The first seed of `--vary`. The yardstick itself counts from 1, so the defaults are not tuned to
+/// its seeds.
 const FIRST_TUNING_SEED: u64 = 101;
 
 /// An entry of `bugs.toml`, which explains the fields.
@@ -44,11 +47,14 @@ fn main() -> ExitCode {
 
 /// Returns the path of a file in Cargo's target directory.
 fn built(file: &str) -> PathBuf {
-    env::var_os("CARGO_TARGET_DIR").map_or_else(|| PathBuf::from("target"), PathBuf::from).join(file)
+    env::var_os("CARGO_TARGET_DIR")
+        .map_or_else(|| PathBuf::from("target"), PathBuf::from)
+        .join(file)
 }
 
 fn run(args: &[String]) -> Result<()> {
-    let bugs: BTreeMap<String, Bug> = toml::from_str(&fs::read_to_string("tests/yardstick/bugs.toml")?)?;
+    let bugs: BTreeMap<String, Bug> =
+        toml::from_str(&fs::read_to_string("tests/yardstick/bugs.toml")?)?;
     let mut labrys = built("release/labrys");
     let mut names = Vec::new();
     let mut budget_s = 300.0;
@@ -65,7 +71,11 @@ fn run(args: &[String]) -> Result<()> {
             _ => bail!(USAGE),
         }
     }
-    ensure!(labrys.exists(), "{} is missing: run `cargo build --release -p labrys`", labrys.display());
+    ensure!(
+        labrys.exists(),
+        "{} is missing: run `cargo build --release -p labrys`",
+        labrys.display()
+    );
     if !variants.is_empty() {
         let [name] = names[..] else { bail!("--vary needs exactly one --bug") };
         return compare(&labrys, name, &bugs[name], &variants, runs);
@@ -82,16 +92,23 @@ fn run(args: &[String]) -> Result<()> {
         }
     }
     for (part, set_aside) in [("Used for tuning", false), ("Set aside", true)] {
-        let count = |names: &[&String]| names.iter().filter(|&&it| bugs[it].set_aside == set_aside).count();
-        println!("\n{part}: {} of {} found within {budget_s} CPU seconds.", count(&found), count(&names));
+        let count =
+            |names: &[&String]| names.iter().filter(|&&it| bugs[it].set_aside == set_aside).count();
+        println!(
+            "\n{part}: {} of {} found within {budget_s} CPU seconds.",
+            count(&found),
+            count(&names)
+        );
     }
     Ok(())
 }
 
 fn install(labrys: &Path, bug: &Bug) -> Result<()> {
     for system in &bug.install {
-        let status =
-            Command::new(labrys).args(["system", "install", system]).stdout(std::io::stderr()).status()?;
+        let status = Command::new(labrys)
+            .args(["system", "install", system])
+            .stdout(std::io::stderr())
+            .status()?;
         ensure!(status.success(), "`labrys system install {system}` failed with {status}");
     }
     Ok(())
@@ -106,14 +123,16 @@ fn compare(labrys: &Path, name: &str, bug: &Bug, variants: &[&String], runs: usi
         let start_s = cpu_seconds()?;
         let mut found = 0;
         for seed in (FIRST_TUNING_SEED..).take(runs) {
-            found += usize::from(shows(labrys, name, bug, &format!("{} {variant}", bug.test), seed)?);
+            found +=
+                usize::from(shows(labrys, name, bug, &format!("{} {variant}", bug.test), seed)?);
         }
         println!("| `{variant}` | {found} of {runs} | {:.0} s |", cpu_seconds()? - start_s);
     }
     Ok(())
 }
 
-/// Prints the row of a bug, and returns whether it showed within the budget while its control did not.
+/// Prints the row of a bug, and returns whether it showed within the budget while its control did
+/// not.
 fn measure(labrys: &Path, name: &str, bug: &Bug, budget_s: f64) -> Result<bool> {
     install(labrys, bug)?;
     let start_s = cpu_seconds()?;
@@ -161,11 +180,13 @@ fn control_shows(labrys: &Path, name: &str, bug: &Bug, last_seed: u64) -> Result
     Ok(false)
 }
 
-/// Simulates one run, and returns whether it failed with the bug's signature. If not, removes its directory.
+/// Simulates one run, and returns whether it failed with the bug's signature. If not, removes its
+/// directory.
 fn shows(labrys: &Path, name: &str, bug: &Bug, args: &str, seed: u64) -> Result<bool> {
     let out = built("yardstick").join(format!("{name}-{seed}-{}", std::process::id()));
     let request =
-        RunRequest::for_measuring(args.split_whitespace().chain(["--testbed=sim"]), &out)?.with_seed(seed);
+        RunRequest::for_measuring(args.split_whitespace().chain(["--testbed=sim"]), &out)?
+            .with_seed(seed);
     let result = Runner::new(labrys.to_owned(), |_| ()).run_quietly(&request);
     let run = out.join("latest");
     ensure!(run.join("verdict.json").exists(), "no verdict: {result}");
@@ -182,18 +203,21 @@ fn shows(labrys: &Path, name: &str, bug: &Bug, args: &str, seed: u64) -> Result<
 /// Returns whether a file, or any log below a directory, has a match.
 fn contains(path: &Path, pattern: &Regex) -> Result<bool> {
     if !path.is_dir() {
-        return Ok(pattern.is_match(&fs::read(path).with_context(|| format!("reading {}", path.display()))?));
+        return Ok(pattern
+            .is_match(&fs::read(path).with_context(|| format!("reading {}", path.display()))?));
     }
     for entry in fs::read_dir(path)? {
         let path = entry?.path();
-        if (path.is_dir() || path.extension() == Some("log".as_ref())) && contains(&path, pattern)? {
+        if (path.is_dir() || path.extension() == Some("log".as_ref())) && contains(&path, pattern)?
+        {
             return Ok(true);
         }
     }
     Ok(false)
 }
 
-/// Returns the CPU time of all descendants that have been waited for. The supervisor waits for every simulated process.
+/// Returns the CPU time of all descendants that have been waited for. The supervisor waits for
+/// every simulated process.
 fn cpu_seconds() -> Result<f64> {
     let usage = getrusage(UsageWho::RUSAGE_CHILDREN)?;
     Ok((usage.user_time() + usage.system_time()).num_milliseconds() as f64 / 1000.0)
@@ -209,7 +233,8 @@ mod tests {
     fn the_list_is_well_formed() {
         let bugs: BTreeMap<String, Bug> =
             toml::from_str(include_str!("../../../tests/yardstick/bugs.toml")).unwrap();
-        let programs: BTreeSet<_> = bugs.values().map(|bug| bug.program.split(' ').next()).collect();
+        let programs: BTreeSet<_> =
+            bugs.values().map(|bug| bug.program.split(' ').next()).collect();
         assert!(bugs.len() >= 15 && programs.len() >= 8);
         for (index, (name, bug)) in bugs.iter().enumerate() {
             assert_eq!(
@@ -219,7 +244,10 @@ mod tests {
             );
             assert_ne!(bug.test, bug.control, "{name}");
             for flag in bug.test.split_whitespace().step_by(2) {
-                assert!(["--system", "--workload", "--option", "--nodes"].contains(&flag), "{name}: {flag}");
+                assert!(
+                    ["--system", "--workload", "--option", "--nodes"].contains(&flag),
+                    "{name}: {flag}"
+                );
             }
             assert!(bug.signature.contains_key("verdict.json"), "{name}");
             assert!(bug.signature.values().all(|pattern| Regex::new(pattern).is_ok()), "{name}");

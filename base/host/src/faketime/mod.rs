@@ -1,28 +1,36 @@
 //! Controls the wall clock of a dynamically linked program through libfaketime.
 //!
-//! The library is loaded with `LD_PRELOAD`, intercepts libc's clock functions, and rereads a configuration file on every call.
-//! The injector replaces that file atomically. [`Libfaketime::environment`] and [`Libfaketime::prepare`] set up the daemon.
-//! Static, setuid and Go programs bypass the library.
+//! The library is loaded with `LD_PRELOAD`, intercepts libc's clock functions, and rereads a
+//! configuration file on every call. The injector replaces that file atomically.
+//! [`Libfaketime::environment`] and [`Libfaketime::prepare`] set up the daemon. Static, setuid and
+//! Go programs bypass the library.
 //!
 //! The design follows from the source of libfaketime 0.9.10:
 //!
-//! - `+A xR` in the file means that the clock reads *S* + A + R·(c − *S'*) at machine time c. *S* is the process's start on
-//!   `CLOCK_REALTIME`, and *S'* its start on the requested clock. Changing the rate R would thus make the clock jump by an amount that
-//!   depends on these start times, which only the process knows. However, the library takes the start times from the shared memory that
-//!   `FAKETIME_SHARED` names. We create that memory in advance, with [`EPOCH_NS`] as the start time on every clock. The fake time is
-//!   then a function of the file and the machine's clock alone, and another process can read it ([`FakeTime`]).
-//! - To freeze the clock, we write an absolute time without a sign (in seconds, because `FAKETIME_FMT` is `%s`). The rate `x0` would
-//!   freeze it too, but the library divides sleep times by the rate, so a sleeping thread would never wake.
-//! - The library keeps using a rate until it reads another one, so every file that we write specifies a rate.
-//! - The decimal point depends on the locale, so numbers are integers with exponents where possible, and `LC_NUMERIC` is `C`.
-//! - Monotonic clocks are not faked (`FAKETIME_DONT_FAKE_MONOTONIC`). Otherwise a futex wait with an absolute monotonic deadline
-//!   (Rust's `recv_timeout`, C++'s `wait_for`) would block for years, because the kernel does not know the fake time. This is
-//!   realistic: on a real machine, only the wall clock can be set.
-//! - Relative waits (`sleep`, `poll`, `epoll_wait`) scale with the rate. The library mishandles absolute *monotonic* deadlines in
-//!   `clock_nanosleep` and `pthread_cond_timedwait` (Python's `time.sleep`, Java's timed waits) whenever the fake clock differs from
-//!   the machine's. After a jump, such waits end early; with a slow or frozen clock they fail or return at once; with a fast clock they
-//!   never end. Use only jumps with such programs. While no clock fault is active, these waits work, because [`EPOCH_NS`] is the same
-//!   for all clocks.
+//! - `+A xR` in the file means that the clock reads *S* + A + R·(c − *S'*) at machine time c. *S*
+//!   is the process's start on `CLOCK_REALTIME`, and *S'* its start on the requested clock.
+//!   Changing the rate R would thus make the clock jump by an amount that depends on these start
+//!   times, which only the process knows. However, the library takes the start times from the
+//!   shared memory that `FAKETIME_SHARED` names. We create that memory in advance, with
+//!   [`EPOCH_NS`] as the start time on every clock. The fake time is then a function of the file
+//!   and the machine's clock alone, and another process can read it ([`FakeTime`]).
+//! - To freeze the clock, we write an absolute time without a sign (in seconds, because
+//!   `FAKETIME_FMT` is `%s`). The rate `x0` would freeze it too, but the library divides sleep
+//!   times by the rate, so a sleeping thread would never wake.
+//! - The library keeps using a rate until it reads another one, so every file that we write
+//!   specifies a rate.
+//! - The decimal point depends on the locale, so numbers are integers with exponents where
+//!   possible, and `LC_NUMERIC` is `C`.
+//! - Monotonic clocks are not faked (`FAKETIME_DONT_FAKE_MONOTONIC`). Otherwise a futex wait with
+//!   an absolute monotonic deadline (Rust's `recv_timeout`, C++'s `wait_for`) would block for
+//!   years, because the kernel does not know the fake time. This is realistic: on a real machine,
+//!   only the wall clock can be set.
+//! - Relative waits (`sleep`, `poll`, `epoll_wait`) scale with the rate. The library mishandles
+//!   absolute *monotonic* deadlines in `clock_nanosleep` and `pthread_cond_timedwait` (Python's
+//!   `time.sleep`, Java's timed waits) whenever the fake clock differs from the machine's. After a
+//!   jump, such waits end early; with a slow or frozen clock they fail or return at once; with a
+//!   fast clock they never end. Use only jumps with such programs. While no clock fault is active,
+//!   these waits work, because [`EPOCH_NS`] is the same for all clocks.
 
 use std::collections::BTreeMap;
 use std::io::{Error, ErrorKind, Read as _};
@@ -33,7 +41,8 @@ use serde::{Deserialize, Serialize};
 /// The start time that processes under libfaketime see on all clocks. The value is arbitrary.
 const EPOCH_NS: i64 = 1_700_000_000_000_000_000;
 
-/// Install locations of Debian, other 64-bit distributions and upstream. The thread-safe variant works for all programs.
+/// Install locations of Debian, other 64-bit distributions and upstream. The thread-safe variant
+/// works for all programs.
 const LIBRARY_PATHS: &[&str] = &[
     "/usr/lib/x86_64-linux-gnu/faketime/libfaketimeMT.so.1",
     "/usr/lib/aarch64-linux-gnu/faketime/libfaketimeMT.so.1",
@@ -97,8 +106,8 @@ impl Libfaketime {
         pairs.map(|(name, value)| (name.to_owned(), value)).to_vec()
     }
 
-    /// Creates the files that the library needs. Call it on the daemon's machine before each start of `program`. If a clock fault is
-    /// active, it also applies to the newly started process.
+    /// Creates the files that the library needs. Call it on the daemon's machine before each start
+    /// of `program`. If a clock fault is active, it also applies to the newly started process.
     ///
     /// # Errors
     /// The library is missing, the program bypasses it, or a file cannot be written.
@@ -111,7 +120,8 @@ impl Libfaketime {
         if let Some(why) = bypass_reason(&read_first_page(program)?) {
             let program = program.display();
             let detail = format!(
-                "{program} {why}, so libfaketime cannot change its clock. Leave out the clock faults"
+                "{program} {why}, so libfaketime cannot change its clock. Leave out the clock \
+                 faults"
             );
             return Err(Error::new(ErrorKind::Unsupported, detail));
         }
@@ -140,20 +150,22 @@ fn replace(file: &Path, content: &[u8]) -> std::io::Result<()> {
     std::fs::write(&temporary, content).and_then(|()| std::fs::rename(&temporary, file)).map_err(at)
 }
 
-/// libfaketime's shared state: two counters, then the start time on each of four clocks as seconds and nanoseconds.
+/// libfaketime's shared state: two counters, then the start time on each of four clocks as seconds
+/// and nanoseconds.
 fn shared_memory() -> Vec<u8> {
     let start_time = [EPOCH_NS / 1_000_000_000, EPOCH_NS % 1_000_000_000];
     let numbers = [0_i64, 0].into_iter().chain(start_time.repeat(4));
     numbers.flat_map(i64::to_ne_bytes).collect()
 }
 
-/// An unlocked named semaphore in 64-bit glibc's layout: value 1 without waiters, and the process-shared flag.
+/// An unlocked named semaphore in 64-bit glibc's layout: value 1 without waiters, and the
+/// process-shared flag.
 fn semaphore_content() -> Vec<u8> {
     [1_u64, 128, 0, 0].into_iter().flat_map(u64::to_ne_bytes).collect()
 }
 
-/// Reads the first page of a program, which contains its ELF headers and notes. Returns no bytes if the path cannot be opened, e.g.
-/// because it is a name to look up in `PATH`.
+/// Reads the first page of a program, which contains its ELF headers and notes. Returns no bytes if
+/// the path cannot be opened, e.g. because it is a name to look up in `PATH`.
 fn read_first_page(program: &Path) -> std::io::Result<Vec<u8>> {
     let mut head = Vec::new();
     if let Ok(file) = std::fs::File::open(program) {
@@ -162,8 +174,8 @@ fn read_first_page(program: &Path) -> std::io::Result<Vec<u8>> {
     Ok(head)
 }
 
-/// Returns why the program bypasses the library, if it does. Go programs bypass it even if they load it, because they do not read the
-/// clock through libc.
+/// Returns why the program bypasses the library, if it does. Go programs bypass it even if they
+/// load it, because they do not read the clock through libc.
 fn bypass_reason(head: &[u8]) -> Option<&'static str> {
     if is_go(head) {
         Some("is written in Go")
@@ -193,13 +205,15 @@ fn has_no_interpreter(head: &[u8]) -> bool {
         let count = usize::try_from(number(56, 2)?).ok()?;
         (0..count).map(|index| number(first.checked_add(index * size)?, 4)).collect()
     };
-    // If the headers are beyond the first page, assume dynamic linking. The running process is checked later.
+    // If the headers are beyond the first page, assume dynamic linking. The running process is
+    // checked later.
     head.starts_with(MAGIC) && kinds().is_some_and(|kinds| !kinds.contains(&u64::from(PT_INTERP)))
 }
 
 /// A fake clock as a linear function of the machine's clock.
 ///
-/// The first line of its [text](FakeTime::text) is for the library. The second line is this struct as JSON, which the next update reads back.
+/// The first line of its [text](FakeTime::text) is for the library. The second line is this struct
+/// as JSON, which the next update reads back.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FakeTime {
     /// Reference point on the machine's wall clock.
@@ -221,8 +235,8 @@ pub struct Jump {
     pub to_ns: i64,
 }
 
-/// Time allowed between reading the machine's clock and writing a new setting to the file. If that takes longer, the fake clock may step
-/// back.
+/// Time allowed between reading the machine's clock and writing a new setting to the file. If that
+/// takes longer, the fake clock may step back.
 const INSTALL_WINDOW_NS: i64 = 50_000_000;
 
 impl FakeTime {
@@ -244,10 +258,12 @@ impl FakeTime {
         self.reading_ns(machine_ns).saturating_sub(machine_ns)
     }
 
-    /// Returns a setting that continues at another rate. If it is installed within 50 ms, the clock does not step back.
-    /// It may step forward, by at most that window multiplied by the difference between the two rates.
+    /// Returns a setting that continues at another rate. If it is installed within 50 ms, the clock
+    /// does not step back. It may step forward, by at most that window multiplied by the difference
+    /// between the two rates.
     pub fn at_rate(&self, now_ns: i64, rate_permille: u64) -> FakeTime {
-        let meet_ns = if rate_permille < self.rate_permille { now_ns + INSTALL_WINDOW_NS } else { now_ns };
+        let meet_ns =
+            if rate_permille < self.rate_permille { now_ns + INSTALL_WINDOW_NS } else { now_ns };
         FakeTime {
             at_ns: meet_ns,
             ahead_ns: self.ahead_ns(meet_ns),

@@ -34,7 +34,11 @@ fn the_file_for_libfaketime_has_whole_numbers_and_always_a_rate() {
     let offset_ns = (NOW_NS - EPOCH_NS) / 10;
     assert_eq!(line(&fast), format!("-{offset_ns}e-9 x1100e-3"));
     let frozen = right.at_rate(NOW_NS, 0);
-    assert_eq!(line(&frozen), "1795000000.173456789 x1", "the latest time at which it can be installed");
+    assert_eq!(
+        line(&frozen),
+        "1795000000.173456789 x1",
+        "the latest time at which it can be installed"
+    );
 }
 
 #[test]
@@ -73,7 +77,8 @@ fn only_static_and_go_programs_are_refused() {
         "a Rust program for glibc is linked dynamically"
     );
     // As in Debian's etcd 3.4: name size, content size, type, name, content.
-    let in_go = [&program(&[6, 3, 4])[..], b"\x04\0\0\0\x53\0\0\0\x04\0\0\0Go\0\0NnmWVMan"].concat();
+    let in_go =
+        [&program(&[6, 3, 4])[..], b"\x04\0\0\0\x53\0\0\0\x04\0\0\0Go\0\0NnmWVMan"].concat();
     assert_eq!(bypass_reason(&in_go), Some("is written in Go"));
 }
 
@@ -89,7 +94,8 @@ fn a_program_that_cannot_load_the_library_is_refused_before_anything_is_changed(
     };
     let refusal = config.prepare(Path::new("sh")).unwrap_err().to_string();
     assert!(
-        refusal.contains("libfaketime is missing at") && refusal.contains("apt-get install faketime"),
+        refusal.contains("libfaketime is missing at")
+            && refusal.contains("apt-get install faketime"),
         "{refusal}"
     );
     let config = Libfaketime { library: static_program.clone(), ..config };

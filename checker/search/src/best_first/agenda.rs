@@ -1,15 +1,18 @@
 //! Chooses the configuration to expand next.
 //!
-//! There is one queue for each cost, which yields its most promising configuration. The queues share the work: that of cost c gets about
-//! 1 / (c + 1) as much as that of cost 0, and begins later. So the queue of cost 0 takes back more and more completed operations, while
-//! the others try more, and older, crashed ones. The order affects only the speed: every queue is emptied before the search fails.
+//! There is one queue for each cost, which yields its most promising configuration. The queues
+//! share the work: that of cost c gets about 1 / (c + 1) as much as that of cost 0, and begins
+//! later. So the queue of cost 0 takes back more and more completed operations, while the others
+//! try more, and older, crashed ones. The order affects only the speed: every queue is emptied
+//! before the search fails.
 
 use std::collections::BinaryHeap;
 
 use super::nodes::NodeId;
 use super::window::Window;
 
-/// The price of the crashed operations on a path since it last reached a new level. At most [`MAX_COST`].
+/// The price of the crashed operations on a path since it last reached a new level. At most
+/// [`MAX_COST`].
 pub(super) type Cost = u8;
 /// One less than the number of bits in [`Agenda::occupied`].
 pub(super) const MAX_COST: Cost = 63;
@@ -44,8 +47,8 @@ impl Agenda {
 
     pub fn pop(&mut self) -> Option<(NodeId, Cost)> {
         let occupied = (0..).zip(&self.queues).filter(|&(cost, _)| self.occupied >> cost & 1 == 1);
-        let (cost, _) =
-            occupied.min_by_key(|&(cost, queue): &(u64, _)| (queue.charged + DELAY * cost) * (cost + 1))?;
+        let (cost, _) = occupied
+            .min_by_key(|&(cost, queue): &(u64, _)| (queue.charged + DELAY * cost) * (cost + 1))?;
         let items = &mut self.queues[cost as usize].items;
         let (_, node) = items.pop()?;
         if items.is_empty() {

@@ -1,45 +1,55 @@
-//! The best-first search, for models that declare nothing and histories with many crashed operations.
+//! The best-first search, for models that declare nothing and histories with many crashed
+//! operations.
 //!
-//! A depth-first search that is stuck must choose between two remedies: taking completed operations back, and using crashed ones. If it
-//! exhausts either before it tries the other, there are small histories on which it never finishes. This search pursues both at once
-//! (`agenda`): it keeps every configuration that it has not finished, with the *cost* of the crashed operations that led to it.
+//! A depth-first search that is stuck must choose between two remedies: taking completed operations
+//! back, and using crashed ones. If it exhausts either before it tries the other, there are small
+//! histories on which it never finishes. This search pursues both at once (`agenda`): it keeps
+//! every configuration that it has not finished, with the *cost* of the crashed operations that led
+//! to it.
 //!
 //! # Configurations
 //!
-//! A configuration has a level (see [`crate::problem`]), a state, the number of uses of each group of crashed operations, and two bits
-//! for each operation in flight. It is *done* if it has a place in the order, and *spent* if it was applied to the state. There are three
-//! kinds of moves: to apply an operation in flight that is not spent, to apply a crashed one, and to *pass* the current completion, if
-//! its operation is done.
+//! A configuration has a level (see [`crate::problem`]), a state, the number of uses of each group
+//! of crashed operations, and two bits for each operation in flight. It is *done* if it has a place
+//! in the order, and *spent* if it was applied to the state. There are three kinds of moves: to
+//! apply an operation in flight that is not spent, to apply a crashed one, and to *pass* the
+//! current completion, if its operation is done.
 //!
 //! The two bits give every model the shortcuts that otherwise need a declaration:
 //!
-//! - **Reads.** An operation that is legal and leaves the state unchanged is done at once. It might be a write of the value that is
-//!   already there, so it is not spent, and can still be applied in another state. It then gives up its first place.
-//! - **Blind writes.** If y followed by w leads to the same state as w alone, then applying w also makes y done: y is *hidden* before w.
-//!   That is tested for each y separately, so the hidden operations together might be illegal. Every order is therefore replayed, and if
-//!   that fails, the search restarts without hiding.
+//! - **Reads.** An operation that is legal and leaves the state unchanged is done at once. It might
+//!   be a write of the value that is already there, so it is not spent, and can still be applied in
+//!   another state. It then gives up its first place.
+//! - **Blind writes.** If y followed by w leads to the same state as w alone, then applying w also
+//!   makes y done: y is *hidden* before w. That is tested for each y separately, so the hidden
+//!   operations together might be illegal. Every order is therefore replayed, and if that fails,
+//!   the search restarts without hiding.
 //!
 //! Both only add done bits, so neither can lose a linearization.
 //!
 //! # Pruning rules and their proof
 //!
-//! Configuration A *dominates* B if it has the same level and state, all of B's done bits, only spent bits of B, and no more uses of any
-//! group. Every sequence of moves from B is then possible from A. A dominated configuration is dropped, even if it came first.
+//! Configuration A *dominates* B if it has the same level and state, all of B's done bits, only
+//! spent bits of B, and no more uses of any group. Every sequence of moves from B is then possible
+//! from A. A dominated configuration is dropped, even if it came first.
 //!
-//! Suppose that a sequence of moves leads from a kept configuration C to some level, and that it begins with crashed operations X, followed
-//! by a move y that is not crashed. The claim is that a kept configuration has such a sequence without y. By induction, the search then
-//! reaches every level that can be reached, with the greatest number of operations done. The search follows X and y, up to dominance,
-//! unless one of these rules skips a move:
+//! Suppose that a sequence of moves leads from a kept configuration C to some level, and that it
+//! begins with crashed operations X, followed by a move y that is not crashed. The claim is that a
+//! kept configuration has such a sequence without y. By induction, the search then reaches every
+//! level that can be reached, with the greatest number of operations done. The search follows X and
+//! y, up to dominance, unless one of these rules skips a move:
 //!
-//! - **Influence.** Members of X that cannot influence y, not even through each other, can be dropped or moved after y
-//!   ([`crate::Influence`]). No others are skipped by this rule.
-//! - **Equal calls.** An operation is skipped if an equal one that completes earlier is not spent, unless only the earlier one is done.
-//!   Swapping the two keeps the sequence possible.
-//! - **Crashed operations come as late as possible.** Let a crashed x lead from B to C without making anything done. A move from C is
-//!   skipped if it leads from B to the same state; or if it is not crashed, and leads there when x follows it. The sequence is then possible
-//!   from B, with x dropped or postponed. B has fewer uses than C, so this argument repeats only finitely often.
+//! - **Influence.** Members of X that cannot influence y, not even through each other, can be
+//!   dropped or moved after y ([`crate::Influence`]). No others are skipped by this rule.
+//! - **Equal calls.** An operation is skipped if an equal one that completes earlier is not spent,
+//!   unless only the earlier one is done. Swapping the two keeps the sequence possible.
+//! - **Crashed operations come as late as possible.** Let a crashed x lead from B to C without
+//!   making anything done. A move from C is skipped if it leads from B to the same state; or if it
+//!   is not crashed, and leads there when x follows it. The sequence is then possible from B, with
+//!   x dropped or postponed. B has fewer uses than C, so this argument repeats only finitely often.
 //!
-//! The last rule is what makes a crashed write cheap if nobody observes it: it is tried, but nothing completed follows it.
+//! The last rule is what makes a crashed write cheap if nobody observes it: it is tried, but
+//! nothing completed follows it.
 
 mod agenda;
 mod moves;
@@ -58,12 +68,14 @@ use moves::Behaviour;
 use nodes::{Draft, Mark, NodeId, Nodes, Phase};
 use window::Window;
 
-/// An operation that is applied only at a cost: a group of crashed operations, or an entry that *lingers*, i.e. completes after all
-/// invocations. Histories that were recorded for Porcupine have timeouts in that form.
+/// An operation that is applied only at a cost: a group of crashed operations, or an entry that
+/// *lingers*, i.e. completes after all invocations. Histories that were recorded for Porcupine have
+/// timeouts in that form.
 #[derive(Clone, Copy)]
 struct Costly {
     taken: Taken,
-    /// The levels at which this item stands for its operation. A group has one item for each member, until the next member is invoked.
+    /// The levels at which this item stands for its operation. A group has one item for each
+    /// member, until the next member is invoked.
     from: u32,
     until: u32,
 }
@@ -156,8 +168,8 @@ impl<'p> BestFirst<'p> {
         }
     }
 
-    /// Notes a new node. If it is the first at its level, the crashed operations that led to it were probably the right ones, so
-    /// their cost is forgiven.
+    /// Notes a new node. If it is the first at its level, the crashed operations that led to it
+    /// were probably the right ones, so their cost is forgiven.
     fn note(&mut self, id: NodeId) {
         self.enqueue(id);
         let reached = (self.nodes[id].level, self.nodes.done_count(id));
@@ -175,7 +187,8 @@ impl<'p> BestFirst<'p> {
         }
     }
 
-    /// Returns the order that leads to a node. An operation that was done and later spent takes the later place.
+    /// Returns the order that leads to a node. An operation that was done and later spent takes the
+    /// later place.
     fn order_to(&self, end: NodeId) -> Vec<Taken> {
         let mut is_placed = vec![false; self.problem.entries.len()];
         let mut order = Vec::new();
@@ -260,11 +273,12 @@ fn costly(problem: &Problem, lingering_from: u32) -> Vec<Costly> {
             until: until.map_or(u32::MAX, |&until| until),
         }
     });
-    let lingering =
-        (lingering_from..).zip(&problem.completes[lingering_from as usize..]).map(|(until, &entry)| {
+    let lingering = (lingering_from..).zip(&problem.completes[lingering_from as usize..]).map(
+        |(until, &entry)| {
             let from = problem.arrivals.partition_point(|&arrived| arrived <= entry) as u32 - 1;
             Costly { taken: Taken::Entry(entry), from, until }
-        });
+        },
+    );
     let mut costly: Vec<Costly> = crashed.chain(lingering).collect();
     costly.sort_by_key(|one| one.from);
     costly

@@ -1,4 +1,5 @@
-//! The moves of [`BestFirst`] from one configuration. The parent module proves that skipping some of them loses nothing.
+//! The moves of [`BestFirst`] from one configuration. The parent module proves that skipping some
+//! of them loses nothing.
 
 use super::BestFirst;
 use super::agenda::Cost;
@@ -71,7 +72,8 @@ impl BestFirst<'_> {
         cost: Cost,
     ) -> Result<Phase, Exhausted> {
         let level = self.nodes[id].level;
-        let is_candidate = |one: &super::Costly| level < one.until && self.is_available(id, one.taken);
+        let is_candidate =
+            |one: &super::Costly| level < one.until && self.is_available(id, one.taken);
         let found = self.costly[..left as usize].iter().rposition(is_candidate);
         self.overhead += u64::from(left - found.unwrap_or(0) as u32) / 8;
         let Some(found) = found else { return Ok(Phase::Finished) };
@@ -79,7 +81,11 @@ impl BestFirst<'_> {
             Taken::Crashed(group) => self.apply_crashed(id, group, cost)?,
             Taken::Entry(entry) => {
                 let position = self.window.entries.iter().position(|&other| other == entry);
-                self.apply_entry(id, position.expect("an entry is in flight until it completes"), cost)?;
+                self.apply_entry(
+                    id,
+                    position.expect("an entry is in flight until it completes"),
+                    cost,
+                )?;
             }
         }
         Ok(Phase::Costly { left: found as u32, tried: tried + 1 })
@@ -93,18 +99,21 @@ impl BestFirst<'_> {
         self.problem.calls.pure[call as usize]
     }
 
-    /// Returns whether a costly operation that has been invoked can still be applied, and could matter now.
+    /// Returns whether a costly operation that has been invoked can still be applied, and could
+    /// matter now.
     fn is_available(&self, id: NodeId, taken: Taken) -> bool {
         let node = &self.nodes[id];
         match taken {
             Taken::Entry(entry) => {
-                !has(self.nodes.spent(id), self.entry(entry).slot) && !self.is_pure(self.entry(entry).call)
+                !has(self.nodes.spent(id), self.entry(entry).slot)
+                    && !self.is_pure(self.entry(entry).call)
             }
             Taken::Crashed(number) => {
                 let group = &self.problem.groups[number as usize];
                 let next = group.arrivals.get(self.nodes.uses.count(node.used, number) as usize);
-                let is_observable =
-                    |observers: &Vec<bool>| self.unspent(id).any(|entry| observers[entry.call as usize]);
+                let is_observable = |observers: &Vec<bool>| {
+                    self.unspent(id).any(|entry| observers[entry.call as usize])
+                };
                 next.is_some_and(|&arrival| arrival <= node.level)
                     && group.observers.as_ref().is_none_or(is_observable)
             }
@@ -121,11 +130,15 @@ impl BestFirst<'_> {
             .filter(move |entry| !has(spent, entry.slot))
     }
 
-    /// If a crashed operation led to the node and made nothing done, returns the state before it and its call.
+    /// If a crashed operation led to the node and made nothing done, returns the state before it
+    /// and its call.
     fn postponable(&self, id: NodeId) -> Option<(StateId, CallId)> {
         let node = &self.nodes[id];
         let Some(taken @ Taken::Crashed(_)) = node.applied else { return None };
-        self.nodes.marks(id).is_empty().then(|| (self.nodes[node.parent].state, self.problem.call_of(taken)))
+        self.nodes
+            .marks(id)
+            .is_empty()
+            .then(|| (self.nodes[node.parent].state, self.problem.call_of(taken)))
     }
 
     /// Applies the operation at `position` of the window, unless a rule skips it.
@@ -148,7 +161,9 @@ impl BestFirst<'_> {
         }
         if let Some((before, crashed)) = self.postponable(id) {
             let without = self.stepper.step(before, call)?;
-            if without == next || (without != REFUSED && self.stepper.step(without, crashed)? == next) {
+            if without == next
+                || (without != REFUSED && self.stepper.step(without, crashed)? == next)
+            {
                 return Ok(());
             }
         }
@@ -182,11 +197,13 @@ impl BestFirst<'_> {
             return Ok(());
         }
         self.nodes.copy_to(id, &mut self.draft);
-        (self.draft.state, self.draft.used) = (next, self.nodes.uses.with_one_more(self.draft.used, group));
+        (self.draft.state, self.draft.used) =
+            (next, self.nodes.uses.with_one_more(self.draft.used, group));
         self.finish_draft(id, Some(Taken::Crashed(group)), cost)
     }
 
-    /// Marks the operations that `call`, which has led from `state` to the draft's state, would have overwritten.
+    /// Marks the operations that `call`, which has led from `state` to the draft's state, would
+    /// have overwritten.
     fn hide_before(&mut self, call: CallId, state: StateId) -> Result<(), Exhausted> {
         let mut left = HIDDEN_LIMIT;
         for position in 0..self.window.entries.len() {
@@ -214,7 +231,8 @@ impl BestFirst<'_> {
         Ok(())
     }
 
-    /// Returns what `call` does when it is repeated. The first time, tries that in `after`, a state to which the call has led.
+    /// Returns what `call` does when it is repeated. The first time, tries that in `after`, a state
+    /// to which the call has led.
     fn repeated(&mut self, call: CallId, after: StateId) -> Result<Behaviour, Exhausted> {
         if matches!(self.behaviour[call as usize], Behaviour::Unknown | Behaviour::Changes) {
             self.behaviour[call as usize] = match self.stepper.step(after, call)? {
@@ -234,7 +252,8 @@ impl BestFirst<'_> {
         self.draft.level += 1;
     }
 
-    /// Marks the reads that are legal in the draft, passes the completions that leave no choice, and adds the result as a node.
+    /// Marks the reads that are legal in the draft, passes the completions that leave no choice,
+    /// and adds the result as a node.
     pub(super) fn finish_draft(
         &mut self,
         parent: NodeId,
@@ -254,7 +273,9 @@ impl BestFirst<'_> {
             self.mark_unchanging(untried)?;
             let Some(&completing) = self.draft_window.entries.first() else { break };
             let Entry { call, slot, .. } = self.entry(completing);
-            if !(has(&self.draft.spent, slot) || (has(&self.draft.done, slot) && self.is_pure(call))) {
+            if !(has(&self.draft.spent, slot)
+                || (has(&self.draft.done, slot) && self.is_pure(call)))
+            {
                 break;
             }
             untried = self.problem.arriving(self.draft.level).end;
@@ -266,7 +287,8 @@ impl BestFirst<'_> {
         Ok(())
     }
 
-    /// Marks the entries from number `untried` on that are legal in the draft's state and leave it unchanged.
+    /// Marks the entries from number `untried` on that are legal in the draft's state and leave it
+    /// unchanged.
     fn mark_unchanging(&mut self, untried: u32) -> Result<(), Exhausted> {
         for position in 0..self.draft_window.entries.len() {
             let number = self.draft_window.entries[position];

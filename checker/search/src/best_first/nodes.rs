@@ -1,4 +1,5 @@
-//! The configurations of the best-first search, stored as a tree of nodes and indexed for dominance.
+//! The configurations of the best-first search, stored as a tree of nodes and indexed for
+//! dominance.
 
 use std::ops::{Index, IndexMut};
 
@@ -15,7 +16,8 @@ use crate::search::Taken;
 use crate::stepper::Stepper;
 use crate::uses::{Uses, UsesId};
 
-/// Nodes of one level and state that are compared for dominance. Beyond these, only duplicates are detected.
+/// Nodes of one level and state that are compared for dominance. Beyond these, only duplicates are
+/// detected.
 const DOMINANCE_SCAN_LIMIT: usize = 64;
 
 pub(super) type NodeId = u32;
@@ -27,7 +29,8 @@ pub(super) enum Phase {
     First,
     /// All other moves that cost nothing.
     Others,
-    /// The costly moves, one at a time, the most recently invoked first. `left` items remain, and `tried` were candidates.
+    /// The costly moves, one at a time, the most recently invoked first. `left` items remain, and
+    /// `tried` were candidates.
     Costly {
         left: u32,
         tried: u32,
@@ -61,11 +64,14 @@ pub(super) struct Node {
 }
 
 impl Node {
-    /// Returns the cost after its next move, or `None` if it has none. Each doubling of a crashed operation's age costs one more.
+    /// Returns the cost after its next move, or `None` if it has none. Each doubling of a crashed
+    /// operation's age costs one more.
     pub fn next_cost(&self) -> Option<Cost> {
         match self.phase {
             Phase::First | Phase::Others => Some(self.cost),
-            Phase::Costly { tried, .. } => Some(MAX_COST.min(self.cost + 1 + (tried + 1).ilog2() as Cost)),
+            Phase::Costly { tried, .. } => {
+                Some(MAX_COST.min(self.cost + 1 + (tried + 1).ilog2() as Cost))
+            }
             Phase::Finished => None,
         }
     }
@@ -154,12 +160,13 @@ impl Nodes {
         &self.marks[start as usize..self[id].marks_end as usize]
     }
 
-    /// Returns a number that is greater for a node that is further, and then for one that has spent less.
+    /// Returns a number that is greater for a node that is further, and then for one that has spent
+    /// less.
     pub fn promise(&self, id: NodeId, problem: &Problem) -> u64 {
         let level = self[id].level;
         let completing = problem.completes.get(level as usize);
-        let can_pass =
-            completing.is_some_and(|&entry| has(self.done(id), problem.entries[entry as usize].slot));
+        let can_pass = completing
+            .is_some_and(|&entry| has(self.done(id), problem.entries[entry as usize].slot));
         u64::from(level) << 32
             | u64::from(can_pass) << 31
             | u64::from((u32::MAX >> 1) - count(self.spent(id)))
@@ -200,16 +207,28 @@ impl Nodes {
         }
         draft.done.iter().chain(&draft.spent).for_each(|&word| append(&mut self.bits, word));
         draft.marks.iter().for_each(|&mark| append(&mut self.marks, mark));
-        let marks_end = u32::try_from(self.marks.len()).map_err(|_| Exhausted::Memory(self.bytes()))?;
+        let marks_end =
+            u32::try_from(self.marks.len()).map_err(|_| Exhausted::Memory(self.bytes()))?;
         append(
             &mut self.nodes,
-            Node { parent, applied, level, state, used, cost, phase: Phase::First, marks_end, next },
+            Node {
+                parent,
+                applied,
+                level,
+                state,
+                used,
+                cost,
+                phase: Phase::First,
+                marks_end,
+                next,
+            },
         );
         Ok(Some(id))
     }
 
-    /// Returns `None` if a node dominates `draft`. Otherwise finishes the nodes that `draft` dominates, and returns the head and the
-    /// length of the list of the others. No node of a list dominates another, so at most one of the two happens.
+    /// Returns `None` if a node dominates `draft`. Otherwise finishes the nodes that `draft`
+    /// dominates, and returns the head and the length of the list of the others. No node of a list
+    /// dominates another, so at most one of the two happens.
     fn undominated(&mut self, draft: &Draft) -> Option<(NodeId, usize)> {
         let mut head = self.first.get(&(draft.level, draft.state)).map_or(NONE, |&head| head);
         let mut at = head;

@@ -2,7 +2,8 @@
 
 use crate::problem::Problem;
 
-/// The entries in flight at one level, sorted by completion. Moving by one level costs O(entries in flight).
+/// The entries in flight at one level, sorted by completion. Moving by one level costs O(entries in
+/// flight).
 #[derive(Clone, Default)]
 pub(super) struct Window {
     level: u32,

@@ -1,4 +1,5 @@
-//! The steps of [`Breadth`] between two completions: extending a configuration by operations in flight.
+//! The steps of [`Breadth`] between two completions: extending a configuration by operations in
+//! flight.
 
 use super::super::compiled::{CallId, Compiled, REFUSED, StateId};
 use super::super::crashed::CrashSetId;
@@ -11,10 +12,12 @@ use super::{Breadth, Item, Move, Options};
 use crate::budget::{Account, Exhausted};
 
 impl<const W: usize> Breadth<'_, W> {
-    /// Records a configuration in which all legal pure operations are done. `slot` holds the operation that completes at this level,
-    /// and `was_done` says whether it was done before the last step. The configuration survives the level if that operation is done,
-    /// unless it was done before and is still available, in which case an ancestor has already survived. The configuration is queued
-    /// for extension if it is new and that operation is not yet done or is still available.
+    /// Records a configuration in which all legal pure operations are done. `slot` holds the
+    /// operation that completes at this level, and `was_done` says whether it was done before the
+    /// last step. The configuration survives the level if that operation is done, unless it was
+    /// done before and is still available, in which case an ancestor has already survived. The
+    /// configuration is queued for extension if it is new and that operation is not yet done or is
+    /// still available.
     pub(super) fn reach(
         &mut self,
         configuration: Configuration<W>,
@@ -64,8 +67,9 @@ impl<const W: usize> Breadth<'_, W> {
         Ok(())
     }
 
-    /// Returns whether the completing operation is legal in some state reachable from `state`. This over-approximates:
-    /// operations in flight and crashed ones may repeat. Always `true` unless the state space is small.
+    /// Returns whether the completing operation is legal in some state reachable from `state`. This
+    /// over-approximates: operations in flight and crashed ones may repeat. Always `true` unless
+    /// the state space is small.
     fn is_feasible(&mut self, state: StateId) -> bool {
         if !self.facts.has_few_states {
             return true;
@@ -91,12 +95,21 @@ impl<const W: usize> Breadth<'_, W> {
             }
             next += 1;
         };
-        self.options.get_mut(&state).expect("the options of `state` were cached above").is_feasible =
-            Some(is_feasible);
+        self.options
+            .get_mut(&state)
+            .expect("the options of `state` were cached above")
+            .is_feasible = Some(is_feasible);
         is_feasible
     }
 
-    fn take(&mut self, from: &Configuration<W>, entry: u32, step: &Move<W>, options: Options<W>, slot: u32) {
+    fn take(
+        &mut self,
+        from: &Configuration<W>,
+        entry: u32,
+        step: &Move<W>,
+        options: Options<W>,
+        slot: u32,
+    ) {
         let mut to = *from;
         set(&mut to.done, step.slot);
         clear(&mut to.available, step.slot);
@@ -216,7 +229,11 @@ impl<const W: usize> Breadth<'_, W> {
         let Group { call, ref observers, .. } = self.problem.groups[group as usize];
         let call_of = |entry: u32| self.problem.entries[entry as usize].call;
         if let Some(observers) = observers
-            && !self.pure.iter().chain(&self.in_flight).any(|&entry| observers[call_of(entry) as usize])
+            && !self
+                .pure
+                .iter()
+                .chain(&self.in_flight)
+                .any(|&entry| observers[call_of(entry) as usize])
         {
             return;
         }
@@ -224,11 +241,13 @@ impl<const W: usize> Breadth<'_, W> {
         if next == REFUSED || next == state {
             return;
         }
-        // Stop at the first group that this step enables, because each call of `is_enabled` may create a new state.
+        // Stop at the first group that this step enables, because each call of `is_enabled` may
+        // create a new state.
         let compiled = &mut self.compiled;
         let mut invoked_groups =
             self.problem.groups.iter().take_while(|group| group.arrivals[0] <= self.level);
-        let enables_crashed = invoked_groups.any(|other| is_enabled(compiled, state, next, other.call));
+        let enables_crashed =
+            invoked_groups.any(|other| is_enabled(compiled, state, next, other.call));
         let mut enables = [0; W];
         if !enables_crashed {
             for &entry in &self.in_flight {

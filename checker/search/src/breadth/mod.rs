@@ -1,42 +1,51 @@
 //! The breadth-first search, level by level.
 //!
-//! This is Lowe's just-in-time linearization ("Testing for linearizability", Concurrency Computat.: Pract. Exper. 29,
-//! 2017, section 3), as in Knossos's `linear`. The search keeps a set of configurations, the *frontier*, and changes it only when an
-//! operation completes. Configurations that have already linearized that operation survive. The others are extended by sequences of
-//! operations in flight that end with that operation. Any linearization splits into such sequences when it is cut after the operations
-//! of completions 0, 1, …, because whatever precedes an operation was invoked before that operation completed. The first completion
-//! that no configuration survives ends the shortest non-linearizable prefix.
+//! This is Lowe's just-in-time linearization ("Testing for linearizability", Concurrency Computat.:
+//! Pract. Exper. 29, 2017, section 3), as in Knossos's `linear`. The search keeps a set of
+//! configurations, the *frontier*, and changes it only when an operation completes. Configurations
+//! that have already linearized that operation survive. The others are extended by sequences of
+//! operations in flight that end with that operation. Any linearization splits into such sequences
+//! when it is cut after the operations of completions 0, 1, …, because whatever precedes an
+//! operation was invoked before that operation completed. The first completion that no
+//! configuration survives ends the shortest non-linearizable prefix.
 //!
 //! # Pruning rules and their proof
 //!
-//! The module `frontier` defines the two bits, *done* and *available*, that a configuration has for each operation in flight. Among the
-//! legal orders up to some level, fix one that uses the fewest crashed operations and places them as late as possible. Claim: after
-//! each level, some configuration *follows* this order. That is, it has the state of the order cut at that level, has at least its bits
-//! (operations before the cut are done, the others available), and has used no more crashed operations. By induction over the steps,
-//! each rule keeps such a configuration.
+//! The module `frontier` defines the two bits, *done* and *available*, that a configuration has for
+//! each operation in flight. Among the legal orders up to some level, fix one that uses the fewest
+//! crashed operations and places them as late as possible. Claim: after each level, some
+//! configuration *follows* this order. That is, it has the state of the order cut at that level,
+//! has at least its bits (operations before the cut are done, the others available), and has used
+//! no more crashed operations. By induction over the steps, each rule keeps such a configuration.
 //!
-//! - **Dominance** ([`super::frontier`]). If a configuration follows the order, then so does any configuration that dominates it.
+//! - **Dominance** ([`super::frontier`]). If a configuration follows the order, then so does any
+//!   configuration that dominates it.
 //! - **Pure operations** in flight are marked done as soon as they are legal. This only adds a bit.
-//! - **Equal calls in flight.** Of available operations with equal calls, only the one that completes first is tried. If that one is
-//!   already done, the first that is not yet done is tried too, unless it is a blind write (see below). Swapping two equal operations
-//!   preserves the order's validity, as in the depth-first search.
-//! - **Crashed operations** are used only after equal ones in flight, only if they change the state, and only if they
-//!   enable a step. An order with the fewest crashed operations uses no others. They are used only if they can influence an
-//!   operation in flight, which is the case in an order that places them as late as possible.
-//! - **Hidden writes.** A *blind write* is legal in every state and always leads to the same state ([`super::domain`]). Let w be a
-//!   blind write that is taken now. Any other blind write in flight can be placed directly before w without affecting any later state.
-//!   So all these *hidden* writes become done and stay available. If one of them is later used for its effect, it is placed there
-//!   instead of before w, which does not affect the others. In addition, one operation y of any kind that is legal in the state before
-//!   w can be placed before all hidden writes, and also becomes done and stays available. (Only one, because a second might be legal only
-//!   after the first.) Subsets of hidden writes are therefore never enumerated. The rule only adds bits, so it loses nothing, and
-//!   [`super::path`] constructs the order that justifies them.
+//! - **Equal calls in flight.** Of available operations with equal calls, only the one that
+//!   completes first is tried. If that one is already done, the first that is not yet done is tried
+//!   too, unless it is a blind write (see below). Swapping two equal operations preserves the
+//!   order's validity, as in the depth-first search.
+//! - **Crashed operations** are used only after equal ones in flight, only if they change the
+//!   state, and only if they enable a step. An order with the fewest crashed operations uses no
+//!   others. They are used only if they can influence an operation in flight, which is the case in
+//!   an order that places them as late as possible.
+//! - **Hidden writes.** A *blind write* is legal in every state and always leads to the same state
+//!   ([`super::domain`]). Let w be a blind write that is taken now. Any other blind write in flight
+//!   can be placed directly before w without affecting any later state. So all these *hidden*
+//!   writes become done and stay available. If one of them is later used for its effect, it is
+//!   placed there instead of before w, which does not affect the others. In addition, one operation
+//!   y of any kind that is legal in the state before w can be placed before all hidden writes, and
+//!   also becomes done and stays available. (Only one, because a second might be legal only after
+//!   the first.) Subsets of hidden writes are therefore never enumerated. The rule only adds bits,
+//!   so it loses nothing, and [`super::path`] constructs the order that justifies them.
 //!
 //! # Beam width
 //!
-//! After each level the search keeps at most `width` configurations, those with the most bits. A linearizable history
-//! usually needs few. If the search reaches the end, it has a linearization. If the frontier becomes empty although nothing was
-//! discarded, no linearization exists. If it becomes empty after something was discarded, the search returns to the first level at
-//! which it discarded something, with four times the width.
+//! After each level the search keeps at most `width` configurations, those with the most bits. A
+//! linearizable history usually needs few. If the search reaches the end, it has a linearization.
+//! If the frontier becomes empty although nothing was discarded, no linearization exists. If it
+//! becomes empty after something was discarded, the search returns to the first level at which it
+//! discarded something, with four times the width.
 
 mod extend;
 
@@ -45,7 +54,9 @@ use rustc_hash::FxHashMap;
 use super::compiled::{Compiled, StateId, WORK_PER_STEP};
 use super::crashed::CrashSets;
 use super::domain::{Domain, blind_writes};
-use super::frontier::{Antichain, Bits, Configuration, clear, difference, has, intersection, set, union};
+use super::frontier::{
+    Antichain, Bits, Configuration, clear, difference, has, intersection, set, union,
+};
 use super::path::{PathId, Paths, Start};
 use super::problem::{Entry, Problem};
 use super::search::{Found, Taken};
@@ -58,7 +69,8 @@ const SURVIVORS_PER_CHECK: usize = 1 << 12;
 const WIDTH: usize = 4;
 /// A level stops generating survivors once their number exceeds this multiple of the beam width.
 const SURVIVORS_PER_WIDTH: usize = 4;
-/// A level stops extending configurations once their number exceeds this multiple of the beam width.
+/// A level stops extending configurations once their number exceeds this multiple of the beam
+/// width.
 const CHECKS_PER_WIDTH: usize = 16;
 
 /// Derived data that the breadth-first search needs in addition to [`Problem`].
@@ -73,7 +85,12 @@ pub(crate) struct Facts {
 
 impl Facts {
     /// Computes the facts for a search that begins in one of `starts`.
-    pub fn of(model: &dyn Machine, problem: &Problem, starts: &[State], meter: &Meter<'_>) -> Facts {
+    pub fn of(
+        model: &dyn Machine,
+        problem: &Problem,
+        starts: &[State],
+        meter: &Meter<'_>,
+    ) -> Facts {
         let mut arrival = vec![0; problem.entries.len()];
         for level in 0..problem.completes.len() {
             let start = problem.arrivals[level] as usize;
@@ -104,8 +121,8 @@ struct Move<const W: usize> {
     slot: u32,
     /// Always `false` for a crashed operation.
     is_blind_write: bool,
-    /// The operations in flight that have an equal call and complete earlier. A crashed operation never completes, so for it these are
-    /// all equal operations in flight.
+    /// The operations in flight that have an equal call and complete earlier. A crashed operation
+    /// never completes, so for it these are all equal operations in flight.
     equal: Bits<W>,
     /// For a crashed operation: the operations in flight that it enables.
     enables: Bits<W>,
@@ -128,7 +145,8 @@ struct Options<const W: usize> {
 #[derive(Clone, Copy, Debug)]
 struct Item {
     number: u32,
-    /// The state before the last step, if that step used a crashed operation and made no operation done.
+    /// The state before the last step, if that step used a crashed operation and made no operation
+    /// done.
     before: Option<StateId>,
 }
 
@@ -172,8 +190,8 @@ pub struct Breadth<'p, const W: usize> {
 }
 
 impl<'p, const W: usize> Breadth<'p, W> {
-    /// Creates a search that counts the uses of the `counted` groups of crashed operations, like `super::search::Search`. It
-    /// stops at level `goal`, or at the end.
+    /// Creates a search that counts the uses of the `counted` groups of crashed operations, like
+    /// `super::search::Search`. It stops at level `goal`, or at the end.
     pub fn new(
         model: &'p dyn Machine,
         problem: &'p Problem,
@@ -184,7 +202,14 @@ impl<'p, const W: usize> Breadth<'p, W> {
         let goal = goal.unwrap_or(u32::MAX);
         Breadth {
             width: WIDTH,
-            ..Self::resumed(model, problem, counted, goal, Compiled::new(model, &problem.calls), meter)
+            ..Self::resumed(
+                model,
+                problem,
+                counted,
+                goal,
+                Compiled::new(model, &problem.calls),
+                meter,
+            )
         }
     }
 
@@ -193,16 +218,20 @@ impl<'p, const W: usize> Breadth<'p, W> {
         Breadth { width, ..self }
     }
 
-    /// Sets the initial frontier. The bits of the slots in `known` are already up to date in its configurations, and their crash sets
-    /// are interned in `sets`.
+    /// Sets the initial frontier. The bits of the slots in `known` are already up to date in its
+    /// configurations, and their crash sets are interned in `sets`.
     pub fn begin(&mut self, frontier: Vec<Configuration<W>>, known: Bits<W>, sets: CrashSets) {
         let entries = (0..self.problem.arrivals[1]).zip(&self.problem.entries);
-        let done = entries.filter(|(_, entry)| has(&known, entry.slot)).map(|(number, _)| number).collect();
+        let done = entries
+            .filter(|(_, entry)| has(&known, entry.slot))
+            .map(|(number, _)| number)
+            .collect();
         self.start = Start { state: frontier.first().map_or(0, |first| first.state), done };
         (self.frontier, self.known, self.crash_sets) = (frontier, known, sets);
     }
 
-    /// Returns the order that leads to each configuration of the frontier. The initial frontier must have had a single configuration.
+    /// Returns the order that leads to each configuration of the frontier. The initial frontier
+    /// must have had a single configuration.
     pub fn orders(&mut self, meter: &Meter<'_>) -> Result<Vec<Vec<Taken>>, Exhausted> {
         let ends: Vec<PathId> = self.frontier.iter().map(|one| one.path).collect();
         ends.into_iter().map(|end| self.order_to(end, meter)).collect()
@@ -213,7 +242,8 @@ impl<'p, const W: usize> Breadth<'p, W> {
         self.checkpoint.is_none()
     }
 
-    /// Creates a search of unlimited width up to level `goal`, to continue from states that are interned in `compiled`.
+    /// Creates a search of unlimited width up to level `goal`, to continue from states that are
+    /// interned in `compiled`.
     pub fn resumed(
         model: &'p dyn Machine,
         problem: &'p Problem,
@@ -277,7 +307,8 @@ impl<'p, const W: usize> Breadth<'p, W> {
             + self.options.capacity() * (size_of::<Options<W>>() + 8)
     }
 
-    /// Runs until it has an answer or the budget runs out. Returns `None` after about `steps` more steps.
+    /// Runs until it has an answer or the budget runs out. Returns `None` after about `steps` more
+    /// steps.
     pub fn run(&mut self, steps: u64, account: &mut Account<'_>) -> Option<Found> {
         let until = self.steps.saturating_add(steps);
         self.pulse.pause();
@@ -295,7 +326,9 @@ impl<'p, const W: usize> Breadth<'p, W> {
             }
         }
         if self.level as usize == self.problem.completes.len() {
-            return Some(self.order(account.meter()).map_or_else(Found::GivenUp, Found::Linearization));
+            return Some(
+                self.order(account.meter()).map_or_else(Found::GivenUp, Found::Linearization),
+            );
         }
         if let Err(exhausted) = self.arrive(account) {
             return Some(Found::GivenUp(exhausted));
@@ -309,7 +342,8 @@ impl<'p, const W: usize> Breadth<'p, W> {
     }
 
     fn order(&mut self, meter: &Meter<'_>) -> Result<Vec<Taken>, Exhausted> {
-        let best = self.frontier.iter().max_by_key(|one| (one.score(), std::cmp::Reverse(one.key())));
+        let best =
+            self.frontier.iter().max_by_key(|one| (one.score(), std::cmp::Reverse(one.key())));
         self.order_to(best.expect("a finished search has a result").path, meter)
     }
 
@@ -331,12 +365,13 @@ impl<'p, const W: usize> Breadth<'p, W> {
         sort_by_level(&mut self.in_flight, &self.problem.entries);
     }
 
-    /// Processes the current completion. Returns `false` if nothing survives it; the frontier then holds the
-    /// configurations just before it.
+    /// Processes the current completion. Returns `false` if nothing survives it; the frontier then
+    /// holds the configurations just before it.
     fn advance(&mut self, account: &mut Account<'_>) -> Result<bool, Exhausted> {
         self.check_if_due(account)?;
         self.collect_paths();
-        let before = (self.checkpoint.is_none() && self.width < usize::MAX).then(|| self.frontier.clone());
+        let before =
+            (self.checkpoint.is_none() && self.width < usize::MAX).then(|| self.frontier.clone());
         self.arrive(account)?;
         let entry = self.problem.completes[self.level as usize];
         let slot = self.problem.entries[entry as usize].slot;
@@ -351,7 +386,8 @@ impl<'p, const W: usize> Breadth<'p, W> {
         let mut next = 0;
         let mut is_cut = false;
         while next < self.items.len() {
-            let is_enough = self.survivors.members.len() > SURVIVORS_PER_WIDTH.saturating_mul(self.width);
+            let is_enough =
+                self.survivors.members.len() > SURVIVORS_PER_WIDTH.saturating_mul(self.width);
             if is_enough || next > CHECKS_PER_WIDTH.saturating_mul(self.width) {
                 is_cut = true;
                 break;
@@ -390,8 +426,8 @@ impl<'p, const W: usize> Breadth<'p, W> {
         account.report(work - std::mem::replace(&mut self.reported, work))
     }
 
-    /// Garbage-collects the path tree. Call only between levels, when the frontier and the checkpoint are the only
-    /// roots.
+    /// Garbage-collects the path tree. Call only between levels, when the frontier and the
+    /// checkpoint are the only roots.
     fn collect_paths(&mut self) {
         if self.paths.is_full() {
             let checkpoint = self.checkpoint.iter_mut().flat_map(|(_, frontier)| frontier);
@@ -400,7 +436,8 @@ impl<'p, const W: usize> Breadth<'p, W> {
         }
     }
 
-    /// Makes the best undominated survivors the new frontier. Returns whether the width forced it to discard any.
+    /// Makes the best undominated survivors the new frontier. Returns whether the width forced it
+    /// to discard any.
     fn keep(&mut self, slot: u32, account: &mut Account<'_>) -> Result<bool, Exhausted> {
         let mut survivors = std::mem::take(&mut self.survivors.members);
         for survivor in &mut survivors {
@@ -408,7 +445,8 @@ impl<'p, const W: usize> Breadth<'p, W> {
             clear(&mut survivor.available, slot);
         }
         if survivors.len() > 1 {
-            survivors.sort_unstable_by_key(|one| (std::cmp::Reverse(one.score()), one.key(), one.path));
+            survivors
+                .sort_unstable_by_key(|one| (std::cmp::Reverse(one.score()), one.key(), one.path));
         }
         self.seen.clear();
         self.frontier.clear();
@@ -476,7 +514,8 @@ impl<'p, const W: usize> Breadth<'p, W> {
         for position in 0..self.frontier.len() {
             self.check_if_due(account)?;
             let state = self.frontier[position].state;
-            let pure = if has_pure { intersection(&self.options(state).pure, &arrived) } else { [0; W] };
+            let pure =
+                if has_pure { intersection(&self.options(state).pure, &arrived) } else { [0; W] };
             let configuration = &mut self.frontier[position];
             configuration.available = union(&configuration.available, &effectful);
             configuration.done = union(&configuration.done, &pure);

@@ -48,8 +48,9 @@ impl Machine for Map {
     }
 }
 
-/// A correct history in which each operation overlaps its neighbours, followed by a read of key 0 that misses its last or second last
-/// change. `puts` of every four changes are puts, and the others appends.
+/// A correct history in which each operation overlaps its neighbours, followed by a read of key 0
+/// that misses its last or second last change. `puts` of every four changes are puts, and the
+/// others appends.
 struct Planted {
     map: Map,
     intervals: Vec<Interval<Call>>,
@@ -61,7 +62,9 @@ impl Planted {
     fn new(seed: u64, puts: u64, is_lost: bool) -> Planted {
         let mut state = seed;
         let mut random = |bound: u64| {
-            state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
+            state = state
+                .wrapping_mul(6_364_136_223_846_793_005)
+                .wrapping_add(1_442_695_040_888_963_407);
             (state >> 33) % bound
         };
         let mut map = Map::default();
@@ -118,7 +121,8 @@ impl Planted {
     fn is_linearizable(&self, lists: &Lists, rest: &[u32], read: &Action) -> bool {
         let interval = |position: u32| &self.intervals[position as usize];
         let may_be_next = |&&next: &&u32| {
-            rest.iter().all(|&other| interval(other).completed.unwrap().at >= interval(next).invoked_at)
+            rest.iter()
+                .all(|&other| interval(other).completed.unwrap().at >= interval(next).invoked_at)
         };
         rest.is_empty()
             || rest.iter().filter(may_be_next).any(|&next| {
@@ -127,8 +131,10 @@ impl Planted {
                 } else {
                     &self.map.actions[next as usize]
                 };
-                let others: Vec<u32> = rest.iter().copied().filter(|&other| other != next).collect();
-                after(lists, action).is_some_and(|lists| self.is_linearizable(&lists, &others, read))
+                let others: Vec<u32> =
+                    rest.iter().copied().filter(|&other| other != next).collect();
+                after(lists, action)
+                    .is_some_and(|lists| self.is_linearizable(&lists, &others, read))
             })
     }
 }
@@ -162,7 +168,8 @@ fn no_step_is_taken_after_the_time_limit() {
     for limit in [1, 100, 310, 350] {
         let planted = Planted::new(1, 0, false);
         let clock = || Duration::from_secs(planted.map.steps.load(Ordering::Relaxed));
-        let found = planted.find(Budget::unlimited().with_time_limit(&clock, Duration::from_secs(limit)));
+        let found =
+            planted.find(Budget::unlimited().with_time_limit(&clock, Duration::from_secs(limit)));
         assert_eq!(
             (found.err(), clock().as_secs()),
             (Some(Exhausted::Time(Duration::from_secs(limit))), limit)
@@ -177,8 +184,13 @@ fn a_result_without_an_explanation_is_shown_with_the_concurrent_changes() {
         let blocked = planted.intervals.len() - 1;
         planted.map.actions[blocked] = Action::Get(0, vec![u64::MAX]);
         let found = planted.find(Budget::unlimited()).unwrap().expect("a counterexample");
-        let is_change = |position: &usize| !matches!(planted.map.actions[*position], Action::Get(..));
+        let is_change =
+            |position: &usize| !matches!(planted.map.actions[*position], Action::Get(..));
         let expected = (blocked - 2..blocked).filter(is_change).chain([blocked]);
-        assert_eq!(found.positions, Vec::from_iter(expected.map(|position| position as u32)), "{seed}");
+        assert_eq!(
+            found.positions,
+            Vec::from_iter(expected.map(|position| position as u32)),
+            "{seed}"
+        );
     }
 }

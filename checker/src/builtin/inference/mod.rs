@@ -1,14 +1,18 @@
 //! Checks linearizability from any [`Initial`] state, including an unknown one.
 //!
-//! With an unknown initial state, a partition (usually one key) is valid if some initial state *explains* it, that is, if it is
-//! linearizable when starting from that state. This is decided in two steps, from the model's [`Inference`].
+//! With an unknown initial state, a partition (usually one key) is valid if some initial state
+//! *explains* it, that is, if it is linearizable when starting from that state. This is decided in
+//! two steps, from the model's [`Inference`].
 //!
-//! 1. The model is started from nil, and then from each of its [`Candidates`]. This uses the fast algorithms, and finds a value to show.
-//! 2. If none explains the partition and the candidates are incomplete, the search runs on the model's *open* variant (`open`), whose
-//!    state is whatever the results so far allow. Without such a variant, the verdict is unknown.
+//! 1. The model is started from nil, and then from each of its [`Candidates`]. This uses the fast
+//!    algorithms, and finds a value to show.
+//! 2. If none explains the partition and the candidates are incomplete, the search runs on the
+//!    model's *open* variant (`open`), whose state is whatever the results so far allow. Without
+//!    such a variant, the verdict is unknown.
 //!
-//! So a partition is invalid only if no initial state explains it. The evidence comes from the start that explains the longest prefix,
-//! so the prefix that ends with the reported operation is non-linearizable from every start.
+//! So a partition is invalid only if no initial state explains it. The evidence comes from the
+//! start that explains the longest prefix, so the prefix that ends with the reported operation is
+//! non-linearizable from every start.
 
 mod open;
 pub(crate) mod preexisting;
@@ -44,10 +48,15 @@ struct Attempt {
 }
 
 impl Attempt {
-    /// Returns a key that is greater for the attempt that explains more: valid, then unknown, then invalid by length of the prefix.
+    /// Returns a key that is greater for the attempt that explains more: valid, then unknown, then
+    /// invalid by length of the prefix.
     fn progress(&self) -> (std::cmp::Reverse<Validity>, Option<u64>) {
         let ends = self.verdict.all_evidence().filter_map(|evidence| {
-            if let Evidence::NonLinearizable(proof) = evidence { Some(proof.prefix_end) } else { None }
+            if let Evidence::NonLinearizable(proof) = evidence {
+                Some(proof.prefix_end)
+            } else {
+                None
+            }
         });
         (std::cmp::Reverse(self.verdict.validity), ends.min())
     }
@@ -57,14 +66,18 @@ impl Attempt {
         if other.progress() > self.progress() { other } else { self }
     }
 
-    /// Makes the evidence say which initial value it starts from. The same operations may be legal from another.
+    /// Makes the evidence say which initial value it starts from. The same operations may be legal
+    /// from another.
     fn with_stated_start(mut self) -> Attempt {
         let start = match &self.initial {
             Value::Nil => "an empty initial state".to_owned(),
-            value if is_never_observed(value) => "an initial value that nothing observed".to_owned(),
+            value if is_never_observed(value) => {
+                "an initial value that nothing observed".to_owned()
+            }
             value => format!("the initial value {value}"),
         };
-        let remark = format!(" This assumes {start}, but no other start explains all results either.");
+        let remark =
+            format!(" This assumes {start}, but no other start explains all results either.");
         for partition in &mut self.verdict.partitions {
             if partition.validity == Validity::Invalid {
                 partition.reason.push_str(&remark);
@@ -109,7 +122,8 @@ impl FromInitial {
         Ok(Attempt { initial, verdict })
     }
 
-    /// Tries nil and then `candidates` until one explains the partition. Returns the attempt that explains the most.
+    /// Tries nil and then `candidates` until one explains the partition. Returns the attempt that
+    /// explains the most.
     fn best(
         &self,
         candidates: Vec<Value>,
@@ -127,7 +141,11 @@ impl FromInitial {
     }
 
     /// Decides whether some initial state explains a partition.
-    fn infer(&self, operations: &[Operation<'_>], context: &Context<'_>) -> Result<Attempt, CheckError> {
+    fn infer(
+        &self,
+        operations: &[Operation<'_>],
+        context: &Context<'_>,
+    ) -> Result<Attempt, CheckError> {
         let Inference::Candidates { candidates, open, .. } = self.model.inference else {
             return self.attempt(Value::Nil, operations, context);
         };
@@ -145,16 +163,20 @@ impl FromInitial {
         let Some(open) = open else {
             for partition in &mut best.verdict.partitions {
                 (partition.validity, partition.evidence) = (Validity::Unknown, Vec::new());
-                "there are too many possible initial values to try. Give the right one with --initial"
+                "there are too many possible initial values to try. Give the right one with \
+                 --initial"
                     .clone_into(&mut partition.reason);
             }
             best.verdict.validity = Validity::Unknown;
             return Ok(best);
         };
-        let open =
-            Attempt { initial: Value::Nil, verdict: open(operations).check_operations(operations, context)? };
+        let open = Attempt {
+            initial: Value::Nil,
+            verdict: open(operations).check_operations(operations, context)?,
+        };
         // If a guess fails at the same operation, its evidence is more concrete.
-        let fail_alike = open.verdict.validity == Validity::Invalid && open.progress() == best.progress();
+        let fail_alike =
+            open.verdict.validity == Validity::Invalid && open.progress() == best.progress();
         Ok(if fail_alike { best.with_stated_start() } else { open })
     }
 
@@ -175,9 +197,14 @@ impl FromInitial {
     }
 
     /// Checks the partitions one after the other.
-    fn check_unknown(&self, history: &History, context: &Context<'_>) -> Result<CheckVerdict, CheckError> {
+    fn check_unknown(
+        &self,
+        history: &History,
+        context: &Context<'_>,
+    ) -> Result<CheckVerdict, CheckError> {
         let parts = self.partitions(history)?;
-        // Report an operation that the model cannot interpret, even if an earlier partition is invalid.
+        // Report an operation that the model cannot interpret, even if an earlier partition is
+        // invalid.
         let empty = (self.start)(&Value::Nil)?;
         parts.values().try_for_each(|operations| empty.knows(operations))?;
         let mut partitions = Vec::new();
@@ -198,7 +225,11 @@ impl FromInitial {
     }
 
     /// Checks the independent keys, grouped by initial value.
-    fn check_by_key(&self, history: &History, context: &Context<'_>) -> Result<CheckVerdict, CheckError> {
+    fn check_by_key(
+        &self,
+        history: &History,
+        context: &Context<'_>,
+    ) -> Result<CheckVerdict, CheckError> {
         let mut groups: BTreeMap<Value, Vec<Operation<'_>>> = BTreeMap::new();
         for (key, operations) in history.by_key() {
             groups.entry(self.initial.of(key)).or_default().extend(operations);
@@ -218,8 +249,8 @@ impl FromInitial {
         Ok(combine(partitions, total))
     }
 
-    /// Returns the plausible initial values that cast doubt on `invalid`, the verdict from an empty state: one for each partition that
-    /// has any.
+    /// Returns the plausible initial values that cast doubt on `invalid`, the verdict from an empty
+    /// state: one for each partition that has any.
     fn doubts(
         &self,
         history: &History,
@@ -299,22 +330,29 @@ impl EarlierState {
         let values = match (model.inference, model.property) {
             (Inference::Refused, _) => Vec::new(),
             (Inference::ByChecker { shows_earlier_state }, _) => {
-                let is_shown = history.by_key().iter().any(|(_, operations)| shows_earlier_state(operations));
+                let is_shown =
+                    history.by_key().iter().any(|(_, operations)| shows_earlier_state(operations));
                 return Ok(EarlierState::shown_if(is_shown));
             }
             (Inference::Candidates { .. }, Property::Linearizable { start, .. }) => {
-                FromInitial { model, start, initial: Initial::Unknown }.doubts(history, invalid, context)?
+                FromInitial { model, start, initial: Initial::Unknown }
+                    .doubts(history, invalid, context)?
             }
             (Inference::Candidates { candidates, is_plausible, .. }, _) => {
                 let likeliest = |(_, operations): (_, Vec<Operation<'_>>)| {
-                    candidates(&operations).values.into_iter().find(|value| is_plausible(&operations, value))
+                    candidates(&operations)
+                        .values
+                        .into_iter()
+                        .find(|value| is_plausible(&operations, value))
                 };
                 history.by_key().into_iter().filter_map(likeliest).collect()
             }
         };
         Ok(match values.split_first() {
             None => EarlierState::NotShown,
-            Some((first, rest)) if !is_never_observed(first) && rest.iter().all(|value| value == first) => {
+            Some((first, rest))
+                if !is_never_observed(first) && rest.iter().all(|value| value == first) =>
+            {
                 EarlierState::Evident(first.clone())
             }
             Some(_) => EarlierState::Shown,

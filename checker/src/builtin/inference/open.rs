@@ -1,7 +1,8 @@
 //! Turns a model into one that starts in any state.
 //!
-//! The state of the open model is a list of [`Belief`]s, one of which is true. A call is legal if it is legal under some belief, and
-//! keeps only those. So an order is legal in the open model if and only if it is legal in the original one from some initial state.
+//! The state of the open model is a list of [`Belief`]s, one of which is true. A call is legal if
+//! it is legal under some belief, and keeps only those. So an order is legal in the open model if
+//! and only if it is legal in the original one from some initial state.
 
 use std::fmt::Debug;
 use std::hash::Hash;
@@ -17,12 +18,18 @@ const SHOWN: usize = 3;
 
 /// A model that can work out its state from results.
 pub(crate) trait Open: Model {
-    /// A set of states that is too large to list: what the calls so far have done to an unknown state, and revealed about it.
+    /// A set of states that is too large to list: what the calls so far have done to an unknown
+    /// state, and revealed about it.
     type Partial: Clone + Eq + Hash + Debug + Send + Sync + 'static;
 
-    /// Returns the beliefs that together cover exactly the states that `call` leads to from those in `partial`. They may leave out a
-    /// state if they cover another one in which at least the same sequences of calls are legal.
-    fn learn(&self, partial: &Self::Partial, call: &Self::Call) -> Vec<Belief<Self::State, Self::Partial>>;
+    /// Returns the beliefs that together cover exactly the states that `call` leads to from those
+    /// in `partial`. They may leave out a state if they cover another one in which at least the
+    /// same sequences of calls are legal.
+    fn learn(
+        &self,
+        partial: &Self::Partial,
+        call: &Self::Call,
+    ) -> Vec<Belief<Self::State, Self::Partial>>;
 }
 
 /// One possibility for the state of a model.
@@ -34,7 +41,8 @@ pub(crate) enum Belief<S, P> {
 
 type Beliefs<M> = Vec<Belief<<M as Model>::State, <M as Open>::Partial>>;
 
-/// Returns the checker for `model` when one of `starts` is true initially. The model must already be [prepared](Model::prepared).
+/// Returns the checker for `model` when one of `starts` is true initially. The model must already
+/// be [prepared](Model::prepared).
 pub(crate) fn open<M: Open + 'static>(model: M, starts: Beliefs<M>) -> Linearizable {
     Linearizable::new(OpenModel { model, starts })
 }
@@ -64,7 +72,9 @@ impl<M: Open> Model for OpenModel<M> {
         let mut after = Vec::new();
         for belief in beliefs {
             match belief {
-                Belief::Exact(state) => after.extend(self.model.step(state, call).map(Belief::Exact)),
+                Belief::Exact(state) => {
+                    after.extend(self.model.step(state, call).map(Belief::Exact))
+                }
                 Belief::Partial(partial) => after.extend(self.model.learn(partial, call)),
             }
         }
@@ -78,7 +88,10 @@ impl<M: Open> Model for OpenModel<M> {
     fn refusal(&self, beliefs: &Beliefs<M>, call: &M::Call) -> String {
         match beliefs.as_slice() {
             [Belief::Exact(state)] => self.model.refusal(state, call),
-            _ => format!("{} is impossible here, whatever the initial state was", self.describe_call(call)),
+            _ => format!(
+                "{} is impossible here, whatever the initial state was",
+                self.describe_call(call)
+            ),
         }
     }
 

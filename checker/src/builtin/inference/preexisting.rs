@@ -15,12 +15,15 @@ pub(crate) const LEAST: Inference = Inference::Candidates {
 };
 
 fn adds(operation: &Operation<'_>) -> bool {
-    matches!(operation.f(), "add" | "append" | "broadcast" | "enqueue" | "insert" | "push" | "write")
-        && observed(operation).is_empty()
+    matches!(
+        operation.f(),
+        "add" | "append" | "broadcast" | "enqueue" | "insert" | "push" | "write"
+    ) && observed(operation).is_empty()
 }
 
 fn removes_next(operation: &Operation<'_>) -> bool {
-    matches!(operation.f(), "dequeue" | "pop" | "remove-min" | "remove") && operation.value().is_nil()
+    matches!(operation.f(), "dequeue" | "pop" | "remove-min" | "remove")
+        && operation.value().is_nil()
 }
 
 /// Returns the elements that `operation` found in the collection.
@@ -37,15 +40,18 @@ fn observed<'h>(operation: &Operation<'h>) -> &'h [Value] {
         {
             argument
         }
-        ("add", Completion::Fail { error: Some(error), .. }) if error.as_text() == Some("present") => {
+        ("add", Completion::Fail { error: Some(error), .. })
+            if error.as_text() == Some("present") =>
+        {
             argument
         }
         _ => &[],
     }
 }
 
-/// Returns the distinct elements that were observed before any of `additions` began to add them, in order of first appearance. Each
-/// comes with the time at which the observing operation was invoked.
+/// Returns the distinct elements that were observed before any of `additions` began to add them, in
+/// order of first appearance. Each comes with the time at which the observing operation was
+/// invoked.
 fn unexplained<'a, 'h: 'a>(
     operations: &[Operation<'h>],
     additions: impl Iterator<Item = &'a Operation<'h>>,
@@ -58,7 +64,8 @@ fn unexplained<'a, 'h: 'a>(
     let mut seen = FxHashSet::default();
     for operation in operations {
         for element in observed(operation) {
-            let is_added = first_added.get(element).is_some_and(|at| Some(*at) <= operation.completed_at());
+            let is_added =
+                first_added.get(element).is_some_and(|at| Some(*at) <= operation.completed_at());
             if !is_added && !element.is_nil() && seen.insert(element) {
                 found.push((operation.invoked_at(), element));
             }
@@ -69,8 +76,9 @@ fn unexplained<'a, 'h: 'a>(
 
 /// Returns the elements that must have been there initially, in order of first appearance.
 pub(crate) fn required(operations: &[Operation<'_>]) -> Vec<Value> {
-    let may_add =
-        |operation: &&Operation<'_>| adds(operation) && operation.completion().kind() != EventKind::Fail;
+    let may_add = |operation: &&Operation<'_>| {
+        adds(operation) && operation.completion().kind() != EventKind::Fail
+    };
     unexplained(operations, operations.iter().filter(may_add))
         .into_iter()
         .map(|(_, element)| element.clone())
@@ -82,7 +90,8 @@ pub(crate) fn guess(elements: Vec<Value>) -> Candidates {
     Candidates::guesses((!elements.is_empty()).then(|| elements.into()))
 }
 
-/// Returns the one candidate of a checker for which a further initial element never excuses a violation: the [`required`] elements.
+/// Returns the one candidate of a checker for which a further initial element never excuses a
+/// violation: the [`required`] elements.
 pub(crate) fn least(operations: &[Operation<'_>]) -> Candidates {
     Candidates { is_complete: true, ..guess(required(operations)) }
 }
@@ -92,16 +101,22 @@ pub(crate) fn is_shown(operations: &[Operation<'_>]) -> bool {
     !unexplained(operations, operations.iter().filter(|operation| adds(operation))).is_empty()
 }
 
-/// Like [`is_shown`], for a linearizable collection. Once a result has shown its whole contents, a new element cannot be an initial one.
+/// Like [`is_shown`], for a linearizable collection. Once a result has shown its whole contents, a
+/// new element cannot be an initial one.
 pub(crate) fn is_shown_early(operations: &[Operation<'_>]) -> bool {
     let shows_all = |operation: &&Operation<'_>| match operation.completion() {
-        Completion::Ok { value, .. } => operation.f() == "read" || removes_next(operation) && value.is_nil(),
+        Completion::Ok { value, .. } => {
+            operation.f() == "read" || removes_next(operation) && value.is_nil()
+        }
         Completion::Fail { error, .. } => {
-            removes_next(operation) && matches!(error.and_then(Value::as_text), Some("empty" | "not-found"))
+            removes_next(operation)
+                && matches!(error.and_then(Value::as_text), Some("empty" | "not-found"))
         }
         Completion::Info { .. } => false,
     };
     let known_from = operations.iter().filter(shows_all).filter_map(Operation::completed_at).min();
     let found = unexplained(operations, operations.iter().filter(|operation| adds(operation)));
-    found.iter().any(|(invoked_at, _)| known_from.is_none_or(|known_from| *invoked_at <= known_from))
+    found
+        .iter()
+        .any(|(invoked_at, _)| known_from.is_none_or(|known_from| *invoked_at <= known_from))
 }

@@ -9,9 +9,9 @@
 //! | `read` | `ok [balance …]` | the same, for the accounts 0, 1, … |
 //! | `read` | `fail`, `info` | ignored |
 //!
-//! Accounts are compared as text: `0`, `"0"` and `:0` are the same account. The initial value is a map of balances, in
-//! which missing accounts have 0. Without an initial value, the state tracks each account's net change until a read reveals its
-//! balance.
+//! Accounts are compared as text: `0`, `"0"` and `:0` are the same account. The initial value is a
+//! map of balances, in which missing accounts have 0. Without an initial value, the state tracks
+//! each account's net change until a read reveals its balance.
 //!
 //! The `bank` checker is weaker: it requires only a constant total.
 
@@ -22,8 +22,8 @@ use labrys_history::{Completion, Operation, Text, Value};
 use super::register::REGISTER;
 use super::{ModelChoiceError, shape};
 use crate::builtin::declaration::{
-    Argument, Declaration, Detection, Function, Inference, InitialValue, Keys, Levels, Property, Returns,
-    Time,
+    Argument, Declaration, Detection, Function, Inference, InitialValue, Keys, Levels, Property,
+    Returns, Time,
 };
 use crate::linearizable::Linearizable;
 use crate::types::initial::Candidates;
@@ -31,9 +31,14 @@ use crate::types::model::{Meaning, Model, ModelError};
 
 pub(crate) static ACCOUNTS: Declaration = Declaration {
     name: "accounts",
-    description: "balances: transfer {:from a, :to b, :amount n}, read; --initial BALANCES (default: taken from the first read)",
+    description: "balances: transfer {:from a, :to b, :amount n}, read; --initial BALANCES \
+        (default: taken from the first read)",
     functions: &[
-        Function::new(&["transfer"], Argument::Fields(&["from", "to", "amount"]), Returns::Acknowledgement),
+        Function::new(
+            &["transfer"],
+            Argument::Fields(&["from", "to", "amount"]),
+            Returns::Acknowledgement,
+        ),
         Function::query(&["read"]),
     ],
     fields: &[],
@@ -57,8 +62,8 @@ pub(crate) static ACCOUNTS: Declaration = Declaration {
     not_checked: &[],
 };
 
-/// The search can place an indeterminate transfer between any two reads, so it cannot decide histories with many more
-/// indeterminate transfers than this.
+/// The search can place an indeterminate transfer between any two reads, so it cannot decide
+/// histories with many more indeterminate transfers than this.
 const MAX_INDETERMINATE: usize = 10;
 
 /// Returns whether the history has too many indeterminate transfers for the search.
@@ -104,8 +109,8 @@ pub struct Accounts {
 }
 
 impl Accounts {
-    /// Parses `--initial`. A total and the option `negative-balances` are meant for the `bank` checker. If `initial` has either,
-    /// this model treats the initial balances as unknown.
+    /// Parses `--initial`. A total and the option `negative-balances` are meant for the `bank`
+    /// checker. If `initial` has either, this model treats the initial balances as unknown.
     pub fn with_initial(initial: &Value) -> Result<Accounts, ModelChoiceError> {
         let is_option = |name: &str| initial.get(name).is_some();
         if matches!(initial, Value::Nil | Value::Int(_))
@@ -142,10 +147,13 @@ pub(crate) fn account(name: &Value) -> Text {
     name.as_text().map_or_else(|| name.to_string().into(), Text::from)
 }
 
-/// Returns the accounts and their balances in a map, or in a vector indexed by account. Nil has no accounts.
+/// Returns the accounts and their balances in a map, or in a vector indexed by account. Nil has no
+/// accounts.
 fn entries(accounts: &Value) -> Option<Vec<(Text, &Value)>> {
     match accounts {
-        Value::Map(entries) => Some(entries.iter().map(|(name, balance)| (account(name), balance)).collect()),
+        Value::Map(entries) => {
+            Some(entries.iter().map(|(name, balance)| (account(name), balance)).collect())
+        }
         Value::Nil => Some(Vec::new()),
         _ => Some(
             accounts
@@ -160,8 +168,9 @@ fn entries(accounts: &Value) -> Option<Vec<(Text, &Value)>> {
 
 /// Returns the balances; nil counts as 0.
 pub(crate) fn balances(accounts: &Value) -> Option<Vec<(Text, i64)>> {
-    let balance =
-        |(name, balance): (Text, &Value)| Some((name, if balance.is_nil() { 0 } else { balance.as_int()? }));
+    let balance = |(name, balance): (Text, &Value)| {
+        Some((name, if balance.is_nil() { 0 } else { balance.as_int()? }))
+    };
     entries(accounts)?.into_iter().map(balance).collect()
 }
 
@@ -176,9 +185,14 @@ pub(crate) fn without_balance(accounts: &Value) -> Vec<Text> {
 }
 
 /// Returns the balances of a read, followed by 0 for each account of `state` that the read lacks.
-fn with_missing<'a>(read: &'a [(Text, i64)], state: &'a Balances) -> impl Iterator<Item = (&'a Text, i64)> {
+fn with_missing<'a>(
+    read: &'a [(Text, i64)],
+    state: &'a Balances,
+) -> impl Iterator<Item = (&'a Text, i64)> {
     let missing = state.keys().filter(|account| !read.iter().any(|(other, _)| other == *account));
-    read.iter().map(|(account, balance)| (account, *balance)).chain(missing.map(|account| (account, 0)))
+    read.iter()
+        .map(|(account, balance)| (account, *balance))
+        .chain(missing.map(|account| (account, 0)))
 }
 
 fn transfer(argument: &Value) -> Option<AccountsCall> {
@@ -212,13 +226,20 @@ impl Model for Accounts {
         match (operation.f(), operation.completion()) {
             ("transfer", completion) => match transfer(operation.value()) {
                 Some(call) => Ok(shape::of_update(completion, call)),
-                None => Err(shape::wrong_argument(ACCOUNTS.name, operation, "{:from 0, :to 1, :amount 5}")),
+                None => Err(shape::wrong_argument(
+                    ACCOUNTS.name,
+                    operation,
+                    "{:from 0, :to 1, :amount 5}",
+                )),
             },
             ("read", Completion::Ok { value, .. }) => match balances(value) {
                 Some(balances) => Ok(Meaning::Completed(AccountsCall::Read(balances))),
-                None => {
-                    Err(shape::wrong_result(ACCOUNTS.name, operation, "the balances {0 50, 1 50}", value))
-                }
+                None => Err(shape::wrong_result(
+                    ACCOUNTS.name,
+                    operation,
+                    "the balances {0 50, 1 50}",
+                    value,
+                )),
             },
             ("read", _) => Ok(Meaning::Nothing),
             _ => Err(ACCOUNTS.unknown_function(operation)),
@@ -251,17 +272,19 @@ impl Model for Accounts {
 
     fn refusal(&self, state: &Balances, call: &AccountsCall) -> String {
         let AccountsCall::Read(balances) = call else { return String::new() };
-        let wrong =
-            with_missing(balances, state).find_map(|(account, read)| match self.balance(state, account) {
+        let wrong = with_missing(balances, state).find_map(|(account, read)| {
+            match self.balance(state, account) {
                 Balance::Known(current) if current != i128::from(read) => {
                     Some(format!("read {read} in account {account}, but it holds {current}"))
                 }
                 _ => None,
-            });
+            }
+        });
         wrong.unwrap_or_default()
     }
 
-    /// If the initial balances are unknown, a read is not pure, because the state records the balances that it reveals.
+    /// If the initial balances are unknown, a read is not pure, because the state records the
+    /// balances that it reveals.
     fn is_pure(&self, call: &AccountsCall) -> bool {
         self.initial.is_some() && matches!(call, AccountsCall::Read(_))
     }
@@ -273,7 +296,9 @@ impl Model for Accounts {
 
     fn describe_call(&self, call: &AccountsCall) -> String {
         match call {
-            AccountsCall::Transfer { from, to, amount } => format!("transfer {amount} from {from} to {to}"),
+            AccountsCall::Transfer { from, to, amount } => {
+                format!("transfer {amount} from {from} to {to}")
+            }
             AccountsCall::Read(balances) => {
                 let read = balances.iter().map(|(account, balance)| format!("{account} {balance}"));
                 format!("read → {}", format_balances(read))

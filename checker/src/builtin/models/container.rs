@@ -1,5 +1,5 @@
-//! The model behind `queue`, `stack`, `bag` and `priority-queue`. A [`Discipline`] decides which value a removal
-//! returns.
+//! The model behind `queue`, `stack`, `bag` and `priority-queue`. A [`Discipline`] decides which
+//! value a removal returns.
 //!
 //! | operation | completion | meaning |
 //! | --- | --- | --- |
@@ -11,8 +11,9 @@
 //! | `dequeue` | any other `fail` | no effect |
 //! | `dequeue` | `info`, with any value | may remove the next value at any later time |
 //!
-//! A stack has `push` and `pop`, a bag `add` and `remove`, and a priority queue `insert` and `remove-min`. Nil cannot
-//! be inserted. The initial value is a vector, list or set in insertion order, and is empty by default.
+//! A stack has `push` and `pop`, a bag `add` and `remove`, and a priority queue `insert` and
+//! `remove-min`. Nil cannot be inserted. The initial value is a vector, list or set in insertion
+//! order, and is empty by default.
 
 use std::fmt;
 use std::hash::Hash;
@@ -71,9 +72,16 @@ impl Vocabulary {
 
     fn insert_meaning(&self, operation: &Operation) -> Result<Meaning<ContainerCall>, ModelError> {
         if operation.value().is_nil() {
-            return Err(shape::wrong_argument(self.model.name, operation, "a value that is not nil"));
+            return Err(shape::wrong_argument(
+                self.model.name,
+                operation,
+                "a value that is not nil",
+            ));
         }
-        Ok(shape::of_update(operation.completion(), ContainerCall::Insert(operation.value().clone())))
+        Ok(shape::of_update(
+            operation.completion(),
+            ContainerCall::Insert(operation.value().clone()),
+        ))
     }
 
     fn describe_call(&self, call: &ContainerCall) -> String {
@@ -114,8 +122,8 @@ pub trait Discipline: Send + Sync + 'static {
     /// Whether a removal takes an inserted value only after all initial values are gone.
     const INITIAL_GO_FIRST: bool;
 
-    /// Returns whether a removal can return the initial value `value`, if the container also holds `inserted`, and the greatest
-    /// value that was removed is `greatest`.
+    /// Returns whether a removal can return the initial value `value`, if the container also holds
+    /// `inserted`, and the greatest value that was removed is `greatest`.
     fn may_remove_initial(inserted: &Self::State, greatest: Option<&Value>, value: &Value) -> bool;
 
     /// Returns the state without `value`, or `None` if a removal cannot return `value` in `state`.
@@ -129,7 +137,8 @@ pub trait Contents: Clone + Eq + Hash + fmt::Debug + Default + Send + Sync + 'st
     /// Returns the contents with `value` inserted.
     fn inserted(&self, value: &Value) -> Self;
 
-    /// Returns the value that the next removal takes, or `None` if the container is empty. For a bag, this is the least value.
+    /// Returns the value that the next removal takes, or `None` if the container is empty. For a
+    /// bag, this is the least value.
     fn next(&self) -> Option<&Value>;
 
     /// Returns the contents without [`Contents::next`].
@@ -156,7 +165,11 @@ impl<D: Discipline> Container<D> {
                 let insert = |state: D::State, value| state.inserted(value);
                 Ok(Container { initial: values.iter().fold(D::State::default(), insert) })
             }
-            _ => Err(shape::wrong_initial(D::VOCABULARY.model.name, "values, such as [1 2]", initial)),
+            _ => Err(shape::wrong_initial(
+                D::VOCABULARY.model.name,
+                "values, such as [1 2]",
+                initial,
+            )),
         }
     }
 }
@@ -169,12 +182,18 @@ impl<D: Discipline> Container<D> {
     }
 }
 
-/// An initial value that no removal returns is never needed, so this assumes only those that are returned.
+/// An initial value that no removal returns is never needed, so this assumes only those that are
+/// returned.
 impl<D: Discipline> Open for Container<D> {
-    /// The inserted values that remain, besides any number of initial ones; and the greatest value that was removed.
+    /// The inserted values that remain, besides any number of initial ones; and the greatest value
+    /// that was removed.
     type Partial = (D::State, Option<Value>);
 
-    fn learn(&self, partial: &Self::Partial, call: &ContainerCall) -> Vec<Belief<D::State, Self::Partial>> {
+    fn learn(
+        &self,
+        partial: &Self::Partial,
+        call: &ContainerCall,
+    ) -> Vec<Belief<D::State, Self::Partial>> {
         let (inserted, greatest) = partial;
         let removed = match call {
             ContainerCall::Insert(value) => {
@@ -186,9 +205,13 @@ impl<D: Discipline> Open for Container<D> {
             ContainerCall::Remove(value) => Some(value),
             ContainerCall::RemoveAny => inserted.next(),
         };
-        let with = |inserted: D::State| Belief::Partial((inserted, greatest.as_ref().max(removed).cloned()));
+        let with = |inserted: D::State| {
+            Belief::Partial((inserted, greatest.as_ref().max(removed).cloned()))
+        };
         let of_initial = match call {
-            ContainerCall::Remove(value) if D::may_remove_initial(inserted, greatest.as_ref(), value) => {
+            ContainerCall::Remove(value)
+                if D::may_remove_initial(inserted, greatest.as_ref(), value) =>
+            {
                 Some(with(inserted.clone()))
             }
             ContainerCall::Remove(_)

@@ -45,7 +45,9 @@ pub(crate) static COUNTER: Declaration = Declaration {
     keys: Keys::Independent,
     initial: InitialValue::Plain,
     inference: Inference::Candidates {
-        candidates: |operations| Candidates::guesses(initial_totals(operations).into_iter().map(Value::Int)),
+        candidates: |operations| {
+            Candidates::guesses(initial_totals(operations).into_iter().map(Value::Int))
+        },
         is_plausible: |_, total| total.as_int() > Some(0),
         open: Some(|_| inference::open(Counter::default(), vec![Belief::Partial(())])),
     },
@@ -70,7 +72,8 @@ pub enum CounterCall {
     AddAndTotal(i64, i64),
 }
 
-/// The model `counter`. The state is a sum of fewer than 2^64 amounts of 64 bits, so it fits in an `i128`.
+/// The model `counter`. The state is a sum of fewer than 2^64 amounts of 64 bits, so it fits in an
+/// `i128`.
 #[derive(Clone, Debug, Default)]
 pub struct Counter {
     initial: i64,
@@ -109,10 +112,14 @@ fn read_meaning(operation: &Operation) -> Result<Meaning<CounterCall>, ModelErro
     }
 }
 
-fn add_and_get_meaning(operation: &Operation, sign: i64) -> Result<Meaning<CounterCall>, ModelError> {
+fn add_and_get_meaning(
+    operation: &Operation,
+    sign: i64,
+) -> Result<Meaning<CounterCall>, ModelError> {
     let amount = amount(operation, sign)?;
-    let is_amount =
-        |number: &Value| number.as_int().and_then(|number| number.checked_mul(sign)) == Some(amount);
+    let is_amount = |number: &Value| {
+        number.as_int().and_then(|number| number.checked_mul(sign)) == Some(amount)
+    };
     let Completion::Ok { value, .. } = operation.completion() else {
         return Ok(shape::of_update(operation.completion(), CounterCall::Add(amount)));
     };
@@ -148,8 +155,9 @@ impl Model for Counter {
     }
 
     fn meaning(&self, operation: &Operation) -> Result<Meaning<CounterCall>, ModelError> {
-        let add =
-            |sign| Ok(shape::of_update(operation.completion(), CounterCall::Add(amount(operation, sign)?)));
+        let add = |sign| {
+            Ok(shape::of_update(operation.completion(), CounterCall::Add(amount(operation, sign)?)))
+        };
         match operation.f() {
             "add" | "increment" => add(1),
             "decrement" => add(-1),
@@ -224,17 +232,22 @@ impl Open for Counter {
     fn learn(&self, (): &(), call: &CounterCall) -> Vec<Belief<i128, ()>> {
         vec![match *call {
             CounterCall::Add(_) => Belief::Partial(()),
-            CounterCall::Total(total) | CounterCall::AddAndTotal(_, total) => Belief::Exact(total.into()),
+            CounterCall::Total(total) | CounterCall::AddAndTotal(_, total) => {
+                Belief::Exact(total.into())
+            }
         }]
     }
 }
 
-/// Returns some initial values of a counter that could explain the first total that an operation returned. The list is empty if an
-/// initial value of 0 explains that total, or if no operation returned a total.
+/// Returns some initial values of a counter that could explain the first total that an operation
+/// returned. The list is empty if an initial value of 0 explains that total, or if no operation
+/// returned a total.
 fn initial_totals(operations: &[Operation<'_>]) -> Vec<i64> {
     const MAX_TOTALS: usize = 64;
     let total = |operation: &Operation<'_>| match operation.completion() {
-        Completion::Ok { value, .. } if operation.f() == "read" || operation.f().ends_with("-and-get") => {
+        Completion::Ok { value, .. }
+            if operation.f() == "read" || operation.f().ends_with("-and-get") =>
+        {
             value.as_sequence().and_then(<[Value]>::last).unwrap_or(value).as_int()
         }
         _ => None,
@@ -244,13 +257,13 @@ fn initial_totals(operations: &[Operation<'_>]) -> Vec<i64> {
         return Vec::new();
     };
     let mut totals = BTreeSet::from([total]);
-    for operation in operations
-        .iter()
-        .filter(|operation| operation.f() != "read" && Some(operation.invoked_at()) <= first.completed_at())
-    {
+    for operation in operations.iter().filter(|operation| {
+        operation.f() != "read" && Some(operation.invoked_at()) <= first.completed_at()
+    }) {
         let sign = if operation.f().starts_with("decrement") { -1 } else { 1 };
         let amount = operation.value().as_int().unwrap_or(1).saturating_mul(sign);
-        let before: BTreeSet<i64> = totals.iter().map(|total| total.saturating_sub(amount)).collect();
+        let before: BTreeSet<i64> =
+            totals.iter().map(|total| total.saturating_sub(amount)).collect();
         match operation.completion() {
             Completion::Fail { .. } => {}
             Completion::Ok { .. }
@@ -292,7 +305,9 @@ mod tests {
             let (f, argument) = match rng.random_range(0..6) {
                 0 => ("add", number),
                 1 => ("increment", Value::Nil),
-                2 if MIN < 0 => (["decrement", "decrement-and-get"][rng.random_range(0..2)], number),
+                2 if MIN < 0 => {
+                    (["decrement", "decrement-and-get"][rng.random_range(0..2)], number)
+                }
                 2 => ("add", number),
                 3 => ("add-and-get", number),
                 4 => ("increment-and-get", Value::Nil),
@@ -303,7 +318,8 @@ mod tests {
 
         fn answers(&state: &i64, call: &Called) -> Vec<(Answer, i64)> {
             let number = call.argument.as_int().unwrap_or(1);
-            let after = if call.f.starts_with("decrement") { state - number } else { state + number };
+            let after =
+                if call.f.starts_with("decrement") { state - number } else { state + number };
             let ok = |value: i64| Answer::Ok(Value::Int(value));
             match call.f {
                 "read" => vec![(ok(state), state)],

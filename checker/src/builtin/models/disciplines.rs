@@ -1,15 +1,18 @@
-//! The models `queue`, `stack`, `priority-queue` and `bag`. [`super::container`] lists their operations.
+//! The models `queue`, `stack`, `priority-queue` and `bag`. [`super::container`] lists their
+//! operations.
 //!
 //! A crashed removal takes the next value, or has no effect on an empty container.
 //!
 //! # Crashed removals from a bag
 //!
-//! A crashed removal may take any value, which would make the model nondeterministic. Letting it take the least value
-//! gives the same verdicts. Take a linearization in which each crashed removal takes some value. Such a removal never
-//! completes, so real time allows it to move later. An extra value never makes an insertion, a successful removal or
-//! another crashed removal illegal. So the removal can move to just before the next removal that finds the bag empty,
-//! or be dropped if there is none. The remaining crashed removals then form blocks, each with as many removals as the bag has
-//! values at that point. A block empties the bag whichever value each of its removals takes.
+//! A crashed removal may take any value, which would make the model nondeterministic. Letting it
+//! take the least value gives the same verdicts. Take a linearization in which each crashed removal
+//! takes some value. Such a removal never completes, so real time allows it to move later. An extra
+//! value never makes an insertion, a successful removal or another crashed removal illegal. So the
+//! removal can move to just before the next removal that finds the bag empty, or be dropped if
+//! there is none. The remaining crashed removals then form blocks, each with as many removals as
+//! the bag has values at that point. A block empties the bag whichever value each of its removals
+//! takes.
 
 use labrys_history::{Operation, Value};
 
@@ -226,7 +229,8 @@ impl Discipline for LeastFirst {
     const INITIAL_GO_FIRST: bool = false;
 
     fn may_remove_initial(inserted: &Self::State, greatest: Option<&Value>, value: &Value) -> bool {
-        // An initial value has been there at every removal, so it is not less than any of their results.
+        // An initial value has been there at every removal, so it is not less than any of their
+        // results.
         greatest <= Some(value) && inserted.next().is_none_or(|least| value <= least)
     }
 }
@@ -289,8 +293,8 @@ mod tests {
     use crate::types::checker::Context;
     use crate::types::verdict::Validity;
 
-    /// A container's name, its functions for insertion and removal, and the position of the next value in insertion
-    /// order (`None` if any value may be next).
+    /// A container's name, its functions for insertion and removal, and the position of the next
+    /// value in insertion order (`None` if any value may be next).
     type Kind = (&'static str, [&'static str; 2], fn(&[i64]) -> Option<usize>);
 
     const QUEUE: usize = 0;
@@ -301,7 +305,9 @@ mod tests {
         ("queue", ["enqueue", "dequeue"], |_| Some(0)),
         ("stack", ["push", "pop"], |values| Some(values.len() - 1)),
         ("bag", ["add", "remove"], |_| None),
-        ("priority-queue", ["insert", "remove-min"], |values| (0..values.len()).min_by_key(|&at| values[at])),
+        ("priority-queue", ["insert", "remove-min"], |values| {
+            (0..values.len()).min_by_key(|&at| values[at])
+        }),
     ];
 
     /// A container of numbers up to `MAX`. With a large `MAX`, values are mostly unique.
@@ -331,10 +337,16 @@ mod tests {
 
         fn answers(state: &Vec<i64>, call: &Called) -> Vec<(Answer, Vec<i64>)> {
             if let Some(value) = call.argument.as_int() {
-                return vec![(Answer::Ok(Value::Int(value)), [state.as_slice(), &[value]].concat())];
+                return vec![(
+                    Answer::Ok(Value::Int(value)),
+                    [state.as_slice(), &[value]].concat(),
+                )];
             }
             if state.is_empty() {
-                return vec![(Answer::Ok(Value::Nil), Vec::new()), (Answer::Fail("empty"), Vec::new())];
+                return vec![
+                    (Answer::Ok(Value::Nil), Vec::new()),
+                    (Answer::Fail("empty"), Vec::new()),
+                ];
             }
             let without = |position: usize| {
                 let mut rest = state.clone();
@@ -360,8 +372,9 @@ mod tests {
     fn assert_early_removal_is_detected<const KIND: usize>() {
         let (name, [_, remove], _) = KINDS[KIND];
         let validity = |ops: &[Op]| {
-            let checked =
-                find(name, None).unwrap().check_operations(&recorded(ops).operations(), &Context::default());
+            let checked = find(name, None)
+                .unwrap()
+                .check_operations(&recorded(ops).operations(), &Context::default());
             checked.unwrap().validity
         };
         for number in 0..10 {
@@ -379,8 +392,7 @@ mod tests {
             };
             let mut ops: Vec<Op> = (0..600).map(operation).collect();
             assert_eq!(validity(&ops), Validity::Valid, "{name} {number}");
-            let returned_value =
-                |op: &Op| matches!(&op.outcome, Outcome::Answered(Answer::Ok(value)) if !value.is_nil());
+            let returned_value = |op: &Op| matches!(&op.outcome, Outcome::Answered(Answer::Ok(value)) if !value.is_nil());
             let late = ops
                 .iter()
                 .rposition(|op| op.call.f == remove && returned_value(op))

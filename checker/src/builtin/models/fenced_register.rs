@@ -1,6 +1,6 @@
-//! A register protected by fencing tokens. A holder can lose the lock at any time without noticing. Tokens increase
-//! with each acquisition, and a write with an outdated token must be rejected (Kleppmann, "How to do distributed
-//! locking", 2016).
+//! A register protected by fencing tokens. A holder can lose the lock at any time without noticing.
+//! Tokens increase with each acquisition, and a write with an outdated token must be rejected
+//! (Kleppmann, "How to do distributed locking", 2016).
 //!
 //! | operation | completion | meaning |
 //! | --- | --- | --- |
@@ -11,8 +11,9 @@
 //! | `read` | `ok v` | the register held `v` |
 //! | any | any other | ignored |
 //!
-//! Errors about a busy or lost lock are ignored, because the lock can be lost at any time. An acquisition with an unknown token
-//! is ignored too: it could only forbid other operations, so every order that is legal with it is legal without it.
+//! Errors about a busy or lost lock are ignored, because the lock can be lost at any time. An
+//! acquisition with an unknown token is ignored too: it could only forbid other operations, so
+//! every order that is legal with it is legal without it.
 //!
 //! The initial value is the value of the register.
 
@@ -25,8 +26,8 @@ use super::register_call::RegisterCall;
 use super::register_initial::{self, TimedCall};
 use super::shape;
 use crate::builtin::declaration::{
-    Argument, Declaration, Detection, Function, Inference, InitialValue, Keys, Levels, Mode, Property,
-    Returns, Time,
+    Argument, Declaration, Detection, Function, Inference, InitialValue, Keys, Levels, Mode,
+    Property, Returns, Time,
 };
 use crate::linearizable::Linearizable;
 use crate::types::initial::Candidates;
@@ -34,8 +35,8 @@ use crate::types::model::{Meaning, Model, ModelError};
 
 pub(crate) static FENCED_REGISTER: Declaration = Declaration {
     name: "fenced-register",
-    description: "one value that only the latest holder of a lock may write: acquire, write-if-held, release, read; \
-                      --initial VALUE (default: nil)",
+    description: "one value that only the latest holder of a lock may write: acquire, \
+        write-if-held, release, read; --initial VALUE (default: nil)",
     functions: &[
         Function::new(&["acquire"], Argument::None, Returns::Value).with_mode(Mode::ReadWrite),
         Function::update(&["write-if-held"]).with_mode(Mode::ReadWrite),
@@ -45,7 +46,11 @@ pub(crate) static FENCED_REGISTER: Declaration = Declaration {
     fields: &[],
     keys: Keys::Independent,
     initial: InitialValue::Plain,
-    inference: Inference::Candidates { candidates, is_plausible: register_initial::is_plausible, open: None },
+    inference: Inference::Candidates {
+        candidates,
+        is_plausible: register_initial::is_plausible,
+        open: None,
+    },
     time: Time::DurationsInRuns {
         checker: || Box::new(LocksExclude),
         what: "whether locks last as long as promised",
@@ -64,7 +69,11 @@ fn candidates(operations: &[Operation<'_>]) -> Candidates {
         FencedCall::Read(value) => Some(RegisterCall::Read(value)),
         FencedCall::Acquire(_) | FencedCall::Release(_) => None,
     };
-    register_initial::candidates(&TimedCall::all(&FencedRegister::default(), operations, on_register))
+    register_initial::candidates(&TimedCall::all(
+        &FencedRegister::default(),
+        operations,
+        on_register,
+    ))
 }
 
 /// A call on a fenced register, with its result.
@@ -142,13 +151,18 @@ impl Model for FencedRegister {
                 _ => Err(wrong("[token value]")),
             },
             ("release", completion) => {
-                let token = operation.value().as_int().ok_or_else(|| wrong("a token, which is a number"))?;
+                let token = operation
+                    .value()
+                    .as_int()
+                    .ok_or_else(|| wrong("a token, which is a number"))?;
                 Ok(match completion {
                     Completion::Ok { .. } => Meaning::Completed(FencedCall::Release(token)),
                     Completion::Fail { .. } | Completion::Info { .. } => Meaning::Nothing,
                 })
             }
-            ("read", Completion::Ok { value, .. }) => Ok(Meaning::Completed(FencedCall::Read(value.clone()))),
+            ("read", Completion::Ok { value, .. }) => {
+                Ok(Meaning::Completed(FencedCall::Read(value.clone())))
+            }
             ("acquire" | "read", _) => Ok(Meaning::Nothing),
             _ => Err(FENCED_REGISTER.unknown_function(operation)),
         }
@@ -261,7 +275,8 @@ mod tests {
                         // Prefer the next token.
                         [token].repeat(if token == last + 1 { 4 } else { 1 })
                     });
-                    let given = given.map(|token| (Answer::Ok(token.into()), (token, true, value.clone())));
+                    let given =
+                        given.map(|token| (Answer::Ok(token.into()), (token, true, value.clone())));
                     given.chain([(Answer::Fail("held"), state.clone())]).collect()
                 }
                 (_, Some([Value::Int(token), new]), _) if may_write(*token) => {
@@ -273,7 +288,10 @@ mod tests {
                     ]
                 }
                 (_, None, Some(token)) if may_write(token) => {
-                    vec![(same(), (token, false, value.clone())), (Answer::Fail("not-holder"), state.clone())]
+                    vec![
+                        (same(), (token, false, value.clone())),
+                        (Answer::Fail("not-holder"), state.clone()),
+                    ]
                 }
                 _ => vec![(Answer::Fail("not-holder"), state.clone())],
             }
@@ -290,7 +308,8 @@ mod tests {
 
     #[test]
     fn the_model_agrees_with_brute_force() {
-        let outcomes = "acquire held, acquire, read, release, release not-holder, write-if-held, write-if-held not-holder";
+        let outcomes = "acquire held, acquire, read, release, release not-holder, write-if-held, \
+            write-if-held not-holder";
         agrees_with_brute_force::<Storage>(outcomes);
     }
 }

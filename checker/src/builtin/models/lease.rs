@@ -16,18 +16,20 @@
 //!
 //! Values cannot be nil. Initially there are no leases, unless the initial state is unknown.
 //!
-//! A lease may expire at any moment, which deletes its key. A sequential specification has no notion of time, so a separate
-//! checker, [`super::LeaseTtl`], detects leases that expire too early. This model checks that expired leases and
-//! deleted keys never return, and that reads return only written values.
+//! A lease may expire at any moment, which deletes its key. A sequential specification has no
+//! notion of time, so a separate checker, [`super::LeaseTtl`], detects leases that expire too
+//! early. This model checks that expired leases and deleted keys never return, and that reads
+//! return only written values.
 //!
 //! # Expiry needs no search
 //!
-//! The model expires a lease at the first call that observes its absence: a read that returns nil while the key is attached to
-//! that lease, or an operation that fails with `lease-unknown`. (A grant observes nothing, since IDs are never reused.) To see
-//! that this loses no legal order, take one that includes the actual expiries. No call between an expiry and its first
-//! observation depends on that lease: a call that needs it would be illegal, and a crashed put can be dropped. So the expiry can
-//! move to just before the observation. Conversely, every order that the model allows is legal, because a lease may expire at any
-//! moment.
+//! The model expires a lease at the first call that observes its absence: a read that returns nil
+//! while the key is attached to that lease, or an operation that fails with `lease-unknown`. (A
+//! grant observes nothing, since IDs are never reused.) To see that this loses no legal order, take
+//! one that includes the actual expiries. No call between an expiry and its first observation
+//! depends on that lease: a call that needs it would be illegal, and a crashed put can be dropped.
+//! So the expiry can move to just before the observation. Conversely, every order that the model
+//! allows is legal, because a lease may expire at any moment.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
@@ -96,7 +98,8 @@ pub enum LeaseCall {
 /// The state of the model `lease`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Leased {
-    /// All granted leases, sorted by ID, each with whether it is live, i.e. not yet observed to have ended.
+    /// All granted leases, sorted by ID, each with whether it is live, i.e. not yet observed to
+    /// have ended.
     pub leases: Vec<(i64, bool)>,
     /// The key's value and lease; `None` if the key does not exist.
     pub key: Option<(Value, i64)>,
@@ -140,7 +143,8 @@ impl Leased {
 /// The model `lease`.
 #[derive(Clone, Debug, Default)]
 pub struct Lease {
-    /// The leases that are used on a key although no earlier grant on it returns them. Without any, crashed grants need no search.
+    /// The leases that are used on a key although no earlier grant on it returns them. Without any,
+    /// crashed grants need no search.
     unreturned: BTreeSet<i64>,
 }
 
@@ -150,8 +154,9 @@ impl Lease {
         let mut unreturned = BTreeSet::new();
         for operation in operations {
             returned.extend(new_lease(operation).map(|lease| (operation.key(), lease)));
-            unreturned
-                .extend(lease_of(operation).filter(|lease| !returned.contains(&(operation.key(), *lease))));
+            unreturned.extend(
+                lease_of(operation).filter(|lease| !returned.contains(&(operation.key(), *lease))),
+            );
         }
         Lease { unreturned }
     }
@@ -163,7 +168,11 @@ impl Lease {
     pub fn with_initial(initial: &Value) -> Result<Lease, ModelChoiceError> {
         match initial {
             Value::Nil => Ok(Lease::default()),
-            _ => Err(shape::wrong_initial(LEASE.name, "none: no key exists before it is put", initial)),
+            _ => Err(shape::wrong_initial(
+                LEASE.name,
+                "none: no key exists before it is put",
+                initial,
+            )),
         }
     }
 }
@@ -184,9 +193,11 @@ fn new_lease(operation: &Operation) -> Option<i64> {
     }
 }
 
-/// Refuses a history in which a key has the lease of another key, because keys are checked one by one.
+/// Refuses a history in which a key has the lease of another key, because keys are checked one by
+/// one.
 pub(super) fn refuse_shared_leases(operations: &[Operation]) -> Result<(), ModelError> {
-    let grants: BTreeSet<_> = operations.iter().filter_map(|it| Some((new_lease(it)?, it.key()))).collect();
+    let grants: BTreeSet<_> =
+        operations.iter().filter_map(|it| Some((new_lease(it)?, it.key()))).collect();
     // A lease may date from before the history, or come from a grant that timed out.
     let mut keys: BTreeMap<i64, BTreeSet<_>> = BTreeMap::new();
     for operation in operations {
@@ -195,10 +206,12 @@ pub(super) fn refuse_shared_leases(operations: &[Operation]) -> Result<(), Model
         }
     }
     let shared = operations.iter().find(|operation| {
-        lease_of(operation)
-            .is_some_and(|lease| keys[&lease].len() > 1 && !grants.contains(&(lease, operation.key())))
+        lease_of(operation).is_some_and(|lease| {
+            keys[&lease].len() > 1 && !grants.contains(&(lease, operation.key()))
+        })
     });
-    let expected = "a lease that was granted on the same key (give each key leases and IDs of its own)";
+    let expected =
+        "a lease that was granted on the same key (give each key leases and IDs of its own)";
     shared.map_or(Ok(()), |operation| Err(shape::wrong_argument(LEASE.name, operation, expected)))
 }
 
@@ -223,7 +236,9 @@ fn grant_meaning(model: &Lease, operation: &Operation) -> Result<Meaning<LeaseCa
     match operation.completion() {
         Completion::Ok { value, .. } => match granted(value) {
             Some((lease, _)) => Ok(Meaning::Completed(LeaseCall::Grant(lease))),
-            None => Err(shape::wrong_result(LEASE.name, operation, "[lease ttl], two numbers", value)),
+            None => {
+                Err(shape::wrong_result(LEASE.name, operation, "[lease ttl], two numbers", value))
+            }
         },
         Completion::Info { .. } if !model.unreturned.is_empty() => {
             Ok(Meaning::Crashed(LeaseCall::GrantUnnamed))
@@ -269,14 +284,21 @@ impl Model for Lease {
                 _ => Err(wrong("[lease value], a number and a value that is not nil")),
             },
             f @ ("keep-alive" | "revoke") => {
-                let lease = operation.value().as_int().ok_or_else(|| wrong("a lease, which is a number"))?;
-                let call = if f == "revoke" { LeaseCall::Revoke(lease) } else { LeaseCall::KeepAlive(lease) };
+                let lease = operation
+                    .value()
+                    .as_int()
+                    .ok_or_else(|| wrong("a lease, which is a number"))?;
+                let call = if f == "revoke" {
+                    LeaseCall::Revoke(lease)
+                } else {
+                    LeaseCall::KeepAlive(lease)
+                };
                 Ok(with_lease(operation, lease, call))
             }
             "read" => Ok(match operation.completion() {
-                Completion::Ok { value, .. } => {
-                    Meaning::Completed(LeaseCall::Read(Some(value.clone()).filter(|value| !value.is_nil())))
-                }
+                Completion::Ok { value, .. } => Meaning::Completed(LeaseCall::Read(
+                    Some(value.clone()).filter(|value| !value.is_nil()),
+                )),
                 Completion::Fail { .. } | Completion::Info { .. } => Meaning::Nothing,
             }),
             _ => Err(LEASE.unknown_function(operation)),
@@ -297,7 +319,8 @@ impl Model for Lease {
             }
             LeaseCall::KeepAlive(lease) => state.with_live(*lease),
             LeaseCall::Revoke(lease) => Some(state.with_live(*lease)?.without(*lease)),
-            // No unnamed lease can be this one. Forgetting them all loses nothing, since a crashed grant may as well take effect later.
+            // No unnamed lease can be this one. Forgetting them all loses nothing, since a crashed
+            // grant may as well take effect later.
             LeaseCall::Unknown(lease) => Some(Leased { unnamed: 0, ..state.without(*lease) }),
             LeaseCall::Read(read) => match (read, &state.key) {
                 (Some(read), Some((current, _))) if read == current => Some(state.clone()),
@@ -311,7 +334,9 @@ impl Model for Lease {
 
     fn refusal(&self, state: &Leased, call: &LeaseCall) -> String {
         match (call, &state.key) {
-            (LeaseCall::Grant(lease), _) => format!("granted lease {lease}, which was granted before"),
+            (LeaseCall::Grant(lease), _) => {
+                format!("granted lease {lease}, which was granted before")
+            }
             (LeaseCall::GrantUnnamed, _) => "granted a lease".to_owned(),
             (LeaseCall::Read(Some(read)), Some((current, _))) => {
                 format!("read {read}, but the key holds {current}")
@@ -367,19 +392,23 @@ impl Model for Lease {
     }
 }
 
-/// Returns the checker for a key that may hold any value at first, with leases that were granted before the history began. A lease may
-/// expire at any moment, so nothing is lost if the key has a lease of its own.
+/// Returns the checker for a key that may hold any value at first, with leases that were granted
+/// before the history began. A lease may expire at any moment, so nothing is lost if the key has a
+/// lease of its own.
 fn open_lease(operations: &[Operation<'_>]) -> Linearizable {
     let model = Lease::of(operations);
     let values: BTreeSet<_> = operations
         .iter()
         .filter_map(|operation| match operation.completion() {
-            Completion::Ok { value, .. } if operation.f() == "read" && !value.is_nil() => Some(value),
+            Completion::Ok { value, .. } if operation.f() == "read" && !value.is_nil() => {
+                Some(value)
+            }
             _ => None,
         })
         .collect();
     let keys = values.into_iter().map(|value| Some((value.clone(), EARLIER_LEASE))).chain([None]);
-    let start = |key| Belief::Exact(Leased { key, earlier: model.unreturned.clone(), ..Leased::default() });
+    let start =
+        |key| Belief::Exact(Leased { key, earlier: model.unreturned.clone(), ..Leased::default() });
     inference::open(model.clone(), keys.map(start).collect())
 }
 
@@ -437,13 +466,16 @@ mod tests {
         match (call.f, call.argument.as_sequence()) {
             ("grant", _) => {
                 let new = (1..=MAX_LEASE).filter(|lease| !granted.contains(lease));
-                let with = |set: &BTreeSet<i64>, lease| set.iter().copied().chain([lease]).collect();
+                let with =
+                    |set: &BTreeSet<i64>, lease| set.iter().copied().chain([lease]).collect();
                 let grant = |lease: i64| {
                     let after = (with(leases, lease), *key, with(granted, lease));
                     (Answer::Ok(Value::vector(vec![lease.into(), same.clone()])), after)
                 };
                 // Prefer lease 1.
-                new.flat_map(|lease| [lease].repeat(if lease == 1 { 4 } else { 1 })).map(grant).collect()
+                new.flat_map(|lease| [lease].repeat(if lease == 1 { 4 } else { 1 }))
+                    .map(grant)
+                    .collect()
             }
             ("put", Some([Value::Int(lease), Value::Int(value)])) => {
                 if leases.contains(lease) {
@@ -470,7 +502,8 @@ mod tests {
         }
 
         fn call(rng: &mut Rng, process: u64) -> Called {
-            let lease = Value::Int(if rng.random_bool(0.8) { 1 } else { rng.random_range(1..=MAX_LEASE) });
+            let lease =
+                Value::Int(if rng.random_bool(0.8) { 1 } else { rng.random_range(1..=MAX_LEASE) });
             let value = Value::Int(rng.random_range(0..2));
             let (f, argument) = match rng.random_range(0..12) {
                 0..4 => ("grant", Value::Int(1000)),
@@ -497,13 +530,15 @@ mod tests {
 
     #[test]
     fn the_model_agrees_with_brute_force() {
-        let outcomes = "grant, keep-alive, keep-alive lease-unknown, put, put lease-unknown, read, revoke, revoke lease-unknown";
+        let outcomes = "grant, keep-alive, keep-alive lease-unknown, put, put lease-unknown, \
+            read, revoke, revoke lease-unknown";
         agrees_with_brute_force::<Leases>(outcomes);
     }
 
     #[test]
     fn an_initial_value_is_refused() {
-        let error = find("lease", Some(Value::Int(1))).err().expect("the model takes no initial value");
+        let error =
+            find("lease", Some(Value::Int(1))).err().expect("the model takes no initial value");
         assert!(error.to_string().contains("none: no key exists before it is put"), "{error}");
     }
 }

@@ -1,42 +1,53 @@
-//! [`LeaseTtl`]: checks that a lease and its key do not expire early, and that they do expire once keep-alives stop.
+//! [`LeaseTtl`]: checks that a lease and its key do not expire early, and that they do expire once
+//! keep-alives stop.
 //!
-//! [`crate::models::Lease`] defines the operations and checks the properties that need no clock. This checker covers timing.
+//! [`crate::models::Lease`] defines the operations and checks the properties that need no clock.
+//! This checker covers timing.
 //!
 //! # Early expiry
 //!
-//! A grant or keep-alive that completed `ok` is a *promise*: the lease exists until its TTL, less [`DRIFT_PERCENT`], has passed
-//! since the **invocation**. An observation that the lease is gone (a read of nil, or the error `lease-unknown`) is a violation
-//! if it completed after a promise was invoked and before that promise ran out, unless
+//! A grant or keep-alive that completed `ok` is a *promise*: the lease exists until its TTL, less
+//! [`DRIFT_PERCENT`], has passed since the **invocation**. An observation that the lease is gone (a
+//! read of nil, or the error `lease-unknown`) is a violation if it completed after a promise was
+//! invoked and before that promise ran out, unless
 //!
 //! - a `revoke` of the lease was invoked before the observation completed, and did not fail; or
-//! - for a read of nil: no put with the lease had succeeded before the read was invoked, or the key may have been put with
-//!   another lease.
+//! - for a read of nil: no put with the lease had succeeded before the read was invoked, or the key
+//!   may have been put with another lease.
 //!
-//! *Soundness.* The system guarantees that a lease granted or renewed at time t lasts until at least t + TTL by its own clocks,
-//! and t is after the invocation. The observation took effect before its completion. If the renewal took effect before the observation,
-//! less than the TTL separates the two. If the renewal took effect afterwards, the lease existed then, and since expired leases never
-//! return, it also existed at the observation. Either way the lease existed when it was observed to be gone. Its key existed too: a
-//! completed put had attached it to this lease and no other, and nothing else deletes keys. Late responses and retries do not affect
-//! the argument; an operation without a response promises nothing.
+//! *Soundness.* The system guarantees that a lease granted or renewed at time t lasts until at
+//! least t + TTL by its own clocks, and t is after the invocation. The observation took effect
+//! before its completion. If the renewal took effect before the observation, less than the TTL
+//! separates the two. If the renewal took effect afterwards, the lease existed then, and since
+//! expired leases never return, it also existed at the observation. Either way the lease existed
+//! when it was observed to be gone. Its key existed too: a completed put had attached it to this
+//! lease and no other, and nothing else deletes keys. Late responses and retries do not affect the
+//! argument; an operation without a response promises nothing.
 //!
-//! *Clocks.* All timestamps come from the harness's monotonic clock, while the system uses its nodes' clocks. The check allows their
-//! rates to differ by [`DRIFT_PERCENT`]. A clock disciplined by ntpd or systemd-timesyncd drifts by at most 0.05 %, and a crystal by
-//! 0.01 %. chrony may slew by 8 % unless `maxslewrate` is lower, which matters on separate machines (see docs/workloads.md). A promise
-//! does not apply if a clock fault was active while it ran, unless that fault changed only wall clocks: a TTL is a duration, which a
-//! monotonic clock measures. The offset that a clock keeps after a fault is no excuse either. If the harness's machine is suspended during
-//! a run, its monotonic clock stops, and later expiries may look early.
+//! *Clocks.* All timestamps come from the harness's monotonic clock, while the system uses its
+//! nodes' clocks. The check allows their rates to differ by [`DRIFT_PERCENT`]. A clock disciplined
+//! by ntpd or systemd-timesyncd drifts by at most 0.05 %, and a crystal by 0.01 %. chrony may slew
+//! by 8 % unless `maxslewrate` is lower, which matters on separate machines (see
+//! docs/workloads.md). A promise does not apply if a clock fault was active while it ran, unless
+//! that fault changed only wall clocks: a TTL is a duration, which a monotonic clock measures. The
+//! offset that a clock keeps after a fault is no excuse either. If the harness's machine is
+//! suspended during a run, its monotonic clock stops, and later expiries may look early.
 //!
 //! # Missing expiry
 //!
-//! Few systems bound how late a lease expires: a new leader may restart its TTL. Without faults, however, it must expire. A lease
-//! is *due* one TTL after its last acknowledged renewal, the last leader change, or the first update after the last fault. It is a violation if two reads, more than
-//! [`MIN_READ_GAP`] apart, both see the lease's key more than [`EXPIRY_GRACE`] after the lease was due. Reads during
-//! a fault do not count. Two reads are required because the whole machine may stall, and after a stall the leader may answer one read
-//! before it checks for expired leases. An update must also have been invoked after the lease was due and have succeeded before the
-//! first read: expiry needs consensus, and a system with stalled disks may serve reads but commit nothing. A lease with an
-//! indeterminate keep-alive is not checked, because that keep-alive may take effect at any time.
+//! Few systems bound how late a lease expires: a new leader may restart its TTL. Without faults,
+//! however, it must expire. A lease is *due* one TTL after its last acknowledged renewal, the last
+//! leader change, or the first update after the last fault. It is a violation if two reads, more
+//! than [`MIN_READ_GAP`] apart, both see the lease's key more than [`EXPIRY_GRACE`] after the lease
+//! was due. Reads during a fault do not count. Two reads are required because the whole machine may
+//! stall, and after a stall the leader may answer one read before it checks for expired leases. An
+//! update must also have been invoked after the lease was due and have succeeded before the first
+//! read: expiry needs consensus, and a system with stalled disks may serve reads but commit
+//! nothing. A lease with an indeterminate keep-alive is not checked, because that keep-alive may
+//! take effect at any time.
 //!
-//! A history without lease operations is valid, with the statistic `leases` at 0. O(n log n) for n operations.
+//! A history without lease operations is valid, with the statistic `leases` at 0. O(n log n) for n
+//! operations.
 
 use std::time::Duration;
 
@@ -105,7 +116,8 @@ struct KeyState {
     put_ns: Option<u64>,
     /// Reads that returned nil.
     nil_reads: Vec<Span>,
-    /// Reads that returned one of `put_values`. Any other value is older than the history, or a violation of linearizability.
+    /// Reads that returned one of `put_values`. Any other value is older than the history, or a
+    /// violation of linearizability.
     value_reads: Vec<Span>,
     put_values: FxHashSet<Value>,
     /// The longest TTL that a grant with an unknown outcome has asked for.
@@ -124,7 +136,8 @@ impl KeyState {
         let is_ok = matches!(completion, Completion::Ok { .. });
         match (operation.f(), completion) {
             ("grant", Completion::Ok { value, .. }) => {
-                let (Some((lease, ttl_ms)), Some(span)) = (granted(value), Span::of(operation)) else {
+                let (Some((lease, ttl_ms)), Some(span)) = (granted(value), Span::of(operation))
+                else {
                     return;
                 };
                 let state = self.state(lease);
@@ -132,16 +145,20 @@ impl KeyState {
                 state.promises.push(span);
             }
             ("grant", Completion::Info { .. }) => {
-                let ttl_ms = operation.value().as_int().and_then(|ttl_ms| u64::try_from(ttl_ms).ok());
+                let ttl_ms =
+                    operation.value().as_int().and_then(|ttl_ms| u64::try_from(ttl_ms).ok());
                 self.requested_ttl_ns =
                     self.requested_ttl_ns.max(ttl_ms.map(|ms| ms.saturating_mul(1_000_000)));
                 self.unknown_grants.extend(Span::of(operation));
             }
-            ("put", _) => {
-                self.put_values.extend(operation.value().as_sequence().and_then(<[Value]>::last).cloned())
-            }
-            ("read", Completion::Ok { value, .. }) if value.is_nil() || self.put_values.contains(value) => {
-                let reads = if value.is_nil() { &mut self.nil_reads } else { &mut self.value_reads };
+            ("put", _) => self
+                .put_values
+                .extend(operation.value().as_sequence().and_then(<[Value]>::last).cloned()),
+            ("read", Completion::Ok { value, .. })
+                if value.is_nil() || self.put_values.contains(value) =>
+            {
+                let reads =
+                    if value.is_nil() { &mut self.nil_reads } else { &mut self.value_reads };
                 reads.extend(Span::of(operation));
             }
             _ => {}
@@ -187,8 +204,10 @@ impl KeyState {
     fn ends(&self, lease: i64, state: &LeaseState) -> Vec<(Span, &'static str)> {
         let unknown = state.unknown.iter().map(|span| (*span, "was reported as unknown"));
         let is_its_key = self.sole_lease() == Some(lease);
-        let put_before = |read: &&Span| is_its_key && self.put_ns.is_some_and(|put_ns| put_ns < read.from_ns);
-        let nil_reads = self.nil_reads.iter().filter(put_before).map(|span| (*span, "had lost its key"));
+        let put_before =
+            |read: &&Span| is_its_key && self.put_ns.is_some_and(|put_ns| put_ns < read.from_ns);
+        let nil_reads =
+            self.nil_reads.iter().filter(put_before).map(|span| (*span, "had lost its key"));
         let mut ends: Vec<(Span, &'static str)> = unknown.chain(nil_reads).collect();
         sort_by_numbers(&mut ends, |(span, _)| (span.to_ns, span.events[0]));
         ends
@@ -229,7 +248,8 @@ impl Updates {
         Updates { from_ns: spans.iter().map(|span| span.from_ns).collect(), first_to_ns }
     }
 
-    /// Returns the first completion of an update that was invoked after this time; `u64::MAX` if there is none. O(log n).
+    /// Returns the first completion of an update that was invoked after this time; `u64::MAX` if
+    /// there is none. O(log n).
     fn first_after(&self, after_ns: u64) -> u64 {
         let first = self.from_ns.partition_point(|from_ns| *from_ns <= after_ns);
         self.first_to_ns.get(first).copied().unwrap_or(u64::MAX)
@@ -240,7 +260,8 @@ pub(super) fn milliseconds(ns: u64) -> u64 {
     ns / 1_000_000
 }
 
-/// Returns the first early expiry of a lease. Adds the number of observations examined to `checked`.
+/// Returns the first early expiry of a lease. Adds the number of observations examined to
+/// `checked`.
 fn early_expiry(
     key: &KeyState,
     lease: i64,
@@ -254,7 +275,8 @@ fn early_expiry(
         promises.extend(&key.unknown_grants);
     }
     promises.sort_unstable();
-    let is_checked = |span: &Span| state.revoked_ns.is_none_or(|revoked_ns| revoked_ns > span.to_ns);
+    let is_checked =
+        |span: &Span| state.revoked_ns.is_none_or(|revoked_ns| revoked_ns > span.to_ns);
     for (end, how) in key.ends(lease, state).into_iter().filter(|(span, _)| is_checked(span)) {
         let before = promises.partition_point(|promise| promise.from_ns <= end.to_ns);
         let promise = before.checked_sub(1).map(|last| promises[last]);
@@ -280,8 +302,8 @@ fn early_expiry(
     None
 }
 
-/// Returns a violation if reads see the key long after its lease was due. `leaders_ns` contains the sorted
-/// times of leader changes.
+/// Returns a violation if reads see the key long after its lease was due. `leaders_ns` contains the
+/// sorted times of leader changes.
 fn missing_expiry(
     key: &KeyState,
     lease: i64,
@@ -301,9 +323,11 @@ fn missing_expiry(
             .iter()
             .filter(|promise| promise.from_ns <= read.to_ns)
             .map(|promise| promise.to_ns);
-        let leader_ns = leaders_ns[..leaders_ns.partition_point(|ns| *ns <= read.to_ns)].last().copied();
+        let leader_ns =
+            leaders_ns[..leaders_ns.partition_point(|ns| *ns <= read.to_ns)].last().copied();
         let renewed_ns = renewed.chain(leader_ns).max().unwrap_or(u64::MAX);
-        let recovered_ns = faults.last_end_ns(read.to_ns).map_or(0, |end_ns| updates.first_after(end_ns));
+        let recovered_ns =
+            faults.last_end_ns(read.to_ns).map_or(0, |end_ns| updates.first_after(end_ns));
         let due_ns = renewed_ns.max(recovered_ns).saturating_add(ttl_ns);
         let over_ns = due_ns.saturating_add(EXPIRY_GRACE.as_nanos() as u64);
         read.from_ns > over_ns && updates.first_after(due_ns) < read.from_ns
@@ -315,7 +339,8 @@ fn missing_expiry(
         .filter(|read| read.from_ns > first.to_ns.saturating_add(apart_ns))
         .min_by_key(|read| (read.to_ns, read.events))?;
     let what = format!(
-        "the key of lease {lease} still existed more than {} s after the lease of {} ms should have ended",
+        "the key of lease {lease} still existed more than {} s after the lease of {} ms should \
+         have ended",
         EXPIRY_GRACE.as_secs(),
         milliseconds(ttl_ns)
     );
@@ -353,21 +378,38 @@ impl Checker for LeaseTtl {
                 // A system may grant a shorter TTL than the one that was asked for.
                 let list = if state.ttl_ns.is_some() { &mut violations } else { &mut suspicions };
                 list.extend(early_expiry(&key, *lease, state, &faults, &mut checked));
-                violations.extend(missing_expiry(&key, *lease, state, &faults, &leaders_ns, &updates));
+                violations.extend(missing_expiry(
+                    &key,
+                    *lease,
+                    state,
+                    &faults,
+                    &leaders_ns,
+                    &updates,
+                ));
             }
         }
         // Report in order of detection.
-        sort_by_numbers(&mut violations, |violation| (violation.events.last().copied().unwrap_or(0), 0));
+        sort_by_numbers(&mut violations, |violation| {
+            (violation.events.last().copied().unwrap_or(0), 0)
+        });
         let violations = violations
             .into_iter()
             .map(|Violation { anomaly, what, events }| Evidence::broken(anomaly, what, events));
-        let counts = vec![("leases", leases.into()), ("promises", promises.into()), ("ends", checked.into())];
-        let gap = lacks_ttl.then(|| "the expiry of leases whose TTL no grant has returned".to_owned());
+        let counts = vec![
+            ("leases", leases.into()),
+            ("promises", promises.into()),
+            ("ends", checked.into()),
+        ];
+        let gap =
+            lacks_ttl.then(|| "the expiry of leases whose TTL no grant has returned".to_owned());
         let mut verdict = verdict(self.name(), counts, violations.collect());
         verdict.not_checked.extend(gap);
-        if let (Validity::Valid, Some(Violation { what, .. })) = (verdict.validity, suspicions.first()) {
+        if let (Validity::Valid, Some(Violation { what, .. })) =
+            (verdict.validity, suspicions.first())
+        {
             verdict.validity = Validity::Unknown;
-            verdict.reason = format!("{what}, if a grant without a result got the TTL that it asked for");
+            verdict.reason =
+                format!("{what}, if a grant without a result got the TTL that it asked for");
         }
         Ok(verdict)
     }

@@ -32,7 +32,11 @@ pub(crate) static LIST: Declaration = Declaration {
     fields: &[],
     keys: Keys::Independent,
     initial: InitialValue::Plain,
-    inference: Inference::Candidates { candidates, is_plausible: register_initial::is_plausible, open: None },
+    inference: Inference::Candidates {
+        candidates,
+        is_plausible: register_initial::is_plausible,
+        open: None,
+    },
     time: Time::Order,
     detection: Detection::IfItFits { only_if: |_| true, yields_to: &[&REGISTER] },
     property: Property::Linearizable {
@@ -151,10 +155,12 @@ impl Model for List {
         }
     }
 
-    /// The list only grows, so a read can become legal only if the current list is a prefix of its result.
+    /// The list only grows, so a read can become legal only if the current list is a prefix of its
+    /// result.
     fn is_unreachable(&self, current: &Chain<Value>, call: &ListCall) -> bool {
         let ListCall::Read(read) = call else { return false };
-        let is_prefix = elements(read).get(..current.len()).is_some_and(|begin| is_equal(current, begin));
+        let is_prefix =
+            elements(read).get(..current.len()).is_some_and(|begin| is_equal(current, begin));
         !is_prefix
     }
 

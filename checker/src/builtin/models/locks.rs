@@ -14,17 +14,20 @@
 //! | any other `fail` | no effect |
 //! | `info` | may take effect at any later time |
 //!
-//! The errors `already-held` and `not-held` of Jepsen's etcd test describe the client's own state and not the lock's, so they
-//! count as any other `fail`. The argument of a semaphore operation is a number of permits, 1 by default.
+//! The errors `already-held` and `not-held` of Jepsen's etcd test describe the client's own state
+//! and not the lock's, so they count as any other `fail`. The argument of a semaphore operation is
+//! a number of permits, 1 by default.
 //!
-//! The client is the `:client` field of the argument, or else the process. Jepsen replaces a process after a crashed operation,
-//! so a client that may still hold the lock after such an operation should set that field.
+//! The client is the `:client` field of the argument, or else the process. Jepsen replaces a
+//! process after a crashed operation, so a client that may still hold the lock after such an
+//! operation should set that field.
 //!
 //! # Fencing tokens
 //!
-//! `acquire` on a fenced lock returns a token greater than all earlier ones. If the token is unknown, the model uses
-//! the last token plus one. A greater token only restricts later tokens, so if an order is legal with some choice of the unknown
-//! token, it is legal with this smallest choice too.
+//! `acquire` on a fenced lock returns a token greater than all earlier ones. If the token is
+//! unknown, the model uses the last token plus one. A greater token only restricts later tokens, so
+//! if an order is legal with some choice of the unknown token, it is legal with this smallest
+//! choice too.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
@@ -34,8 +37,8 @@ use rustc_hash::FxHashSet;
 
 use super::{ModelChoiceError, shape};
 use crate::builtin::declaration::{
-    Argument, Declaration, Detection, Function, Inference, InitialValue, Keys, Levels, Mode, Property,
-    Returns, Time,
+    Argument, Declaration, Detection, Function, Inference, InitialValue, Keys, Levels, Mode,
+    Property, Returns, Time,
 };
 use crate::builtin::inference::{self, Belief, Open};
 use crate::linearizable::Linearizable;
@@ -63,7 +66,10 @@ pub(crate) static MUTEX: Declaration = Declaration {
         open: None,
     },
     time: Time::Order,
-    detection: Detection::IfItFits { only_if: |operations| !shows_holders(operations), yields_to: &[] },
+    detection: Detection::IfItFits {
+        only_if: |operations| !shows_holders(operations),
+        yields_to: &[],
+    },
     property: Property::Linearizable {
         start: |initial| Lock::mutex(initial).map(Linearizable::new),
         levels: Levels::None,
@@ -115,9 +121,12 @@ pub(crate) static SEMAPHORE: Declaration = Declaration {
 
 pub(crate) static FENCED_LOCK: Declaration = Declaration {
     name: "fenced-lock",
-    description: "acquire, which returns an increasing fencing token, and release; --initial TOKEN (default: none)",
+    description: "acquire, which returns an increasing fencing token, and release; --initial \
+        TOKEN (default: none)",
     functions: &[
-        Function::new(&["acquire"], CLIENT, Returns::Value).requiring(&[]).with_mode(Mode::ReadWrite),
+        Function::new(&["acquire"], CLIENT, Returns::Value)
+            .requiring(&[])
+            .with_mode(Mode::ReadWrite),
         RELEASE,
     ],
     fields: &[],
@@ -154,12 +163,26 @@ struct Rules {
     unheld: Option<&'static str>,
 }
 
-static ANY_RELEASES: Rules =
-    Rules { model: &MUTEX, tracks_holder: false, has_permits: false, denied: "held", unheld: Some("free") };
-static REENTRANT: Rules =
-    Rules { model: &REENTRANT_MUTEX, tracks_holder: true, unheld: Some("not-holder"), ..ANY_RELEASES };
-static COUNTING: Rules =
-    Rules { model: &SEMAPHORE, has_permits: true, denied: "unavailable", unheld: None, ..ANY_RELEASES };
+static ANY_RELEASES: Rules = Rules {
+    model: &MUTEX,
+    tracks_holder: false,
+    has_permits: false,
+    denied: "held",
+    unheld: Some("free"),
+};
+static REENTRANT: Rules = Rules {
+    model: &REENTRANT_MUTEX,
+    tracks_holder: true,
+    unheld: Some("not-holder"),
+    ..ANY_RELEASES
+};
+static COUNTING: Rules = Rules {
+    model: &SEMAPHORE,
+    has_permits: true,
+    denied: "unavailable",
+    unheld: None,
+    ..ANY_RELEASES
+};
 static FENCED: Rules = Rules { model: &FENCED_LOCK, ..REENTRANT };
 
 /// The effect or observation of a call.
@@ -215,12 +238,19 @@ impl Lock {
     }
 
     pub fn reentrant_mutex(initial: &Value) -> Result<Lock, ModelChoiceError> {
-        let limit = initial.get("limit").and_then(Value::as_int).and_then(|limit| u64::try_from(limit).ok());
+        let limit = initial
+            .get("limit")
+            .and_then(Value::as_int)
+            .and_then(|limit| u64::try_from(limit).ok());
         let permits = match limit {
             None if initial.is_nil() => u64::MAX,
             Some(limit @ 1..) => limit,
             _ => {
-                return Err(shape::wrong_initial(REENTRANT_MUTEX.name, "{:limit N} with N above 0", initial));
+                return Err(shape::wrong_initial(
+                    REENTRANT_MUTEX.name,
+                    "{:limit N} with N above 0",
+                    initial,
+                ));
             }
         };
         Ok(Lock { rules: &REENTRANT, permits, initial: Held::default() })
@@ -257,8 +287,8 @@ impl Lock {
     }
 }
 
-/// Returns whether the results show that the lock knows its holder: an `acquire` returned a token, or a `release` failed with
-/// `not-holder`.
+/// Returns whether the results show that the lock knows its holder: an `acquire` returned a token,
+/// or a `release` failed with `not-holder`.
 fn shows_holders(operations: &[Operation]) -> bool {
     operations.iter().any(|operation| match (operation.f(), operation.completion()) {
         ("acquire", Completion::Ok { value, .. }) => !value.is_nil() && value != operation.value(),
@@ -267,12 +297,14 @@ fn shows_holders(operations: &[Operation]) -> bool {
     })
 }
 
-/// Returns whether the results show no holders, and every `release` that did not fail came from a client that had acquired the lock.
-/// If so, tracking the holder would reveal no violation that `mutex` misses: each acquisition needs a release of the previous one,
-/// and only the holder releases. Jepsen's clients continue as new processes after an indeterminate operation, so if the history has
-/// one, this does not check which client a release came from.
+/// Returns whether the results show no holders, and every `release` that did not fail came from a
+/// client that had acquired the lock. If so, tracking the holder would reveal no violation that
+/// `mutex` misses: each acquisition needs a release of the previous one, and only the holder
+/// releases. Jepsen's clients continue as new processes after an indeterminate operation, so if the
+/// history has one, this does not check which client a release came from.
 fn is_plain(operations: &[Operation]) -> bool {
-    let is_unknown = |operation: &Operation| matches!(operation.completion(), Completion::Info { .. });
+    let is_unknown =
+        |operation: &Operation| matches!(operation.completion(), Completion::Info { .. });
     let mut held = FxHashSet::default();
     let is_by_holder = |operation: &Operation| {
         let holder = (operation.key().cloned(), shape::caller(operation));
@@ -285,11 +317,12 @@ fn is_plain(operations: &[Operation]) -> bool {
             _ => true,
         }
     };
-    !shows_holders(operations) && (operations.iter().any(is_unknown) || operations.iter().all(is_by_holder))
+    !shows_holders(operations)
+        && (operations.iter().any(is_unknown) || operations.iter().all(is_by_holder))
 }
 
-/// Returns whether the history may be that of a semaphore: every argument is a number, and every result is nil or echoes the
-/// argument.
+/// Returns whether the history may be that of a semaphore: every argument is a number, and every
+/// result is nil or echoes the argument.
 fn may_have_permits(operations: &[Operation]) -> bool {
     operations.iter().all(|operation| match operation.completion() {
         Completion::Ok { value, .. } if !value.is_nil() && value != operation.value() => false,
@@ -327,9 +360,12 @@ impl Model for Lock {
                 Ok(Meaning::Completed(LockCall { action: fails, ..call }))
             }
             // A completion that echoes its argument carries no token.
-            Completion::Ok { value, .. } if has_token && !value.is_nil() && *value != *operation.value() => {
-                let wrong =
-                    || shape::wrong_result(model.name, operation, "a token, which is a number", value);
+            Completion::Ok { value, .. }
+                if has_token && !value.is_nil() && *value != *operation.value() =>
+            {
+                let wrong = || {
+                    shape::wrong_result(model.name, operation, "a token, which is a number", value)
+                };
                 let token = Some(value.as_int().ok_or_else(wrong)?);
                 Ok(Meaning::Completed(LockCall { token, ..call }))
             }
@@ -362,7 +398,8 @@ impl Model for Lock {
         format!("{}, but {}", self.describe_call(call), self.describe_state(held))
     }
 
-    /// The state is a permit count and a holder, so it is finite unless the count is unbounded or there are tokens.
+    /// The state is a permit count and a holder, so it is finite unless the count is unbounded or
+    /// there are tokens.
     fn is_finite(&self) -> bool {
         self.permits < u64::MAX && self.initial.token.is_none()
     }
@@ -381,16 +418,20 @@ impl Model for Lock {
     }
 
     fn describe_call(&self, call: &LockCall) -> String {
-        let permits = if self.rules.has_permits { format!(" {}", call.permits) } else { String::new() };
+        let permits =
+            if self.rules.has_permits { format!(" {}", call.permits) } else { String::new() };
         let by = call.client.as_ref().map_or_else(String::new, |client| format!(" by {client}"));
         match call.action {
             Action::Acquire => {
-                let token = call.token.map_or_else(String::new, |token| format!(" → token {token}"));
+                let token =
+                    call.token.map_or_else(String::new, |token| format!(" → token {token}"));
                 format!("acquire{permits}{by}{token}")
             }
             Action::Release => format!("release{permits}{by}"),
             Action::Denied => format!("acquire{permits}{by} → {}", self.rules.denied),
-            Action::Unheld => format!("release{permits}{by} → {}", self.rules.unheld.unwrap_or_default()),
+            Action::Unheld => {
+                format!("release{permits}{by} → {}", self.rules.unheld.unwrap_or_default())
+            }
         }
     }
 
@@ -409,16 +450,20 @@ impl Model for Lock {
     }
 }
 
-/// Returns the checker for a fenced lock that allows any token at first, and is free or held by any client.
+/// Returns the checker for a fenced lock that allows any token at first, and is free or held by any
+/// client.
 fn open_fenced_lock(operations: &[Operation<'_>]) -> Linearizable {
     let free = Held { permits: 0, client: None, token: Some(i64::MIN) };
-    let callers: BTreeSet<Value> = operations.iter().map(shape::caller).chain([never_observed()]).collect();
-    let held = callers.into_iter().map(|client| Held { permits: 1, client: Some(client), ..free.clone() });
+    let callers: BTreeSet<Value> =
+        operations.iter().map(shape::caller).chain([never_observed()]).collect();
+    let held =
+        callers.into_iter().map(|client| Held { permits: 1, client: Some(client), ..free.clone() });
     let starts = held.chain([free.clone()]).map(Belief::Exact).collect();
     inference::open(Lock { rules: &FENCED, permits: 1, initial: free }, starts)
 }
 
-/// Returns the checker for a reentrant mutex without a limit that is free at first, or held any number of times by any client.
+/// Returns the checker for a reentrant mutex without a limit that is free at first, or held any
+/// number of times by any client.
 fn open_reentrant_mutex(operations: &[Operation<'_>]) -> Linearizable {
     let mut by_caller = BTreeMap::from([(never_observed(), Vec::new())]);
     for operation in operations {
@@ -426,7 +471,11 @@ fn open_reentrant_mutex(operations: &[Operation<'_>]) -> Linearizable {
     }
     let held = by_caller.iter().flat_map(|(client, own)| {
         // All counts that the client can never release entirely are alike.
-        (1..=max_released(own) + 1).map(|permits| Held { permits, client: Some(client.clone()), token: None })
+        (1..=max_released(own) + 1).map(|permits| Held {
+            permits,
+            client: Some(client.clone()),
+            token: None,
+        })
     });
     let starts = held.chain([Held::default()]).map(Belief::Exact).collect();
     inference::open(Lock { rules: &REENTRANT, permits: u64::MAX, initial: Held::default() }, starts)
@@ -436,7 +485,9 @@ fn open_reentrant_mutex(operations: &[Operation<'_>]) -> Linearizable {
 fn max_released(operations: &[Operation<'_>]) -> u64 {
     let change = |operation: &Operation<'_>| match (operation.f(), operation.completion()) {
         ("acquire", Completion::Ok { .. }) => Some((operation.completed_at()?, 1)),
-        ("release", Completion::Ok { .. } | Completion::Info { .. }) => Some((operation.invoked_at(), -1)),
+        ("release", Completion::Ok { .. } | Completion::Info { .. }) => {
+            Some((operation.invoked_at(), -1))
+        }
         _ => None,
     };
     let mut changes: Vec<(u64, i64)> = operations.iter().filter_map(change).collect();
@@ -481,8 +532,11 @@ mod tests {
         const NAME: &'static str = "mutex";
 
         fn start(rng: &mut Rng) -> (Value, bool) {
-            let starts =
-                [(Value::Nil, false), (Value::Symbol("free".into()), false), (Value::keyword("held"), true)];
+            let starts = [
+                (Value::Nil, false),
+                (Value::Symbol("free".into()), false),
+                (Value::keyword("held"), true),
+            ];
             starts[rng.random_range(0..3)].clone()
         }
 
@@ -504,7 +558,8 @@ mod tests {
 
     #[test]
     fn a_mutex_agrees_with_brute_force() {
-        let outcomes = "acquire held, acquire, acquire not-held, release free, release, release not-held";
+        let outcomes =
+            "acquire held, acquire, acquire not-held, release free, release, release not-held";
         agrees_with_brute_force::<Mutex>(outcomes);
     }
 
@@ -518,7 +573,10 @@ mod tests {
         fn start(rng: &mut Rng) -> (Value, Self::State) {
             match rng.random_range(0..3) {
                 0 => (Value::Nil, (i64::MAX, None, 0)),
-                limit => (Value::map(vec![(Value::keyword("limit"), Value::Int(limit))]), (limit, None, 0)),
+                limit => (
+                    Value::map(vec![(Value::keyword("limit"), Value::Int(limit))]),
+                    (limit, None, 0),
+                ),
             }
         }
 
@@ -529,7 +587,10 @@ mod tests {
             Called { process, key: None, f, argument }
         }
 
-        fn answers((limit, holder, times): &Self::State, call: &Called) -> Vec<(Answer, Self::State)> {
+        fn answers(
+            (limit, holder, times): &Self::State,
+            call: &Called,
+        ) -> Vec<(Answer, Self::State)> {
             let caller = match &call.argument {
                 Value::Nil => Value::Int(call.process as i64),
                 _ => Value::string("a"),
@@ -550,7 +611,9 @@ mod tests {
 
     #[test]
     fn a_reentrant_mutex_agrees_with_brute_force() {
-        agrees_with_brute_force::<ReentrantMutex>("acquire held, acquire, release, release not-holder");
+        agrees_with_brute_force::<ReentrantMutex>(
+            "acquire held, acquire, release, release not-holder",
+        );
     }
 
     struct Semaphore;
@@ -622,7 +685,9 @@ mod tests {
                     for token in last + 1..GREATEST {
                         // Prefer the next tokens.
                         let times = if token < last + 3 { 5 } else { 1 };
-                        answers.extend((0..times).map(|_| (Answer::Ok(Value::Int(token)), with(token))));
+                        answers.extend(
+                            (0..times).map(|_| (Answer::Ok(Value::Int(token)), with(token))),
+                        );
                     }
                     // The completion echoes the argument, so the token is unknown.
                     let unseen = |token| (Answer::Ok(call.argument.clone()), with(token));
@@ -630,7 +695,9 @@ mod tests {
                     answers
                 }
                 ("acquire", Some(_)) => vec![(Answer::Fail("held"), (holder, last))],
-                (_, Some(other)) if other == process => vec![(Answer::Ok(Value::Bool(true)), (None, last))],
+                (_, Some(other)) if other == process => {
+                    vec![(Answer::Ok(Value::Bool(true)), (None, last))]
+                }
                 _ => vec![(Answer::Fail("not-holder"), (holder, last))],
             }
         }
@@ -681,7 +748,8 @@ mod tests {
                 continue;
             }
             let [one, other] = ["mutex", "fenced-lock"].map(|model| {
-                let checked = find(model, None).unwrap().check_operations(&operations, &Context::default());
+                let checked =
+                    find(model, None).unwrap().check_operations(&operations, &Context::default());
                 checked.unwrap().validity
             });
             assert_eq!(one, other, "{ops:#?}");

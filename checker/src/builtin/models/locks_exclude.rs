@@ -1,12 +1,13 @@
 //! [`LocksExclude`]: mutual exclusion of locks within their TTL.
 //!
-//! [`crate::models::FencedRegister`] defines the operations. That model lets a lock expire at any moment; this checker enforces
-//! the TTL.
+//! [`crate::models::FencedRegister`] defines the operations. That model lets a lock expire at any
+//! moment; this checker enforces the TTL.
 //!
-//! An `acquire` that completed `ok` is a promise, like a lease grant (see [`super::LeaseTtl`] for the soundness argument and
-//! the clock assumptions). The lock is held until its TTL, less [`super::DRIFT_PERCENT`], has passed since the **invocation**, or
-//! until a `release` with its token is invoked, unless that `release` failed. It is a violation if another process invokes an `acquire`
-//! after the holder's `acquire` completed, and succeeds while the lock is still held.
+//! An `acquire` that completed `ok` is a promise, like a lease grant (see [`super::LeaseTtl`] for
+//! the soundness argument and the clock assumptions). The lock is held until its TTL, less
+//! [`super::DRIFT_PERCENT`], has passed since the **invocation**, or until a `release` with its
+//! token is invoked, unless that `release` failed. It is a violation if another process invokes an
+//! `acquire` after the holder's `acquire` completed, and succeeds while the lock is still held.
 //!
 //! O(n log n) for n operations, if few processes hold a lock at a time.
 
@@ -52,15 +53,20 @@ impl<'h> Acquisition<'h> {
 /// Returns the acquisitions of one lock in invocation order.
 fn held<'h>(operations: &[Operation<'h>]) -> Vec<Acquisition<'h>> {
     let mut held: Vec<Acquisition<'h>> = operations.iter().filter_map(Acquisition::of).collect();
-    let has_effect = |release: &&Operation<'h>| !matches!(release.completion(), Completion::Fail { .. });
-    let releases = operations.iter().filter(|operation| operation.f() == "release").filter(has_effect);
+    let has_effect =
+        |release: &&Operation<'h>| !matches!(release.completion(), Completion::Fail { .. });
+    let releases =
+        operations.iter().filter(|operation| operation.f() == "release").filter(has_effect);
     // The token and the invocation time of each release that may have taken effect.
-    let mut released: Vec<(i64, u64)> =
-        releases.filter_map(|release| Some((release.value().as_int()?, release.invoke_time_ns()))).collect();
+    let mut released: Vec<(i64, u64)> = releases
+        .filter_map(|release| Some((release.value().as_int()?, release.invoke_time_ns())))
+        .collect();
     released.sort_unstable();
     for held in &mut held {
         let first = released.partition_point(|(token, _)| *token < held.token);
-        if let Some((_, released_ns)) = released.get(first).filter(|(token, _)| *token == held.token) {
+        if let Some((_, released_ns)) =
+            released.get(first).filter(|(token, _)| *token == held.token)
+        {
             held.until_ns = held.until_ns.min(*released_ns);
         }
     }
@@ -103,9 +109,11 @@ impl Checker for LocksExclude {
             let held = held(&operations);
             acquired += held.len() as u64;
             let Some([holder, next]) = overlap(&held, &faults) else { continue };
-            let lock = key.map_or_else(|| "the lock".to_owned(), |key| format!("the lock of key {key}"));
+            let lock =
+                key.map_or_else(|| "the lock".to_owned(), |key| format!("the lock of key {key}"));
             let what = format!(
-                "{lock} was granted to two clients: with token {} for {} ms, and with token {} at most {} ms later",
+                "{lock} was granted to two clients: with token {} for {} ms, and with token {} at \
+                 most {} ms later",
                 holder.token,
                 milliseconds(holder.ttl_ns),
                 next.token,

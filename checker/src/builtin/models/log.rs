@@ -11,14 +11,16 @@
 //! | `poll o`, `poll` | `ok []`, `ok nil` | the log had no record at `o` |
 //! | `poll` | `fail`, `info` | ignored |
 //!
-//! A numeric result of `send` is ambiguous: it may be an offset, or just echo the argument. If every such result equals its
-//! argument, the model treats them all as echoes, and the offsets as unknown.
+//! A numeric result of `send` is ambiguous: it may be an offset, or just echo the argument. If
+//! every such result equals its argument, the model treats them all as echoes, and the offsets as
+//! unknown.
 //!
-//! A watch is recorded as `poll [o position]`, with records of the form `[o v position]`. Unlike a plain poll, it must return
-//! every record from `o` on that existed when it took effect. The model ignores the values of `position`.
+//! A watch is recorded as `poll [o position]`, with records of the form `[o v position]`. Unlike a
+//! plain poll, it must return every record from `o` on that existed when it took effect. The model
+//! ignores the values of `position`.
 //!
-//! The log is empty by default. Use one key for each topic and partition. If the log begins above offset 0, a poll from an earlier offset
-//! starts at its beginning.
+//! The log is empty by default. Use one key for each topic and partition. If the log begins above
+//! offset 0, a poll from an earlier offset starts at its beginning.
 //!
 //! | `--initial` | the log |
 //! | --- | --- |
@@ -96,8 +98,12 @@ impl Log {
                 (0, records.len() as u64, (0..).zip(records.iter().cloned()).collect())
             }
             Value::Map(_) => {
-                let records =
-                    initial.get("records")?.as_sequence()?.iter().map(record).collect::<Option<_>>()?;
+                let records = initial
+                    .get("records")?
+                    .as_sequence()?
+                    .iter()
+                    .map(record)
+                    .collect::<Option<_>>()?;
                 (offset(initial.get("first")?)?, offset(initial.get("next")?)?, records)
             }
             first => (offset(first)?, offset(first)?, BTreeMap::new()),
@@ -109,8 +115,13 @@ impl Log {
         self.base + log.len() as u64
     }
 
-    /// Returns the records from offset `last` down to 0, each `None` if it is not known. `last` must be below the next offset.
-    fn down_from<'l>(&'l self, log: &'l Chain<Value>, last: u64) -> impl Iterator<Item = Option<&'l Value>> {
+    /// Returns the records from offset `last` down to 0, each `None` if it is not known. `last`
+    /// must be below the next offset.
+    fn down_from<'l>(
+        &'l self,
+        log: &'l Chain<Value>,
+        last: u64,
+    ) -> impl Iterator<Item = Option<&'l Value>> {
         let appended = log.backwards().skip((self.next(log) - 1 - last) as usize).map(Some);
         appended.chain((0..self.base.min(last + 1)).rev().map(|offset| self.earlier.get(&offset)))
     }
@@ -140,14 +151,16 @@ impl Log {
 
 /// Returns the initial logs that may explain `operations`. They differ in their next offset.
 ///
-/// That is at most the least offset of a send. If no send has one, nothing is gained by going beyond the last polled record. Only the
-/// sends without an offset can fill the gap up to that bound. Each log begins as late as the polls allow, which makes no poll illegal.
+/// That is at most the least offset of a send. If no send has one, nothing is gained by going
+/// beyond the last polled record. Only the sends without an offset can fill the gap up to that
+/// bound. Each log begins as late as the polls allow, which makes no poll illegal.
 fn candidates(operations: &[Operation<'_>]) -> Candidates {
     let model = Log::default().prepared(operations).unwrap_or_default();
     let mut polled = BTreeMap::new();
     let mut offsets = Vec::new();
     let mut unplaced = 0;
-    for (_, call) in operations.iter().filter_map(|operation| model.meaning(operation).ok()?.call()) {
+    for (_, call) in operations.iter().filter_map(|operation| model.meaning(operation).ok()?.call())
+    {
         match call {
             LogCall::Send(_, Some(offset)) => offsets.push(offset),
             LogCall::Send(_, None) => unplaced += 1,
@@ -156,26 +169,32 @@ fn candidates(operations: &[Operation<'_>]) -> Candidates {
             }),
         }
     }
-    let most = offsets.into_iter().min().or(polled.keys().next_back().map(|last| last + 1)).unwrap_or(0);
+    let most =
+        offsets.into_iter().min().or(polled.keys().next_back().map(|last| last + 1)).unwrap_or(0);
     let sent = sent(operations);
-    let likeliest =
-        polled.range(..most).find(|(_, value)| sent.contains(value)).map_or(most, |(offset, _)| *offset);
+    let likeliest = polled
+        .range(..most)
+        .find(|(_, value)| sent.contains(value))
+        .map_or(most, |(offset, _)| *offset);
     let all = std::iter::once(likeliest).chain((most.saturating_sub(unplaced)..=most).rev());
     Candidates::all(all.filter_map(|next| initial_value(next, &polled)))
 }
 
-/// Returns `--initial` for a log that has the `polled` records below the offset `next`; `None` if that offset is out of range.
+/// Returns `--initial` for a log that has the `polled` records below the offset `next`; `None` if
+/// that offset is out of range.
 fn initial_value(next: u64, polled: &BTreeMap<u64, Value>) -> Option<Value> {
     let number = |offset: u64| i64::try_from(offset).ok().map(Value::Int);
     let Some((&first, _)) = polled.range(..next).next() else {
         return if next == 0 { Some(Value::Nil) } else { number(next) };
     };
-    let records = polled.range(..next).map(|(&at, value)| Some(Value::vector([number(at)?, value.clone()])));
+    let records =
+        polled.range(..next).map(|(&at, value)| Some(Value::vector([number(at)?, value.clone()])));
     let records = Value::vector(records.collect::<Option<Vec<_>>>()?);
     Some(Value::fields([("first", number(first)?), ("next", number(next)?), ("records", records)]))
 }
 
-/// Returns whether no operation tried to send a record of `initial`. Such a record is more likely a duplicate, or that of a failed send.
+/// Returns whether no operation tried to send a record of `initial`. Such a record is more likely a
+/// duplicate, or that of a failed send.
 fn is_plausible(operations: &[Operation<'_>], initial: &Value) -> bool {
     let sent = sent(operations);
     Log::parse(initial).is_some_and(|log| !log.earlier.values().any(|record| sent.contains(record)))
@@ -197,7 +216,10 @@ fn offset(value: &Value) -> Option<u64> {
     value.as_int().and_then(|offset| u64::try_from(offset).ok())
 }
 
-fn send_meaning(operation: &Operation, echoes_argument: bool) -> Result<Meaning<LogCall>, ModelError> {
+fn send_meaning(
+    operation: &Operation,
+    echoes_argument: bool,
+) -> Result<Meaning<LogCall>, ModelError> {
     let sent = |offset| LogCall::Send(operation.value().clone(), offset);
     match operation.completion() {
         Completion::Ok { value, .. } => {
@@ -209,7 +231,12 @@ fn send_meaning(operation: &Operation, echoes_argument: bool) -> Result<Meaning<
             let is_acknowledgement =
                 matches!(value, Value::Nil | Value::Bool(true)) || value == operation.value();
             if offset.is_none() && !is_acknowledgement {
-                return Err(shape::wrong_result(NAME, operation, "an offset, or [offset value]", value));
+                return Err(shape::wrong_result(
+                    NAME,
+                    operation,
+                    "an offset, or [offset value]",
+                    value,
+                ));
             }
             Ok(Meaning::Completed(sent(offset)))
         }
@@ -267,9 +294,9 @@ impl Model for Log {
 
     fn step(&self, log: &Chain<Value>, call: &LogCall) -> Option<Chain<Value>> {
         match call {
-            LogCall::Send(value, offset) => {
-                offset.is_none_or(|offset| offset == self.next(log)).then(|| log.with(value.clone()))
-            }
+            LogCall::Send(value, offset) => offset
+                .is_none_or(|offset| offset == self.next(log))
+                .then(|| log.with(value.clone())),
             LogCall::Poll(from, records, reaches_end) => {
                 self.is_legal_poll(log, *from, records, *reaches_end).then(|| log.clone())
             }
@@ -281,12 +308,16 @@ impl Model for Log {
         let (from, polled) = match call {
             LogCall::Send(_, offset) => {
                 let offset = offset.unwrap_or(next);
-                return format!("sent to offset {offset}, but the next offset of the log is {next}");
+                return format!(
+                    "sent to offset {offset}, but the next offset of the log is {next}"
+                );
             }
             LogCall::Poll(from, polled, _) => (self.first.max(*from), polled),
         };
         let Some(&(last, _)) = polled.last() else {
-            return format!("polled nothing from offset {from} on, but the next offset of the log is {next}");
+            return format!(
+                "polled nothing from offset {from} on, but the next offset of the log is {next}"
+            );
         };
         let skipped = (from..).zip(polled).find(|&(expected, &(offset, _))| offset != expected);
         if let Some((expected, (offset, _))) = skipped {
@@ -296,7 +327,8 @@ impl Model for Log {
             return format!("polled offset {last}, but the next offset of the log is {next}");
         }
         let stored = self.down_from(log, last);
-        let wrong = polled.iter().rev().zip(stored).find(|((_, polled), stored)| Some(polled) != *stored);
+        let wrong =
+            polled.iter().rev().zip(stored).find(|((_, polled), stored)| Some(polled) != *stored);
         match wrong {
             Some(((offset, polled), None)) => {
                 format!("polled {polled} at offset {offset}, which the initial log does not list")
@@ -304,11 +336,14 @@ impl Model for Log {
             Some(((offset, polled), Some(stored))) => {
                 format!("polled {polled} at offset {offset}, but the log has {stored} there")
             }
-            None => format!("polled nothing after offset {last}, but the next offset of the log is {next}"),
+            None => format!(
+                "polled nothing after offset {last}, but the next offset of the log is {next}"
+            ),
         }
     }
 
-    /// The log only grows, so a call that contradicts the records already in the log never becomes legal.
+    /// The log only grows, so a call that contradicts the records already in the log never becomes
+    /// legal.
     fn is_unreachable(&self, log: &Chain<Value>, call: &LogCall) -> bool {
         let next = self.next(log);
         match call {
@@ -354,7 +389,8 @@ impl Model for Log {
     }
 
     fn describe_state(&self, log: &Chain<Value>) -> String {
-        let from = if self.base > 0 { format!(" from offset {}", self.base) } else { String::new() };
+        let from =
+            if self.base > 0 { format!(" from offset {}", self.base) } else { String::new() };
         format!("log{from} = {}", shape::format_list(log.forwards()))
     }
 }
@@ -369,7 +405,8 @@ mod tests {
     use crate::check::CheckConfig;
     use crate::types::verdict::Validity;
 
-    /// A log with `VALUES` distinct records. With `REPEATS`, they are numbers and every `send` echoes its argument.
+    /// A log with `VALUES` distinct records. With `REPEATS`, they are numbers and every `send`
+    /// echoes its argument.
     struct Records<const VALUES: usize, const REPEATS: bool = false>;
 
     impl<const VALUES: usize, const REPEATS: bool> Object for Records<VALUES, REPEATS> {
@@ -402,9 +439,15 @@ mod tests {
             if call.f == "send" {
                 let after = [state.as_slice(), std::slice::from_ref(&value)].concat();
                 let pair = Value::vector(vec![offset(state.len()), value.clone()]);
-                let results =
-                    if REPEATS { vec![value] } else { vec![offset(state.len()), pair, value, Value::Nil] };
-                return results.into_iter().map(|result| (Answer::Ok(result), after.clone())).collect();
+                let results = if REPEATS {
+                    vec![value]
+                } else {
+                    vec![offset(state.len()), pair, value, Value::Nil]
+                };
+                return results
+                    .into_iter()
+                    .map(|result| (Answer::Ok(result), after.clone()))
+                    .collect();
             }
             let from = value.as_int().unwrap_or(0) as usize;
             let available: Vec<Value> = (from..state.len())
@@ -413,7 +456,9 @@ mod tests {
             let least = usize::from(!available.is_empty());
             let position = Value::from("here");
             let with_position = |record: &Value| {
-                Value::vector([record.as_sequence().unwrap(), std::slice::from_ref(&position)].concat())
+                Value::vector(
+                    [record.as_sequence().unwrap(), std::slice::from_ref(&position)].concat(),
+                )
             };
             let all: Vec<Value> = available.iter().map(with_position).collect();
             (least..=available.len())
@@ -451,13 +496,18 @@ mod tests {
             ("[7]", "[]", Validity::Invalid),
         ] {
             let [sent, polled] = [sent, polled].map(|text| read_value(text).expect("EDN"));
-            let sends =
-                sent.as_sequence().unwrap().iter().map(|value| ("send", value.clone(), value.clone()));
+            let sends = sent
+                .as_sequence()
+                .unwrap()
+                .iter()
+                .map(|value| ("send", value.clone(), value.clone()));
             let operations = sends.chain([("poll", Value::Nil, polled.clone())]);
             let events = operations.flat_map(|(f, argument, result)| {
                 [(EventKind::Invoke, f, argument), (EventKind::Ok, f, result)]
             });
-            let event = |(index, (kind, f, value))| Event::new(index, index, client.clone(), kind, f, value);
+            let event = |(index, (kind, f, value))| {
+                Event::new(index, index, client.clone(), kind, f, value)
+            };
             let history = History::from_validated((0..).zip(events).map(event).collect());
             let config = CheckConfig::linearizable("log", None).expect("a model");
             assert_eq!(config.check(&history).unwrap().validity, expected, "{sent} {polled}");

@@ -1,4 +1,5 @@
-//! The models that are checked for linearizability. Each file has its [`Declaration`](crate::declaration::Declaration) and its tests.
+//! The models that are checked for linearizability. Each file has its
+//! [`Declaration`](crate::declaration::Declaration) and its tests.
 
 pub(crate) mod accounts;
 mod container;

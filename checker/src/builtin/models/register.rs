@@ -34,7 +34,11 @@ pub(crate) static REGISTER: Declaration = Declaration {
     fields: &[],
     keys: Keys::Independent,
     initial: InitialValue::Plain,
-    inference: Inference::Candidates { candidates, is_plausible: register_initial::is_plausible, open: None },
+    inference: Inference::Candidates {
+        candidates,
+        is_plausible: register_initial::is_plausible,
+        open: None,
+    },
     time: Time::Order,
     detection: Detection::IfItFits { only_if: |_| true, yields_to: &[] },
     property: Property::Linearizable {
@@ -55,7 +59,11 @@ pub(crate) static CAS_REGISTER: Declaration = Declaration {
     fields: &[],
     keys: Keys::Independent,
     initial: InitialValue::Plain,
-    inference: Inference::Candidates { candidates, is_plausible: register_initial::is_plausible, open: None },
+    inference: Inference::Candidates {
+        candidates,
+        is_plausible: register_initial::is_plausible,
+        open: None,
+    },
     time: Time::Order,
     detection: Detection::IfItFits { only_if: |_| true, yields_to: &[&REGISTER] },
     property: Property::Linearizable {

@@ -26,7 +26,8 @@ pub enum RegisterCall {
 }
 
 impl RegisterCall {
-    /// Returns the register's value after the call, or `None` if the call is illegal while the register holds `current`.
+    /// Returns the register's value after the call, or `None` if the call is illegal while the
+    /// register holds `current`.
     pub(super) fn after(&self, current: &Value) -> Option<Value> {
         match self {
             RegisterCall::Read(read) => (read == current).then(|| current.clone()),

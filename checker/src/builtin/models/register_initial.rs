@@ -1,8 +1,8 @@
 //! The candidates for the initial value of a register, which may have appends.
 //!
-//! An operation can observe the initial value only if it was invoked before the first overwrite completed. It then sees that value
-//! followed by some appended ones. All values that no operation observes behave alike, so one stands for them all. These candidates are
-//! therefore complete.
+//! An operation can observe the initial value only if it was invoked before the first overwrite
+//! completed. It then sees that value followed by some appended ones. All values that no operation
+//! observes behave alike, so one stands for them all. These candidates are therefore complete.
 
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
@@ -23,7 +23,8 @@ pub(super) struct TimedCall {
 }
 
 impl TimedCall {
-    /// Returns the accesses of the operations that `model` can interpret, and whose calls `on_register` translates.
+    /// Returns the accesses of the operations that `model` can interpret, and whose calls
+    /// `on_register` translates.
     pub fn all<M: Model>(
         model: &M,
         operations: &[Operation<'_>],
@@ -32,7 +33,11 @@ impl TimedCall {
         let access = |operation: &Operation<'_>| {
             let (is_completed, call) = model.meaning(operation).ok()?.call()?;
             let completed_at = if is_completed { operation.completed_at()? } else { u64::MAX };
-            Some(TimedCall { invoked_at: operation.invoked_at(), completed_at, call: on_register(call)? })
+            Some(TimedCall {
+                invoked_at: operation.invoked_at(),
+                completed_at,
+                call: on_register(call)?,
+            })
         };
         operations.iter().filter_map(access).collect()
     }
@@ -64,7 +69,8 @@ pub(super) fn candidates(accesses: &[TimedCall]) -> Candidates {
     let overwrites = || accesses.iter().filter(|access| access.written().is_some());
     let first_began = overwrites().map(|access| access.invoked_at).min().unwrap_or(u64::MAX);
     let first_ended = overwrites().map(|access| access.completed_at).min().unwrap_or(u64::MAX);
-    let early: Vec<&TimedCall> = accesses.iter().filter(|access| access.invoked_at <= first_ended).collect();
+    let early: Vec<&TimedCall> =
+        accesses.iter().filter(|access| access.invoked_at <= first_ended).collect();
     let written: FxHashSet<&Value> = accesses.iter().filter_map(TimedCall::written).collect();
     let appended: FxHashSet<&Value> = accesses.iter().filter_map(TimedCall::appended).collect();
     let origins_of = |access: &TimedCall| {
@@ -76,7 +82,9 @@ pub(super) fn candidates(accesses: &[TimedCall]) -> Candidates {
             appends().filter(|append| append.completed_at < access.invoked_at).count()
                 ..=accesses
                     .iter()
-                    .filter(|other| other.appended().is_some() && other.invoked_at <= access.completed_at)
+                    .filter(|other| {
+                        other.appended().is_some() && other.invoked_at <= access.completed_at
+                    })
                     .count()
         };
         origins(value, &appended, counts)
@@ -87,32 +95,45 @@ pub(super) fn candidates(accesses: &[TimedCall]) -> Candidates {
             access.completed_at < first_began || access.completed_at < u64::MAX && is_unwritten
         })
     };
-    if let Some(access) = early.iter().filter(must_see_initial).min_by_key(|access| access.completed_at) {
+    if let Some(access) =
+        early.iter().filter(must_see_initial).min_by_key(|access| access.completed_at)
+    {
         return Candidates::all(origins_of(access));
     }
     let unobserved = if appended.is_empty() {
-        early.iter().any(|access| matches!(access.call, RegisterCall::CasUnequal(_))).then(never_observed)
+        early
+            .iter()
+            .any(|access| matches!(access.call, RegisterCall::CasUnequal(_)))
+            .then(never_observed)
     } else {
         Some(Value::vector([never_observed()]))
     };
     Candidates::all(early.iter().flat_map(|access| origins_of(access)).chain(unobserved))
 }
 
-/// Returns the values from which `seen` results by appending some of `appended`, as many times as one of `counts` says.
-fn origins(seen: &Value, appended: &FxHashSet<&Value>, counts: RangeInclusive<usize>) -> Vec<Value> {
+/// Returns the values from which `seen` results by appending some of `appended`, as many times as
+/// one of `counts` says.
+fn origins(
+    seen: &Value,
+    appended: &FxHashSet<&Value>,
+    counts: RangeInclusive<usize>,
+) -> Vec<Value> {
     let mut origins = Vec::new();
     if let Some(elements) = seen.as_sequence() {
         let most = elements.iter().rev().take_while(|element| appended.contains(element)).count();
         let counts = *counts.start()..=most.min(*counts.end());
-        origins.extend(counts.map(|count| Value::vector(elements[..elements.len() - count].to_vec())));
+        origins
+            .extend(counts.map(|count| Value::vector(elements[..elements.len() - count].to_vec())));
     } else if let Value::String(text) = seen {
         let mut prefixes = BTreeSet::from([&**text]);
         for count in 0..=*counts.end() {
             if counts.contains(&count) {
                 origins.extend(prefixes.iter().map(|prefix| Value::from(*prefix)));
             }
-            let pairs = prefixes.iter().flat_map(|prefix| appended.iter().map(move |end| (*prefix, *end)));
-            prefixes = pairs.filter_map(|(prefix, end)| prefix.strip_suffix(end.as_text()?)).collect();
+            let pairs =
+                prefixes.iter().flat_map(|prefix| appended.iter().map(move |end| (*prefix, *end)));
+            prefixes =
+                pairs.filter_map(|(prefix, end)| prefix.strip_suffix(end.as_text()?)).collect();
         }
     } else if counts.contains(&0) {
         origins.push(seen.clone());
@@ -121,8 +142,8 @@ fn origins(seen: &Value, appended: &FxHashSet<&Value>, counts: RangeInclusive<us
     origins
 }
 
-/// Returns whether `value` is a plausible initial value. It is not if a failed write, or an append that was applied twice or despite
-/// failing, could be its source.
+/// Returns whether `value` is a plausible initial value. It is not if a failed write, or an append
+/// that was applied twice or despite failing, could be its source.
 pub(super) fn is_plausible(operations: &[Operation<'_>], value: &Value) -> bool {
     // The value of an operation on a map may be `[key value]`.
     let is_in = |whole: &Value, test: &dyn Fn(&Value) -> bool| {
@@ -137,7 +158,8 @@ pub(super) fn is_plausible(operations: &[Operation<'_>], value: &Value) -> bool 
         })
     };
     let first_read = reads().map(|(at, _)| at).min();
-    let first_seen = reads().filter(|(_, seen)| is_in(seen, &|seen| seen == value)).map(|(at, _)| at).min();
+    let first_seen =
+        reads().filter(|(_, seen)| is_in(seen, &|seen| seen == value)).map(|(at, _)| at).min();
     !operations.iter().any(|operation| match operation.f() {
         "append" => {
             Some(operation.invoked_at()) < first_seen.or(first_read)

@@ -1,8 +1,8 @@
-//! A register with linearizable writes, and reads that may be stale but are monotonic within a session, like
-//! ZooKeeper's single system image.
+//! A register with linearizable writes, and reads that may be stale but are monotonic within a
+//! session, like ZooKeeper's single system image.
 //!
-//! A session is a process. The state is the sequence of all versions, and the latest version that each session has
-//! seen. A read may return that version or any later one.
+//! A session is a process. The state is the sequence of all versions, and the latest version that
+//! each session has seen. A read may return that version or any later one.
 //!
 //! | operation | completion | meaning |
 //! | --- | --- | --- |
@@ -16,8 +16,9 @@
 //!
 //! `r` and `w` are aliases of `read` and `write`. The initial value defaults to nil.
 //!
-//! If several readable versions have the value of a read, the model picks the earliest. That loses no legal order, because a
-//! session at an earlier version can read everything that it could read at a later one.
+//! If several readable versions have the value of a read, the model picks the earliest. That loses
+//! no legal order, because a session at an earlier version can read everything that it could read
+//! at a later one.
 
 use labrys_history::{Operation, Value};
 use rustc_hash::FxHashSet;
@@ -36,7 +37,8 @@ use crate::types::model::{Meaning, Model, ModelError};
 
 pub(crate) static SESSION_REGISTER: Declaration = Declaration {
     name: NAME,
-    description: "linearizable writes, and monotonic reads per process: read, write, cas; --initial VALUE (default: nil)",
+    description: "linearizable writes, and monotonic reads per process: read, write, cas; \
+        --initial VALUE (default: nil)",
     functions: CAS_REGISTER.functions,
     fields: &[],
     keys: Keys::Independent,
@@ -135,13 +137,13 @@ impl Model for SessionRegister {
         let session = &call.session;
         let current = versions.current();
         match &call.call {
-            RegisterCall::CasUnequal(expected) => {
-                (expected != current).then(|| versions.clone().with_seen(session, versions.values.len() - 1))
-            }
+            RegisterCall::CasUnequal(expected) => (expected != current)
+                .then(|| versions.clone().with_seen(session, versions.values.len() - 1)),
             RegisterCall::Read(value) => {
                 // Pick the earliest matching version. O(number of readable versions).
                 let readable = versions.values.backwards().take(versions.readable_by(session));
-                let (back, _) = readable.enumerate().filter(|(_, version)| *version == value).last()?;
+                let (back, _) =
+                    readable.enumerate().filter(|(_, version)| *version == value).last()?;
                 Some(versions.clone().with_seen(session, versions.values.len() - 1 - back))
             }
             change => Some(versions.with_value(session, &change.after(current)?)),
@@ -152,11 +154,14 @@ impl Model for SessionRegister {
         let current = versions.current();
         match &call.call {
             RegisterCall::Read(read) => match versions.readable_by(&call.session) {
-                1 => format!("read {read}, but the session has seen {current}, which is the current value"),
+                1 => format!(
+                    "read {read}, but the session has seen {current}, which is the current value"
+                ),
                 readable => {
                     let oldest = versions.values.backwards().nth(readable - 1).unwrap_or(current);
                     format!(
-                        "read {read}, which is not among the {readable} values from {oldest}, which the session has seen, to {current}"
+                        "read {read}, which is not among the {readable} values from {oldest}, \
+                         which the session has seen, to {current}"
                     )
                 }
             },
@@ -179,14 +184,15 @@ impl Model for SessionRegister {
     }
 }
 
-/// Returns the possible initial values. A session that has read or written any other version never returns to the initial one, so only the
-/// first operations of each session matter.
+/// Returns the possible initial values. A session that has read or written any other version never
+/// returns to the initial one, so only the first operations of each session matter.
 fn candidates(operations: &[Operation<'_>]) -> Candidates {
     let register = Register::with_cas(Value::Nil);
     let accesses = TimedCall::all(&register, operations, Some);
     let written: FxHashSet<&Value> = accesses.iter().filter_map(TimedCall::written).collect();
     let completed = accesses.iter().filter(|access| access.completed_at < u64::MAX);
-    if let Some(unwritten) = completed.filter_map(TimedCall::observed).find(|value| !written.contains(value))
+    if let Some(unwritten) =
+        completed.filter_map(TimedCall::observed).find(|value| !written.contains(value))
     {
         return Candidates::all([unwritten.clone()]);
     }
@@ -207,14 +213,16 @@ fn candidates(operations: &[Operation<'_>]) -> Candidates {
     Candidates::all(values)
 }
 
-/// Returns whether `value` was observed before any operation tried to write it. Otherwise, taking it for the initial value would excuse
-/// reads that go back in time.
+/// Returns whether `value` was observed before any operation tried to write it. Otherwise, taking
+/// it for the initial value would excuse reads that go back in time.
 fn is_plausible(operations: &[Operation<'_>], value: &Value) -> bool {
     let accesses = TimedCall::all(&Register::with_cas(Value::Nil), operations, Some);
     let observing = accesses.iter().filter(|access| access.observed() == Some(value));
     let seen_at = observing.map(|access| access.completed_at).min().unwrap_or(u64::MAX);
     super::register_initial::is_plausible(operations, value)
-        && !accesses.iter().any(|access| access.written() == Some(value) && access.invoked_at <= seen_at)
+        && !accesses
+            .iter()
+            .any(|access| access.written() == Some(value) && access.invoked_at <= seen_at)
 }
 
 #[cfg(test)]
@@ -259,14 +267,17 @@ mod tests {
                 seen.insert(call.process, position);
                 (values.clone(), seen)
             };
-            let write =
-                |value: &Value| see(&[values.as_slice(), std::slice::from_ref(value)].concat(), values.len());
+            let write = |value: &Value| {
+                see(&[values.as_slice(), std::slice::from_ref(value)].concat(), values.len())
+            };
             let last = values.len() - 1;
             match (call.f, call.argument.as_sequence()) {
                 ("read", _) => {
                     let from = seen.get(&call.process).copied().unwrap_or(0);
                     (from..values.len())
-                        .map(|position| (Answer::Ok(values[position].clone()), see(values, position)))
+                        .map(|position| {
+                            (Answer::Ok(values[position].clone()), see(values, position))
+                        })
                         .collect()
                 }
                 (_, Some([expected, new])) if *expected == values[last] => {

@@ -17,8 +17,9 @@
 //!
 //! The initial value is a set, vector or list, and is empty by default.
 //!
-//! If the history has no `read`, operations on different values are independent, so each value is checked as its own partition.
-//! The state is a bit mask if the history has at most 64 distinct values, and a persistent tree otherwise.
+//! If the history has no `read`, operations on different values are independent, so each value is
+//! checked as its own partition. The state is a bit mask if the history has at most 64 distinct
+//! values, and a persistent tree otherwise.
 
 use labrys_history::{Completion, Operation, Value};
 use rustc_hash::FxHashSet;
@@ -26,8 +27,8 @@ use rustc_hash::FxHashSet;
 use super::register::REGISTER;
 use super::{ModelChoiceError, shape};
 use crate::builtin::declaration::{
-    Argument, Declaration, Detection, Function, Inference, InitialValue, Keys, Levels, Mode, Property,
-    Returns, Time,
+    Argument, Declaration, Detection, Function, Inference, InitialValue, Keys, Levels, Mode,
+    Property, Returns, Time,
 };
 use crate::builtin::inference::{self, Belief, Open, preexisting};
 use crate::linearizable::Linearizable;
@@ -128,8 +129,8 @@ pub struct Set {
     few: Option<Vec<Value>>,
     /// Whether each value is a partition.
     is_split: bool,
-    /// The values that are added more than once; `None` before [`Model::prepared`]. A value that is added only once, and is not
-    /// initially present, is always absent before its `add`.
+    /// The values that are added more than once; `None` before [`Model::prepared`]. A value that is
+    /// added only once, and is not initially present, is always absent before its `add`.
     added_again: Option<FxHashSet<Value>>,
 }
 
@@ -138,11 +139,14 @@ impl Set {
     pub fn with_initial(initial: &Value) -> Result<Set, ModelChoiceError> {
         let members = shape::elements(initial)
             .ok_or_else(|| shape::wrong_initial(NAME, "members, such as #{1 2}", initial))?;
-        Ok(Set { initial: members.iter().map(|member| (member.clone(), ())).collect(), ..Set::default() })
+        Ok(Set {
+            initial: members.iter().map(|member| (member.clone(), ())).collect(),
+            ..Set::default()
+        })
     }
 
-    /// Returns the initial values and those of the history in ascending order, or `None` if they do not fit in a bit
-    /// mask.
+    /// Returns the initial values and those of the history in ascending order, or `None` if they do
+    /// not fit in a bit mask.
     fn few_values(&self, operations: &[Operation]) -> Option<Vec<Value>> {
         let initial = self.initial.iter().take(BITS + 1).map(|(member, ())| member.clone());
         let mut values: Vec<Value> = initial.collect();
@@ -177,8 +181,8 @@ impl Set {
         }
     }
 
-    /// Interprets an `add` or a `remove`. `unchanged` is the error that says that the set did not change: `present` for an `add`,
-    /// and `absent` for a `remove`.
+    /// Interprets an `add` or a `remove`. `unchanged` is the error that says that the set did not
+    /// change: `present` for an `add`, and `absent` for a `remove`.
     fn update(&self, operation: &Operation, is_added: bool, unchanged: &str) -> Meaning<SetCall> {
         let member = self.member(operation.value());
         match operation.completion() {
@@ -205,13 +209,16 @@ impl Set {
     }
 
     fn is_added_once(&self, value: &Value) -> bool {
-        !self.initial.contains(value) && self.added_again.as_ref().is_some_and(|again| !again.contains(value))
+        !self.initial.contains(value)
+            && self.added_again.as_ref().is_some_and(|again| !again.contains(value))
     }
 
     fn contains_meaning(&self, operation: &Operation) -> Result<Meaning<SetCall>, ModelError> {
         let value = match operation.completion() {
             Completion::Ok { value, .. } => value,
-            Completion::Fail { error, .. } if shape::is_text(error, shape::NOT_FOUND) => &Value::Nil,
+            Completion::Fail { error, .. } if shape::is_text(error, shape::NOT_FOUND) => {
+                &Value::Nil
+            }
             _ => return Ok(Meaning::Nothing),
         };
         let answer = match value.as_sequence() {
@@ -222,7 +229,9 @@ impl Set {
             Value::Bool(answer) => {
                 Ok(Meaning::Completed(SetCall::Contains(self.member(operation.value()), *answer)))
             }
-            Value::Nil => Ok(Meaning::Completed(SetCall::Contains(self.member(operation.value()), false))),
+            Value::Nil => {
+                Ok(Meaning::Completed(SetCall::Contains(self.member(operation.value()), false)))
+            }
             _ => Err(shape::wrong_result(NAME, operation, "true or false", value)),
         }
     }
@@ -230,12 +239,14 @@ impl Set {
     fn read_meaning(&self, operation: &Operation) -> Result<Meaning<SetCall>, ModelError> {
         match operation.completion() {
             Completion::Ok { value, .. } => {
-                let members = shape::elements(value)
-                    .ok_or_else(|| shape::wrong_result(NAME, operation, "a set, vector or list", value))?;
+                let members = shape::elements(value).ok_or_else(|| {
+                    shape::wrong_result(NAME, operation, "a set, vector or list", value)
+                })?;
                 let mut values = members.to_vec();
                 values.sort_unstable();
                 let has_bits = self.few.is_some() && is_ascending(&values);
-                let bits = has_bits.then(|| values.iter().fold(0, |bits, value| bits | self.bit(value)));
+                let bits =
+                    has_bits.then(|| values.iter().fold(0, |bits, value| bits | self.bit(value)));
                 Ok(Meaning::Completed(SetCall::Members { values, bits }))
             }
             _ => Ok(Meaning::Nothing),
@@ -267,9 +278,9 @@ impl Model for Set {
 
     fn init(&self) -> Members {
         match self.few {
-            Some(_) => {
-                Members::Few(self.initial.iter().fold(0, |bits, (member, ())| bits | self.bit(member)))
-            }
+            Some(_) => Members::Few(
+                self.initial.iter().fold(0, |bits, (member, ())| bits | self.bit(member)),
+            ),
             None => Members::Many(self.initial.clone()),
         }
     }
@@ -277,7 +288,8 @@ impl Model for Set {
     fn prepared(&self, operations: &[Operation]) -> Option<Set> {
         let is_split = !operations.iter().any(|operation| operation.f() == "read");
         let mut added = FxHashSet::default();
-        let additions = operations.iter().filter(|operation| operation.f() == "add").map(Operation::value);
+        let additions =
+            operations.iter().filter(|operation| operation.f() == "add").map(Operation::value);
         let again = additions.filter(|value| !added.insert(*value)).cloned().collect();
         let few = self.few_values(operations);
         Some(Set { few, is_split, added_again: Some(again), ..self.clone() })
@@ -315,7 +327,10 @@ impl Model for Set {
             // Legal in every state.
             SetCall::Put(..) => None,
             SetCall::Change(member, true) => {
-                return format!("added {} as a new member, but it is already in the set", member.value);
+                return format!(
+                    "added {} as a new member, but it is already in the set",
+                    member.value
+                );
             }
             SetCall::Change(member, false) => {
                 return format!("removed {}, but it is not in the set", member.value);
@@ -357,7 +372,9 @@ impl Model for Set {
             SetCall::Put(member, false) => Some(Role::Remove(&member.value)),
             SetCall::Change(..) => None,
             SetCall::Contains(member, answer) => Some(Role::Contains(&member.value, *answer)),
-            SetCall::Members { values, .. } => is_ascending(values).then_some(Role::Members(values)),
+            SetCall::Members { values, .. } => {
+                is_ascending(values).then_some(Role::Members(values))
+            }
         }
     }
 
@@ -380,11 +397,15 @@ impl Model for Set {
         match call {
             SetCall::Put(member, is_in) => vec![Access::of(&member.value, wrote(*is_in))],
             SetCall::Change(member, is_in) => {
-                vec![Access::of(&member.value, found(!is_in)), Access::of(&member.value, wrote(*is_in))]
+                vec![
+                    Access::of(&member.value, found(!is_in)),
+                    Access::of(&member.value, wrote(*is_in)),
+                ]
             }
             SetCall::Contains(member, answer) => vec![Access::of(&member.value, found(*answer))],
             SetCall::Members { values, .. } => {
-                let others = Access::of_all(|value| values.binary_search(value).is_err(), found(false));
+                let others =
+                    Access::of_all(|value| values.binary_search(value).is_err(), found(false));
                 std::iter::once(others)
                     .chain(values.iter().map(|value| Access::of(value, found(true))))
                     .collect()
@@ -423,17 +444,25 @@ impl Open for Set {
     type Partial = Entries<Value, bool>;
 
     fn learn(&self, known: &Self::Partial, call: &SetCall) -> Vec<Belief<Members, Self::Partial>> {
-        let may_be =
-            |member: &Member, is_in: bool| known.get(&member.value).is_none_or(|known| *known == is_in);
-        let with = |member: &Member, is_in: bool| Belief::Partial(known.with(member.value.clone(), is_in));
+        let may_be = |member: &Member, is_in: bool| {
+            known.get(&member.value).is_none_or(|known| *known == is_in)
+        };
+        let with =
+            |member: &Member, is_in: bool| Belief::Partial(known.with(member.value.clone(), is_in));
         match call {
             SetCall::Put(member, is_in) => Some(with(member, *is_in)),
             SetCall::Change(member, is_in) => may_be(member, !is_in).then(|| with(member, *is_in)),
-            SetCall::Contains(member, is_in) => may_be(member, *is_in).then(|| with(member, *is_in)),
+            SetCall::Contains(member, is_in) => {
+                may_be(member, *is_in).then(|| with(member, *is_in))
+            }
             SetCall::Members { values, bits } => {
-                let agrees = known.iter().all(|(value, is_in)| values.binary_search(value).is_ok() == *is_in);
-                let many = || Members::Many(values.iter().map(|value| (value.clone(), ())).collect());
-                (agrees && is_ascending(values)).then(|| Belief::Exact(bits.map_or_else(many, Members::Few)))
+                let agrees = known
+                    .iter()
+                    .all(|(value, is_in)| values.binary_search(value).is_ok() == *is_in);
+                let many =
+                    || Members::Many(values.iter().map(|value| (value.clone(), ())).collect());
+                (agrees && is_ascending(values))
+                    .then(|| Belief::Exact(bits.map_or_else(many, Members::Few)))
             }
         }
         .into_iter()
@@ -491,11 +520,17 @@ mod tests {
             let is_changed = |is_changed| Answer::Ok(Value::Bool(is_changed));
             match call.f {
                 "add" if is_in => {
-                    vec![(done, state), (is_changed(false), state), (Answer::Fail("present"), state)]
+                    vec![
+                        (done, state),
+                        (is_changed(false), state),
+                        (Answer::Fail("present"), state),
+                    ]
                 }
                 "add" => vec![(done, state | bit), (is_changed(true), state | bit)],
                 "remove" if is_in => vec![(done, state & !bit), (is_changed(true), state & !bit)],
-                "remove" => vec![(done, state), (is_changed(false), state), (Answer::Fail("absent"), state)],
+                "remove" => {
+                    vec![(done, state), (is_changed(false), state), (Answer::Fail("absent"), state)]
+                }
                 "contains" => {
                     let pair = Value::vector(vec![call.argument.clone(), Value::Bool(is_in)]);
                     vec![(Answer::Ok(Value::Bool(is_in)), state), (Answer::Ok(pair), state)]
@@ -513,7 +548,9 @@ mod tests {
 
     #[test]
     fn the_model_agrees_with_brute_force() {
-        agrees_with_brute_force::<Bits<true>>("add, add present, contains, read, remove absent, remove");
+        agrees_with_brute_force::<Bits<true>>(
+            "add, add present, contains, read, remove absent, remove",
+        );
     }
 
     #[test]
@@ -528,7 +565,12 @@ mod tests {
             let call = Bits::<true>::call(&mut rng, 0);
             let mut answers = Bits::<true>::answers(&rng.random_range(0..8), &call);
             let (answer, _) = answers.swap_remove(rng.random_range(0..answers.len()));
-            Op { call, outcome: Outcome::Answered(answer), invoked: 2 * number, completed: 2 * number + 1 }
+            Op {
+                call,
+                outcome: Outcome::Answered(answer),
+                invoked: 2 * number,
+                completed: 2 * number + 1,
+            }
         };
         let ops: Vec<Op> = (0..500).map(op).collect();
         let recorded = recorded(&ops);

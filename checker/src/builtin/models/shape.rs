@@ -28,17 +28,28 @@ pub(crate) fn wrong_argument(model: &str, operation: &Operation, expected: &str)
 }
 
 /// Returns the error for a result of the wrong shape.
-pub(crate) fn wrong_result(model: &str, operation: &Operation, expected: &str, found: &Value) -> ModelError {
+pub(crate) fn wrong_result(
+    model: &str,
+    operation: &Operation,
+    expected: &str,
+    found: &Value,
+) -> ModelError {
     let event = operation.completion().index().unwrap_or(operation.invoke_index());
     wrong(model, operation, event, &format!("{expected} as the result"), found)
 }
 
 /// Returns the error for an extra field of the wrong shape.
-pub(crate) fn wrong_field(model: &str, operation: &Operation, expected: &str, found: &Value) -> ModelError {
+pub(crate) fn wrong_field(
+    model: &str,
+    operation: &Operation,
+    expected: &str,
+    found: &Value,
+) -> ModelError {
     wrong(model, operation, operation.invoke_index(), expected, found)
 }
 
-/// Returns the field `name` of `fields`. Nil and the empty string count as missing: Go programs and CSV files write them for unset fields.
+/// Returns the field `name` of `fields`. Nil and the empty string count as missing: Go programs and
+/// CSV files write them for unset fields.
 pub(crate) fn field_in<'h>(fields: &'h [(Text, Value)], name: &str) -> Option<&'h Value> {
     let (_, value) = fields.iter().find(|(written, _)| is_field(written, name))?;
     (!value.is_nil() && value.as_text() != Some("")).then_some(value)
@@ -65,7 +76,13 @@ pub(crate) fn as_yes_or_no(value: &Value) -> Option<bool> {
     }
 }
 
-fn wrong(model: &str, operation: &Operation, event: u64, expected: &str, found: &Value) -> ModelError {
+fn wrong(
+    model: &str,
+    operation: &Operation,
+    event: u64,
+    expected: &str,
+    found: &Value,
+) -> ModelError {
     ModelError::WrongShape {
         event,
         f: operation.f().to_string(),
@@ -108,7 +125,11 @@ pub(crate) fn format_list(values: impl IntoIterator<Item = impl std::fmt::Displa
     let mut length = 0;
     for value in values {
         if length < MAX_SHOWN_ELEMENTS {
-            let _ = write!(text, "{}{value}", if length > 0 { Notation::current().separator() } else { "" });
+            let _ = write!(
+                text,
+                "{}{value}",
+                if length > 0 { Notation::current().separator() } else { "" }
+            );
         }
         length += 1;
     }
@@ -118,8 +139,8 @@ pub(crate) fn format_list(values: impl IntoIterator<Item = impl std::fmt::Displa
     }
 }
 
-/// Returns the name of the partition `part` within the independent key `key`: the pair `[key part]`, or whichever of the two is
-/// given.
+/// Returns the name of the partition `part` within the independent key `key`: the pair
+/// `[key part]`, or whichever of the two is given.
 pub(crate) fn part_within(key: Option<&Value>, part: Option<Value>) -> Option<Value> {
     match (key, part) {
         (Some(key), Some(part)) => Some(Value::vector(vec![key.clone(), part])),

@@ -1,8 +1,8 @@
 //! The model `versioned-register`: one value for each key, with conditional writes.
 //!
-//! The functions are `get` (or `read`), `put` (or `write`), `create` (put if absent), `cas [expected new]` and `delete`.
-//! A missing key reads as nil. Extra fields of an operation carry conditions and versions; their names are matched ignoring case,
-//! `-` and `_`.
+//! The functions are `get` (or `read`), `put` (or `write`), `create` (put if absent),
+//! `cas [expected new]` and `delete`. A missing key reads as nil. Extra fields of an operation
+//! carry conditions and versions; their names are matched ignoring case, `-` and `_`.
 //!
 //! | scheme | condition of a write or delete | in a result | rule |
 //! | --- | --- | --- | --- |
@@ -11,11 +11,13 @@
 //! | increasing | `if_revision` | `revision` | each change gets a greater revision; 0 stands for a missing key |
 //! | existence | `if_absent` or `nx`, `if_present` or `xx` | `delete` may return a boolean, 0 or 1 | |
 //!
-//! A write whose condition did not hold ends as `fail` with the error `precondition-failed`, or returns `false` or 0. Such a
-//! rejection counts as an observation of the state, and so does the error `not-found`. If a write with an unknown outcome takes
-//! effect, the key's ETag and revision are unknown until a later operation returns them. So is the version of an initial value.
+//! A write whose condition did not hold ends as `fail` with the error `precondition-failed`, or
+//! returns `false` or 0. Such a rejection counts as an observation of the state, and so does the
+//! error `not-found`. If a write with an unknown outcome takes effect, the key's ETag and revision
+//! are unknown until a later operation returns them. So is the version of an initial value.
 //!
-//! The revisions of different keys are not compared, because only some stores draw them from one counter.
+//! The revisions of different keys are not compared, because only some stores draw them from one
+//! counter.
 
 use std::collections::BTreeSet;
 use std::convert::Infallible;
@@ -39,10 +41,13 @@ use crate::types::model::{Meaning, Model, ModelError};
 
 pub(crate) static VERSIONED_REGISTER: Declaration = Declaration {
     name: "versioned-register",
-    description: "get, put, cas, delete with conditions on `version`, `etag` or `revision`; --initial VALUE (default: nil)",
+    description: "get, put, cas, delete with conditions on `version`, `etag` or `revision`; \
+        --initial VALUE (default: nil)",
     functions: &[
         Function::query(&["get", "read"]).with_fields(&[], STAMPS),
-        Function::call(&["put", "write"]).requiring(&[Part::Argument]).with_fields(CONDITIONS, STAMPS),
+        Function::call(&["put", "write"])
+            .requiring(&[Part::Argument])
+            .with_fields(CONDITIONS, STAMPS),
         Function::call(&["create"])
             .requiring(&[Part::Argument])
             .with_mode(Mode::ReadWrite)
@@ -51,7 +56,10 @@ pub(crate) static VERSIONED_REGISTER: Declaration = Declaration {
             .requiring(&[Part::Argument])
             .with_mode(Mode::ReadWrite)
             .with_fields(CONDITIONS, STAMPS),
-        Function::query(&["delete"]).requiring(&[]).with_mode(Mode::Write).with_fields(CONDITIONS, STAMPS),
+        Function::query(&["delete"])
+            .requiring(&[])
+            .with_mode(Mode::Write)
+            .with_fields(CONDITIONS, STAMPS),
     ],
     fields: &[
         "etag",
@@ -75,7 +83,10 @@ pub(crate) static VERSIONED_REGISTER: Declaration = Declaration {
         open: Some(open),
     },
     time: Time::Order,
-    detection: Detection::IfItFits { only_if: |_| true, yields_to: &[&KV, &CAS_REGISTER, &REGISTER] },
+    detection: Detection::IfItFits {
+        only_if: |_| true,
+        yields_to: &[&KV, &CAS_REGISTER, &REGISTER],
+    },
     property: Property::Linearizable {
         start: |initial| Ok(Linearizable::new(VersionedRegister::new(initial))),
         levels: Levels::None,
@@ -124,7 +135,8 @@ enum Fact {
     Value(Value),
     Exists(bool),
     Version(i64),
-    /// The key has this ETag. The second field is the value that the ETag identifies, if the history reveals it.
+    /// The key has this ETag. The second field is the value that the ETag identifies, if the
+    /// history reveals it.
     Etag(Value, Option<Value>),
     OtherEtag(Value),
     Revision(i64),
@@ -147,7 +159,8 @@ pub struct VersionedCall {
 }
 
 impl Versioned {
-    /// Returns this state updated with the ETag or revision that `fact` reveals, or `None` if `fact` is false.
+    /// Returns this state updated with the ETag or revision that `fact` reveals, or `None` if
+    /// `fact` is false.
     fn assume(self, fact: &Fact) -> Option<Versioned> {
         let exists = !self.value.is_nil();
         match fact {
@@ -170,7 +183,8 @@ impl Versioned {
             Fact::OtherEtag(etag) => (self.etag.as_ref() != Some(etag)).then_some(self),
             Fact::Revision(0) if !exists => Some(self),
             &Fact::Revision(revision) => {
-                let fits = revision == self.revision || (revision > self.revision && !self.is_revision_known);
+                let fits = revision == self.revision
+                    || (revision > self.revision && !self.is_revision_known);
                 fits.then_some(Versioned { revision, is_revision_known: true, ..self })
             }
         }
@@ -180,7 +194,9 @@ impl Versioned {
         let exists = !self.value.is_nil();
         match fact {
             Fact::Etag(..) | Fact::OtherEtag(_) if exists && self.etag.is_none() => true,
-            Fact::Revision(revision) if !self.is_revision_known && (exists || *revision != 0) => true,
+            Fact::Revision(revision) if !self.is_revision_known && (exists || *revision != 0) => {
+                true
+            }
             _ => self.clone().assume(fact).is_none(),
         }
     }
@@ -199,10 +215,20 @@ impl Versioned {
             // Some systems assign a revision even to the delete of a missing key.
             return Versioned { is_revision_known: false, ..self };
         }
-        let (version, ruled_out) =
-            if value.is_nil() { (0, None) } else { (self.version.saturating_add(1), self.ruled_out) };
+        let (version, ruled_out) = if value.is_nil() {
+            (0, None)
+        } else {
+            (self.version.saturating_add(1), self.ruled_out)
+        };
         let revision = self.revision.saturating_add(1);
-        Versioned { value: value.clone(), version, ruled_out, etag: None, revision, is_revision_known: false }
+        Versioned {
+            value: value.clone(),
+            version,
+            ruled_out,
+            etag: None,
+            revision,
+            is_revision_known: false,
+        }
     }
 }
 
@@ -246,7 +272,10 @@ impl VersionedRegister {
     }
 
     fn etag(&self, operation: &Operation, etag: &Value) -> Fact {
-        Fact::Etag(etag.clone(), self.tagged.get(&(operation.key().cloned(), etag.clone())).cloned())
+        Fact::Etag(
+            etag.clone(),
+            self.tagged.get(&(operation.key().cloned(), etag.clone())).cloned(),
+        )
     }
 
     fn conditions(&self, operation: &Operation) -> Result<Vec<Fact>, ModelError> {
@@ -257,18 +286,27 @@ impl VersionedRegister {
         if let Some(version) = version
             && if_version.is_some_and(|other| other != version)
         {
-            let expected =
-                "one condition on the version (if `version` is the result, add --field version=new_version)";
-            return Err(shape::wrong_field(VERSIONED_REGISTER.name, operation, expected, &version.into()));
+            let expected = "one condition on the version (if `version` is the result, add --field \
+                version=new_version)";
+            return Err(shape::wrong_field(
+                VERSIONED_REGISTER.name,
+                operation,
+                expected,
+                &version.into(),
+            ));
         }
         let mut facts: Vec<_> = version.or(if_version).map(Fact::Version).into_iter().collect();
         facts.extend(given("if_revision")?.map(Fact::Revision));
-        let matches = |etag| if is_any(etag) { Fact::Exists(true) } else { self.etag(operation, etag) };
+        let matches =
+            |etag| if is_any(etag) { Fact::Exists(true) } else { self.etag(operation, etag) };
         facts.extend(field(operation, "if_match").map(matches));
-        let differs =
-            |etag: &Value| if is_any(etag) { Fact::Exists(false) } else { Fact::OtherEtag(etag.clone()) };
+        let differs = |etag: &Value| {
+            if is_any(etag) { Fact::Exists(false) } else { Fact::OtherEtag(etag.clone()) }
+        };
         facts.extend(field(operation, "if_none_match").map(differs));
-        for (name, exists) in [("if_absent", false), ("nx", false), ("if_present", true), ("xx", true)] {
+        for (name, exists) in
+            [("if_absent", false), ("nx", false), ("if_present", true), ("xx", true)]
+        {
             if shape::flag(VERSIONED_REGISTER.name, operation, name)? {
                 facts.push(Fact::Exists(exists));
             }
@@ -290,11 +328,15 @@ impl VersionedRegister {
         let after = match operation.completion() {
             Completion::Ok { value, .. } => {
                 let mut facts = vec![Fact::Value(value.clone())];
-                facts.extend(integer(operation, operation.result_fields(), "version")?.map(Fact::Version));
+                facts.extend(
+                    integer(operation, operation.result_fields(), "version")?.map(Fact::Version),
+                );
                 facts.extend(self.returned(operation)?);
                 facts
             }
-            Completion::Fail { error, .. } if shape::is_text(error, "not-found") => vec![Fact::Exists(false)],
+            Completion::Fail { error, .. } if shape::is_text(error, "not-found") => {
+                vec![Fact::Exists(false)]
+            }
             _ => return Ok(Meaning::Nothing),
         };
         Ok(Meaning::Completed(VersionedCall { f: "get", after, ..VersionedCall::default() }))
@@ -319,7 +361,8 @@ impl VersionedRegister {
                 call.is_rejected = true;
             }
             Completion::Ok { value, .. } => {
-                let answer = if value == operation.value() { None } else { shape::as_yes_or_no(value) };
+                let answer =
+                    if value == operation.value() { None } else { shape::as_yes_or_no(value) };
                 match answer {
                     Some(false) if !call.conditions.is_empty() => call.is_rejected = true,
                     Some(existed) if call.f == "delete" => call.before.push(Fact::Exists(existed)),
@@ -327,7 +370,12 @@ impl VersionedRegister {
                     None if value.is_nil() || value == operation.value() => {}
                     Some(false) | None => {
                         let expected = "nothing, or whether its condition held";
-                        return Err(shape::wrong_result(VERSIONED_REGISTER.name, operation, expected, value));
+                        return Err(shape::wrong_result(
+                            VERSIONED_REGISTER.name,
+                            operation,
+                            expected,
+                            value,
+                        ));
                     }
                 }
                 if !call.is_rejected {
@@ -340,20 +388,33 @@ impl VersionedRegister {
     }
 }
 
-/// Returns the `version` of a write's completion, unless it repeats that of the invocation, or is Go's 0 for a field that was not set.
+/// Returns the `version` of a write's completion, unless it repeats that of the invocation, or is
+/// Go's 0 for a field that was not set.
 fn created_version(operation: &Operation) -> Result<Option<i64>, ModelError> {
     let given = integer(operation, operation.fields(), "version")?;
     match integer(operation, operation.result_fields(), "version")? {
-        Some(0) if given.is_none() && operation.f() != "delete" => {
-            Err(shape::wrong_result(VERSIONED_REGISTER.name, operation, "a version from 1", &Value::Int(0)))
-        }
+        Some(0) if given.is_none() && operation.f() != "delete" => Err(shape::wrong_result(
+            VERSIONED_REGISTER.name,
+            operation,
+            "a version from 1",
+            &Value::Int(0),
+        )),
         returned => Ok(returned.filter(|&version| version != 0 && Some(version) != given)),
     }
 }
 
-fn integer(operation: &Operation, fields: &[(Text, Value)], name: &str) -> Result<Option<i64>, ModelError> {
+fn integer(
+    operation: &Operation,
+    fields: &[(Text, Value)],
+    name: &str,
+) -> Result<Option<i64>, ModelError> {
     let wrong = |value| {
-        shape::wrong_field(VERSIONED_REGISTER.name, operation, "an integer version or revision", value)
+        shape::wrong_field(
+            VERSIONED_REGISTER.name,
+            operation,
+            "an integer version or revision",
+            value,
+        )
     };
     field_in(fields, name).map(|value| value.as_int().ok_or_else(|| wrong(value))).transpose()
 }
@@ -398,7 +459,9 @@ impl Model for VersionedRegister {
             if let Some((etag, value)) =
                 field_in(operation.result_fields(), "etag").zip(value_after(operation))
             {
-                tagged.entry((operation.key().cloned(), etag.clone())).or_insert_with(|| value.clone());
+                tagged
+                    .entry((operation.key().cloned(), etag.clone()))
+                    .or_insert_with(|| value.clone());
             }
         }
         Some(VersionedRegister { tagged: Arc::new(tagged), ..self.clone() })
@@ -406,7 +469,8 @@ impl Model for VersionedRegister {
 
     fn meaning(&self, operation: &Operation) -> Result<Meaning<VersionedCall>, ModelError> {
         let write = |f, value: &Value, conditions| {
-            let call = VersionedCall { f, conditions, written: Some(value.clone()), ..Default::default() };
+            let call =
+                VersionedCall { f, conditions, written: Some(value.clone()), ..Default::default() };
             self.update(operation, call)
         };
         match (operation.f(), operation.value().as_sequence()) {
@@ -414,10 +478,14 @@ impl Model for VersionedRegister {
             ("put" | "write", _) => write("put", operation.value(), Vec::new()),
             ("create", _) => write("put", operation.value(), vec![Fact::Exists(false)]),
             ("delete", _) => write("delete", &Value::Nil, Vec::new()),
-            ("cas", Some([expected, new])) => write("put", new, vec![Fact::Value(expected.clone())]),
-            ("cas", _) => {
-                Err(shape::wrong_argument(VERSIONED_REGISTER.name, operation, "a pair [expected new]"))
+            ("cas", Some([expected, new])) => {
+                write("put", new, vec![Fact::Value(expected.clone())])
             }
+            ("cas", _) => Err(shape::wrong_argument(
+                VERSIONED_REGISTER.name,
+                operation,
+                "a pair [expected new]",
+            )),
             _ => Err(VERSIONED_REGISTER.unknown_function(operation)),
         }
     }
@@ -426,7 +494,11 @@ impl Model for VersionedRegister {
         if call.is_rejected {
             return state.clone().reject(&call.conditions);
         }
-        let before = call.conditions.iter().chain(&call.before).try_fold(state.clone(), Versioned::assume)?;
+        let before = call
+            .conditions
+            .iter()
+            .chain(&call.before)
+            .try_fold(state.clone(), Versioned::assume)?;
         let after = match &call.written {
             Some(value) => before.write(value),
             None => before,
@@ -438,7 +510,8 @@ impl Model for VersionedRegister {
         format!("{} is impossible with {}", self.describe_call(call), self.describe_state(state))
     }
 
-    /// A read that reveals an ETag or a revision is not pure, because the state records them. The same goes for an unknown version.
+    /// A read that reveals an ETag or a revision is not pure, because the state records them. The
+    /// same goes for an unknown version.
     fn is_pure(&self, call: &VersionedCall) -> bool {
         if !self.initial.is_nil() && call.facts().any(|fact| fact.version().is_some()) {
             return false;
@@ -449,7 +522,9 @@ impl Model for VersionedRegister {
 
     fn accesses<'c>(&'c self, call: &'c VersionedCall) -> Vec<Access<'c>> {
         let found = |fact: &'c Fact| {
-            fact.value().map(Effect::Found).or((*fact == Fact::Exists(true)).then_some(Effect::FoundAny))
+            fact.value()
+                .map(Effect::Found)
+                .or((*fact == Fact::Exists(true)).then_some(Effect::FoundAny))
         };
         let effects: Vec<Effect<'c>> = match (&call.written, &call.conditions[..]) {
             (_, [Fact::Exists(true)]) if call.is_rejected => vec![Effect::Found(&Value::Nil)],
@@ -458,7 +533,10 @@ impl Model for VersionedRegister {
             (None, _) => call.before.iter().chain(call.after.first()).filter_map(found).collect(),
             (Some(value), conditions) => {
                 let expected = conditions.iter().filter_map(Fact::value).map(Effect::Expected);
-                expected.chain(call.before.iter().filter_map(found)).chain([Effect::Wrote(value)]).collect()
+                expected
+                    .chain(call.before.iter().filter_map(found))
+                    .chain([Effect::Wrote(value)])
+                    .collect()
             }
         };
         effects.into_iter().map(|effect| Access::of(&Value::Nil, effect)).collect()
@@ -472,10 +550,14 @@ impl Model for VersionedRegister {
         let listed = |intro: &str, facts: Vec<&Fact>| match facts.as_slice() {
             [] => String::new(),
             facts => {
-                format!(" {intro} {}", facts.iter().map(ToString::to_string).collect::<Vec<_>>().join(", "))
+                format!(
+                    " {intro} {}",
+                    facts.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
+                )
             }
         };
-        let value = call.written.iter().filter(|value| !value.is_nil()).map(|value| format!(" {value}"));
+        let value =
+            call.written.iter().filter(|value| !value.is_nil()).map(|value| format!(" {value}"));
         let result = if call.is_rejected {
             " → rejected".to_owned()
         } else {
@@ -488,23 +570,30 @@ impl Model for VersionedRegister {
     fn describe_state(&self, state: &Versioned) -> String {
         let etag = state.etag.as_ref().map(|etag| format!(", ETag {etag}")).unwrap_or_default();
         let is_shown = state.is_revision_known && state.revision >= 0;
-        let revision = if is_shown { format!(", revision {}", state.revision) } else { String::new() };
-        let version =
-            if state.ruled_out.is_some() { "unknown".to_owned() } else { state.version.to_string() };
+        let revision =
+            if is_shown { format!(", revision {}", state.revision) } else { String::new() };
+        let version = if state.ruled_out.is_some() {
+            "unknown".to_owned()
+        } else {
+            state.version.to_string()
+        };
         format!("register = {} (version {version}{etag}{revision})", state.value)
     }
 }
 
 impl VersionedCall {
-    /// Returns the facts about the state before the call, followed by those about the state after it.
+    /// Returns the facts about the state before the call, followed by those about the state after
+    /// it.
     fn facts(&self) -> impl Iterator<Item = &Fact> {
         self.conditions.iter().chain(&self.before).chain(&self.after)
     }
 
-    /// Returns the value that the register must hold for the call to be legal, as far as the call shows it.
+    /// Returns the value that the register must hold for the call to be legal, as far as the call
+    /// shows it.
     fn found(&self) -> Option<Value> {
         if self.is_rejected {
-            return matches!(*self.conditions, [Fact::Exists(false) | Fact::Version(0)]).then(never_observed);
+            return matches!(*self.conditions, [Fact::Exists(false) | Fact::Version(0)])
+                .then(never_observed);
         }
         let of_read = if self.written.is_none() { self.after.as_slice() } else { &[] };
         self.conditions.iter().chain(&self.before).chain(of_read).find_map(|fact| match fact {
@@ -524,7 +613,11 @@ fn calls_of(operations: &[Operation<'_>]) -> (VersionedRegister, Vec<(u64, u64, 
     let model = empty.prepared(operations).unwrap_or(empty);
     let timed = |operation: &Operation<'_>| {
         let (is_completed, call) = model.meaning(operation).ok()?.call()?;
-        Some((operation.invoked_at(), if is_completed { operation.completed_at()? } else { u64::MAX }, call))
+        Some((
+            operation.invoked_at(),
+            if is_completed { operation.completed_at()? } else { u64::MAX },
+            call,
+        ))
     };
     let calls = operations.iter().filter_map(timed).collect();
     (model, calls)
@@ -558,7 +651,8 @@ fn open(operations: &[Operation<'_>]) -> Linearizable {
     let early = accepted().filter(|(began, ..)| *began <= overwritten_at);
     let shown = early.flat_map(|(.., call)| call.facts()).filter_map(Fact::value).cloned();
     let values: BTreeSet<Value> = shown.chain([never_observed(), Value::Nil]).collect();
-    let starts = values.iter().map(|value| Belief::Exact(VersionedRegister::new(value).init())).collect();
+    let starts =
+        values.iter().map(|value| Belief::Exact(VersionedRegister::new(value).init())).collect();
     inference::open(model, starts)
 }
 

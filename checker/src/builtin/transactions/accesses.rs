@@ -1,9 +1,11 @@
 //! The reads-from relation of a history, over dense IDs.
 //!
-//! Each value is written once per key, so a read identifies its writer. An operation is a transaction or a single read
-//! or write. An indeterminate operation counts only if another one read from it.
+//! Each value is written once per key, so a read identifies its writer. An operation is a
+//! transaction or a single read or write. An indeterminate operation counts only if another one
+//! read from it.
 //!
-//! A register read shows one write. A list read shows all appends up to its last element, and their order.
+//! A register read shows one write. A list read shows all appends up to its last element, and their
+//! order.
 
 use super::history::{INITIAL, NONE};
 
@@ -22,7 +24,8 @@ pub(super) struct Accesses {
     pub sessions: Vec<Vec<u32>>,
     /// For each operation, the previous one in its session with a known outcome, or [`NONE`].
     pub previous: Vec<u32>,
-    /// The transitive reduction of real-time order. Empty if the level does not require real-time order.
+    /// The transitive reduction of real-time order. Empty if the level does not require real-time
+    /// order.
     pub in_real_time: Vec<(u32, u32)>,
     /// For each operation, its session and whether its outcome is known.
     session: Vec<(u32, bool)>,
@@ -51,8 +54,8 @@ impl Accesses {
         }
     }
 
-    /// Adds the next operation in order of invocation, with its external reads (those that did not return its own writes) and the
-    /// keys that it wrote.
+    /// Adds the next operation in order of invocation, with its external reads (those that did not
+    /// return its own writes) and the keys that it wrote.
     pub fn push(&mut self, session: u32, is_known: bool, reads: &[Read], writes: &[u32]) {
         let operation = self.operation_count();
         let of_session = &mut self.sessions[session as usize];
@@ -92,7 +95,9 @@ impl Accesses {
 
     /// Returns the ID of an operation's write to `key`.
     pub fn write(&self, operation: u32, key: u32) -> Option<usize> {
-        self.numbered_writes(operation).find(|(_, written)| *written == key).map(|(position, _)| position)
+        self.numbered_writes(operation)
+            .find(|(_, written)| *written == key)
+            .map(|(position, _)| position)
     }
 
     /// Returns the index in `lists` of an operation's append to `key`; `None` for registers.
@@ -112,7 +117,8 @@ impl Accesses {
             return std::slice::from_ref(&read.writer);
         };
         let lists = &self.lists[..=index as usize];
-        let start = lists.iter().rposition(|writer| *writer == INITIAL).map_or(0, |initial| initial + 1);
+        let start =
+            lists.iter().rposition(|writer| *writer == INITIAL).map_or(0, |initial| initial + 1);
         &lists[start..]
     }
 
@@ -121,9 +127,10 @@ impl Accesses {
         self.ends.len() as u32
     }
 
-    /// Returns the ID of the operation's chain. A chain is a group of operations whose writes take effect in session order;
-    /// normally it is the whole session. An indeterminate operation forms a chain by itself, because it may take effect after its
-    /// successors. In a list history, every operation forms its own chain, because the reads reveal the order of appends.
+    /// Returns the ID of the operation's chain. A chain is a group of operations whose writes take
+    /// effect in session order; normally it is the whole session. An indeterminate operation forms
+    /// a chain by itself, because it may take effect after its successors. In a list history, every
+    /// operation forms its own chain, because the reads reveal the order of appends.
     pub fn chain(&self, operation: u32) -> u32 {
         match self.session[operation as usize] {
             (session, true) if self.lists.is_empty() => session,
@@ -136,8 +143,8 @@ impl Accesses {
         self.session[operation as usize].0
     }
 
-    /// Returns the operations of a session that are totally ordered: those with a known outcome, and the last one even if its
-    /// outcome is unknown.
+    /// Returns the operations of a session that are totally ordered: those with a known outcome,
+    /// and the last one even if its outcome is unknown.
     pub fn in_session(&self, session: u32) -> impl Iterator<Item = u32> {
         self.sessions[session as usize].iter().copied().chain(self.unfinished[session as usize])
     }
@@ -161,12 +168,14 @@ impl Accesses {
             read.writer = 2 * read.writer + 1;
         }
         let pairs = self.in_real_time.iter();
-        split.in_real_time = pairs.map(|&(earlier, later)| (2 * earlier + 1, self.first_of(later))).collect();
+        split.in_real_time =
+            pairs.map(|&(earlier, later)| (2 * earlier + 1, self.first_of(later))).collect();
         split
     }
 
-    /// Returns the ID at which this operation starts after the [split](Self::split). That is its reading half, unless the operation
-    /// is indeterminate: then its reads are unknown, and it starts with its writing half.
+    /// Returns the ID at which this operation starts after the [split](Self::split). That is its
+    /// reading half, unless the operation is indeterminate: then its reads are unknown, and it
+    /// starts with its writing half.
     pub fn first_of(&self, operation: u32) -> u32 {
         2 * operation + u32::from(!self.is_known(operation))
     }

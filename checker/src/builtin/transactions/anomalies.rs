@@ -1,19 +1,22 @@
 //! The anomalies, with Elle's names, and the weakest levels that each violates.
 //!
-//! Most come from Adya 1999 and Adya, Liskov and O'Neil 2000. Those that rely on lists or unique values come from
-//! Kingsbury and Alvaro 2020. A cycle that needs process or real-time edges has the suffix `-process` or `-realtime`.
+//! Most come from Adya 1999 and Adya, Liskov and O'Neil 2000. Those that rely on lists or unique
+//! values come from Kingsbury and Alvaro 2020. A cycle that needs process or real-time edges has
+//! the suffix `-process` or `-realtime`.
 
 use super::consistency::{ADYA, ADYA_2000, BAILIS, CERONE, DAUDJEE, ELLE, Levels, Source};
 use crate::types::verdict::Anomaly;
 
-/// A transactional [`Anomaly`], which Adya calls a phenomenon. The variants are listed from most to least severe.
+/// A transactional [`Anomaly`], which Adya calls a phenomenon. The variants are listed from most to
+/// least severe.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Phenomenon {
     /// A read returned a value that no transaction wrote.
     GarbageRead,
     /// A list contains an element twice.
     DuplicateElements,
-    /// The version order of a key is cyclic, or a list contradicts the order of one transaction's appends.
+    /// The version order of a key is cyclic, or a list contradicts the order of one transaction's
+    /// appends.
     CyclicVersions,
     /// Two lists were read from a key, and neither is a prefix of the other.
     IncompatibleOrder,
@@ -33,13 +36,14 @@ pub enum Phenomenon {
     Cycle(Shape, Order),
 }
 
-/// The class of a cycle, determined by its dependencies. The variants are listed from most to least severe.
+/// The class of a cycle, determined by its dependencies. The variants are listed from most to least
+/// severe.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Shape {
     /// Write cycle: only write-write edges.
     G0,
-    /// Cyclic information flow: no anti-dependency, and at least one write-read edge or write-write edge from an indeterminate
-    /// transaction.
+    /// Cyclic information flow: no anti-dependency, and at least one write-read edge or write-write
+    /// edge from an indeterminate transaction.
     G1c,
     /// Exactly one anti-dependency.
     GSingle,
@@ -74,9 +78,9 @@ impl Phenomenon {
         use Shape::{G0, G1c, G2, GNonadjacent, GSingle};
         match self {
             // In Adya's histories, each version has one writer and one place in the version order.
-            Phenomenon::GarbageRead | Phenomenon::DuplicateElements | Phenomenon::CyclicVersions => {
-                &[("read-uncommitted", ELLE)]
-            }
+            Phenomenon::GarbageRead
+            | Phenomenon::DuplicateElements
+            | Phenomenon::CyclicVersions => &[("read-uncommitted", ELLE)],
             Phenomenon::IncompatibleOrder | Phenomenon::DirtyUpdate => &[("read-committed", ELLE)],
             Phenomenon::G1a | Phenomenon::G1b => &[("read-committed", ADYA_2000)],
             // A cycle of one transaction.
@@ -85,7 +89,9 @@ impl Phenomenon {
             Phenomenon::LostUpdate => &[("cursor-stability", BAILIS), ("update-atomic", CERONE)],
             Phenomenon::Cycle(G0, Data) => &[("read-uncommitted", ADYA_2000)],
             Phenomenon::Cycle(G1c, Data) => &[("read-committed", ADYA_2000)],
-            Phenomenon::Cycle(GSingle, Data) => &[("consistent-view", ADYA), ("repeatable-read", ADYA_2000)],
+            Phenomenon::Cycle(GSingle, Data) => {
+                &[("consistent-view", ADYA), ("repeatable-read", ADYA_2000)]
+            }
             Phenomenon::Cycle(GNonadjacent, Data) => {
                 &[("snapshot-isolation", CERONE), ("repeatable-read", ADYA_2000)]
             }
@@ -98,7 +104,9 @@ impl Phenomenon {
             Phenomenon::Cycle(G2, Process) => &[("strong-session-serializable", DAUDJEE)],
             Phenomenon::Cycle(G0, Realtime) => &[("strong-read-uncommitted", ELLE)],
             Phenomenon::Cycle(G1c, Realtime) => &[("strong-read-committed", ELLE)],
-            Phenomenon::Cycle(GSingle | GNonadjacent, Realtime) => &[("strong-snapshot-isolation", DAUDJEE)],
+            Phenomenon::Cycle(GSingle | GNonadjacent, Realtime) => {
+                &[("strong-snapshot-isolation", DAUDJEE)]
+            }
             Phenomenon::Cycle(G2, Realtime) => &[("strict-serializable", ADYA)],
         }
     }
@@ -134,7 +142,9 @@ impl From<Phenomenon> for Anomaly {
             Phenomenon::Cycle(Shape::GSingle, Order::Realtime) => Anomaly::GSingleRealtime,
             Phenomenon::Cycle(Shape::GNonadjacent, Order::Data) => Anomaly::GNonadjacent,
             Phenomenon::Cycle(Shape::GNonadjacent, Order::Process) => Anomaly::GNonadjacentProcess,
-            Phenomenon::Cycle(Shape::GNonadjacent, Order::Realtime) => Anomaly::GNonadjacentRealtime,
+            Phenomenon::Cycle(Shape::GNonadjacent, Order::Realtime) => {
+                Anomaly::GNonadjacentRealtime
+            }
             Phenomenon::Cycle(Shape::G2, Order::Data) => Anomaly::G2,
             Phenomenon::Cycle(Shape::G2, Order::Process) => Anomaly::G2Process,
             Phenomenon::Cycle(Shape::G2, Order::Realtime) => Anomaly::G2Realtime,

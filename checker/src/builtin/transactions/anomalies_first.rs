@@ -1,8 +1,9 @@
 //! Checks strict serializability of register transactions, with anomaly detection as a fast path.
 //!
-//! [`Isolation`] requires unique writes, but it is much faster than a linearizability search over whole transactions
-//! ([`crate::Linearizable`]), and its anomalies are easier to read. The search runs if writes are not unique, if the initial state
-//! is unknown, or if the isolation check is inconclusive.
+//! [`Isolation`] requires unique writes, but it is much faster than a linearizability search over
+//! whole transactions ([`crate::Linearizable`]), and its anomalies are easier to read. The search
+//! runs if writes are not unique, if the initial state is unknown, or if the isolation check is
+//! inconclusive.
 
 use labrys_history::History;
 
@@ -27,8 +28,9 @@ impl AnomaliesFirst {
         AnomaliesFirst { isolation: is_known.then_some(isolation), search }
     }
 
-    /// Runs the isolation check with half of the time limit. Returns its verdict if that is conclusive, and `None` if the search is
-    /// still needed, either to decide or to produce a requested linearization.
+    /// Runs the isolation check with half of the time limit. Returns its verdict if that is
+    /// conclusive, and `None` if the search is still needed, either to decide or to produce a
+    /// requested linearization.
     fn decide(&self, history: &History, context: &Context<'_>) -> Option<CheckVerdict> {
         let mut context = *context;
         context.budget.time = context.budget.time.map(|(clock, limit)| (clock, limit / 2));
@@ -49,15 +51,21 @@ impl Checker for AnomaliesFirst {
     }
 
     fn check(&self, history: &History, context: &Context<'_>) -> Result<CheckVerdict, CheckError> {
-        let is_explained =
-            |verdict: &CheckVerdict| !matches!(verdict.evidence.first(), Some(Evidence::Broken { .. }));
+        let is_explained = |verdict: &CheckVerdict| {
+            !matches!(verdict.evidence.first(), Some(Evidence::Broken { .. }))
+        };
         let decided = match self.decide(history, context) {
             Some(verdict) if is_explained(&verdict) => return Ok(verdict),
             decided => decided,
         };
-        // The isolation check was inconclusive, or found a violation without an anomaly to show. Prefer the search's verdict if it
-        // finishes, because it identifies the offending operations.
+        // The isolation check was inconclusive, or found a violation without an anomaly to show.
+        // Prefer the search's verdict if it finishes, because it identifies the offending
+        // operations.
         let searched = self.search.check(history, context)?;
-        Ok(if searched.validity == Validity::Unknown { decided.unwrap_or(searched) } else { searched })
+        Ok(if searched.validity == Validity::Unknown {
+            decided.unwrap_or(searched)
+        } else {
+            searched
+        })
     }
 }

@@ -1,15 +1,20 @@
 //! The lattice of isolation levels, with Elle's names and a source for each implication.
 //!
-//! A level *includes* another if every history that satisfies the first satisfies the second. An anomaly that violates
-//! a level therefore violates all levels that include it. Sources:
+//! A level *includes* another if every history that satisfies the first satisfies the second. An
+//! anomaly that violates a level therefore violates all levels that include it. Sources:
 //!
-//! - Adya 1999: "Weak consistency: a generalized theory and optimistic implementations for distributed transactions", PhD thesis, MIT.
+//! - Adya 1999: "Weak consistency: a generalized theory and optimistic implementations for
+//!   distributed transactions", PhD thesis, MIT.
 //! - Adya, Liskov and O'Neil 2000: "Generalized isolation level definitions", ICDE.
-//! - Daudjee and Salem 2006: "Lazy database replication with snapshot isolation", VLDB; for sessions and real time.
+//! - Daudjee and Salem 2006: "Lazy database replication with snapshot isolation", VLDB; for
+//!   sessions and real time.
 //! - Bailis et al. 2013: "Highly available transactions: virtues and limitations", VLDB.
-//! - Cerone, Bernardi and Gotsman 2015: "A framework for transactional consistency models with atomic visibility", CONCUR.
-//! - Biswas and Enea 2019: "On the complexity of checking transactional consistency", OOPSLA; for sessions.
-//! - Kingsbury and Alvaro 2020: "Elle: inferring isolation anomalies from experimental observations", VLDB.
+//! - Cerone, Bernardi and Gotsman 2015: "A framework for transactional consistency models with
+//!   atomic visibility", CONCUR.
+//! - Biswas and Enea 2019: "On the complexity of checking transactional consistency", OOPSLA; for
+//!   sessions.
+//! - Kingsbury and Alvaro 2020: "Elle: inferring isolation anomalies from experimental
+//!   observations", VLDB.
 
 use std::fmt;
 use std::sync::LazyLock;
@@ -69,15 +74,25 @@ pub static LEVELS: [LevelRow; 28] = [
     row("update-serializable", &[("forward-consistent-view", ADYA)]),
     row(
         "serializable",
-        &[("repeatable-read", ADYA_2000), ("update-serializable", ADYA), ("snapshot-isolation", CERONE)],
+        &[
+            ("repeatable-read", ADYA_2000),
+            ("update-serializable", ADYA),
+            ("snapshot-isolation", CERONE),
+        ],
     ),
     row("strong-session-read-uncommitted", &[("read-uncommitted", ELLE)]),
     row(
         "strong-session-read-committed",
         &[("read-committed", ELLE), ("strong-session-read-uncommitted", ELLE)],
     ),
-    row("strong-session-read-atomic", &[("read-atomic", BISWAS), ("strong-session-read-committed", BISWAS)]),
-    row("strong-session-causal", &[("causal-cerone", BISWAS), ("strong-session-read-atomic", BISWAS)]),
+    row(
+        "strong-session-read-atomic",
+        &[("read-atomic", BISWAS), ("strong-session-read-committed", BISWAS)],
+    ),
+    row(
+        "strong-session-causal",
+        &[("causal-cerone", BISWAS), ("strong-session-read-atomic", BISWAS)],
+    ),
     row("strong-session-prefix", &[("prefix", BISWAS), ("strong-session-causal", BISWAS)]),
     row(
         "strong-session-snapshot-isolation",
@@ -113,7 +128,8 @@ const ALIASES: [(&str, &str); 3] = [
 static INCLUDED: LazyLock<Vec<Levels>> = LazyLock::new(|| {
     let mut included: Vec<Levels> = Vec::with_capacity(LEVELS.len());
     for (level, row) in Level::all().zip(&LEVELS) {
-        let of_row = row.includes.iter().map(|(name, _)| included[Level::expect_named(name).position()]);
+        let of_row =
+            row.includes.iter().map(|(name, _)| included[Level::expect_named(name).position()]);
         let all = of_row.fold(Levels::of([level]), Levels::union);
         included.push(all);
     }
@@ -177,9 +193,9 @@ impl Level {
         self.included().contains(Level::expect_named("strong-read-uncommitted"))
     }
 
-    /// Returns whether `evidence` shows a violation of this level. Not all evidence does, because a verdict also lists anomalies
-    /// that only other levels forbid. Evidence that names no isolation level, such as a violated session guarantee, counts at every
-    /// level.
+    /// Returns whether `evidence` shows a violation of this level. Not all evidence does, because a
+    /// verdict also lists anomalies that only other levels forbid. Evidence that names no isolation
+    /// level, such as a violated session guarantee, counts at every level.
     #[must_use]
     pub fn is_violated_by(self, evidence: &Evidence) -> bool {
         let Evidence::Anomaly(anomaly) = evidence else { return true };
@@ -250,8 +266,9 @@ impl Levels {
     /// Returns the maximal elements.
     #[must_use]
     pub fn strongest(self) -> Levels {
-        let is_included =
-            |level: Level| self.iter().any(|other| other != level && other.included().contains(level));
+        let is_included = |level: Level| {
+            self.iter().any(|other| other != level && other.included().contains(level))
+        };
         Levels::of(self.iter().filter(|level| !is_included(*level)))
     }
 
@@ -275,7 +292,11 @@ mod tests {
     fn levels_are_listed_after_those_they_include() {
         for (position, row) in LEVELS.iter().enumerate() {
             for (name, _) in row.includes {
-                assert!(Level::expect_named(name).position() < position, "{} includes {name}", row.name);
+                assert!(
+                    Level::expect_named(name).position() < position,
+                    "{} includes {name}",
+                    row.name
+                );
             }
         }
         assert!(ALIASES.iter().all(|(_, name)| LEVELS.iter().any(|row| row.name == *name)));
@@ -284,8 +305,12 @@ mod tests {
     #[test]
     fn a_violation_extends_to_all_stronger_levels() {
         let violated = Levels::violated(&[("repeatable-read", ADYA)]);
-        let stronger =
-            ["repeatable-read", "serializable", "strong-session-serializable", "strict-serializable"];
+        let stronger = [
+            "repeatable-read",
+            "serializable",
+            "strong-session-serializable",
+            "strict-serializable",
+        ];
         assert_eq!(violated.names(), stronger);
         assert_eq!(violated.weakest().names(), ["repeatable-read"]);
         assert_eq!(violated.strongest().names(), ["strict-serializable"]);

@@ -1,7 +1,7 @@
 //! Finds and explains a cycle among the visibility [`relations`] and the write-order constraints.
 //!
-//! Detection takes O(nodes + edges). To find a short cycle, breadth-first searches then start from a limited number of writes in
-//! one strongly connected component.
+//! Detection takes O(nodes + edges). To find a short cycle, breadth-first searches then start from
+//! a limited number of writes in one strongly connected component.
 
 use labrys_search::budget::{Exhausted, Meter};
 use rustc_hash::FxHashMap;
@@ -15,11 +15,14 @@ use super::graph::{Dependency, Graph};
 use super::history::{INITIAL, NONE};
 use super::seen::{Constraint, SessionOrders, operation_of, read_of, relations, write_of};
 use crate::support::json::to_json;
-use crate::types::verdict::{Anomaly, InvolvedTransaction, IsolationAnomaly, TransactionDependency};
+use crate::types::verdict::{
+    Anomaly, InvolvedTransaction, IsolationAnomaly, TransactionDependency,
+};
 
 /// Maximum number of writes from which to search for a short cycle.
 const STARTS: usize = 64;
-/// Maximum number of operations that an explanation lists to show how a write became visible to a read.
+/// Maximum number of operations that an explanation lists to show how a write became visible to a
+/// read.
 const NAMED_BETWEEN: usize = 4;
 
 /// A cycle of operations, each of which must precede the next.
@@ -40,8 +43,8 @@ pub(super) enum Orders {
     OnePerSession,
 }
 
-/// Returns a cycle, if any, formed by `constraints` and by the visibility that the session guarantees in `kept` require.
-/// `constraints` must be grouped by session.
+/// Returns a cycle, if any, formed by `constraints` and by the visibility that the session
+/// guarantees in `kept` require. `constraints` must be grouped by session.
 ///
 /// # Errors
 /// Returns the limit that was reached.
@@ -67,8 +70,8 @@ pub(super) fn find(
         part.iter().for_each(|node| part_of[*node as usize] = number);
     }
     let is_in_part = |constraint: &Constraint| {
-        let [before, after] =
-            [constraint.before, constraint.after].map(|operation| part_of[write_of(operation) as usize]);
+        let [before, after] = [constraint.before, constraint.after]
+            .map(|operation| part_of[write_of(operation) as usize]);
         before == after && before != NONE
     };
     let session_of = |constraint: &Constraint| accesses.session_of(constraint.reader);
@@ -135,8 +138,9 @@ fn shortest(graph: &Graph, part: &[u32], constraints: &[Constraint]) -> Contradi
     Contradiction { links, constraints, is_shortest: writes().count() <= STARTS }
 }
 
-/// Returns the path from `from` to `to` that passes through the fewest operations. Each entry is a node and the label of the edge
-/// that leaves it. If `part` is given, the path stays within those nodes.
+/// Returns the path from `from` to `to` that passes through the fewest operations. Each entry is a
+/// node and the label of the edge that leaves it. If `part` is given, the path stays within those
+/// nodes.
 fn path(graph: &Graph, from: u32, to: u32, part: Option<&[u32]>) -> Option<Vec<(u32, Dependency)>> {
     let mut came_from: FxHashMap<u32, (u32, Dependency)> = FxHashMap::default();
     // The current and the next BFS level.
@@ -155,7 +159,11 @@ fn path(graph: &Graph, from: u32, to: u32, part: Option<&[u32]>) -> Option<Vec<(
                     continue;
                 }
                 came_from.insert(edge.to, (node, edge.label));
-                if operation_of(edge.to).is_some() { next.push(edge.to) } else { level.push(edge.to) }
+                if operation_of(edge.to).is_some() {
+                    next.push(edge.to)
+                } else {
+                    level.push(edge.to)
+                }
             }
         }
         if next.is_empty() {
@@ -187,8 +195,11 @@ fn links(steps: &[(u32, Dependency)]) -> Vec<Link> {
     let of_operation = |(node, label): &(u32, Dependency)| Some((operation_of(*node)?, *label));
     let back: Vec<(u32, Dependency)> = steps.iter().filter_map(of_operation).collect();
     let labels = back.iter().cycle().skip(back.len().saturating_sub(1)).map(|(_, label)| *label);
-    let mut links: Vec<Link> =
-        back.iter().zip(labels).map(|(&(transaction, _), label)| Link { transaction, label }).collect();
+    let mut links: Vec<Link> = back
+        .iter()
+        .zip(labels)
+        .map(|(&(transaction, _), label)| Link { transaction, label })
+        .collect();
     links.reverse();
     links
 }
@@ -206,12 +217,18 @@ pub(super) trait Describe {
 }
 
 impl Contradiction {
-    /// Names the anomaly: `G1c-process` if operations saw each other's effects, `stale-read` if one session missed a write, and
-    /// `incompatible-order` if sessions disagree on the order of writes.
+    /// Names the anomaly: `G1c-process` if operations saw each other's effects, `stale-read` if one
+    /// session missed a write, and `incompatible-order` if sessions disagree on the order of
+    /// writes.
     fn name(&self, accesses: &Accesses) -> Anomaly {
-        let mut sessions = self.constraints.iter().map(|constraint| accesses.chain(constraint.reader));
+        let mut sessions =
+            self.constraints.iter().map(|constraint| accesses.chain(constraint.reader));
         let Some(first) = sessions.next() else { return Anomaly::G1cProcess };
-        if sessions.all(|session| session == first) { Anomaly::StaleRead } else { Anomaly::IncompatibleOrder }
+        if sessions.all(|session| session == first) {
+            Anomaly::StaleRead
+        } else {
+            Anomaly::IncompatibleOrder
+        }
     }
 
     /// Converts the contradiction to evidence.
@@ -230,7 +247,9 @@ impl Contradiction {
                 self.name(accesses),
                 &self.links,
                 |operation| describer.operation(operation),
-                |link, later, names| self.dependency(accesses, &graph, link, later, names, describer),
+                |link, later, names| {
+                    self.dependency(accesses, &graph, link, later, names, describer)
+                },
             )
         }
     }
@@ -258,7 +277,8 @@ impl Contradiction {
                 ..because(sentence(value, &place))
             }
         };
-        let between = |constraint: &&Constraint| (constraint.before, constraint.after) == (earlier, later);
+        let between =
+            |constraint: &&Constraint| (constraint.before, constraint.after) == (earlier, later);
         match (link.label, self.constraints.iter().find(between)) {
             (Dependency::WriteRead, _) => {
                 let shows = |read: &&Read| accesses.shown(read).contains(&earlier);
@@ -267,9 +287,14 @@ impl Contradiction {
                     format!("{second} read {value} from {key}, which {first} wrote")
                 })
             }
-            (Dependency::WriteWrite, Some(Constraint { after, reader, key, .. })) if reader == after => {
+            (Dependency::WriteWrite, Some(Constraint { after, reader, key, .. }))
+                if reader == after =>
+            {
                 of_write(later, *key, &|value, key| {
-                    format!("{second} wrote {value} to {key} after {first}, by the per-key order of --assume")
+                    format!(
+                        "{second} wrote {value} to {key} after {first}, by the per-key order of \
+                         --assume"
+                    )
                 })
             }
             (Dependency::WriteWrite, Some(constraint)) => {
@@ -277,7 +302,9 @@ impl Contradiction {
                 let (between, mut context) = through(graph, *constraint, describer);
                 context.push(reader);
                 let sentence = |value: &Value, key: &str| {
-                    format!("#{reader} read {value} from {key}, but must have seen {first}{between}")
+                    format!(
+                        "#{reader} read {value} from {key}, but must have seen {first}{between}"
+                    )
                 };
                 TransactionDependency { context, ..of_write(later, constraint.key, &sentence) }
             }
@@ -288,14 +315,19 @@ impl Contradiction {
                 })
             }
             (Dependency::Realtime, _) => because(format!("{first} ended before {second} began")),
-            (Dependency::Process | Dependency::WriteWrite | Dependency::UnconfirmedWriteWrite, _) => {
-                because(format!("process {} executed {first} before {second}", describer.process(earlier)))
-            }
+            (
+                Dependency::Process | Dependency::WriteWrite | Dependency::UnconfirmedWriteWrite,
+                _,
+            ) => because(format!(
+                "process {} executed {first} before {second}",
+                describer.process(earlier)
+            )),
         }
     }
 }
 
-/// Returns a phrase about the operations through which a write is visible to a read, and the operations that it names.
+/// Returns a phrase about the operations through which a write is visible to a read, and the
+/// operations that it names.
 fn through(graph: &Graph, constraint: Constraint, describer: &dyn Describe) -> (String, Vec<u64>) {
     let steps = path(graph, read_of(constraint.reader), write_of(constraint.before), None);
     let between: Vec<u64> = steps

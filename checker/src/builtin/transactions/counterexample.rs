@@ -1,11 +1,13 @@
 //! Reduces a history to a small one that violates an isolation level with the same anomaly.
 //!
-//! A transaction is dropped together with all observations of it: its elements are removed from lists, and register reads of its
-//! values are removed. If the whole history satisfies a level, the remaining transactions satisfy it too, with the same commit
-//! order. A violation among the remaining transactions is therefore a violation of the whole history.
+//! A transaction is dropped together with all observations of it: its elements are removed from
+//! lists, and register reads of its values are removed. If the whole history satisfies a level, the
+//! remaining transactions satisfy it too, with the same commit order. A violation among the
+//! remaining transactions is therefore a violation of the whole history.
 //!
-//! Reduction starts from the transactions of the anomaly, and keeps others only if they are needed to show the version order
-//! ([`minimise`]). Each subset that it tries goes through the same isolation check as the original history.
+//! Reduction starts from the transactions of the anomaly, and keeps others only if they are needed
+//! to show the version order ([`minimise`]). Each subset that it tries goes through the same
+//! isolation check as the original history.
 
 use labrys_history::{Completion, Event, EventKind, History, Operation, Value};
 use labrys_search::budget::Meter;
@@ -19,10 +21,12 @@ use crate::types::verdict::{Anomaly, CheckVerdict, Evidence, Validity};
 
 /// A counterexample with more operations is not reported.
 const OPERATIONS_LIMIT: usize = 200;
-/// Limits the reduction that follows a failed search for a commit order. The subsets that it checks may total this many
-/// transactions: the first number, plus the second number for each event of the history.
+/// Limits the reduction that follows a failed search for a commit order. The subsets that it checks
+/// may total this many transactions: the first number, plus the second number for each event of the
+/// history.
 const WORK_LIMIT: (usize, usize) = (50_000, 20);
-/// Maximum number of transactions listed in the verdict's reason after a failed search for a commit order.
+/// Maximum number of transactions listed in the verdict's reason after a failed search for a commit
+/// order.
 const NAMED: usize = 12;
 
 /// A subset of a history that violates an isolation level by itself.
@@ -35,8 +39,8 @@ pub struct Counterexample {
 }
 
 impl Isolation {
-    /// Returns a small counterexample for `verdict`, this checker's verdict on `history`. Returns `None` if the level is not
-    /// violated, or if no small counterexample was found in time.
+    /// Returns a small counterexample for `verdict`, this checker's verdict on `history`. Returns
+    /// `None` if the level is not violated, or if no small counterexample was found in time.
     #[must_use]
     pub fn counterexample(
         &self,
@@ -47,8 +51,9 @@ impl Isolation {
         self.reduce(history, verdict, context, usize::MAX)
     }
 
-    /// Improves the evidence of a failed search for a commit order, which by itself names no transaction. Finds a small subset of
-    /// the transactions that has no valid commit order either, and lists it in `verdict`.
+    /// Improves the evidence of a failed search for a commit order, which by itself names no
+    /// transaction. Finds a small subset of the transactions that has no valid commit order either,
+    /// and lists it in `verdict`.
     pub(super) fn name_transactions(
         &self,
         history: &History,
@@ -60,13 +65,15 @@ impl Isolation {
         }
         let work = WORK_LIMIT.0 + WORK_LIMIT.1 * history.events().len();
         let Some(found) = self.reduce(history, verdict, context, work) else { return };
-        let events: Vec<u64> = found.history.operations().iter().map(Operation::invoke_index).collect();
+        let events: Vec<u64> =
+            found.history.operations().iter().map(Operation::invoke_index).collect();
         let what = format!(
             "no commit order that {} allows explains the reads of these {} transactions",
             self.level,
             events.len()
         );
-        let named: Vec<String> = events.iter().take(NAMED).map(|index| format!("#{index}")).collect();
+        let named: Vec<String> =
+            events.iter().take(NAMED).map(|index| format!("#{index}")).collect();
         verdict.reason = format!(
             "{}: {what}: {}{}.",
             Anomaly::NoValidOrder.title(),
@@ -76,8 +83,8 @@ impl Isolation {
         verdict.evidence[0] = Evidence::broken(Anomaly::NoValidOrder, what, events);
     }
 
-    /// Returns a small counterexample. Stops reducing once the sizes of the subsets that it has checked add up to `work`
-    /// transactions.
+    /// Returns a small counterexample. Stops reducing once the sizes of the subsets that it has
+    /// checked add up to `work` transactions.
     fn reduce(
         &self,
         history: &History,
@@ -111,7 +118,8 @@ impl Isolation {
         }
         let history = whole.part(&kept);
         let verdict = self.decide(&history, context).ok()?;
-        let evidence = violation(&verdict).filter(|found| found.anomaly() == original.anomaly())?.clone();
+        let evidence =
+            violation(&verdict).filter(|found| found.anomaly() == original.anomaly())?.clone();
         Some(Counterexample { history, evidence })
     }
 }
@@ -126,7 +134,8 @@ struct Whole<'h> {
     data: DataModel,
     history: &'h History,
     operations: Vec<Operation<'h>>,
-    /// Maps (independent key, key, value) to the position of its writer, preferring one that did not fail.
+    /// Maps (independent key, key, value) to the position of its writer, preferring one that did
+    /// not fail.
     writers: FxHashMap<(Option<&'h Value>, &'h Value, &'h Value), u32>,
 }
 
@@ -150,7 +159,8 @@ impl<'h> Whole<'h> {
     /// Returns the history restricted to the sorted positions `kept`.
     fn part(&self, kept: &[u32]) -> History {
         let operations = kept.iter().map(|position| &self.operations[*position as usize]);
-        let mut events: Vec<Event> = operations.flat_map(|operation| self.events(operation, kept)).collect();
+        let mut events: Vec<Event> =
+            operations.flat_map(|operation| self.events(operation, kept)).collect();
         events.sort_unstable_by_key(|event| event.index);
         History::from_validated(events).ordered_by(self.history.order_by())
     }
@@ -170,7 +180,9 @@ impl<'h> Whole<'h> {
         let is_removed = |position: usize| {
             let read = seen.get(position).and_then(|step| self.data.parts(step));
             self.data == DataModel::RwRegister
-                && read.is_some_and(|(action, key, value)| action == Action::Read && is_left_out(key, value))
+                && read.is_some_and(|(action, key, value)| {
+                    action == Action::Read && is_left_out(key, value)
+                })
         };
         let rest_of = |event: &Event| {
             let Some(steps) = event.value.as_sequence() else { return event.clone() };

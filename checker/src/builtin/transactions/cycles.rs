@@ -1,23 +1,28 @@
 //! Finds cycles in the dependency graph, most severe first.
 //!
-//! Each strongly connected component is searched for each shape of cycle (G0, G1c and so on) in order of severity. A shape is
-//! skipped if the cycles already found in that component violate every level that it would violate. So the report shows each
-//! component's worst cycles rather than all their consequences. A cycle that needs process or real-time edges is weaker evidence,
-//! and is reported only if it violates a level that nothing else does.
+//! Each strongly connected component is searched for each shape of cycle (G0, G1c and so on) in
+//! order of severity. A shape is skipped if the cycles already found in that component violate
+//! every level that it would violate. So the report shows each component's worst cycles rather than
+//! all their consequences. A cycle that needs process or real-time edges is weaker evidence, and is
+//! reported only if it violates a level that nothing else does.
 //!
 //! # Existence
 //!
-//! A cycle of a given shape is a cycle in a product graph, whose nodes also record whether they were entered by an anti-dependency.
-//! Whether that graph has a cycle is decided in O(nodes + edges). For [`Shape::GNonadjacent`], a node entered by an anti-dependency
-//! has no outgoing anti-dependency; this is also the criterion for snapshot isolation (Cerone and Gotsman, "Analysing snapshot
-//! isolation", J. ACM 2018). [`Shape::GSingle`] has no such criterion, and is decided by a bounded search.
+//! A cycle of a given shape is a cycle in a product graph, whose nodes also record whether they
+//! were entered by an anti-dependency. Whether that graph has a cycle is decided in O(nodes +
+//! edges). For [`Shape::GNonadjacent`], a node entered by an anti-dependency has no outgoing
+//! anti-dependency; this is also the criterion for snapshot isolation (Cerone and Gotsman,
+//! "Analysing snapshot isolation", J. ACM 2018). [`Shape::GSingle`] has no such criterion, and is
+//! decided by a bounded search.
 //!
 //! # Shortest cycles
 //!
-//! A breadth-first search starts from each transaction that has an outgoing edge of the kind that defines the shape, e.g. an
-//! anti-dependency for G2. It stops at the length of the shortest cycle found so far. That is O(transactions · edges) at worst, so
-//! the number of edges visited is limited. If the limit is reached, the best cycle so far is reported, marked as possibly not the
-//! shortest. The limit always suffices to find one cycle if any exists, except for G-single and G-update.
+//! A breadth-first search starts from each transaction that has an outgoing edge of the kind that
+//! defines the shape, e.g. an anti-dependency for G2. It stops at the length of the shortest cycle
+//! found so far. That is O(transactions · edges) at worst, so the number of edges visited is
+//! limited. If the limit is reached, the best cycle so far is reported, marked as possibly not the
+//! shortest. The limit always suffices to find one cycle if any exists, except for G-single and
+//! G-update.
 
 use labrys_search::budget::{Exhausted, Meter, Pace};
 
@@ -26,7 +31,8 @@ use super::consistency::{Level, Levels};
 use super::graph::{Dependency, Edge, Graph, strongly_connected};
 use super::history::NONE;
 
-/// The number of edges that the search for one shape in one component may visit. Very large components get more.
+/// The number of edges that the search for one shape in one component may visit. Very large
+/// components get more.
 const EDGES_PER_SEARCH: usize = 1 << 26;
 
 /// A transaction on a cycle, and the kind of its edge to the next one.
@@ -55,7 +61,8 @@ pub(super) struct Found {
     pub given_up: Option<(Phenomenon, Exhausted)>,
 }
 
-/// Finds the cycles of `graph` that use only `orders`. `violated` holds the levels that other anomalies violate.
+/// Finds the cycles of `graph` that use only `orders`. `violated` holds the levels that other
+/// anomalies violate.
 pub(super) fn find(graph: &Graph, orders: &[Order], violated: Levels, meter: &Meter<'_>) -> Found {
     let parts = graph.cyclic_parts();
     let mut numbers = vec![NONE; graph.nodes() as usize];
@@ -86,7 +93,9 @@ pub(super) fn find(graph: &Graph, orders: &[Order], violated: Levels, meter: &Me
                     found.undecided = found.undecided.union(anomaly.violated());
                     found.given_up.get_or_insert((anomaly, exhausted));
                 }
-                if let Some(exhausted) = exhausted.filter(|exhausted| *exhausted != Exhausted::Steps) {
+                if let Some(exhausted) =
+                    exhausted.filter(|exhausted| *exhausted != Exhausted::Steps)
+                {
                     // Out of time: any shape not yet searched may exist.
                     found.undecided = Levels::of(Level::all());
                     found.given_up = Some((anomaly, exhausted));
@@ -98,9 +107,11 @@ pub(super) fn find(graph: &Graph, orders: &[Order], violated: Levels, meter: &Me
     found
 }
 
-/// Returns a cycle of data dependencies with an anti-dependency and at most one read-only transaction: G-update, in Adya 1999.
+/// Returns a cycle of data dependencies with an anti-dependency and at most one read-only
+/// transaction: G-update, in Adya 1999.
 ///
-/// Only anti-dependencies leave a read-only transaction, so a search that may start at one, but never enters one, misses no such cycle.
+/// Only anti-dependencies leave a read-only transaction, so a search that may start at one, but
+/// never enters one, misses no such cycle.
 ///
 /// # Errors
 /// Returns the limit that was reached before any was found.
@@ -109,7 +120,8 @@ pub(super) fn among_updates(
     is_read_only: &[bool],
     meter: &Meter<'_>,
 ) -> Result<Option<Cycle>, Exhausted> {
-    let mut search = Search { is_avoided: is_read_only, ..Search::new(graph, Shape::G2, Order::Data) };
+    let mut search =
+        Search { is_avoided: is_read_only, ..Search::new(graph, Shape::G2, Order::Data) };
     match search.shortest(meter) {
         (Some(links), exhausted) => {
             Ok(Some(Cycle { anomaly: anomaly_of(&links), links, is_shortest: exhausted.is_none() }))
@@ -158,8 +170,8 @@ impl Order {
 
 /// The search for one shape in one strongly connected component.
 ///
-/// It runs on the product graph, whose nodes are called *vertices*. A vertex is twice the node ID, plus one if the last edge was an
-/// anti-dependency that must not be followed by another one.
+/// It runs on the product graph, whose nodes are called *vertices*. A vertex is twice the node ID,
+/// plus one if the last edge was an anti-dependency that must not be followed by another one.
 struct Search<'g> {
     graph: &'g Graph,
     shape: Shape,
@@ -170,7 +182,8 @@ struct Search<'g> {
     is_avoided: &'g [bool],
     /// The strongly connected component of each vertex. Cycles stay within one.
     component: Vec<u32>,
-    /// For each vertex, the last round that reached it; a round is one breadth-first search. `before` holds its BFS parent.
+    /// For each vertex, the last round that reached it; a round is one breadth-first search.
+    /// `before` holds its BFS parent.
     reached: Vec<u32>,
     before: Vec<(u32, Dependency)>,
     round: u32,
@@ -181,7 +194,8 @@ impl<'g> Search<'g> {
         let reads = if shape == Shape::G0 { 0 } else { Shape::G1c.characteristic() };
         let further = match shape {
             Shape::G0 | Shape::G1c => Further::Never,
-            // A G-single cycle has no adjacent anti-dependencies either, so both shapes use the same components.
+            // A G-single cycle has no adjacent anti-dependencies either, so both shapes use the
+            // same components.
             Shape::GSingle | Shape::GNonadjacent => Further::Apart,
             Shape::G2 => Further::Always,
         };
@@ -238,7 +252,8 @@ impl<'g> Search<'g> {
     /// Returns the shortest cycle found, and the limit that cut the search short, if any.
     fn shortest(&mut self, meter: &Meter<'_>) -> (Option<Vec<Link>>, Option<Exhausted>) {
         // Always enough to find one cycle.
-        let mut steps = Steps { pace: Pace::new(meter), left: EDGES_PER_SEARCH.max(4 * self.graph.size()) };
+        let mut steps =
+            Steps { pace: Pace::new(meter), left: EDGES_PER_SEARCH.max(4 * self.graph.size()) };
         // A shorter cycle would have a different shape.
         let fewest = if self.shape == Shape::GNonadjacent { 4 } else { 2 };
         let mut best: Option<Vec<Link>> = None;
@@ -255,7 +270,8 @@ impl<'g> Search<'g> {
         (best, None)
     }
 
-    /// Returns a shortest cycle of fewer than `limit` transactions that leaves `first` by a characteristic edge.
+    /// Returns a shortest cycle of fewer than `limit` transactions that leaves `first` by a
+    /// characteristic edge.
     fn through(
         &mut self,
         first: u32,
@@ -271,19 +287,24 @@ impl<'g> Search<'g> {
         let mut level = Vec::new();
         let mut next = Vec::new();
         steps.take(graph.edges_of(first).len())?;
-        for edge in graph.edges_of(first).iter().filter(|edge| edge.label.bit() & characteristic != 0) {
+        for edge in
+            graph.edges_of(first).iter().filter(|edge| edge.label.bit() & characteristic != 0)
+        {
             self.reach(2 * edge.to + state, start, edge.label, &mut level, &mut next);
         }
         let mut transactions = 1;
         loop {
-            // Junctions do not count towards the length of a cycle, so the loop appends them to the current level.
+            // Junctions do not count towards the length of a cycle, so the loop appends them to the
+            // current level.
             let mut position = 0;
             while let Some(&vertex) = level.get(position) {
                 position += 1;
                 steps.take(graph.edges_of(vertex / 2).len())?;
                 for &edge in graph.edges_of(vertex / 2) {
                     match self.step(vertex, edge) {
-                        Some(to) if to == start => return Ok(Some(self.path(vertex, edge.label, start))),
+                        Some(to) if to == start => {
+                            return Ok(Some(self.path(vertex, edge.label, start)));
+                        }
                         Some(to) => self.reach(to, vertex, edge.label, &mut level, &mut next),
                         None => {}
                     }
@@ -298,7 +319,14 @@ impl<'g> Search<'g> {
     }
 
     /// Enqueues `to`, unless it was reached before, lies in another component or is avoided.
-    fn reach(&mut self, to: u32, from: u32, label: Dependency, level: &mut Vec<u32>, next: &mut Vec<u32>) {
+    fn reach(
+        &mut self,
+        to: u32,
+        from: u32,
+        label: Dependency,
+        level: &mut Vec<u32>,
+        next: &mut Vec<u32>,
+    ) {
         let vertex = to as usize;
         if self.reached[vertex] == self.round
             || self.component[vertex] != self.component[from as usize]
@@ -352,8 +380,9 @@ fn is_nonadjacent(links: &[Link]) -> bool {
     !links.iter().zip(next).any(|(link, next)| is_rw(link) && is_rw(next))
 }
 
-/// Reduces a closed walk to a simple cycle. A walk that repeats a transaction splits there into two closed walks. If the original
-/// walk has no adjacent anti-dependencies, the same is true of at least one of the two, and that one is kept.
+/// Reduces a closed walk to a simple cycle. A walk that repeats a transaction splits there into two
+/// closed walks. If the original walk has no adjacent anti-dependencies, the same is true of at
+/// least one of the two, and that one is kept.
 fn without_repetition(mut links: Vec<Link>) -> Vec<Link> {
     while let Some((first, second)) = repetition(&links) {
         let inner: Vec<Link> = links.drain(first..second).collect();
@@ -376,7 +405,9 @@ fn repetition(links: &[Link]) -> Option<(usize, usize)> {
 fn anomaly_of(links: &[Link]) -> Phenomenon {
     let count = |label: Dependency| links.iter().filter(|link| link.label == label).count();
     let shape = match count(Dependency::ReadWrite) {
-        0 if links.iter().any(|link| link.label.bit() & Shape::G1c.characteristic() != 0) => Shape::G1c,
+        0 if links.iter().any(|link| link.label.bit() & Shape::G1c.characteristic() != 0) => {
+            Shape::G1c
+        }
         0 => Shape::G0,
         1 => Shape::GSingle,
         _ if is_nonadjacent(links) => Shape::GNonadjacent,

@@ -12,7 +12,8 @@ use crate::types::initial::Initial;
 
 pub(crate) static LIST_APPEND: Declaration = Declaration {
     name: "list-append",
-    description: "isolation of transactions: txn [[append key value] [r key values] …]; appended values must be unique",
+    description: "isolation of transactions: txn [[append key value] [r key values] …]; appended \
+        values must be unique",
     functions: &[Function::call(&["txn"])],
     fields: &[],
     keys: Keys::InArguments,
@@ -28,7 +29,8 @@ pub(crate) static LIST_APPEND: Declaration = Declaration {
 
 pub(crate) static RW_REGISTER: Declaration = Declaration {
     name: "rw-register",
-    description: "isolation of transactions: txn [[w key value] [r key value] …]; written values must be unique",
+    description: "isolation of transactions: txn [[w key value] [r key value] …]; written values \
+        must be unique",
     functions: &[Function::call(&["txn"])],
     fields: &[],
     keys: Keys::InArguments,
@@ -43,7 +45,8 @@ pub(crate) static RW_REGISTER: Declaration = Declaration {
     not_checked: &[],
 };
 
-/// Returns whether the operations on each independent key are transactions that append unique values.
+/// Returns whether the operations on each independent key are transactions that append unique
+/// values.
 fn are_appends(operations: &[Operation<'_>]) -> bool {
     if operations.iter().any(|operation| operation.f() != "txn") {
         return false;
@@ -72,15 +75,20 @@ impl DataModel {
         self.any_read(operations, |_, written_at| written_at.is_none())
     }
 
-    /// Returns whether a value was read before the transaction that writes it began. If the initial state is unknown, that value may have
-    /// been there initially too, so that values are not unique.
+    /// Returns whether a value was read before the transaction that writes it began. If the initial
+    /// state is unknown, that value may have been there initially too, so that values are not
+    /// unique.
     pub(crate) fn reads_before_write(self, operations: &[Operation<'_>]) -> bool {
         self.any_read(operations, |read, written_at| written_at > read.completed_at())
     }
 
-    /// Returns whether `test` holds for some value or element that was read, given the reader and the time at which the first attempt to
-    /// write that value began. O(size of the history).
-    fn any_read(self, operations: &[Operation<'_>], test: fn(&Operation<'_>, Option<u64>) -> bool) -> bool {
+    /// Returns whether `test` holds for some value or element that was read, given the reader and
+    /// the time at which the first attempt to write that value began. O(size of the history).
+    fn any_read(
+        self,
+        operations: &[Operation<'_>],
+        test: fn(&Operation<'_>, Option<u64>) -> bool,
+    ) -> bool {
         let mut written_at: FxHashMap<(&Value, &Value), u64> = FxHashMap::default();
         for operation in operations {
             let steps = if let Completion::Ok { value, .. } = operation.completion() {
@@ -94,13 +102,17 @@ impl DataModel {
         }
         operations.iter().any(|operation| {
             let Completion::Ok { value, .. } = operation.completion() else { return false };
-            MicroOp::all_in(value).filter(|step| step.f == "r" && !step.value.is_nil()).any(|read| {
-                let values = match self {
-                    DataModel::ListAppend => elements(read.value).unwrap_or_default(),
-                    DataModel::RwRegister => std::slice::from_ref(read.value),
-                };
-                values.iter().any(|value| test(operation, written_at.get(&(read.key, value)).copied()))
-            })
+            MicroOp::all_in(value).filter(|step| step.f == "r" && !step.value.is_nil()).any(
+                |read| {
+                    let values = match self {
+                        DataModel::ListAppend => elements(read.value).unwrap_or_default(),
+                        DataModel::RwRegister => std::slice::from_ref(read.value),
+                    };
+                    values
+                        .iter()
+                        .any(|value| test(operation, written_at.get(&(read.key, value)).copied()))
+                },
+            )
         })
     }
 }

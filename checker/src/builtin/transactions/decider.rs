@@ -1,24 +1,26 @@
 //! Decides an isolation level when no anomaly violates it. If it finishes, the answer is exact.
 //!
-//! Registers reveal their version order only in part, so a level may be violated without any anomaly. Lists reveal their version
-//! order, which settles serializability but not the weaker levels, for two reasons. First, no anomaly describes a fractured read,
-//! which sees only some of another transaction's writes. Second, the appends that no read shows must still be put in some order,
-//! and the level may forbid every such order.
+//! Registers reveal their version order only in part, so a level may be violated without any
+//! anomaly. Lists reveal their version order, which settles serializability but not the weaker
+//! levels, for two reasons. First, no anomaly describes a fractured read, which sees only some of
+//! another transaction's writes. Second, the appends that no read shows must still be put in some
+//! order, and the level may forbid every such order.
 //!
-//! With unique writes, each level can be stated as an axiom ([`Axiom`]): there is a commit order, and each transaction must see
-//! certain others. A register read must return the last visible write, which constrains the commit order; a list read must contain
-//! all visible appends.
+//! With unique writes, each level can be stated as an axiom ([`Axiom`]): there is a commit order,
+//! and each transaction must see certain others. A register read must return the last visible
+//! write, which constrains the commit order; a list read must contain all visible appends.
 //!
-//! A level up to causal consistency holds if these constraints are acyclic. Checking that takes O(n · sessions), or O(n²) if the
-//! history violates session order and the level does not require it. For stronger levels, the decider searches for a commit order
-//! within the budget.
+//! A level up to causal consistency holds if these constraints are acyclic. Checking that takes O(n
+//! · sessions), or O(n²) if the history violates session order and the level does not require it.
+//! For stronger levels, the decider searches for a commit order within the budget.
 //!
-//! A few levels have no decider. Such a level is valid if a stronger level holds, invalid if a weaker level is violated, and
-//! otherwise unknown.
+//! A few levels have no decider. Such a level is valid if a stronger level holds, invalid if a
+//! weaker level is violated, and otherwise unknown.
 //!
-//! Sources: Biswas and Enea, "On the complexity of checking transactional consistency", OOPSLA 2019; Møldrup and
-//! Pavlogiannis, "AWDIT: an optimal weak database isolation tester", PLDI 2025; for lists, Cerone, Bernardi and Gotsman
-//! 2015, with all visible appends in place of the last write.
+//! Sources: Biswas and Enea, "On the complexity of checking transactional consistency", OOPSLA
+//! 2019; Møldrup and Pavlogiannis, "AWDIT: an optimal weak database isolation tester", PLDI 2025;
+//! for lists, Cerone, Bernardi and Gotsman 2015, with all visible appends in place of the last
+//! write.
 
 use std::mem::replace;
 
@@ -37,14 +39,16 @@ use super::sequence::Effort;
 use super::{Isolation, Order, explain, real_time, sequence, within};
 use crate::types::verdict::{Anomaly, Evidence, InvolvedTransaction, IsolationAnomaly};
 
-/// The greedy search rescans all indeterminate transactions at every step. If there are more of them than this, the fast path
-/// (`has_real_time_order`) is skipped, so that it cannot use up the time needed to find a contradiction.
+/// The greedy search rescans all indeterminate transactions at every step. If there are more of
+/// them than this, the fast path (`has_real_time_order`) is skipped, so that it cannot use up the
+/// time needed to find a contradiction.
 const MAX_INDETERMINATE: usize = 1 << 9;
 
 /// A level's visibility axiom: what each transaction T must see.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Axiom {
-    /// Once T has read from another transaction, T's later reads see all effects of that transaction.
+    /// Once T has read from another transaction, T's later reads see all effects of that
+    /// transaction.
     MonotonicView,
     /// All of T's reads see all effects of each transaction that T reads from.
     Atomic,
@@ -52,14 +56,15 @@ enum Axiom {
     Causal,
     /// T reads from a snapshot taken before its commit.
     Snapshot,
-    /// As `Snapshot`, and between T's snapshot and its commit, no other transaction writes a key that T writes.
+    /// As `Snapshot`, and between T's snapshot and its commit, no other transaction writes a key
+    /// that T writes.
     ExclusiveSnapshot,
     /// T reads from the state at its commit.
     Serial,
 }
 
-/// The levels that have a decider, with their axioms and required orders. Weaker levels come first. There are no
-/// predicate reads, so repeatable read equals serializability.
+/// The levels that have a decider, with their axioms and required orders. Weaker levels come first.
+/// There are no predicate reads, so repeatable read equals serializability.
 const DECIDED: [(&str, Axiom, Order); 14] = [
     ("monotonic-atomic-view", Axiom::MonotonicView, Order::Data),
     ("read-atomic", Axiom::Atomic, Order::Data),
@@ -77,11 +82,12 @@ const DECIDED: [(&str, Axiom, Order); 14] = [
     ("strict-serializable", Axiom::Serial, Order::Realtime),
 ];
 
-/// Up to this level, every violation shows up as an anomaly even if the version order is unknown, so no decider is needed.
+/// Up to this level, every violation shows up as an anomaly even if the version order is unknown,
+/// so no decider is needed.
 const SHOWN_BY_ANOMALIES: &str = "strong-read-committed";
 
-/// Decides the requested level, unless the anomalies in `results` already do. `lists` is the version order for list
-/// histories.
+/// Decides the requested level, unless the anomalies in `results` already do. `lists` is the
+/// version order for list histories.
 ///
 /// # Errors
 /// Returns the limit that was reached.
@@ -94,11 +100,14 @@ pub(super) fn decide(
 ) -> Result<(), Exhausted> {
     let level = isolation.level;
     let mut doubtful = results.doubtful();
-    if doubtful.contains(level) || Level::expect_named(SHOWN_BY_ANOMALIES).included().contains(level) {
+    if doubtful.contains(level)
+        || Level::expect_named(SHOWN_BY_ANOMALIES).included().contains(level)
+    {
         return Ok(());
     }
-    // Parallel snapshot isolation forbids cycles with fewer than two anti-dependencies (Cerone and Gotsman, "Analysing snapshot
-    // isolation", 2016). Elle's lattice does not record this, so it is checked here.
+    // Parallel snapshot isolation forbids cycles with fewer than two anti-dependencies (Cerone and
+    // Gotsman, "Analysing snapshot isolation", 2016). Elle's lattice does not record this, so it is
+    // checked here.
     let forbidden = if level == Level::expect_named("parallel-snapshot-isolation") {
         results.worst(Level::expect_named("consistent-view"))
     } else if level == Level::expect_named("update-serializable") {
@@ -112,14 +121,19 @@ pub(super) fn decide(
         return Ok(());
     }
     // If the lists show the whole version order, the graph is Adya's.
-    if level == Level::expect_named("update-serializable") && lists.is_some() && results.unordered == 0 {
+    if level == Level::expect_named("update-serializable")
+        && lists.is_some()
+        && results.unordered == 0
+    {
         return Ok(());
     }
-    let levels = DECIDED.iter().map(|&(name, axiom, order)| (Level::expect_named(name), axiom, order));
+    let levels =
+        DECIDED.iter().map(|&(name, axiom, order)| (Level::expect_named(name), axiom, order));
     let including: Vec<(Level, Axiom, Order)> =
         levels.clone().filter(|(other, ..)| other.included().contains(level)).collect();
-    let is_shown =
-        |(other, axiom, _): &(Level, Axiom, Order)| *axiom == Axiom::Serial && !doubtful.contains(*other);
+    let is_shown = |(other, axiom, _): &(Level, Axiom, Order)| {
+        *axiom == Axiom::Serial && !doubtful.contains(*other)
+    };
     // List histories without a cycle are serializable.
     if lists.is_some() && including.iter().any(is_shown) {
         return Ok(());
@@ -136,7 +150,8 @@ pub(super) fn decide(
         }
         doubtful = doubtful.union(Levels::of([other]).with_stronger());
     }
-    if let Some((_, axiom, order)) = levels.clone().rfind(|(other, ..)| level.included().contains(*other))
+    if let Some((_, axiom, order)) =
+        levels.clone().rfind(|(other, ..)| level.included().contains(*other))
         && let Some(violation) =
             (AxiomCheck { isolation, lists, axiom }).violation(order, transactions, meter)?
     {
@@ -156,8 +171,9 @@ struct AxiomCheck<'q> {
 }
 
 impl AxiomCheck<'_> {
-    /// Returns evidence of a violation, if there is one. Stronger orders (real time, then sessions) are tried first: they are
-    /// faster to check, and if the axiom holds under a stronger order, it also holds under `order`.
+    /// Returns evidence of a violation, if there is one. Stronger orders (real time, then sessions)
+    /// are tried first: they are faster to check, and if the axiom holds under a stronger order, it
+    /// also holds under `order`.
     fn violation(
         &self,
         order: Order,
@@ -196,7 +212,8 @@ impl AxiomCheck<'_> {
         if let Some(found) =
             contradiction::find(&accesses, SessionOrders::ALL, &constraints, Orders::One, meter)?
         {
-            let anomaly = found.evidence(&accesses, SessionOrders::ALL, level.name(), &*transactions);
+            let anomaly =
+                found.evidence(&accesses, SessionOrders::ALL, level.name(), &*transactions);
             return Ok(Some(Evidence::Anomaly(anomaly)));
         }
         if matches!(self.axiom, Axiom::MonotonicView | Axiom::Atomic | Axiom::Causal) {
@@ -210,30 +227,35 @@ impl AxiomCheck<'_> {
         }
         let mut what = format!("no commit order that {level} allows explains the reads");
         if self.lists.is_none()
-            && Assumption::implied_by(level).max(self.isolation.assumption) < Assumption::LinearizableKeys
+            && Assumption::implied_by(level).max(self.isolation.assumption)
+                < Assumption::LinearizableKeys
         {
             what.push_str(
-                ". With --assume linearizable-keys, a cycle may show which transactions are involved",
+                ". With --assume linearizable-keys, a cycle may show which transactions are \
+                 involved",
             );
         }
         Ok(Some(Evidence::broken(Anomaly::NoValidOrder, what, Vec::new())))
     }
 
-    /// Returns the version order that follows from the user's assumption. Empty for the default assumption, whose order the reads
-    /// already imply.
+    /// Returns the version order that follows from the user's assumption. Empty for the default
+    /// assumption, whose order the reads already imply.
     fn assumed_order(&self, transactions: &Transactions<'_>) -> Vec<Constraint> {
         let assumption = self.isolation.assumption;
         if self.lists.is_some() || assumption <= Assumption::WritesFollowReads {
             return Vec::new();
         }
-        // Discard the anomalies that this inference finds: the first pass has already reported them.
+        // Discard the anomalies that this inference finds: the first pass has already reported
+        // them.
         let mut results = Results::default();
         let accesses = within::accesses(transactions, true, &mut results);
-        Registers::infer(transactions, &accesses, assumption, &mut results).order_of_writes(transactions)
+        Registers::infer(transactions, &accesses, assumption, &mut results)
+            .order_of_writes(transactions)
     }
 
-    /// Looks for anomalies again, under the assumption about each key that the level itself implies, e.g. linearizable keys for
-    /// strict serializability. An anomaly is better evidence than a failed search for a commit order.
+    /// Looks for anomalies again, under the assumption about each key that the level itself
+    /// implies, e.g. linearizable keys for strict serializability. An anomaly is better evidence
+    /// than a failed search for a commit order.
     fn anomaly_of_keys(
         &self,
         transactions: &mut Transactions<'_>,
@@ -252,14 +274,16 @@ impl AxiomCheck<'_> {
         Ok(anomaly.map(|anomaly| Evidence::Anomaly(IsolationAnomaly { violates, ..anomaly })))
     }
 
-    /// Fast path: returns whether the greedy search finds a commit order that also respects real time.
+    /// Fast path: returns whether the greedy search finds a commit order that also respects real
+    /// time.
     fn has_real_time_order(
         &self,
         transactions: &Transactions<'_>,
         meter: &Meter<'_>,
     ) -> Result<bool, Exhausted> {
         let accesses = &accesses(transactions, None, Order::Realtime);
-        let are_unknown = (0..accesses.operation_count()).filter(|operation| !accesses.is_known(*operation));
+        let are_unknown =
+            (0..accesses.operation_count()).filter(|operation| !accesses.is_known(*operation));
         if are_unknown.count() > MAX_INDETERMINATE {
             return Ok(false);
         }
@@ -267,7 +291,8 @@ impl AxiomCheck<'_> {
         let found = real_time::constraints(accesses, &moments, meter).and_then(|constraints| {
             // Nothing precedes an initial value.
             let is_possible = constraints.iter().all(|constraint| constraint.after != INITIAL);
-            Ok(is_possible && self.has_order(transactions, accesses, constraints, Effort::Greedy, meter)?)
+            Ok(is_possible
+                && self.has_order(transactions, accesses, constraints, Effort::Greedy, meter)?)
         });
         match found {
             Err(Exhausted::Steps | Exhausted::Memory(_)) => Ok(false),
@@ -275,7 +300,8 @@ impl AxiomCheck<'_> {
         }
     }
 
-    /// Returns whether a commit order exists that satisfies `constraints` or, for lists, their version order.
+    /// Returns whether a commit order exists that satisfies `constraints` or, for lists, their
+    /// version order.
     fn has_order(
         &self,
         transactions: &Transactions<'_>,
@@ -284,17 +310,23 @@ impl AxiomCheck<'_> {
         effort: Effort,
         meter: &Meter<'_>,
     ) -> Result<bool, Exhausted> {
-        let constraints = self.lists.map_or(constraints, |lists| order_of_appends(transactions, lists));
+        let constraints =
+            self.lists.map_or(constraints, |lists| order_of_appends(transactions, lists));
         if self.axiom == Axiom::Serial {
             let ends = ends(transactions, false);
             return sequence::exists(accesses, &constraints, &ends, false, effort, meter);
         }
         let is_exclusive = self.axiom == Axiom::ExclusiveSnapshot;
-        // After the split, the second operation of each transaction is its commit. The two transactions of a constraint write the
-        // same key, so if `is_exclusive`, the earlier one must commit before the later one starts.
+        // After the split, the second operation of each transaction is its commit. The two
+        // transactions of a constraint write the same key, so if `is_exclusive`, the earlier one
+        // must commit before the later one starts.
         let of_commits = |constraint: &Constraint| Constraint {
             before: 2 * constraint.before + 1,
-            after: if is_exclusive { accesses.first_of(constraint.after) } else { 2 * constraint.after + 1 },
+            after: if is_exclusive {
+                accesses.first_of(constraint.after)
+            } else {
+                2 * constraint.after + 1
+            },
             ..*constraint
         };
         let constraints: Vec<Constraint> = constraints.iter().map(of_commits).collect();
@@ -304,9 +336,13 @@ impl AxiomCheck<'_> {
     }
 }
 
-/// Returns the external reads and the writes of the transactions, with session and real-time order as far as `order`
-/// requires.
-pub(super) fn accesses(transactions: &Transactions<'_>, lists: Option<&Lists>, order: Order) -> Accesses {
+/// Returns the external reads and the writes of the transactions, with session and real-time order
+/// as far as `order` requires.
+pub(super) fn accesses(
+    transactions: &Transactions<'_>,
+    lists: Option<&Lists>,
+    order: Order,
+) -> Accesses {
     let number = transactions.operations.len();
     let (sessions, count) = match order {
         Order::Data => ((0..number as u32).collect(), number),
@@ -333,8 +369,8 @@ pub(super) fn accesses(transactions: &Transactions<'_>, lists: Option<&Lists>, o
                     None => transactions.writer(step.version).unwrap_or(INITIAL),
                 };
                 let read = Read { key: step.key, writer };
-                // Drop a repeated read only if it directly follows the same read. Another read in between may have made more writes
-                // visible.
+                // Drop a repeated read only if it directly follows the same read. Another read in
+                // between may have made more writes visible.
                 if writer != transaction && reads.last() != Some(&read) {
                     reads.push(read);
                 }
@@ -360,7 +396,9 @@ fn order_of_appends(transactions: &Transactions<'_>, lists: &Lists) -> Vec<Const
     let mut order = Vec::new();
     for after in transactions.with_effect() {
         for step in transactions.steps(after).iter().filter(|step| step.action == Action::Write) {
-            if let Some(before) = lists.before(step).last().copied().filter(|before| *before != after) {
+            if let Some(before) =
+                lists.before(step).last().copied().filter(|before| *before != after)
+            {
                 order.push(Constraint { before, after, reader: after, key: step.key });
             }
         }
@@ -368,7 +406,8 @@ fn order_of_appends(transactions: &Transactions<'_>, lists: &Lists) -> Vec<Const
     order
 }
 
-/// Returns the completion time of each transaction, preceded by its invocation time if they `are_split`.
+/// Returns the completion time of each transaction, preceded by its invocation time if they
+/// `are_split`.
 fn ends(transactions: &Transactions<'_>, are_split: bool) -> Vec<u64> {
     let both = |operation: &Operation<'_>| {
         let begin = are_split.then_some(operation.invoked_at());
@@ -377,8 +416,9 @@ fn ends(transactions: &Transactions<'_>, are_split: bool) -> Vec<u64> {
     transactions.operations.iter().flat_map(both).collect()
 }
 
-/// Returns the constraints of atomic visibility. If T reads from another transaction, that transaction is visible to all of T's
-/// reads if `is_atomic`, and otherwise only to T's later reads. O(reads²) per transaction, times the length of the lists.
+/// Returns the constraints of atomic visibility. If T reads from another transaction, that
+/// transaction is visible to all of T's reads if `is_atomic`, and otherwise only to T's later
+/// reads. O(reads²) per transaction, times the length of the lists.
 fn view_constraints(accesses: &Accesses, is_atomic: bool) -> Vec<Constraint> {
     let mut constraints = Vec::new();
     for reader in 0..accesses.operation_count() {
@@ -387,7 +427,9 @@ fn view_constraints(accesses: &Accesses, is_atomic: bool) -> Vec<Constraint> {
             let seen = if is_atomic { reads } else { &reads[..position] };
             let seen = seen.iter().flat_map(|read| accesses.shown(read));
             let writers = seen.filter(|before| accesses.writes(**before).contains(&read.key));
-            constraints.extend(writers.filter_map(|before| Constraint::new(accesses, reader, read, *before)));
+            constraints.extend(
+                writers.filter_map(|before| Constraint::new(accesses, reader, read, *before)),
+            );
         }
     }
     constraints

@@ -1,7 +1,8 @@
-//! Explains anomalies: `T1 did not see T2's append of 8 to key 255, so T1 comes before T2; …: a contradiction`.
+//! Explains anomalies: `T1 did not see T2's append of 8 to key 255, so T1 comes before T2; …: a
+//! contradiction`.
 //!
-//! The graph stores only the kind of each edge. The reason for an edge is recovered by comparing the micro-operations of its two
-//! transactions, in O(micro-operations²).
+//! The graph stores only the kind of each edge. The reason for an edge is recovered by comparing
+//! the micro-operations of its two transactions, in O(micro-operations²).
 
 use labrys_history::{Notation, Value};
 
@@ -11,7 +12,9 @@ use super::cycles::{Cycle, Link};
 use super::graph::Dependency;
 use super::history::{Action, MicroOp, Outcome, Transactions};
 use crate::support::json::to_json;
-use crate::types::verdict::{Anomaly, InvolvedTransaction, IsolationAnomaly, TransactionDependency};
+use crate::types::verdict::{
+    Anomaly, InvolvedTransaction, IsolationAnomaly, TransactionDependency,
+};
 
 /// Maximum number of a cycle's transactions in the evidence.
 const TRANSACTIONS_LIMIT: usize = 1_000;
@@ -28,7 +31,8 @@ pub(super) trait VersionOrder {
     fn precedes(&self, earlier: u32, later: u32) -> bool;
 }
 
-/// Builds the evidence for a non-cycle anomaly. `what` calls the `involved` transactions T1, T2 and so on.
+/// Builds the evidence for a non-cycle anomaly. `what` calls the `involved` transactions T1, T2 and
+/// so on.
 pub(super) fn case(
     transactions: &Transactions<'_>,
     anomaly: Phenomenon,
@@ -40,7 +44,10 @@ pub(super) fn case(
         violates: weakest(anomaly),
         is_allowed: false,
         what,
-        transactions: involved.iter().map(|transaction| describe(transactions, *transaction)).collect(),
+        transactions: involved
+            .iter()
+            .map(|transaction| describe(transactions, *transaction))
+            .collect(),
         dependencies: Vec::new(),
         is_shortest: true,
     }
@@ -69,8 +76,9 @@ pub(super) fn cycle(
     }
 }
 
-/// Builds the evidence for a cycle of transactions or operations. The one invoked first is called T1. The callback `explain`
-/// explains one edge: it receives a link, the next transaction on the cycle and the names of both.
+/// Builds the evidence for a cycle of transactions or operations. The one invoked first is called
+/// T1. The callback `explain` explains one edge: it receives a link, the next transaction on the
+/// cycle and the names of both.
 pub(super) fn contradiction(
     name: Anomaly,
     links: &[Link],
@@ -91,7 +99,11 @@ pub(super) fn contradiction(
         violates: Vec::new(),
         is_allowed: false,
         what: String::new(),
-        transactions: links.iter().take(TRANSACTIONS_LIMIT).map(|link| describe(link.transaction)).collect(),
+        transactions: links
+            .iter()
+            .take(TRANSACTIONS_LIMIT)
+            .map(|link| describe(link.transaction))
+            .collect(),
         dependencies: dependencies.collect(),
         is_shortest: true,
     };
@@ -123,7 +135,11 @@ fn dependency(
         return because(format!("{later} depends on {earlier}"));
     };
     let position = |transaction: u32, step: &MicroOp<'_>| {
-        transactions.steps(transaction).iter().take(STEPS_LIMIT).position(|other| std::ptr::eq(other, step))
+        transactions
+            .steps(transaction)
+            .iter()
+            .take(STEPS_LIMIT)
+            .position(|other| std::ptr::eq(other, step))
     };
     let write = if link.label == Dependency::WriteRead { steps[0] } else { steps[1] };
     TransactionDependency {

@@ -1,13 +1,15 @@
 //! The dependency graph, in compressed sparse row form.
 //!
-//! Nodes are transactions or **junctions**, auxiliary nodes that let many dependencies share edges. A path from one transaction to
-//! another that passes only through junctions stands for a single dependency, and all its edges are of one kind. With junctions,
-//! real-time order takes O(n) edges at any concurrency. The relation "each of these readers precedes each of these writers" also
+//! Nodes are transactions or **junctions**, auxiliary nodes that let many dependencies share edges.
+//! A path from one transaction to another that passes only through junctions stands for a single
+//! dependency, and all its edges are of one kind. With junctions, real-time order takes O(n) edges
+//! at any concurrency. The relation "each of these readers precedes each of these writers" also
 //! takes O(n) edges instead of O(n²).
 //!
-//! Strongly connected components use an iterative version of Tarjan's algorithm ("Depth-first search and linear graph
-//! algorithms", SIAM J. Comput. 1972), in O(nodes + edges). The implementations in `petgraph` recurse, or need reverse
-//! edges and a vector per component; the tests compare against them.
+//! Strongly connected components use an iterative version of Tarjan's algorithm ("Depth-first
+//! search and linear graph algorithms", SIAM J. Comput. 1972), in O(nodes + edges). The
+//! implementations in `petgraph` recurse, or need reverse edges and a vector per component; the
+//! tests compare against them.
 
 use labrys_history::Process;
 use rustc_hash::FxHashMap;
@@ -29,9 +31,10 @@ pub(super) enum Dependency {
     Process = 8,
     /// The first completed before the second was invoked.
     Realtime = 16,
-    /// A write-write edge from an indeterminate transaction. The only evidence that it committed is that another transaction read
-    /// from it, and under read uncommitted even that proves nothing. So this edge counts like [`Dependency::WriteRead`], and never
-    /// as part of G0: if the transaction committed, the cycle is G1c; if it did not, the read is G1a.
+    /// A write-write edge from an indeterminate transaction. The only evidence that it committed is
+    /// that another transaction read from it, and under read uncommitted even that proves nothing.
+    /// So this edge counts like [`Dependency::WriteRead`], and never as part of G0: if the
+    /// transaction committed, the cycle is G1c; if it did not, the read is G1a.
     UnconfirmedWriteWrite = 32,
 }
 
@@ -53,7 +56,9 @@ impl Dependency {
     /// Returns its kind in the evidence.
     pub fn kind(self) -> DependencyKind {
         match self {
-            Dependency::WriteWrite | Dependency::UnconfirmedWriteWrite => DependencyKind::WriteWrite,
+            Dependency::WriteWrite | Dependency::UnconfirmedWriteWrite => {
+                DependencyKind::WriteWrite
+            }
             Dependency::WriteRead => DependencyKind::WriteRead,
             Dependency::ReadWrite => DependencyKind::ReadWrite,
             Dependency::Process => DependencyKind::Process,
@@ -95,11 +100,17 @@ impl Edges {
         self.nodes - 1
     }
 
-    /// Adds an anti-dependency from each reader to every writer in the same group, except itself. Both arguments are (group,
-    /// transaction) pairs, where a group is a key or a version. O(n log n) time, O(n) edges.
-    pub fn add_anti_dependencies(&mut self, mut readers: Vec<(u32, u32)>, mut writers: Vec<(u32, u32)>) {
-        let of =
-            |pairs: &[(u32, u32)]| pairs.iter().map(|(_, transaction)| *transaction).collect::<Vec<u32>>();
+    /// Adds an anti-dependency from each reader to every writer in the same group, except itself.
+    /// Both arguments are (group, transaction) pairs, where a group is a key or a version. O(n log
+    /// n) time, O(n) edges.
+    pub fn add_anti_dependencies(
+        &mut self,
+        mut readers: Vec<(u32, u32)>,
+        mut writers: Vec<(u32, u32)>,
+    ) {
+        let of = |pairs: &[(u32, u32)]| {
+            pairs.iter().map(|(_, transaction)| *transaction).collect::<Vec<u32>>()
+        };
         readers.sort_unstable();
         readers.dedup();
         writers.sort_unstable();
@@ -108,7 +119,8 @@ impl Edges {
         for writers in writers.chunk_by(|a, b| a.0 == b.0) {
             let group = writers[0].0;
             let first = readers.iter().take_while(|reader| reader.0 < group).count();
-            let end = first + readers[first..].iter().take_while(|reader| reader.0 == group).count();
+            let end =
+                first + readers[first..].iter().take_while(|reader| reader.0 == group).count();
             self.add_each_before_each(&of(&readers[first..end]), &of(writers));
             readers = &readers[end..];
         }
@@ -116,9 +128,10 @@ impl Edges {
 
     /// Makes each reader precede every writer other than itself. `writers` must be sorted.
     ///
-    /// Each writer gets two junctions. The first leads to that writer and all later ones in `writers`, the second to that writer
-    /// and all earlier ones. A reader that is also a writer must skip itself, so it links to the first junction of the next writer
-    /// and the second junction of the previous one.
+    /// Each writer gets two junctions. The first leads to that writer and all later ones in
+    /// `writers`, the second to that writer and all earlier ones. A reader that is also a writer
+    /// must skip itself, so it links to the first junction of the next writer and the second
+    /// junction of the previous one.
     fn add_each_before_each(&mut self, readers: &[u32], writers: &[u32]) {
         const RW: Dependency = Dependency::ReadWrite;
         if readers.len() <= 1 || writers.len() <= 2 {
@@ -154,8 +167,8 @@ impl Edges {
         }
     }
 
-    /// Adds process order. An indeterminate transaction may take effect after its successors, so it gets no outgoing
-    /// edge. O(n).
+    /// Adds process order. An indeterminate transaction may take effect after its successors, so it
+    /// gets no outgoing edge. O(n).
     pub fn add_order_of_processes(&mut self, transactions: &Transactions<'_>) {
         const ORDER: Dependency = Dependency::Process;
         // For each process, the junction that follows all its completed transactions.
@@ -180,8 +193,8 @@ impl Edges {
     /// Adds real-time order. O(n log n) time, O(n) edges.
     pub fn add_order_of_real_time(&mut self, transactions: &Transactions<'_>) {
         const ORDER: Dependency = Dependency::Realtime;
-        // The junction that follows all transactions completed so far, and whether it already has an edge to a transaction invoked
-        // since.
+        // The junction that follows all transactions completed so far, and whether it already has
+        // an edge to a transaction invoked since.
         let mut latest = None;
         let mut is_followed = false;
         for (_, has_ended, transaction) in transactions.moments(transactions.with_effect()) {
@@ -204,8 +217,8 @@ impl Edges {
         }
     }
 
-    /// Returns whether any read revealed a dependency between two transactions. Write-write edges count only for lists, because
-    /// only there does the version order come from reads.
+    /// Returns whether any read revealed a dependency between two transactions. Write-write edges
+    /// count only for lists, because only there does the version order come from reads.
     pub fn relate_transactions(&self, has_lists: bool) -> bool {
         let is_shown = |edge: &Edge| has_lists || edge.label != Dependency::WriteWrite;
         self.list.iter().any(|(_, edge)| edge.to < self.transactions && is_shown(edge))
@@ -262,7 +275,8 @@ impl Graph {
         &self.edges[self.starts[node] as usize..self.starts[node + 1] as usize]
     }
 
-    /// Returns the strongly connected components with more than one node, each sorted, in order of their first nodes.
+    /// Returns the strongly connected components with more than one node, each sorted, in order of
+    /// their first nodes.
     pub fn cyclic_parts(&self) -> Vec<Vec<u32>> {
         let next = |node: u32, edge: &mut u32| {
             let to = self.edges_of(node).get(*edge as usize)?.to;
@@ -288,8 +302,9 @@ impl Graph {
         parts
     }
 
-    /// Returns the subgraph induced by the sorted `nodes`, renumbered from 0. `numbers` is scratch space: it must hold [`NONE`] for
-    /// every node, and does so again on return. Linear in the subgraph.
+    /// Returns the subgraph induced by the sorted `nodes`, renumbered from 0. `numbers` is scratch
+    /// space: it must hold [`NONE`] for every node, and does so again on return. Linear in the
+    /// subgraph.
     pub fn part(&self, nodes: &[u32], numbers: &mut [u32]) -> Graph {
         for (number, &node) in (0..).zip(nodes) {
             numbers[node as usize] = number;
@@ -309,9 +324,12 @@ impl Graph {
     }
 }
 
-/// Returns the component ID of each node. `next(node, cursor)` returns the next successor and advances the cursor, or
-/// returns `None` at the end.
-pub(super) fn strongly_connected(nodes: u32, next: impl Fn(u32, &mut u32) -> Option<u32>) -> Vec<u32> {
+/// Returns the component ID of each node. `next(node, cursor)` returns the next successor and
+/// advances the cursor, or returns `None` at the end.
+pub(super) fn strongly_connected(
+    nodes: u32,
+    next: impl Fn(u32, &mut u32) -> Option<u32>,
+) -> Vec<u32> {
     let mut found = vec![NONE; nodes as usize];
     let mut component = vec![NONE; nodes as usize];
     // Tarjan's lowlink.
@@ -385,7 +403,8 @@ mod tests {
     fn components_match_petgraph() {
         for number in 0..2_000 {
             let nodes = 1 + number % 12;
-            let (graph, pairs) = random(nodes, (number % 31) as usize, Seed(5).fork_index(u64::from(number)));
+            let (graph, pairs) =
+                random(nodes, (number % 31) as usize, Seed(5).fork_index(u64::from(number)));
             let mut other: DiGraph<(), ()> = DiGraph::new();
             (0..nodes).for_each(|_| {
                 other.add_node(());
@@ -393,9 +412,13 @@ mod tests {
             for (from, to) in pairs {
                 other.add_edge(NodeIndex::new(from as usize), NodeIndex::new(to as usize), ());
             }
-            let sorted = |part: Vec<NodeIndex>| part.into_iter().map(|node| node.index() as u32).collect();
-            let expected: BTreeSet<BTreeSet<u32>> =
-                kosaraju_scc(&other).into_iter().filter(|part| part.len() > 1).map(sorted).collect();
+            let sorted =
+                |part: Vec<NodeIndex>| part.into_iter().map(|node| node.index() as u32).collect();
+            let expected: BTreeSet<BTreeSet<u32>> = kosaraju_scc(&other)
+                .into_iter()
+                .filter(|part| part.len() > 1)
+                .map(sorted)
+                .collect();
             let found: BTreeSet<BTreeSet<u32>> =
                 graph.cyclic_parts().into_iter().map(|part| part.into_iter().collect()).collect();
             assert_eq!(expected, found, "graph {number}");
@@ -435,7 +458,8 @@ mod tests {
                     }
                 }
             }
-            let expected: BTreeSet<u32> = writers.into_iter().filter(|writer| *writer != reader).collect();
+            let expected: BTreeSet<u32> =
+                writers.into_iter().filter(|writer| *writer != reader).collect();
             assert_eq!(reached, expected, "reader {reader}");
         }
     }

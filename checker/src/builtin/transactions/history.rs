@@ -1,10 +1,11 @@
-//! The transactions of a history in flat arrays, with dense IDs for transactions, keys and versions.
+//! The transactions of a history in flat arrays, with dense IDs for transactions, keys and
+//! versions.
 //!
-//! A **version** is a value of a key. Written values are unique per key, so a value identifies its writer. A list's version is
-//! identified by its last element.
+//! A **version** is a value of a key. Written values are unique per key, so a value identifies its
+//! writer. A list's version is identified by its last element.
 //!
-//! An indeterminate transaction counts only if another one read from it. The reads of indeterminate and failed
-//! transactions are unknown.
+//! An indeterminate transaction counts only if another one read from it. The reads of indeterminate
+//! and failed transactions are unknown.
 //!
 //! O(n): one hash lookup and about 50 bytes per micro-operation.
 
@@ -38,9 +39,10 @@ const PRELOADED: usize = 64;
 pub(super) enum Outcome {
     /// It took effect, and its reads are known.
     Committed,
-    /// Indeterminate, but another transaction read from it, so it counts as having taken effect. If it actually failed, that read
-    /// is an aborted read (G1a), which violates every level except read uncommitted. So the assumption is safe for those levels,
-    /// but must not be used to report a violation of read uncommitted.
+    /// Indeterminate, but another transaction read from it, so it counts as having taken effect. If
+    /// it actually failed, that read is an aborted read (G1a), which violates every level except
+    /// read uncommitted. So the assumption is safe for those levels, but must not be used to report
+    /// a violation of read uncommitted.
     Observed,
     /// Indeterminate.
     Unknown,
@@ -97,7 +99,8 @@ pub(super) struct LongestRead<'h> {
 }
 
 impl<'h> LongestRead<'h> {
-    const NONE: LongestRead<'static> = LongestRead { reader: NONE, list: &[], is_contradicted: false };
+    const NONE: LongestRead<'static> =
+        LongestRead { reader: NONE, list: &[], is_contradicted: false };
 
     fn compare(&mut self, reader: u32, list: &'h [Value]) {
         self.is_contradicted |= list.iter().zip(self.list).any(|(one, other)| one != other);
@@ -115,7 +118,8 @@ pub(super) struct Transactions<'h> {
     pub keys: Vec<&'h Value>,
     /// The initial value of each key.
     initial_values: Vec<Value>,
-    /// Indexed by key; empty for registers. Computed during parsing, while the lists are in the CPU cache.
+    /// Indexed by key; empty for registers. Computed during parsing, while the lists are in the CPU
+    /// cache.
     pub longest_reads: Vec<LongestRead<'h>>,
     pub versions: Vec<Version<'h>>,
     steps: Vec<MicroOp<'h>>,
@@ -130,7 +134,8 @@ impl<'h> Transactions<'h> {
     /// Parses the micro-operations of `operations` and resolves the versions read.
     ///
     /// # Errors
-    /// Fails if an operation is not a transaction of this data model, or a value is written twice to one key.
+    /// Fails if an operation is not a transaction of this data model, or a value is written twice
+    /// to one key.
     pub fn read(
         data: DataModel,
         operations: Vec<Operation<'h>>,
@@ -142,7 +147,8 @@ impl<'h> Transactions<'h> {
         Ok(transactions)
     }
 
-    /// Like [`Transactions::read`], but leaves some reads unresolved. This suffices to detect the data model.
+    /// Like [`Transactions::read`], but leaves some reads unresolved. This suffices to detect the
+    /// data model.
     ///
     /// # Errors
     /// See [`Transactions::read`].
@@ -166,7 +172,9 @@ impl<'h> Transactions<'h> {
         };
         for batch in operations.chunks(PRELOADED) {
             preload(batch);
-            batch.iter().try_for_each(|operation| transactions.take(operation, &operations, initial))?;
+            batch
+                .iter()
+                .try_for_each(|operation| transactions.take(operation, &operations, initial))?;
         }
         transactions.operations = operations;
         Ok(transactions)
@@ -207,10 +215,12 @@ impl<'h> Transactions<'h> {
             }
             let key = self.number_of_key(key, initial);
             if action == Action::Read && self.data == DataModel::ListAppend {
-                self.longest_reads[key as usize].compare(transaction, elements(value).unwrap_or_default());
+                self.longest_reads[key as usize]
+                    .compare(transaction, elements(value).unwrap_or_default());
             }
             let version = match action {
-                // Resolve it now if possible: the value is in the CPU cache, and its writer usually came earlier.
+                // Resolve it now if possible: the value is in the CPU cache, and its writer usually
+                // came earlier.
                 Action::Read => self.shown(key, value).map_or(INITIAL, |shown| {
                     self.version_numbers[key as usize].get(shown).copied().unwrap_or(NONE)
                 }),
@@ -264,7 +274,8 @@ impl<'h> Transactions<'h> {
             Entry::Occupied(entry) => {
                 let version = *entry.get();
                 let writer = &mut self.versions[version as usize].writer;
-                let is_aborted = |transaction: u32| self.outcomes[transaction as usize] == Outcome::Aborted;
+                let is_aborted =
+                    |transaction: u32| self.outcomes[transaction as usize] == Outcome::Aborted;
                 if !is_aborted(*writer) && !is_aborted(transaction) {
                     let event = operations[*writer as usize].invoke_index();
                     return Err(twice(format!("event {event} writes")));
@@ -285,7 +296,8 @@ impl<'h> Transactions<'h> {
         for transaction in 0..self.outcomes.len() as u32 {
             for position in self.positions(transaction) {
                 let MicroOp { action, key, version, .. } = self.steps[position];
-                // If a failed transaction was retried with the same value, the version belongs to only one of the attempts.
+                // If a failed transaction was retried with the same value, the version belongs to
+                // only one of the attempts.
                 if action == Action::Read || self.versions[version as usize].writer != transaction {
                     continue;
                 }
@@ -318,12 +330,14 @@ impl<'h> Transactions<'h> {
     fn shown(&self, key: u32, read: &'h Value) -> Option<&'h Value> {
         match self.data {
             DataModel::ListAppend => elements(read)?.last(),
-            DataModel::RwRegister => Some(read).filter(|read| **read != self.initial_values[key as usize]),
+            DataModel::RwRegister => {
+                Some(read).filter(|read| **read != self.initial_values[key as usize])
+            }
         }
     }
 
-    /// Records that a committed transaction read `value` from `key`, and returns that version. If its writer is indeterminate, the
-    /// writer becomes [`Outcome::Observed`].
+    /// Records that a committed transaction read `value` from `key`, and returns that version. If
+    /// its writer is indeterminate, the writer becomes [`Outcome::Observed`].
     pub fn observe(&mut self, key: u32, value: &'h Value) -> u32 {
         let next = self.versions.len() as u32;
         let version = *self.version_numbers[key as usize].entry(value).or_insert(next);
@@ -375,8 +389,8 @@ impl<'h> Transactions<'h> {
         (0..self.outcomes.len() as u32).filter(move |transaction| self.took_effect(*transaction))
     }
 
-    /// Returns the sorted (time, is a completion, transaction) events of these transactions. Only committed ones have a
-    /// completion. At a tie, invocations come first. O(n log n).
+    /// Returns the sorted (time, is a completion, transaction) events of these transactions. Only
+    /// committed ones have a completion. At a tie, invocations come first. O(n log n).
     pub fn moments(&self, transactions: impl Iterator<Item = u32>) -> Vec<(u64, bool, u32)> {
         let mut moments = Vec::new();
         for transaction in transactions {
@@ -390,7 +404,8 @@ impl<'h> Transactions<'h> {
         moments
     }
 
-    /// Returns the transitive reduction of real-time order on these transactions. O(n log n + n · c) for concurrency c.
+    /// Returns the transitive reduction of real-time order on these transactions. O(n log n + n ·
+    /// c) for concurrency c.
     pub fn in_real_time(&self, transactions: impl Iterator<Item = u32>) -> Vec<(u32, u32)> {
         let mut pairs = Vec::new();
         // The completed transactions that precede no other completed one.
@@ -422,8 +437,9 @@ impl<'h> Transactions<'h> {
     }
 }
 
-/// Prefetches the values of `operations`, one nesting level at a time. The memory loads within a level are independent, so the CPU
-/// overlaps them. Walking one transaction at a time would stall on every load.
+/// Prefetches the values of `operations`, one nesting level at a time. The memory loads within a
+/// level are independent, so the CPU overlaps them. Walking one transaction at a time would stall
+/// on every load.
 fn preload(operations: &[Operation<'_>]) {
     let results = operations.iter().map(|operation| match operation.completion() {
         Completion::Ok { value, .. } => value,
@@ -438,7 +454,9 @@ fn preload(operations: &[Operation<'_>]) {
             values.into_iter().filter(|value| matches!(value, Value::Vector(_))).collect();
         level = nested.into_iter().filter_map(Value::as_sequence).collect();
     }
-    std::hint::black_box(level.iter().filter(|list| list.last().is_some_and(Value::is_nil)).count());
+    std::hint::black_box(
+        level.iter().filter(|list| list.last().is_some_and(Value::is_nil)).count(),
+    );
 }
 
 /// Returns the session ID of each operation, and the number of sessions.

@@ -7,7 +7,8 @@ use labrys_history::{History, Value};
 use super::history::initial_value;
 use crate::types::initial::Initial;
 
-/// Returns the history and the initial state in which the key `x` under the independent key `a` is called `[a x]`.
+/// Returns the history and the initial state in which the key `x` under the independent key `a` is
+/// called `[a x]`.
 pub(super) fn as_one_database(history: &History, initial: &Initial) -> (History, Initial) {
     let mut events = Vec::new();
     let mut values = BTreeMap::new();
@@ -16,11 +17,14 @@ pub(super) fn as_one_database(history: &History, initial: &Initial) -> (History,
             let mut parts = step.as_sequence().unwrap_or_default().to_vec();
             let Some(key) = parts.get_mut(1) else { return step.clone() };
             let name = Value::vector([operation.key().cloned().unwrap_or_default(), key.clone()]);
-            values.entry(name.clone()).or_insert_with(|| initial_value(&initial.under(operation.key()), key));
+            values
+                .entry(name.clone())
+                .or_insert_with(|| initial_value(&initial.under(operation.key()), key));
             *key = name;
             Value::vector(parts)
         };
-        let ends = [Some(operation.invoke_index()), operation.completion().index()].into_iter().flatten();
+        let ends =
+            [Some(operation.invoke_index()), operation.completion().index()].into_iter().flatten();
         for mut event in ends.filter_map(|index| history.event(index)).cloned() {
             event.key = None;
             if let Some(steps) = event.value.as_sequence() {
@@ -30,6 +34,7 @@ pub(super) fn as_one_database(history: &History, initial: &Initial) -> (History,
         }
     }
     events.sort_unstable_by_key(|event| event.index);
-    let initial = if *initial == Initial::Unknown { Initial::Unknown } else { Initial::ByKey(values) };
+    let initial =
+        if *initial == Initial::Unknown { Initial::Unknown } else { Initial::ByKey(values) };
     (history.with_events(events), initial)
 }

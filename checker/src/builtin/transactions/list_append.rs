@@ -1,15 +1,16 @@
 //! Infers version orders and dependencies for list-append histories.
 //!
-//! The longest list read from a key shows the order of all observed appends to it (Kingsbury and Alvaro 2020). Every
-//! other read must be a prefix of it. Unobserved appends follow all observed ones, in any order that creates no cycle.
-//! So if the lists themselves are consistent, the history is serializable if and only if the graph is acyclic. For
-//! levels that allow some cycles, see [`super::decider`].
+//! The longest list read from a key shows the order of all observed appends to it (Kingsbury and
+//! Alvaro 2020). Every other read must be a prefix of it. Unobserved appends follow all observed
+//! ones, in any order that creates no cycle. So if the lists themselves are consistent, the history
+//! is serializable if and only if the graph is acyclic. For levels that allow some cycles, see
+//! [`super::decider`].
 //!
-//! If a committed transaction appended `a` and then `b` to a key, every list that contains `b` must contain `a` before it.
-//! Otherwise every level is violated.
+//! If a committed transaction appended `a` and then `b` to a key, every list that contains `b` must
+//! contain `a` before it. Otherwise every level is violated.
 //!
-//! If the initial state is unknown, elements that no transaction appended are taken to be initial, and every read must
-//! start with all of them.
+//! If the initial state is unknown, elements that no transaction appended are taken to be initial,
+//! and every read must start with all of them.
 //!
 //! O(n) in the total length of the lists read.
 
@@ -21,7 +22,9 @@ use rustc_hash::{FxHashMap, FxHashSet};
 use super::anomalies::Phenomenon;
 use super::explain::{VersionOrder, brief};
 use super::graph::{Dependency, Edges};
-use super::history::{Action, INITIAL, LongestRead, MicroOp, NONE, Outcome, Transactions, Version, elements};
+use super::history::{
+    Action, INITIAL, LongestRead, MicroOp, NONE, Outcome, Transactions, Version, elements,
+};
 use super::results::Results;
 
 /// The position of a version that appears only in reads that contradict the longest one.
@@ -48,15 +51,16 @@ struct Longest<'h> {
 }
 
 impl Lists {
-    /// Infers the version order and records anomalies of the lists in `results`. Lists start empty if
-    /// `is_initial_known`.
+    /// Infers the version order and records anomalies of the lists in `results`. Lists start empty
+    /// if `is_initial_known`.
     pub fn infer(
         transactions: &mut Transactions<'_>,
         is_initial_known: bool,
         results: &mut Results,
     ) -> Lists {
         let reads = transactions.longest_reads.iter();
-        let mut longest: Vec<_> = reads.map(|&read| Longest { read, initial: 0, aborted: None }).collect();
+        let mut longest: Vec<_> =
+            reads.map(|&read| Longest { read, initial: 0, aborted: None }).collect();
         let versions = versions_of(&mut longest, transactions, is_initial_known, results);
         let unclear = check_reads(&longest, transactions, results);
         let mut lists = Lists { order: Vec::new(), starts: vec![0], after: Vec::new() };
@@ -96,8 +100,8 @@ impl Lists {
         }
     }
 
-    /// Returns the transaction that appended the last element of `read`, skipping the elements that `reader` appended itself.
-    /// Returns [`INITIAL`] if there is none.
+    /// Returns the transaction that appended the last element of `read`, skipping the elements that
+    /// `reader` appended itself. Returns [`INITIAL`] if there is none.
     pub fn last_shown(&self, reader: u32, read: &MicroOp<'_>) -> u32 {
         let shown = &self.order[self.range_of(read.key).start..self.after(read)];
         shown.iter().rev().copied().find(|writer| *writer != reader).unwrap_or(INITIAL)
@@ -124,14 +128,16 @@ impl Lists {
         // (key, transaction) for reads of the last known version, and for unobserved appends.
         let mut readers: Vec<(u32, u32)> = Vec::new();
         let mut unread: Vec<(u32, u32)> = Vec::new();
-        // An append depends on the previous append to its key. If the previous append is indeterminate, a committed append also
-        // depends on the last committed append before it, which is cached here by key and position.
+        // An append depends on the previous append to its key. If the previous append is
+        // indeterminate, a committed append also depends on the last committed append before it,
+        // which is cached here by key and position.
         let mut last_committed: FxHashMap<(u32, usize), Option<u32>> = FxHashMap::default();
         let mut add_append = |writer: u32, append: &MicroOp<'_>, edges: &mut Edges| {
             let Some((&last, earlier)) = self.before(append).split_last() else { return };
             edges.add(last, writer, Dependency::on_write_of(last, transactions));
             if !transactions.is_committed(last) && transactions.is_committed(writer) {
-                let find = || earlier.iter().copied().rfind(|other| transactions.is_committed(*other));
+                let find =
+                    || earlier.iter().copied().rfind(|other| transactions.is_committed(*other));
                 if let Some(committed) =
                     *last_committed.entry((append.key, earlier.len())).or_insert_with(find)
                 {
@@ -223,8 +229,8 @@ fn is_aborted(transactions: &Transactions<'_>, version: u32) -> bool {
     transactions.outcomes.get(writer as usize) == Some(&Outcome::Aborted)
 }
 
-/// Compares each read with the longest list of its key. Returns the versions that appear in reads which are not a prefix of that
-/// list.
+/// Compares each read with the longest list of its key. Returns the versions that appear in reads
+/// which are not a prefix of that list.
 fn check_reads<'h>(
     longest: &[Longest<'h>],
     transactions: &mut Transactions<'h>,
@@ -232,7 +238,9 @@ fn check_reads<'h>(
 ) -> Vec<u32> {
     let mut contradicting: Vec<(u32, u32, &'h [Value])> = Vec::new();
     for transaction in transactions.with_effect() {
-        for step in transactions.steps(transaction).iter().filter(|step| step.action == Action::Read) {
+        for step in
+            transactions.steps(transaction).iter().filter(|step| step.action == Action::Read)
+        {
             let longest = &longest[step.key as usize];
             // The common case: avoid loading the list from memory again.
             if !longest.read.is_contradicted && longest.initial == 0 && longest.aborted.is_none() {
@@ -248,12 +256,16 @@ fn check_reads<'h>(
                     let initial = format_list(initial);
                     let longest = format_list(longest.read.list);
                     let what = format!("T1 read {list} from key {key}, but T2 read {longest}");
-                    (vec![transaction, other], format!("{what}, and no transaction appended {initial}"))
+                    (
+                        vec![transaction, other],
+                        format!("{what}, and no transaction appended {initial}"),
+                    )
                 });
             }
             if !longest.read.list.starts_with(list) {
                 contradicting.push((transaction, step.key, list));
-            } else if let Some((_, version)) = longest.aborted.filter(|(position, _)| *position < list.len())
+            } else if let Some((_, version)) =
+                longest.aborted.filter(|(position, _)| *position < list.len())
             {
                 add_aborted_read(transactions, transaction, version, results);
             }
@@ -288,8 +300,8 @@ fn check_reads<'h>(
     unclear
 }
 
-/// Checks that an element follows the same transaction's previous append. `has_appeared` says whether a version appeared earlier
-/// in the list.
+/// Checks that an element follows the same transaction's previous append. `has_appeared` says
+/// whether a version appeared earlier in the list.
 fn check_order_of_steps(
     transactions: &Transactions<'_>,
     reader: u32,
@@ -312,7 +324,8 @@ fn check_order_of_steps(
         let first = transactions.versions[previous as usize].value;
         let (involved, subject) =
             if reader == writer { (vec![writer], "") } else { (vec![writer, reader], "T2 ") };
-        let what = format!("T1 appended {first} to key {key} and then {value}, but {subject}read a list");
+        let what =
+            format!("T1 appended {first} to key {key} and then {value}, but {subject}read a list");
         (involved, format!("{what} that has {value} without {first} before it{conclusion}"))
     });
 }
@@ -333,23 +346,34 @@ fn add_element(
         let version = &transactions.versions[version as usize];
         let key = transactions.keys[version.key as usize];
         let element = version.value;
-        let end =
-            if anomaly == Phenomenon::GarbageRead { "no transaction appended" } else { "is in it twice" };
+        let end = if anomaly == Phenomenon::GarbageRead {
+            "no transaction appended"
+        } else {
+            "is in it twice"
+        };
         (vec![reader], format!("T1 read a list from key {key} with {element}, which {end}"))
     });
 }
 
-fn add_aborted_read(transactions: &Transactions<'_>, reader: u32, version: u32, results: &mut Results) {
+fn add_aborted_read(
+    transactions: &Transactions<'_>,
+    reader: u32,
+    version: u32,
+    results: &mut Results,
+) {
     results.add(transactions, Phenomenon::G1a, || {
         let version = &transactions.versions[version as usize];
         let key = transactions.keys[version.key as usize];
         let element = version.value;
-        let what = format!("T2 read a list from key {key} with {element}, which T1 appended, but T1 failed");
+        let what = format!(
+            "T2 read a list from key {key} with {element}, which T1 appended, but T1 failed"
+        );
         (vec![version.writer, reader], what)
     });
 }
 
-/// Reports each committed append that follows an append of a failed transaction. Appends of indeterminate transactions are ignored.
+/// Reports each committed append that follows an append of a failed transaction. Appends of
+/// indeterminate transactions are ignored.
 fn find_dirty_updates(versions: &[u32], transactions: &Transactions<'_>, results: &mut Results) {
     let mut failed: Option<u32> = None;
     for &version in versions {
@@ -362,7 +386,8 @@ fn find_dirty_updates(versions: &[u32], transactions: &Transactions<'_>, results
                     let key = transactions.keys[version.key as usize];
                     let element = version.value;
                     let what = format!(
-                        "T2 appended {element} to key {key} after T1 had appended to it, but T1 failed"
+                        "T2 appended {element} to key {key} after T1 had appended to it, but T1 \
+                         failed"
                     );
                     (vec![failed, version.writer], what)
                 });

@@ -1,14 +1,16 @@
 //! Checks the isolation level of a transactional history.
 //!
-//! Transactions append to lists or write to registers, and written values are unique per key ([`DataModel`]). Every read
-//! therefore identifies the transactions whose effects it observed, which gives a dependency graph. A cycle in the
-//! graph is an anomaly, and each anomaly violates some levels. This is the method of Elle (Kingsbury and Alvaro, "Elle:
-//! inferring isolation anomalies from experimental observations", VLDB 2020), with the definitions of Adya 1999 and
+//! Transactions append to lists or write to registers, and written values are unique per key
+//! ([`DataModel`]). Every read therefore identifies the transactions whose effects it observed,
+//! which gives a dependency graph. A cycle in the graph is an anomaly, and each anomaly violates
+//! some levels. This is the method of Elle (Kingsbury and Alvaro, "Elle: inferring isolation
+//! anomalies from experimental observations", VLDB 2020), with the definitions of Adya 1999 and
 //! Elle's names.
 //!
-//! Every reported anomaly is real. Lists reveal their version order, so a list history without anomalies is (strictly)
-//! serializable. In two cases a level can be violated without any anomaly: registers reveal their version order only in part, and
-//! some violations of weaker levels are not among Elle's anomalies. `decider` settles both cases. If values are not unique,
+//! Every reported anomaly is real. Lists reveal their version order, so a list history without
+//! anomalies is (strictly) serializable. In two cases a level can be violated without any anomaly:
+//! registers reveal their version order only in part, and some violations of weaker levels are not
+//! among Elle's anomalies. `decider` settles both cases. If values are not unique,
 //! [`AnomaliesFirst`] falls back to a linearizability search.
 //!
 //! O(n log n) for serializable list histories, at any concurrency.
@@ -16,13 +18,14 @@
 //! - `history` flattens the transactions; `within` checks each one by itself.
 //! - `list_append` and `rw_register` infer version orders and dependencies.
 //! - `graph` is the dependency graph; `cycles` finds its most severe cycles.
-//! - `anomalies` and [`consistency`] are the tables of anomalies and levels; `results` and `explain` build the
-//!   verdict.
+//! - `anomalies` and [`consistency`] are the tables of anomalies and levels; `results` and
+//!   `explain` build the verdict.
 //! - `counterexample` reduces an invalid history to a small one.
 //!
-//! [`sessions`] checks session guarantees for single reads and writes. It shares `accesses`, `seen`, `contradiction`, `sequence`
-//! and `polygraph` with the decider. These five modules and `real_time` do not look at values, only at which operation read from
-//! which (the reads-from relation).
+//! [`sessions`] checks session guarantees for single reads and writes. It shares `accesses`,
+//! `seen`, `contradiction`, `sequence` and `polygraph` with the decider. These five modules and
+//! `real_time` do not look at values, only at which operation read from which (the reads-from
+//! relation).
 
 mod accesses;
 mod anomalies;
@@ -79,8 +82,8 @@ impl DataModel {
         self.declaration().name
     }
 
-    /// Returns the first data model under which all operations are transactions with unique writes. Only the
-    /// first `sample_size` operations of each independent key are examined.
+    /// Returns the first data model under which all operations are transactions with unique writes.
+    /// Only the first `sample_size` operations of each independent key are examined.
     #[must_use]
     pub fn meant_by(history: &History, sample_size: usize) -> Option<DataModel> {
         let groups = history.by_key();
@@ -94,15 +97,17 @@ impl DataModel {
         if groups.is_empty() { None } else { DataModel::ALL.into_iter().find(is_meant) }
     }
 
-    /// Returns the error that prevents parsing the history as transactions, if any. It is parsed as lists if it has appends, and
-    /// otherwise as registers.
+    /// Returns the error that prevents parsing the history as transactions, if any. It is parsed as
+    /// lists if it has appends, and otherwise as registers.
     #[must_use]
     pub fn obstacle(history: &History) -> Option<ModelError> {
-        let is_append = |step| matches!(DataModel::ListAppend.parts(step), Some((Action::Write, ..)));
+        let is_append =
+            |step| matches!(DataModel::ListAppend.parts(step), Some((Action::Write, ..)));
         history.by_key().into_iter().find_map(|(_, operations)| {
             let mut steps =
                 operations.iter().filter_map(|operation| operation.value().as_sequence()).flatten();
-            let data = if steps.any(is_append) { DataModel::ListAppend } else { DataModel::RwRegister };
+            let data =
+                if steps.any(is_append) { DataModel::ListAppend } else { DataModel::RwRegister };
             Transactions::read_steps(data, operations, &Initial::Unknown).err()
         })
     }
@@ -116,7 +121,9 @@ impl DataModel {
         };
         let action = match (self, f.as_name()?) {
             (_, "r" | "read") => Action::Read,
-            (DataModel::ListAppend, "append") | (DataModel::RwRegister, "w" | "write") => Action::Write,
+            (DataModel::ListAppend, "append") | (DataModel::RwRegister, "w" | "write") => {
+                Action::Write
+            }
             _ => return None,
         };
         Some((action, key, value))
@@ -158,8 +165,8 @@ impl Isolation {
         Isolation { data, level: Level::default(), initial, assumption: Assumption::default() }
     }
 
-    /// Returns the kinds of edges that a cycle may use at this level: always data dependencies, plus process order and real-time
-    /// order if the level guarantees them.
+    /// Returns the kinds of edges that a cycle may use at this level: always data dependencies,
+    /// plus process order and real-time order if the level guarantees them.
     fn orders(&self) -> Vec<Order> {
         let includes = |name| self.level.included().contains(Level::expect_named(name));
         let mut orders = vec![Order::Data];
@@ -203,7 +210,8 @@ impl Isolation {
         let accesses = within::accesses(transactions, is_initial_known, results);
         within::find_lost_updates(transactions, &accesses, results);
         if !is_initial_known && results.held_before.is_none() {
-            let unwritten = transactions.versions.iter().find(|version| version.writer == history::NONE);
+            let unwritten =
+                transactions.versions.iter().find(|version| version.writer == history::NONE);
             results.held_before = unwritten.map(|version| {
                 format!(
                     "key {} held {}",
@@ -242,8 +250,8 @@ impl Isolation {
         // Test this before adding process and real-time edges, which relate all transactions.
         results.has_dependencies |= edges.relate_transactions(self.data == DataModel::ListAppend);
         let orders = self.orders();
-        // These edges are added after the data dependencies, so that the search for cycles tries data dependencies first: they make
-        // better explanations.
+        // These edges are added after the data dependencies, so that the search for cycles tries
+        // data dependencies first: they make better explanations.
         if orders.contains(&Order::Process) {
             edges.add_order_of_processes(transactions);
         }
@@ -259,7 +267,10 @@ impl Isolation {
         }
         if let Some((anomaly, exhausted)) = found.given_up {
             let anomaly = Anomaly::from(anomaly);
-            results.give_up(found.undecided, format!("{exhausted} while looking for {anomaly}: {ADVICE}"));
+            results.give_up(
+                found.undecided,
+                format!("{exhausted} while looking for {anomaly}: {ADVICE}"),
+            );
         }
         // Update serializability forbids all cycles of the other shapes, and some of these.
         let may_be_allowed = |cycle: &cycles::Cycle| {
@@ -283,11 +294,14 @@ fn find_among_updates(
     results: &mut Results,
     meter: &Meter<'_>,
 ) {
-    let only_reads =
-        |transaction| transactions.steps(transaction).iter().all(|step| step.action == Action::Read);
+    let only_reads = |transaction| {
+        transactions.steps(transaction).iter().all(|step| step.action == Action::Read)
+    };
     let is_read_only: Vec<_> = (0..graph.transactions).map(only_reads).collect();
     match cycles::among_updates(graph, &is_read_only, meter) {
-        Ok(cycle) => results.among_updates = cycle.map(|cycle| explain::cycle(transactions, order, &cycle)),
+        Ok(cycle) => {
+            results.among_updates = cycle.map(|cycle| explain::cycle(transactions, order, &cycle))
+        }
         Err(exhausted) => results.give_up(
             Levels::of([Level::expect_named("update-serializable")]),
             format!("{exhausted} while looking for a cycle among the updates: {ADVICE}"),
@@ -308,14 +322,16 @@ impl Checker for Isolation {
 }
 
 impl Isolation {
-    /// Checks each independent key as a separate database. Sessions connect these databases, and session order, unlike real-time order,
-    /// can hold in each of them but not in all together (Herlihy and Wing 1990, section 3.3).
+    /// Checks each independent key as a separate database. Sessions connect these databases, and
+    /// session order, unlike real-time order, can hold in each of them but not in all together
+    /// (Herlihy and Wing 1990, section 3.3).
     fn decide(&self, history: &History, context: &Context<'_>) -> Result<CheckVerdict, CheckError> {
         let meter = Meter::new(context.budget);
         let mut results = Results::default();
         let databases = history.by_key();
-        let are_connected =
-            databases.len() > 1 && self.level.orders_sessions() && !self.level.orders_by_real_time();
+        let are_connected = databases.len() > 1
+            && self.level.orders_sessions()
+            && !self.level.orders_by_real_time();
         for (key, operations) in databases {
             let transactions = Transactions::read(self.data, operations, &self.initial_of(key)?)?;
             self.decide_database(transactions, &mut results, &meter);
@@ -334,18 +350,25 @@ impl Isolation {
         Ok(results.verdict(self.level))
     }
 
-    fn decide_database(&self, mut transactions: Transactions<'_>, results: &mut Results, meter: &Meter<'_>) {
+    fn decide_database(
+        &self,
+        mut transactions: Transactions<'_>,
+        results: &mut Results,
+        meter: &Meter<'_>,
+    ) {
         let found = self.find_anomalies(&mut transactions, results, meter);
-        let decided =
-            found.and_then(|lists| decider::decide(self, &mut transactions, lists.as_ref(), results, meter));
+        let decided = found.and_then(|lists| {
+            decider::decide(self, &mut transactions, lists.as_ref(), results, meter)
+        });
         if let Err(exhausted) = decided {
             results.give_up(Levels::of(Level::all()), format!("{exhausted}: {ADVICE}"));
         }
     }
 }
 
-/// Returns a shortest cycle in each strongly connected component. `reads` are (writer, reader) pairs, and `misses` are
-/// (reader, writer that it did not see) pairs. O(n) for n pairs if there is no cycle.
+/// Returns a shortest cycle in each strongly connected component. `reads` are (writer, reader)
+/// pairs, and `misses` are (reader, writer that it did not see) pairs. O(n) for n pairs if there is
+/// no cycle.
 pub(crate) fn shortest_cycles(
     transactions: usize,
     reads: &[(usize, usize)],
@@ -353,7 +376,9 @@ pub(crate) fn shortest_cycles(
 ) -> Vec<Vec<usize>> {
     let mut edges = Edges::new(transactions);
     for (pairs, dependency) in [(reads, Dependency::WriteRead), (misses, Dependency::ReadWrite)] {
-        pairs.iter().for_each(|&(earlier, later)| edges.add(earlier as u32, later as u32, dependency));
+        pairs
+            .iter()
+            .for_each(|&(earlier, later)| edges.add(earlier as u32, later as u32, dependency));
     }
     let meter = Meter::new(Budget::unlimited());
     let found = cycles::find(&edges.into_graph(), &[Order::Data], Levels::default(), &meter);

@@ -1,12 +1,14 @@
 //! Derives write-order constraints from reads under real-time order, in one pass.
 //!
-//! These are the constraints that [`super::seen`] finds session by session, minus redundant ones. This pass does not record why a
-//! constraint holds, so it cannot explain a violation. Its constraints are used only for the search in [`super::sequence`], and
-//! only a successful search counts.
+//! These are the constraints that [`super::seen`] finds session by session, minus redundant ones.
+//! This pass does not record why a constraint holds, so it cannot explain a violation. Its
+//! constraints are used only for the search in [`super::sequence`], and only a successful search
+//! counts.
 //!
-//! An operation has certainly taken effect when it completes, or when another operation that must have seen it completes. Every
-//! operation invoked after that point must see it too. So each operation is compared only with concurrent operations, and with the
-//! latest effects on the keys that it reads. O(n · c) for concurrency c.
+//! An operation has certainly taken effect when it completes, or when another operation that must
+//! have seen it completes. Every operation invoked after that point must see it too. So each
+//! operation is compared only with concurrent operations, and with the latest effects on the keys
+//! that it reads. O(n · c) for concurrency c.
 
 use std::mem::replace;
 
@@ -17,7 +19,8 @@ use super::cycles::Steps;
 use super::history::{INITIAL, NONE};
 use super::seen::Constraint;
 
-/// Work limit, enough for over a hundred clients. Without it, a fully concurrent history would take O(n²).
+/// Work limit, enough for over a hundred clients. Without it, a fully concurrent history would take
+/// O(n²).
 const STEPS_PER_OPERATION: usize = 1 << 9;
 
 /// Returns the constraints. `moments` are the sorted invocations and completions: see
@@ -61,8 +64,8 @@ struct Effects<'a> {
     positions: Vec<u32>,
     /// For each operation, the length of `order` at its invocation.
     before: Vec<u32>,
-    /// For each key, the writes that may still be its latest, as (index, writer) pairs. The index is the position in `order` of an
-    /// operation that made or read that write.
+    /// For each key, the writes that may still be its latest, as (index, writer) pairs. The index
+    /// is the position in `order` of an operation that made or read that write.
     latest: Vec<Vec<(u32, u32)>>,
     /// Visited marks: for each operation, the last operation found to have seen it.
     seen_by: Vec<u32>,
@@ -71,7 +74,11 @@ struct Effects<'a> {
 
 impl Effects<'_> {
     /// Handles an invocation: the operation must see everything that has taken effect.
-    fn begin(&mut self, operation: u32, constraints: &mut Vec<Constraint>) -> Result<(), Exhausted> {
+    fn begin(
+        &mut self,
+        operation: u32,
+        constraints: &mut Vec<Constraint>,
+    ) -> Result<(), Exhausted> {
         self.before[operation as usize] = self.order.len() as u32;
         for &read in self.accesses.reads(operation) {
             let latest = &self.latest[read.key as usize];
@@ -82,7 +89,8 @@ impl Effects<'_> {
         Ok(())
     }
 
-    /// Handles a completion: the operation has taken effect, and so has everything that it must have seen.
+    /// Handles a completion: the operation has taken effect, and so has everything that it must
+    /// have seen.
     fn end(&mut self, operation: u32, constraints: &mut Vec<Constraint>) -> Result<(), Exhausted> {
         let accesses = self.accesses;
         let first = self.before[operation as usize];
@@ -90,7 +98,8 @@ impl Effects<'_> {
         let mut seen = vec![operation];
         let mut position = 0;
         let mut end = first;
-        // Collect the operations that it read from, directly or transitively, except those that took effect before it was invoked.
+        // Collect the operations that it read from, directly or transitively, except those that
+        // took effect before it was invoked.
         while let Some(&next) = seen.get(position) {
             position += 1;
             end = end.max(self.before[next as usize]);
@@ -103,7 +112,8 @@ impl Effects<'_> {
                 }
             }
         }
-        // It must also have seen every operation that took effect before one of the collected operations was invoked.
+        // It must also have seen every operation that took effect before one of the collected
+        // operations was invoked.
         for &other in &self.order[first as usize..end as usize] {
             if replace(&mut self.seen_by[other as usize], operation) != operation {
                 seen.push(other);
@@ -112,7 +122,8 @@ impl Effects<'_> {
         let reads = accesses.reads(operation);
         self.steps.take(seen.len() * (1 + reads.len()))?;
         for &read in reads {
-            let writes = seen[1..].iter().filter(|other| accesses.writes(**other).contains(&read.key));
+            let writes =
+                seen[1..].iter().filter(|other| accesses.writes(**other).contains(&read.key));
             constraints.extend(writes.filter_map(|write| self.constraint(operation, read, *write)));
         }
         seen.into_iter().rev().try_for_each(|seen| self.take_effect(seen))
@@ -127,13 +138,14 @@ impl Effects<'_> {
         self.positions[operation as usize] = index;
         self.order.push(operation);
         let writes = self.accesses.writes(operation);
-        let only_read = self.accesses.reads(operation).iter().filter(|read| !writes.contains(&read.key));
+        let only_read =
+            self.accesses.reads(operation).iter().filter(|read| !writes.contains(&read.key));
         let shown = only_read.map(|read| (read.key, read.writer));
         for (key, write) in shown.chain(writes.iter().map(|key| (*key, operation))) {
             let latest = &mut self.latest[key as usize];
             self.steps.take(latest.len())?;
-            // Writes that took effect before this operation was invoked precede the write that it made or read, so they are no
-            // longer the latest.
+            // Writes that took effect before this operation was invoked precede the write that it
+            // made or read, so they are no longer the latest.
             latest.retain(|(index, other)| *index >= first && *other != write);
             if write != INITIAL {
                 latest.push((index, write));
@@ -165,13 +177,15 @@ mod tests {
     use crate::types::initial::Initial;
     use labrys_search::budget::Budget;
 
-    /// Returns each operation's transitive predecessors as a bit set, under real time, reads and `constraints`.
+    /// Returns each operation's transitive predecessors as a bit set, under real time, reads and
+    /// `constraints`.
     fn earlier(accesses: &Accesses, constraints: &[Constraint]) -> Vec<u64> {
         let mut pairs = accesses.in_real_time.clone();
         pairs.extend(constraints.iter().map(|constraint| (constraint.before, constraint.after)));
         for reader in 0..accesses.operation_count() {
             let writers = accesses.reads(reader).iter().map(|read| read.writer);
-            pairs.extend(writers.filter(|writer| *writer != INITIAL).map(|writer| (writer, reader)));
+            pairs
+                .extend(writers.filter(|writer| *writer != INITIAL).map(|writer| (writer, reader)));
         }
         let mut earlier = vec![0_u64; accesses.operation_count() as usize];
         for (first, second) in pairs {
@@ -179,7 +193,9 @@ mod tests {
         }
         for between in 0..earlier.len() {
             let further = earlier[between];
-            for operations in earlier.iter_mut().filter(|operations| **operations >> between & 1 == 1) {
+            for operations in
+                earlier.iter_mut().filter(|operations| **operations >> between & 1 == 1)
+            {
                 *operations |= further;
             }
         }
@@ -206,10 +222,20 @@ mod tests {
             let moments = transactions.moments(transactions.with_effect());
             let found = constraints(&accesses, &moments, &meter).unwrap();
             let of_sessions = seen::constraints(&accesses, SessionOrders::ALL, &meter).unwrap();
-            assert_eq!(earlier(&accesses, &found), earlier(&accesses, &of_sessions), "{number}: {recipe:?}");
+            assert_eq!(
+                earlier(&accesses, &found),
+                earlier(&accesses, &of_sessions),
+                "{number}: {recipe:?}"
+            );
             let ends: Vec<u64> = transactions.operations.iter().map(end_of).collect();
-            let exists =
-                sequence::exists(&accesses, &found, &ends, false, sequence::Effort::Complete, &meter);
+            let exists = sequence::exists(
+                &accesses,
+                &found,
+                &ends,
+                false,
+                sequence::Effort::Complete,
+                &meter,
+            );
             assert_eq!(exists, Ok(true), "{number}: {recipe:?}");
         }
     }

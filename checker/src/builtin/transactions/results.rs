@@ -19,10 +19,11 @@ const CASES_SHOWN: usize = 10;
 pub(super) struct Results {
     /// Sorted by severity.
     cases: Vec<(Phenomenon, Cases)>,
-    /// Evidence from the exact check (`decider`) that the requested level is violated, although no named anomaly shows it.
+    /// Evidence from the exact check (`decider`) that the requested level is violated, although no
+    /// named anomaly shows it.
     pub violation: Option<Evidence>,
-    /// A cycle of data dependencies with at most one read-only transaction. Update serializability forbids it (G-update, in Adya 1999),
-    /// although it allows other cycles of the same shape.
+    /// A cycle of data dependencies with at most one read-only transaction. Update serializability
+    /// forbids it (G-update, in Adya 1999), although it allows other cycles of the same shape.
     pub among_updates: Option<IsolationAnomaly>,
     /// Levels whose check did not finish.
     undecided: Levels,
@@ -32,7 +33,8 @@ pub(super) struct Results {
     pub has_dependencies: bool,
     /// Number of written values whose place in the version order is unknown.
     pub unordered: usize,
-    /// The first value that was read although no transaction wrote it, e.g. `key 3 held 7`. It is assumed to predate the history.
+    /// The first value that was read although no transaction wrote it, e.g. `key 3 held 7`. It is
+    /// assumed to predate the history.
     pub held_before: Option<String>,
 }
 
@@ -43,8 +45,8 @@ struct Cases {
 }
 
 impl Results {
-    /// Records an instance of `anomaly`. `case` returns its transactions, and a description that calls them T1, T2 and
-    /// so on.
+    /// Records an instance of `anomaly`. `case` returns its transactions, and a description that
+    /// calls them T1, T2 and so on.
     pub fn add(
         &mut self,
         transactions: &Transactions<'_>,
@@ -58,7 +60,11 @@ impl Results {
     }
 
     /// Records an instance with its own evidence.
-    pub fn add_evidence(&mut self, anomaly: Phenomenon, evidence: impl FnOnce() -> IsolationAnomaly) {
+    pub fn add_evidence(
+        &mut self,
+        anomaly: Phenomenon,
+        evidence: impl FnOnce() -> IsolationAnomaly,
+    ) {
         let cases = self.cases_of(anomaly);
         cases.number += 1;
         if cases.shown.len() < CASES_SHOWN {
@@ -82,7 +88,10 @@ impl Results {
 
     /// Returns all levels that the anomalies violate.
     pub fn violated(&self) -> Levels {
-        self.cases.iter().map(|(anomaly, _)| anomaly.violated()).fold(Levels::default(), Levels::union)
+        self.cases
+            .iter()
+            .map(|(anomaly, _)| anomaly.violated())
+            .fold(Levels::default(), Levels::union)
     }
 
     /// Returns the levels that are violated or undecided.
@@ -96,8 +105,8 @@ impl Results {
         cases.flat_map(|(_, cases)| &cases.shown).next()
     }
 
-    /// Returns an anomaly that update serializability forbids, although Elle's lattice does not say so. Each transaction has a serial order
-    /// with the updates, so its reads are atomic too.
+    /// Returns an anomaly that update serializability forbids, although Elle's lattice does not say
+    /// so. Each transaction has a serial order with the updates, so its reads are atomic too.
     pub fn against_update_serializability(&self) -> Option<&IsolationAnomaly> {
         self.among_updates.as_ref().or_else(|| self.worst(Level::expect_named("read-atomic")))
     }
@@ -143,7 +152,8 @@ impl Results {
                 || self.among_updates.is_some() && matches!(anomaly, Phenomenon::Cycle(..));
             is_like_violation && !anomaly.violated().contains(level)
         };
-        let cases: Vec<_> = self.cases.into_iter().filter(|(anomaly, _)| !is_repeated(*anomaly)).collect();
+        let cases: Vec<_> =
+            self.cases.into_iter().filter(|(anomaly, _)| !is_repeated(*anomaly)).collect();
         let anomalies = cases.into_iter().flat_map(|(anomaly, cases)| {
             let is_allowed = !anomaly.violated().contains(level);
             cases
@@ -164,22 +174,28 @@ impl Results {
         }
     }
 
-    /// Summarizes the anomalies that violate `level`: the weakest levels that they violate, the most severe instance, and the
-    /// strongest levels that may still hold.
+    /// Summarizes the anomalies that violate `level`: the weakest levels that they violate, the
+    /// most severe instance, and the strongest levels that may still hold.
     fn reason(&self, level: Level, violated: Levels) -> String {
         let anomalies = self.cases.iter().map(|(anomaly, _)| *anomaly);
         let anomalies = anomalies.filter(|anomaly| anomaly.violated().contains(level));
         let names: Vec<String> =
             anomalies.clone().map(|anomaly| Anomaly::from(anomaly).to_string()).collect();
-        let of_these = anomalies.map(|anomaly| anomaly.violated()).fold(Levels::default(), Levels::union);
+        let of_these =
+            anomalies.map(|anomaly| anomaly.violated()).fold(Levels::default(), Levels::union);
         let weakest = of_these.weakest().names().join(" and ");
         let refuted = Levels::of(
-            self.against_update_serializability().map(|_| Level::expect_named("update-serializable")),
+            self.against_update_serializability()
+                .map(|_| Level::expect_named("update-serializable")),
         );
-        let mut left =
-            level.included().without(violated.union(refuted)).without(self.undecided).strongest().names();
-        // A cycle that violates consistent view also violates parallel snapshot isolation. Elle's lattice does not record this; see
-        // Cerone and Gotsman, cited in `decider.rs`.
+        let mut left = level
+            .included()
+            .without(violated.union(refuted))
+            .without(self.undecided)
+            .strongest()
+            .names();
+        // A cycle that violates consistent view also violates parallel snapshot isolation. Elle's
+        // lattice does not record this; see Cerone and Gotsman, cited in `decider.rs`.
         if violated.contains(Level::expect_named("consistent-view")) {
             left.retain(|name| *name != "parallel-snapshot-isolation");
         }
@@ -191,8 +207,9 @@ impl Results {
                 names.join(" or ")
             ),
         };
-        let what =
-            self.worst(level).map_or_else(String::new, |case| format!(" {}: {}.", case.name, case.what));
+        let what = self
+            .worst(level)
+            .map_or_else(String::new, |case| format!(" {}: {}.", case.name, case.what));
         format!("The transactions violate {weakest} ({}).{what}{left}", names.join(", "))
     }
 }

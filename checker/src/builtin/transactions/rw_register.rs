@@ -1,9 +1,10 @@
 //! Infers version orders and dependencies for read-write register histories.
 //!
-//! A register does not reveal its earlier values. If a transaction reads one value of a key and then writes another, the value read
-//! precedes the value written (writes follow reads). More versions can be ordered with [assumptions](Assumption) about each key, or
-//! with a commit order that the database reports ([`TRANSACTION_ORDER`]). The version order usually stays partial, so an acyclic
-//! graph does not prove validity (Kingsbury and Alvaro 2020).
+//! A register does not reveal its earlier values. If a transaction reads one value of a key and
+//! then writes another, the value read precedes the value written (writes follow reads). More
+//! versions can be ordered with [assumptions](Assumption) about each key, or with a commit order
+//! that the database reports ([`TRANSACTION_ORDER`]). The version order usually stays partial, so
+//! an acyclic graph does not prove validity (Kingsbury and Alvaro 2020).
 //!
 //! O(n log n); with linearizable keys, O(n · c) for concurrency c on a key.
 
@@ -20,7 +21,8 @@ use super::seen::Constraint;
 use super::within::Access;
 use crate::support::sort::sort_by_numbers;
 
-/// An assumption about each key, used to infer its version order. Each variant includes the ones before it.
+/// An assumption about each key, used to infer its version order. Each variant includes the ones
+/// before it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Assumption {
     /// No assumption.
@@ -87,19 +89,24 @@ impl Registers {
     ) -> Registers {
         let mut pairs = order_of_database(transactions, accesses);
         if assumption >= Assumption::WritesFollowReads {
-            let updates = accesses.iter().filter(|access| access.read != NONE && access.wrote != NONE);
-            pairs.extend(updates.map(|access| (access.read, access.wrote, Assumption::WritesFollowReads)));
+            let updates =
+                accesses.iter().filter(|access| access.read != NONE && access.wrote != NONE);
+            pairs.extend(
+                updates.map(|access| (access.read, access.wrote, Assumption::WritesFollowReads)),
+            );
         }
         if assumption >= Assumption::SequentialKeys {
             let reads = accesses.iter().filter(|access| access.read != NONE);
-            pairs.extend(reads.map(|access| (access.read, access.read_last, Assumption::SequentialKeys)));
+            pairs.extend(
+                reads.map(|access| (access.read, access.read_last, Assumption::SequentialKeys)),
+            );
             add_order_of_processes(transactions, accesses, &mut pairs);
         }
         if assumption >= Assumption::LinearizableKeys {
             add_order_of_real_time(transactions, accesses, &mut pairs);
         }
-        // A version without a writer was the key's initial value. If nil is read after it, assume that the read's result was not
-        // recorded, rather than that the key went back to nil.
+        // A version without a writer was the key's initial value. If nil is read after it, assume
+        // that the read's result was not recorded, rather than that the key went back to nil.
         let is_unrecorded = |earlier: u32, later: u32| {
             later == INITIAL && transactions.versions[earlier as usize].writer == NONE
         };
@@ -128,9 +135,16 @@ impl Registers {
     }
 
     /// Adds the data dependencies. O(n log n).
-    pub fn add_dependencies(&self, transactions: &Transactions<'_>, accesses: &[Access], edges: &mut Edges) {
+    pub fn add_dependencies(
+        &self,
+        transactions: &Transactions<'_>,
+        accesses: &[Access],
+        edges: &mut Edges,
+    ) {
         for transaction in transactions.with_effect() {
-            for step in transactions.steps(transaction).iter().filter(|step| step.action == Action::Read) {
+            for step in
+                transactions.steps(transaction).iter().filter(|step| step.action == Action::Read)
+            {
                 if let Some(writer) = transactions.writer(step.version) {
                     edges.add(writer, transaction, Dependency::WriteRead);
                 }
@@ -146,7 +160,8 @@ impl Registers {
             }
         }
         let reads = accesses.iter().filter(|access| access.read != NONE);
-        let (initial, later): (Vec<&Access>, Vec<&Access>) = reads.partition(|access| access.read == INITIAL);
+        let (initial, later): (Vec<&Access>, Vec<&Access>) =
+            reads.partition(|access| access.read == INITIAL);
         let readers = later.iter().map(|access| (access.read, access.transaction)).collect();
         edges.add_anti_dependencies(readers, replaced_by);
         // Reads of the initial version are grouped by key.
@@ -163,11 +178,12 @@ impl VersionOrder for Registers {
     }
 }
 
-/// Orders the writes to each key by their [`TRANSACTION_ORDER`]. Writes with equal numbers stay unordered.
+/// Orders the writes to each key by their [`TRANSACTION_ORDER`]. Writes with equal numbers stay
+/// unordered.
 fn order_of_database(transactions: &Transactions<'_>, accesses: &[Access]) -> Vec<Pair> {
     let numbered = |access: &Access| {
-        let number =
-            transactions.operations[access.transaction as usize].completion_field(TRANSACTION_ORDER)?;
+        let number = transactions.operations[access.transaction as usize]
+            .completion_field(TRANSACTION_ORDER)?;
         Some((access.key, number.as_int()?, access.wrote))
     };
     let mut writes: Vec<(u32, i64, u32)> =
@@ -178,7 +194,11 @@ fn order_of_database(transactions: &Transactions<'_>, accesses: &[Access]) -> Ve
 }
 
 /// Orders the versions of each key by process order.
-fn add_order_of_processes(transactions: &Transactions<'_>, accesses: &[Access], pairs: &mut Vec<Pair>) {
+fn add_order_of_processes(
+    transactions: &Transactions<'_>,
+    accesses: &[Access],
+    pairs: &mut Vec<Pair>,
+) {
     let mut latest: FxHashMap<(u32, &Process), u32> = FxHashMap::default();
     for access in accesses {
         let process = transactions.operations[access.transaction as usize].process();
@@ -193,12 +213,17 @@ fn add_order_of_processes(transactions: &Transactions<'_>, accesses: &[Access], 
 }
 
 /// Orders the versions of each key by real time.
-fn add_order_of_real_time(transactions: &Transactions<'_>, accesses: &[Access], pairs: &mut Vec<Pair>) {
+fn add_order_of_real_time(
+    transactions: &Transactions<'_>,
+    accesses: &[Access],
+    pairs: &mut Vec<Pair>,
+) {
     let mut by_key: Vec<&Access> = accesses.iter().collect();
     sort_by_numbers(&mut by_key, |access| (access.key.into(), access.transaction.into()));
     for accesses in by_key.chunk_by(|a, b| a.key == b.key) {
-        let access_of =
-            |transaction: u32| accesses[accesses.partition_point(|access| access.transaction < transaction)];
+        let access_of = |transaction: u32| {
+            accesses[accesses.partition_point(|access| access.transaction < transaction)]
+        };
         let of_key = accesses.iter().map(|access| access.transaction);
         for (earlier, later) in transactions.in_real_time(of_key) {
             let before = access_of(earlier).last();
@@ -208,9 +233,12 @@ fn add_order_of_real_time(transactions: &Transactions<'_>, accesses: &[Access], 
     }
 }
 
-/// Returns the pairs of committed versions that are ordered by a path through indeterminate versions. The committed versions keep
-/// that order even if the indeterminate transactions failed.
-fn across_unknown_outcomes(transactions: &Transactions<'_>, pairs: &[(u32, u32)]) -> Vec<(u32, u32)> {
+/// Returns the pairs of committed versions that are ordered by a path through indeterminate
+/// versions. The committed versions keep that order even if the indeterminate transactions failed.
+fn across_unknown_outcomes(
+    transactions: &Transactions<'_>,
+    pairs: &[(u32, u32)],
+) -> Vec<(u32, u32)> {
     let is_committed =
         |version: u32| transactions.writer(version).map(|writer| transactions.is_committed(writer));
     let mut before: FxHashMap<u32, Vec<u32>> = FxHashMap::default();
@@ -228,14 +256,16 @@ fn across_unknown_outcomes(transactions: &Transactions<'_>, pairs: &[(u32, u32)]
             if is_committed(version) == Some(true) {
                 across.push((version, later));
             }
-            open.extend(before.get(&version).into_iter().flatten().filter(|earlier| seen.insert(**earlier)));
+            open.extend(
+                before.get(&version).into_iter().flatten().filter(|earlier| seen.insert(**earlier)),
+            );
         }
     }
     across
 }
 
-/// Reports each key whose version order is cyclic. Then drops the pairs of that key that come from the strongest assumption used on
-/// it, and repeats until the order is acyclic.
+/// Reports each key whose version order is cyclic. Then drops the pairs of that key that come from
+/// the strongest assumption used on it, and repeats until the order is acyclic.
 fn remove_cycles(transactions: &Transactions<'_>, pairs: &mut Vec<Pair>, results: &mut Results) {
     let key_of = |version: u32| transactions.versions[version as usize].key;
     let mut is_reported = vec![false; transactions.keys.len()];
@@ -247,7 +277,10 @@ fn remove_cycles(transactions: &Transactions<'_>, pairs: &mut Vec<Pair>, results
         let mut cyclic = edges.into_graph().cyclic_parts();
         // The initial version precedes all others.
         cyclic.extend(
-            pairs.iter().filter(|(_, later, _)| *later == INITIAL).map(|(earlier, ..)| vec![*earlier]),
+            pairs
+                .iter()
+                .filter(|(_, later, _)| *later == INITIAL)
+                .map(|(earlier, ..)| vec![*earlier]),
         );
         if cyclic.is_empty() {
             return;
@@ -286,10 +319,15 @@ fn describe_cycle(
         versions.iter().take(10).map(|version| &transactions.versions[*version as usize]).collect();
     let key = transactions.keys[versions[0].key as usize];
     let what = match versions.as_slice() {
-        [version] => format!("key {key} had its initial value again after {}", brief(version.value)),
+        [version] => {
+            format!("key {key} had its initial value again after {}", brief(version.value))
+        }
         versions => {
             let values: Vec<String> = versions.iter().map(|version| brief(version.value)).collect();
-            format!("the values {} of key {key} form a cycle in the version order", values.join(", "))
+            format!(
+                "the values {} of key {key} form a cycle in the version order",
+                values.join(", ")
+            )
         }
     };
     let condition = match assumption {
@@ -301,8 +339,8 @@ fn describe_cycle(
     (writers.collect(), what + condition)
 }
 
-/// Counts the written values that have no known predecessor. One value per key is not counted, because some write must be the
-/// first.
+/// Counts the written values that have no known predecessor. One value per key is not counted,
+/// because some write must be the first.
 fn unordered(transactions: &Transactions<'_>, accesses: &[Access], pairs: &[(u32, u32)]) -> usize {
     let mut has_earlier = vec![false; transactions.versions.len()];
     pairs.iter().for_each(|(_, later)| has_earlier[*later as usize] = true);

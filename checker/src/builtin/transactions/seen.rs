@@ -1,12 +1,14 @@
 //! Computes what each session must have seen, and the resulting constraints on the order of writes.
 //!
-//! A read returns the last write to its key among those visible to it, so every other visible write to that key precedes the write
-//! that it returned. Each such pair of writes is a [`Constraint`]. If the constraints are acyclic, some order of the writes
-//! explains every read (Bouajjani et al., "On verifying causal consistency", POPL 2017; Biswas and Enea, "On the complexity of
-//! checking transactional consistency", OOPSLA 2019). A list read shows every visible append, so a missing one is a contradiction
-//! by itself.
+//! A read returns the last write to its key among those visible to it, so every other visible write
+//! to that key precedes the write that it returned. Each such pair of writes is a [`Constraint`].
+//! If the constraints are acyclic, some order of the writes explains every read (Bouajjani et al.,
+//! "On verifying causal consistency", POPL 2017; Biswas and Enea, "On the complexity of checking
+//! transactional consistency", OOPSLA 2019). A list read shows every visible append, so a missing
+//! one is a contradiction by itself.
 //!
-//! Visibility depends on the session guarantees in force ([`SessionOrders`]). O(sessions · operations).
+//! Visibility depends on the session guarantees in force ([`SessionOrders`]). O(sessions ·
+//! operations).
 
 use labrys_search::budget::{Exhausted, Meter, Pace};
 
@@ -14,7 +16,8 @@ use super::accesses::{Accesses, Read};
 use super::graph::{Dependency, Edges, Graph};
 use super::history::{INITIAL, NONE};
 
-/// The parts of session order that visibility respects: the session guarantees of Terry et al. 1994.
+/// The parts of session order that visibility respects: the session guarantees of Terry et
+/// al. 1994.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct SessionOrders {
     /// A write is ordered before the session's later reads.
@@ -37,8 +40,8 @@ impl SessionOrders {
     };
 }
 
-/// The write `before` precedes the write `after`, because `reader` returned `after` from `key` although it must have
-/// seen `before`.
+/// The write `before` precedes the write `after`, because `reader` returned `after` from `key`
+/// although it must have seen `before`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Constraint {
     pub before: u32,
@@ -50,7 +53,8 @@ pub(super) struct Constraint {
 }
 
 impl Constraint {
-    /// Returns the constraint, if any, that follows if the write `before` is visible to this `read`.
+    /// Returns the constraint, if any, that follows if the write `before` is visible to this
+    /// `read`.
     pub fn new(accesses: &Accesses, reader: u32, read: Read, before: u32) -> Option<Constraint> {
         let Read { key, writer } = read;
         let in_list = accesses.list_index(before, key);
@@ -66,8 +70,8 @@ impl Constraint {
 /// Graph nodes per operation.
 const PARTS: u32 = 4;
 
-/// Returns an operation's four nodes. They stand for its reads, its writes, all reads of its session up to and including it, and
-/// all writes of its session up to and including it.
+/// Returns an operation's four nodes. They stand for its reads, its writes, all reads of its
+/// session up to and including it, and all writes of its session up to and including it.
 fn nodes(operation: u32) -> [u32; 4] {
     [0, 1, 2, 3].map(|part| PARTS * operation + part)
 }
@@ -87,15 +91,18 @@ fn list_of(accesses: &Accesses, index: u32) -> u32 {
     nodes(accesses.operation_count() + index)[2]
 }
 
-/// Returns the operation of a read or write node, or `None` if the node stands for a prefix of a session or of a list.
+/// Returns the operation of a read or write node, or `None` if the node stands for a prefix of a
+/// session or of a list.
 pub(super) fn operation_of(node: u32) -> Option<u32> {
     (node % PARTS < 2).then_some(node / PARTS)
 }
 
 /// Returns the visibility graph. Each edge points from a node to one that it must have seen.
 pub(super) fn relations(accesses: &Accesses, kept: SessionOrders) -> Edges {
-    let mut edges = Edges::new(PARTS as usize * (accesses.operation_count() as usize + accesses.lists.len()));
-    for (index, pair) in (1..).zip(accesses.lists.windows(2)).filter(|(_, pair)| pair[1] != INITIAL) {
+    let mut edges =
+        Edges::new(PARTS as usize * (accesses.operation_count() as usize + accesses.lists.len()));
+    for (index, pair) in (1..).zip(accesses.lists.windows(2)).filter(|(_, pair)| pair[1] != INITIAL)
+    {
         let list = list_of(accesses, index);
         edges.add(list, write_of(pair[1]), Dependency::WriteRead);
         if pair[0] != INITIAL {
@@ -106,7 +113,9 @@ pub(super) fn relations(accesses: &Accesses, kept: SessionOrders) -> Edges {
         let [read, write, all_read, all_written] = nodes(operation);
         let reads = accesses.reads(operation);
         for source in reads.iter().filter(|read| read.writer != INITIAL) {
-            let list = accesses.list_index(source.writer, source.key).map(|index| list_of(accesses, index));
+            let list = accesses
+                .list_index(source.writer, source.key)
+                .map(|index| list_of(accesses, index));
             let shown = list.unwrap_or(write_of(source.writer));
             edges.add(read, shown, Dependency::WriteRead);
             if kept.writes_follow_reads {
@@ -187,7 +196,8 @@ pub(super) fn constraints(
     Ok(constraints)
 }
 
-/// Returns the constraints of read-your-writes alone: a session's last write to a key is visible to its reads.
+/// Returns the constraints of read-your-writes alone: a session's last write to a key is visible to
+/// its reads.
 pub(super) fn of_own_writes(accesses: &Accesses) -> Vec<Constraint> {
     let mut constraints = Vec::new();
     // The last session and operation that wrote each key.
@@ -215,7 +225,8 @@ struct Progress {
     session: u32,
     /// (chain, write) for the writes that became visible since the session's last read of the key.
     seen: Vec<(u32, u32)>,
-    /// The write that the session's last read of the key returned. It follows all other writes that were visible to that read.
+    /// The write that the session's last read of the key returned. It follows all other writes that
+    /// were visible to that read.
     latest: u32,
 }
 
@@ -239,7 +250,9 @@ impl Observer<'_> {
                 continue;
             }
             let accesses = self.accesses;
-            if let Some(operation) = operation_of(node).filter(|operation| write_of(*operation) == node) {
+            if let Some(operation) =
+                operation_of(node).filter(|operation| write_of(*operation) == node)
+            {
                 let chain = accesses.chain(operation);
                 for &key in accesses.writes(operation) {
                     self.progress(session, key).seen.push((chain, operation));
@@ -262,8 +275,9 @@ impl Observer<'_> {
         progress
     }
 
-    /// Adds the constraints of one read. If `is_chain_ordered`, the writes of a chain (see `Accesses::chain`) are already ordered,
-    /// so only the last write of each chain needs a constraint.
+    /// Adds the constraints of one read. If `is_chain_ordered`, the writes of a chain (see
+    /// `Accesses::chain`) are already ordered, so only the last write of each chain needs a
+    /// constraint.
     fn compare(
         &mut self,
         session: u32,
@@ -277,8 +291,11 @@ impl Observer<'_> {
         let mut seen = std::mem::take(&mut progress.seen);
         let latest = std::mem::replace(&mut progress.latest, read.writer);
         seen.sort_unstable();
-        let last = seen.chunk_by(|a, b| is_chain_ordered && a.0 == b.0).filter_map(<[(u32, u32)]>::last);
-        let last = last.map(|(_, operation)| *operation).chain((latest < INITIAL).then_some(latest));
-        constraints.extend(last.filter_map(|before| Constraint::new(accesses, reader, read, before)));
+        let last =
+            seen.chunk_by(|a, b| is_chain_ordered && a.0 == b.0).filter_map(<[(u32, u32)]>::last);
+        let last =
+            last.map(|(_, operation)| *operation).chain((latest < INITIAL).then_some(latest));
+        constraints
+            .extend(last.filter_map(|before| Constraint::new(accesses, reader, read, before)));
     }
 }

@@ -1,20 +1,23 @@
-//! Searches for a total order of all operations that respects session order and explains every read. If the level requires
-//! real-time order, an operation that completed before another one was invoked comes first.
+//! Searches for a total order of all operations that respects session order and explains every
+//! read. If the level requires real-time order, an operation that completed before another one was
+//! invoked comes first.
 //!
-//! The problem is NP-complete. A greedy depth-first search runs first, and takes O(n · sessions) if it needs no backtracking, as is
-//! usual when timestamps reflect the commit order. It builds the order by *placing* one operation after another. Which operations
-//! may come next depends only on the set of placed operations, not on their order, because a value is overwritten only after all
-//! its readers (Biswas and Enea, "On the complexity of checking transactional consistency", OOPSLA 2019). The search therefore
-//! memoizes the sets that led to a dead end.
+//! The problem is NP-complete. A greedy depth-first search runs first, and takes O(n · sessions) if
+//! it needs no backtracking, as is usual when timestamps reflect the commit order. It builds the
+//! order by *placing* one operation after another. Which operations may come next depends only on
+//! the set of placed operations, not on their order, because a value is overwritten only after all
+//! its readers (Biswas and Enea, "On the complexity of checking transactional consistency", OOPSLA
+//! 2019). The search therefore memoizes the sets that led to a dead end.
 //!
-//! Most operations need no choice and are placed as early as possible: see [`Order::is_safe`]. A wrong choice may not lead to a
-//! dead end until all concurrent operations have been placed. So when the search stops making progress, it looks ahead and prunes
-//! [deadlocked](Order::is_deadlocked) prefixes. After too many dead ends, the [`polygraph`] solver takes over. Either way, the
-//! order found is [replayed](verify) before it counts.
+//! Most operations need no choice and are placed as early as possible: see [`Order::is_safe`]. A
+//! wrong choice may not lead to a dead end until all concurrent operations have been placed. So
+//! when the search stops making progress, it looks ahead and prunes
+//! [deadlocked](Order::is_deadlocked) prefixes. After too many dead ends, the [`polygraph`] solver
+//! takes over. Either way, the order found is [replayed](verify) before it counts.
 //!
-//! **Snapshots**: a transaction that reads from one state and writes to a later one is two operations
-//! ([`Accesses::split`]). Under snapshot isolation, transactions that write the same key do not overlap: the first
-//! operation claims the keys that the second will write.
+//! **Snapshots**: a transaction that reads from one state and writes to a later one is two
+//! operations ([`Accesses::split`]). Under snapshot isolation, transactions that write the same key
+//! do not overlap: the first operation claims the keys that the second will write.
 
 use labrys_search::budget::{Account, Exhausted, Meter, Pace};
 use rustc_hash::FxHashSet;
@@ -25,15 +28,17 @@ use super::history::{INITIAL, NONE};
 use super::polygraph;
 use super::seen::Constraint;
 
-/// The search starts to test for deadlocks after this many dead ends without progress, which cost about as much as one test.
+/// The search starts to test for deadlocks after this many dead ends without progress, which cost
+/// about as much as one test.
 const DEAD_ENDS_BEFORE_DEADLOCK_TEST: usize = 16;
-/// The greedy search gives up after this many dead ends without progress, plus one for every 64 operations.
+/// The greedy search gives up after this many dead ends without progress, plus one for every 64
+/// operations.
 const MAX_DEAD_ENDS: usize = 256;
 
 /// Returns whether an order exists that also satisfies `constraints`.
 ///
-/// `ends` are the completion times, used only as a heuristic. If `is_exclusive`, each pair of operations is one
-/// transaction, and transactions that write the same key do not overlap.
+/// `ends` are the completion times, used only as a heuristic. If `is_exclusive`, each pair of
+/// operations is one transaction, and transactions that write the same key do not overlap.
 ///
 /// # Errors
 /// Returns the limit that was reached.
@@ -76,8 +81,8 @@ pub(super) enum Effort {
     Complete,
 }
 
-/// Returns the edges that every order must respect: session order, write-read dependencies, `constraints` and real
-/// time.
+/// Returns the edges that every order must respect: session order, write-read dependencies,
+/// `constraints` and real time.
 fn precedence(accesses: &Accesses, constraints: &[Constraint]) -> Graph {
     let mut edges = Edges::new(accesses.operation_count() as usize);
     for operation in 0..accesses.operation_count() {
@@ -106,7 +111,12 @@ fn pairs(graph: &Graph) -> impl Iterator<Item = (u32, u32)> {
 ///
 /// # Errors
 /// Returns the rule that is broken.
-fn verify(accesses: &Accesses, known: &Graph, is_exclusive: bool, order: &[u32]) -> Result<(), &'static str> {
+fn verify(
+    accesses: &Accesses,
+    known: &Graph,
+    is_exclusive: bool,
+    order: &[u32],
+) -> Result<(), &'static str> {
     let require = |condition: bool, rule| if condition { Ok(()) } else { Err(rule) };
     let mut positions = vec![NONE; accesses.operation_count() as usize];
     let mut last_writers = vec![INITIAL; accesses.keys];
@@ -123,22 +133,29 @@ fn verify(accesses: &Accesses, known: &Graph, is_exclusive: bool, order: &[u32])
             if is_exclusive && previous != INITIAL {
                 // An indeterminate transaction has no first half.
                 let start = operation - u32::from(accesses.is_known(operation));
-                require(positions[previous as usize] < positions[start as usize], "writers do not overlap")?;
+                require(
+                    positions[previous as usize] < positions[start as usize],
+                    "writers do not overlap",
+                )?;
             }
         }
     }
     let is_required =
         |operation: &u32| accesses.is_known(*operation) || !accesses.writes(*operation).is_empty();
     let mut required = (0..accesses.operation_count()).filter(is_required);
-    require(required.all(|operation| positions[operation as usize] != NONE), "no operation is missing")?;
+    require(
+        required.all(|operation| positions[operation as usize] != NONE),
+        "no operation is missing",
+    )?;
     require(
         pairs(known).all(|(from, to)| positions[from as usize] < positions[to as usize]),
         "known edges hold",
     )
 }
 
-/// The greedy search. Returns an order, or `None` if there is none. Fails with [`Exhausted::Steps`] after `dead_ends`
-/// dead ends without progress, or once the total exceeds the number of operations by `dead_ends`.
+/// The greedy search. Returns an order, or `None` if there is none. Fails with [`Exhausted::Steps`]
+/// after `dead_ends` dead ends without progress, or once the total exceeds the number of operations
+/// by `dead_ends`.
 fn search(
     mut order: Order<'_>,
     ends: &[u64],
@@ -187,7 +204,8 @@ fn search(
 /// A prefix of an order.
 struct Order<'a> {
     accesses: &'a Accesses,
-    /// Sequences of operations that must be placed in order: one for each session, and one for each indeterminate write by itself.
+    /// Sequences of operations that must be placed in order: one for each session, and one for each
+    /// indeterminate write by itself.
     chains: Vec<Vec<u32>>,
     /// The chain of each operation.
     chain_of: Vec<u32>,
@@ -253,14 +271,16 @@ impl<'a> Order<'a> {
         }
     }
 
-    /// Returns a chain's next operation if it can be placed now. A key that is marked in `open` may be overwritten even if its
-    /// current value has unplaced readers.
+    /// Returns a chain's next operation if it can be placed now. A key that is marked in `open` may
+    /// be overwritten even if its current value has unplaced readers.
     fn ready(&self, chain: usize, open: &[bool]) -> Option<u32> {
         let operation = *self.chains[chain].get(self.heads[chain] as usize)?;
-        let own = |key: u32| self.accesses.reads(operation).iter().filter(|read| read.key == key).count();
+        let own =
+            |key: u32| self.accesses.reads(operation).iter().filter(|read| read.key == key).count();
         // No other operation still needs the value that it overwrites.
         let replaces = |key: &u32| {
-            self.waiting[*key as usize] as usize == own(*key) || open.get(*key as usize) == Some(&true)
+            self.waiting[*key as usize] as usize == own(*key)
+                || open.get(*key as usize) == Some(&true)
         };
         let is_free = |key: &u32| {
             let by = self.claimed_by[*key as usize];
@@ -277,7 +297,8 @@ impl<'a> Order<'a> {
         self.accesses.writes(if self.is_exclusive { operation | 1 } else { operation })
     }
 
-    /// Claims a transaction's keys at its first operation and releases them at its second; the reverse if `is_undone`.
+    /// Claims a transaction's keys at its first operation and releases them at its second; the
+    /// reverse if `is_undone`.
     fn claim(&mut self, operation: u32, is_undone: bool) {
         if !self.is_exclusive {
             return;
@@ -299,10 +320,11 @@ impl<'a> Order<'a> {
         ready.into_iter().rev().map(|(_, operation)| operation).collect()
     }
 
-    /// Returns whether a ready operation can be placed now without losing a solution: in any order that completes this prefix, it
-    /// could be moved to this point. Placing an operation can block others only if it claims keys, or if it writes a value that has
-    /// readers. Such a write is harmless if the other writers of the key must wait for this operation anyway, because it reads the
-    /// key's current value or its transaction has claimed the key.
+    /// Returns whether a ready operation can be placed now without losing a solution: in any order
+    /// that completes this prefix, it could be moved to this point. Placing an operation can block
+    /// others only if it claims keys, or if it writes a value that has readers. Such a write is
+    /// harmless if the other writers of the key must wait for this operation anyway, because it
+    /// reads the key's current value or its transaction has claimed the key.
     fn is_safe(&self, operation: u32) -> bool {
         let is_harmless = |(write, key): (usize, u32)| {
             self.readers[write] == 0
@@ -333,9 +355,10 @@ impl<'a> Order<'a> {
         Ok(())
     }
 
-    /// Returns whether operations wait for each other, so that this prefix cannot be completed. The test places further operations
-    /// as if their writes and claims blocked nothing. If even then it cannot get a little beyond the `longest` prefix found so far,
-    /// there is a deadlock. It undoes these placements before it returns.
+    /// Returns whether operations wait for each other, so that this prefix cannot be completed. The
+    /// test places further operations as if their writes and claims blocked nothing. If even then
+    /// it cannot get a little beyond the `longest` prefix found so far, there is a deadlock. It
+    /// undoes these placements before it returns.
     fn is_deadlocked(&mut self, longest: usize, pace: &mut Pace<'_>) -> Result<bool, Exhausted> {
         let goal = self.number.min(longest + 2 * self.chains.len());
         let placed = self.placed.len();
@@ -428,8 +451,8 @@ mod tests {
         accesses
     }
 
-    /// `tests/checker/transactions/deciders.rs` compares the greedy search with brute force. Its histories are too
-    /// small to reach the solver.
+    /// `tests/checker/transactions/deciders.rs` compares the greedy search with brute force. Its
+    /// histories are too small to reach the solver.
     #[test]
     fn the_solver_agrees_with_the_exhaustive_search() {
         let meter = Meter::new(Budget::unlimited());
@@ -439,12 +462,19 @@ mod tests {
             let whole = transactions(rng);
             let split = whole.split();
             for (accesses, is_exclusive) in [(&whole, false), (&split, false), (&split, true)] {
-                let ends: Vec<u64> = (0..accesses.operation_count()).map(|_| rng.random()).collect();
+                let ends: Vec<u64> =
+                    (0..accesses.operation_count()).map(|_| rng.random()).collect();
                 let known = precedence(accesses, &[]);
                 let expected =
-                    search(Order::new(accesses, &known, is_exclusive), &ends, usize::MAX, &meter).unwrap();
-                let found = polygraph::solve(accesses, pairs(&known), &ends, is_exclusive, &meter).unwrap();
-                assert_eq!(found.is_some(), expected.is_some(), "{number}, {is_exclusive}: {accesses:?}");
+                    search(Order::new(accesses, &known, is_exclusive), &ends, usize::MAX, &meter)
+                        .unwrap();
+                let found =
+                    polygraph::solve(accesses, pairs(&known), &ends, is_exclusive, &meter).unwrap();
+                assert_eq!(
+                    found.is_some(),
+                    expected.is_some(),
+                    "{number}, {is_exclusive}: {accesses:?}"
+                );
                 counts[usize::from(found.is_some())] += 1;
                 for order in found.iter().chain(&expected) {
                     assert_eq!(verify(accesses, &known, is_exclusive, order), Ok(()), "{number}");

@@ -1,8 +1,8 @@
 //! Summarizes each transaction's accesses, and finds the anomalies that need no graph.
 //!
-//! `internal` is the axiom INT of Cerone, Bernardi and Gotsman 2015. G1a and G1b are from Adya, Liskov and O'Neil 2000. The check
-//! makes one pass over all micro-operations, in O(n). In addition, each write rescans its transaction's earlier steps on the same
-//! key.
+//! `internal` is the axiom INT of Cerone, Bernardi and Gotsman 2015. G1a and G1b are from Adya,
+//! Liskov and O'Neil 2000. The check makes one pass over all micro-operations, in O(n). In
+//! addition, each write rescans its transaction's earlier steps on the same key.
 
 use labrys_history::Value;
 
@@ -35,8 +35,8 @@ struct Progress {
     access: u32,
 }
 
-/// Returns all accesses in transaction order, and records their anomalies in `results`. Unless `is_initial_known`, a value that no
-/// transaction wrote is assumed to be an initial value.
+/// Returns all accesses in transaction order, and records their anomalies in `results`. Unless
+/// `is_initial_known`, a value that no transaction wrote is assumed to be an initial value.
 pub(super) fn accesses(
     transactions: &Transactions<'_>,
     is_initial_known: bool,
@@ -70,7 +70,14 @@ pub(super) fn accesses(
                         access.read = step.version;
                     }
                     access.read_last = step.version;
-                    check_read(transactions, transaction, position, &before, is_initial_known, results);
+                    check_read(
+                        transactions,
+                        transaction,
+                        position,
+                        &before,
+                        is_initial_known,
+                        results,
+                    );
                 }
                 Action::Write => {
                     if !transactions.versions[step.version as usize].is_intermediate {
@@ -80,7 +87,8 @@ pub(super) fn accesses(
                         results.add(transactions, Phenomenon::FutureRead, || {
                             let key = transactions.keys[step.key as usize];
                             let value = brief(step.value);
-                            let what = format!("T1 read {value} from key {key}, which it wrote later");
+                            let what =
+                                format!("T1 read {value} from key {key}, which it wrote later");
                             (vec![transaction], what)
                         });
                     }
@@ -108,7 +116,9 @@ fn was_read(data: DataModel, steps: &[MicroOp<'_>], position: u32, before: &[u32
 /// Returns whether `read` shows `write`.
 fn has_seen(data: DataModel, read: &MicroOp<'_>, write: &MicroOp<'_>) -> bool {
     match data {
-        DataModel::ListAppend => elements(read.value).is_some_and(|elements| elements.contains(write.value)),
+        DataModel::ListAppend => {
+            elements(read.value).is_some_and(|elements| elements.contains(write.value))
+        }
         DataModel::RwRegister => read.value == write.value,
     }
 }
@@ -156,7 +166,8 @@ fn check_read(
     }
 }
 
-/// Returns whether the read at `position` is consistent with its transaction's earlier steps on the key.
+/// Returns whether the read at `position` is consistent with its transaction's earlier steps on the
+/// key.
 fn agrees(data: DataModel, steps: &[MicroOp<'_>], position: u32, before: &[u32]) -> bool {
     let read = &steps[position as usize];
     let mut earlier = before[position as usize];
@@ -177,18 +188,21 @@ fn agrees(data: DataModel, steps: &[MicroOp<'_>], position: u32, before: &[u32])
     true
 }
 
-/// Reports each register from which two different values were read that no transaction wrote, because only one of them can be its
-/// initial value. Nil counts as a value. O(n).
+/// Reports each register from which two different values were read that no transaction wrote,
+/// because only one of them can be its initial value. Nil counts as a value. O(n).
 pub(super) fn find_initial_values(transactions: &Transactions<'_>, results: &mut Results) {
     // The first such value of each key, and its reader.
     let mut initial_reads: Vec<Option<(u32, &Value)>> = vec![None; transactions.keys.len()];
     for transaction in transactions.with_effect() {
-        for step in transactions.steps(transaction).iter().filter(|step| step.action == Action::Read) {
+        for step in
+            transactions.steps(transaction).iter().filter(|step| step.action == Action::Read)
+        {
             let version = transactions.versions.get(step.version as usize);
             if step.version != INITIAL && version.is_none_or(|version| version.writer != NONE) {
                 continue;
             }
-            let (first, value) = *initial_reads[step.key as usize].get_or_insert((transaction, step.value));
+            let (first, value) =
+                *initial_reads[step.key as usize].get_or_insert((transaction, step.value));
             if value == step.value {
                 continue;
             }
@@ -196,7 +210,8 @@ pub(super) fn find_initial_values(transactions: &Transactions<'_>, results: &mut
                 let key = transactions.keys[step.key as usize];
                 let other = brief(step.value);
                 let what = format!(
-                    "T1 read {} from key {key}, and T2 read {other}, but no transaction wrote either",
+                    "T1 read {} from key {key}, and T2 read {other}, but no transaction wrote \
+                     either",
                     brief(value)
                 );
                 (vec![first, transaction], what)
@@ -205,8 +220,13 @@ pub(super) fn find_initial_values(transactions: &Transactions<'_>, results: &mut
     }
 }
 
-/// Finds committed transactions that read the same version of a key and then overwrote it. O(n log n).
-pub(super) fn find_lost_updates(transactions: &Transactions<'_>, accesses: &[Access], results: &mut Results) {
+/// Finds committed transactions that read the same version of a key and then overwrote it. O(n log
+/// n).
+pub(super) fn find_lost_updates(
+    transactions: &Transactions<'_>,
+    accesses: &[Access],
+    results: &mut Results,
+) {
     let updates = accesses.iter().filter(|access| access.read != NONE && access.wrote != NONE);
     let mut updates: Vec<(u32, u32, u32)> =
         updates.map(|access| (access.key, access.read, access.transaction)).collect();
@@ -222,10 +242,13 @@ pub(super) fn find_lost_updates(transactions: &Transactions<'_>, accesses: &[Acc
                 DataModel::ListAppend => format!("the list that ends with {value}"),
                 DataModel::RwRegister => value,
             };
-            let involved: Vec<u32> = same.iter().take(10).map(|(_, _, transaction)| *transaction).collect();
+            let involved: Vec<u32> =
+                same.iter().take(10).map(|(_, _, transaction)| *transaction).collect();
             let key = transactions.keys[key as usize];
-            let what =
-                format!("{} transactions read {what} from key {key}, and each overwrote it", same.len());
+            let what = format!(
+                "{} transactions read {what} from key {key}, and each overwrote it",
+                same.len()
+            );
             (involved, what)
         });
     }

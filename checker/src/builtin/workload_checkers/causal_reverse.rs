@@ -1,20 +1,24 @@
-//! The `causal-reverse` checker: a read that observes a write must also observe every write that completed
-//! before that write was invoked. Strict serializability guarantees this; serializability does not.
+//! The `causal-reverse` checker: a read that observes a write must also observe every write that
+//! completed before that write was invoked. Strict serializability guarantees this; serializability
+//! does not.
 //!
 //! | operation | completion | meaning |
 //! | --- | --- | --- |
 //! | `write v` | `ok` | inserts `v`; values are unique |
 //! | `read` | `ok [v …]` | all inserted values |
 //!
-//! Every value in a read must be an initial value, or come from a write that did not fail and was invoked before the read
-//! completed. O(n log n), where n counts the writes and all values that were read.
+//! Every value in a read must be an initial value, or come from a write that did not fail and was
+//! invoked before the read completed. O(n log n), where n counts the writes and all values that
+//! were read.
 
 use labrys_history::{Completion, Operation, Value};
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use super::WorkloadChecker;
 use super::violations::Violations;
-use crate::builtin::declaration::{Declaration, Detection, Function, InitialValue, Keys, Property, Time};
+use crate::builtin::declaration::{
+    Declaration, Detection, Function, InitialValue, Keys, Property, Time,
+};
 use crate::builtin::inference::preexisting;
 use crate::builtin::models::{elements, wrong_argument, wrong_initial, wrong_result};
 use crate::types::checker::CheckError;
@@ -23,7 +27,8 @@ use crate::types::verdict::Anomaly;
 
 pub(crate) static CAUSAL_REVERSE: Declaration = Declaration {
     name: NAME,
-    description: "write, read of all values: a read that sees a write also sees all earlier writes; --initial VALUES (default: [])",
+    description: "write, read of all values: a read that sees a write also sees all earlier \
+        writes; --initial VALUES (default: [])",
     functions: &[Function::query(&["read"]), Function::update(&["write"])],
     fields: &[],
     keys: Keys::Independent,
@@ -46,8 +51,9 @@ fn is_shown_by(operations: &[Operation<'_>]) -> bool {
         operation.f() == "read"
             && matches!(operation.completion(), Completion::Ok { value: Value::Set(_), .. })
     };
-    let writes_number =
-        |operation: &Operation<'_>| operation.f() == "write" && operation.value().as_int().is_some();
+    let writes_number = |operation: &Operation<'_>| {
+        operation.f() == "write" && operation.value().as_int().is_some()
+    };
     operations.iter().any(reads_set)
         && operations.iter().any(writes_number)
         && operations.iter().all(|operation| operation.f() == "read" || writes_number(operation))
@@ -91,32 +97,39 @@ fn check(
         match (operation.f(), operation.completion()) {
             ("write", _) => continue,
             ("read", Completion::Ok { value, .. }) => {
-                let values = elements(value)
-                    .ok_or_else(|| wrong_result(NAME, operation, "a collection of values", value))?;
+                let values = elements(value).ok_or_else(|| {
+                    wrong_result(NAME, operation, "a collection of values", value)
+                })?;
                 let mut observed: Vec<usize> = Vec::new();
                 for value in values {
                     match numbers.get(value) {
                         _ if initial.contains(value) => {}
-                        Some(&write) if Some(writes[write].invoked_at()) <= operation.completed_at() => {
+                        Some(&write)
+                            if Some(writes[write].invoked_at()) <= operation.completed_at() =>
+                        {
                             observed.push(write);
                         }
                         _ => {
-                            let message = format!("a read returned {value}, which had not been written");
+                            let message =
+                                format!("a read returned {value}, which had not been written");
                             violations.add(Anomaly::UnexpectedElement, &[operation], &message);
                         }
                     }
                 }
                 observed.retain(|write| std::mem::replace(&mut observed_by[*write], read) != read);
-                let Some(last) = observed.iter().max_by_key(|write| writes[**write].invoked_at()) else {
+                let Some(last) = observed.iter().max_by_key(|write| writes[**write].invoked_at())
+                else {
                     continue;
                 };
                 violations.observe(1);
                 // The read must observe every write that completed before `last` was invoked.
-                let before = completed.partition_point(|(end, _)| *end < writes[*last].invoked_at());
+                let before =
+                    completed.partition_point(|(end, _)| *end < writes[*last].invoked_at());
                 if observed.iter().filter(|write| positions[**write] < before).count() == before {
                     continue;
                 }
-                let missing = completed[..before].iter().find(|(_, write)| observed_by[*write] != read);
+                let missing =
+                    completed[..before].iter().find(|(_, write)| observed_by[*write] != read);
                 let Some((_, missing)) = missing else { continue };
                 let missing = writes[*missing];
                 let last = writes[*last];

@@ -36,7 +36,11 @@ pub(crate) static ECHO: Declaration = Declaration {
     not_checked: &[],
 };
 
-fn check(operations: &[Operation<'_>], _: &Initial, violations: &mut Violations) -> Result<(), CheckError> {
+fn check(
+    operations: &[Operation<'_>],
+    _: &Initial,
+    violations: &mut Violations,
+) -> Result<(), CheckError> {
     for operation in operations {
         if operation.f() != "echo" {
             return Err(ECHO.unknown_function(operation).into());

@@ -1,7 +1,9 @@
-//! The checker `eventual-counter`, for a counter that is only eventually consistent, such as a G-Counter or a PN-Counter.
+//! The checker `eventual-counter`, for a counter that is only eventually consistent, such as a
+//! G-Counter or a PN-Counter.
 //!
-//! The operations are `add`, `increment`, `decrement` and `read`, as in the model `counter`. Reads with the field `final` are
-//! made after the replicas had time to converge, usually one for each replica.
+//! The operations are `add`, `increment`, `decrement` and `read`, as in the model `counter`. Reads
+//! with the field `final` are made after the replicas had time to converge, usually one for each
+//! replica.
 //!
 //! | anomaly | description |
 //! | --- | --- |
@@ -9,8 +11,8 @@
 //! | `lost` | a final read is not the sum of the acknowledged updates and any subset of the indeterminate ones |
 //! | `diverged` | the counter only grows, and a final read is below an earlier read that is not final |
 //!
-//! The verdict is unknown if final reads disagree in some other way. An indeterminate update may have taken effect between them, but the
-//! history does not show that the replicas converge.
+//! The verdict is unknown if final reads disagree in some other way. An indeterminate update may
+//! have taken effect between them, but the history does not show that the replicas converge.
 //!
 //! O(n log n), and O(n) more for each final read.
 
@@ -31,7 +33,8 @@ use crate::types::verdict::Anomaly;
 
 pub(crate) static EVENTUAL_COUNTER: Declaration = Declaration {
     name: "eventual-counter",
-    description: "add, read: reads may be stale, but those with the field `final` show every update; --initial NUMBER (default: 0)",
+    description: "add, read: reads may be stale, but those with the field `final` show every \
+        update; --initial NUMBER (default: 0)",
     functions: &[
         Function::update(&["add"]),
         Function::update(&["increment"]).requiring(&[]),
@@ -105,11 +108,16 @@ fn check(
             "convergence was not observed: final reads returned both {first} and {other}"
         ));
     }
-    let has_result =
-        |read: &Operation<'_>| matches!(read.completion(), Completion::Ok { value: Value::Int(_), .. });
+    let has_result = |read: &Operation<'_>| {
+        matches!(read.completion(), Completion::Ok { value: Value::Int(_), .. })
+    };
     let mut last = operations.iter().filter(|operation| is_marked_final(operation)).peekable();
     if last.peek().is_none() || !last.all(has_result) {
-        violations.mark_unknown("convergence was not observed: it needs reads with the field `final`, and all of them must succeed".to_owned());
+        violations.mark_unknown(
+            "convergence was not observed: it needs reads with the field `final`, and all of them \
+             must succeed"
+                .to_owned(),
+        );
     }
     Ok(())
 }
@@ -172,9 +180,11 @@ fn final_totals(initial: i128, read: &Operation<'_>, updates: Numbers<'_, '_>) -
 /// Returns whether the operations are those of a counter, and some final read returned a number.
 fn is_shown_by(operations: &[Operation<'_>]) -> bool {
     Calls::of(operations).is_ok_and(|Calls { updates, reads }| {
-        let has_total =
-            |read: &Operation<'_>| matches!(read.completion(), Completion::Ok { value: Value::Int(_), .. });
-        !updates.is_empty() && reads.iter().any(|(read, _)| is_marked_final(read) && has_total(read))
+        let has_total = |read: &Operation<'_>| {
+            matches!(read.completion(), Completion::Ok { value: Value::Int(_), .. })
+        };
+        !updates.is_empty()
+            && reads.iter().any(|(read, _)| is_marked_final(read) && has_total(read))
     })
 }
 
@@ -182,7 +192,8 @@ fn is_shown_by(operations: &[Operation<'_>]) -> bool {
 fn candidates(operations: &[Operation<'_>]) -> Candidates {
     let Ok(Calls { updates, reads }) = Calls::of(operations) else { return Candidates::all([]) };
     let possible = possible_totals(0, &updates);
-    let of_reads = reads.iter().map(|&(read, total)| (total, possible[begun_before(read, &updates)]));
+    let of_reads =
+        reads.iter().map(|&(read, total)| (total, possible[begun_before(read, &updates)]));
     let last = reads.iter().filter(|(read, _)| is_marked_final(read));
     let of_last = last.map(|&(read, total)| (total, final_totals(0, read, &updates)));
     let initial = of_reads
@@ -191,13 +202,15 @@ fn candidates(operations: &[Operation<'_>]) -> Candidates {
     let Some(Range(least, most)) = initial.reduce(|a, b| Range(a.0.max(b.0), a.1.min(b.1))) else {
         return Candidates::all([]);
     };
-    // If no value suits all reads, the one that suits the most demanding read still gives better evidence than 0.
+    // If no value suits all reads, the one that suits the most demanding read still gives better
+    // evidence than 0.
     let [least, most] =
         [least, most.max(least)].map(|bound| bound.clamp(i64::MIN.into(), i64::MAX.into()) as i64);
     Candidates::all((least..=most).rev().map(Value::Int))
 }
 
-/// Returns whether `initial` is positive, and the first read exceeds what the updates until then allow.
+/// Returns whether `initial` is positive, and the first read exceeds what the updates until then
+/// allow.
 fn is_plausible(operations: &[Operation<'_>], initial: &Value) -> bool {
     let Ok(Calls { updates, reads }) = Calls::of(operations) else { return false };
     let first = reads.iter().min_by_key(|(read, _)| read.completed_at());
@@ -219,7 +232,8 @@ fn check_final_read(
 ) {
     let is_before = |operation: &Operation<'_>| precedes(operation, read);
     let expected = final_totals(initial, read, updates);
-    // The least total includes every negative update, so leaving one of those out adds its absolute value.
+    // The least total includes every negative update, so leaving one of those out adds its absolute
+    // value.
     let optional = updates.iter().filter(|(update, _)| !is_before(update));
     let optional: Vec<i128> = optional.map(|(_, amount)| i128::from(*amount).abs()).collect();
     let earlier = reads
@@ -237,11 +251,12 @@ fn check_final_read(
             Anomaly::LostWrite,
             &[read],
             &format!(
-                "a final read returned {total}, but no choice of the indeterminate updates adds up to that"
+                "a final read returned {total}, but no choice of the indeterminate updates adds \
+                 up to that"
             ),
         );
-    } else if let Some((other, higher)) =
-        earlier.filter(|(_, higher)| *higher > total && updates.iter().all(|(_, amount)| *amount >= 0))
+    } else if let Some((other, higher)) = earlier
+        .filter(|(_, higher)| *higher > total && updates.iter().all(|(_, amount)| *amount >= 0))
     {
         violations.add(
             Anomaly::DivergingReads,
@@ -251,14 +266,15 @@ fn check_final_read(
     }
 }
 
-/// Returns whether some of `amounts`, none of which is negative, add up to `target`. If there are too many distinct sums to tell, marks the
-/// verdict as unknown and returns true.
+/// Returns whether some of `amounts`, none of which is negative, add up to `target`. If there are
+/// too many distinct sums to tell, marks the verdict as unknown and returns true.
 fn is_subset_sum(target: i128, amounts: &[i128], violations: &mut Violations) -> bool {
     const MAX_RANGES: usize = 10_000;
     // With small amounts first, the sums usually merge into a few ranges.
     let mut amounts = amounts.to_vec();
     amounts.sort_unstable();
-    let unit = amounts.iter().fold(0, |divisor, amount| greatest_common_divisor(divisor, *amount)).max(1);
+    let unit =
+        amounts.iter().fold(0, |divisor, amount| greatest_common_divisor(divisor, *amount)).max(1);
     let mut sums = vec![Range(0, 0)];
     for amount in amounts.iter().map(|amount| amount / unit) {
         let mut all: Vec<Range> =

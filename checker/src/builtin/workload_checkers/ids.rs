@@ -1,4 +1,5 @@
-//! The `unique-ids` and `monotonic-ids` checkers: generated IDs are distinct, or increase in real-time order.
+//! The `unique-ids` and `monotonic-ids` checkers: generated IDs are distinct, or increase in
+//! real-time order.
 //!
 //! | operation | completion | meaning |
 //! | --- | --- | --- |
@@ -87,14 +88,18 @@ fn check_uniqueness(
     let mut by_id: FxHashMap<&Value, &Operation<'_>> = FxHashMap::default();
     for (operation, id) in generated {
         if let Some(first) = by_id.insert(id, operation) {
-            violations.add(Anomaly::DuplicateId, &[first, operation], &format!("{id} was generated twice"));
+            violations.add(
+                Anomaly::DuplicateId,
+                &[first, operation],
+                &format!("{id} was generated twice"),
+            );
         }
     }
     Ok(())
 }
 
-/// Reports duplicate IDs, and IDs that are out of order. An ID must be greater than every ID that was returned before its
-/// operation was invoked.
+/// Reports duplicate IDs, and IDs that are out of order. An ID must be greater than every ID that
+/// was returned before its operation was invoked.
 fn check_order(
     operations: &[Operation<'_>],
     _: &Initial,
@@ -110,20 +115,27 @@ fn check_order(
     // `greatest[i]` is the operation with the greatest ID among the first `i + 1` to complete.
     let mut greatest: Vec<usize> = Vec::with_capacity(completed.len());
     for (_, number) in &completed {
-        let before = greatest.last().copied().filter(|before| generated[*before].1 >= generated[*number].1);
+        let before =
+            greatest.last().copied().filter(|before| generated[*before].1 >= generated[*number].1);
         greatest.push(before.unwrap_or(*number));
     }
     let mut by_id: FxHashMap<&Value, &Operation<'_>> = FxHashMap::default();
     for &(operation, id) in &generated {
         let duplicate = by_id.insert(id, operation);
         let before = completed.partition_point(|(end, _)| *end < operation.invoked_at());
-        let not_less =
-            before.checked_sub(1).map(|last| generated[greatest[last]]).filter(|(_, earlier)| *earlier >= id);
+        let not_less = before
+            .checked_sub(1)
+            .map(|last| generated[greatest[last]])
+            .filter(|(_, earlier)| *earlier >= id);
         if let Some((first, other)) = not_less {
             let message = format!("{id} was generated after {other}");
             violations.add(Anomaly::NonMonotonicId, &[first, operation], &message);
         } else if let Some(first) = duplicate {
-            violations.add(Anomaly::DuplicateId, &[first, operation], &format!("{id} was generated twice"));
+            violations.add(
+                Anomaly::DuplicateId,
+                &[first, operation],
+                &format!("{id} was generated twice"),
+            );
         }
     }
     Ok(())

@@ -1,5 +1,5 @@
-//! Jepsen's `kafka` checker: logs of records that clients send and poll. Offsets may have gaps, and a
-//! consumer resumes from its last position.
+//! Jepsen's `kafka` checker: logs of records that clients send and poll. Offsets may have gaps, and
+//! a consumer resumes from its last position.
 //!
 //! | operation | completion | meaning |
 //! | --- | --- | --- |
@@ -25,13 +25,14 @@
 //! | `reordered` | a consumer went back to an earlier record |
 //! | `reordered-send` | a producer's record got a smaller offset than its previous one |
 //!
-//! After a `subscribe`, the system may rebalance logs between consumers at any time, so records need to be
-//! consecutive only within one poll. If an acknowledged record was never polled, and neither was any later record of its log, it
-//! may or may not be lost, and the verdict is unknown.
+//! After a `subscribe`, the system may rebalance logs between consumers at any time, so records
+//! need to be consecutive only within one poll. If an acknowledged record was never polled, and
+//! neither was any later record of its log, it may or may not be lost, and the verdict is unknown.
 //!
-//! The initial contents of the logs are either empty or unknown. If they are unknown, a polled record that was never sent may
-//! have been there from the start, so it is `unexpected` only if it follows a record that was sent. If the user did not say which
-//! of the two applies, a record that may be an initial one makes the verdict unknown. O(n log n) for n records.
+//! The initial contents of the logs are either empty or unknown. If they are unknown, a polled
+//! record that was never sent may have been there from the start, so it is `unexpected` only if it
+//! follows a record that was sent. If the user did not say which of the two applies, a record that
+//! may be an initial one makes the verdict unknown. O(n log n) for n records.
 
 use labrys_history::{Completion, Operation, Process, Value};
 use rustc_hash::FxHashMap;
@@ -49,7 +50,8 @@ use crate::types::verdict::Anomaly;
 
 pub(crate) static KAFKA: Declaration = Declaration {
     name: NAME,
-    description: "logs of records: txn, send, poll, assign, subscribe; no record is lost, skipped or duplicated",
+    description: "logs of records: txn, send, poll, assign, subscribe; no record is lost, skipped \
+        or duplicated",
     functions: &[
         Function::call(&["txn"]),
         Function::call(&["send"]),
@@ -79,7 +81,8 @@ const NAME: &str = "kafka";
 struct Record<'h> {
     log: usize,
     value: &'h Value,
-    /// The operation that sent it. Among several attempts, `ok` is preferred to `info`, and `info` to `fail`.
+    /// The operation that sent it. Among several attempts, `ok` is preferred to `info`, and `info`
+    /// to `fail`.
     sent_by: Option<usize>,
     /// The number of attempts that did not fail, and the invocation time of the first of them.
     attempts: usize,
@@ -112,7 +115,8 @@ struct Logs<'h> {
 }
 
 impl<'h> Logs<'h> {
-    /// Interns a record. Logs are identified by text, because JSON turns numeric map keys into strings.
+    /// Interns a record. Logs are identified by text, because JSON turns numeric map keys into
+    /// strings.
     fn record(&mut self, log: &Value, value: &'h Value) -> usize {
         let name = log.as_text().map_or_else(|| log.to_string(), str::to_owned);
         let log = *self.log_numbers.entry(name.clone()).or_insert(self.names.len());
@@ -148,10 +152,14 @@ impl<'h> Logs<'h> {
             match (step.first()?.as_name()?, &step[1..]) {
                 ("send", [log, sent]) => {
                     // The result is `[offset value]`, or the value alone.
-                    let argument =
-                        invoked.get(position).and_then(Value::as_sequence).and_then(|step| step.get(2));
+                    let argument = invoked
+                        .get(position)
+                        .and_then(Value::as_sequence)
+                        .and_then(|step| step.get(2));
                     let (offset, value) = match sent.as_sequence() {
-                        Some([offset, value]) if is_ok && argument != Some(sent) => (offset.as_int(), value),
+                        Some([offset, value]) if is_ok && argument != Some(sent) => {
+                            (offset.as_int(), value)
+                        }
                         _ => (None, sent),
                     };
                     self.add_send(operations, number, log, value, offset);
@@ -209,7 +217,8 @@ impl<'h> Logs<'h> {
             let [offset, value] = pair.as_sequence()? else { return None };
             let record = self.record(log, value);
             let polled_by = &mut self.records[record].polled_by;
-            let ended_first = |first: &usize| operations[*first].completed_at() <= operation.completed_at();
+            let ended_first =
+                |first: &usize| operations[*first].completed_at() <= operation.completed_at();
             *polled_by = polled_by.filter(ended_first).or(Some(number));
             let offset = offset.as_int();
             let poll = Some(self.polls);
@@ -237,13 +246,16 @@ impl<'h> Logs<'h> {
         Some(())
     }
 
-    /// Reports each `fetch` that skipped the first record at or after its offset. All accesses must be to the same log.
+    /// Reports each `fetch` that skipped the first record at or after its offset. All accesses must
+    /// be to the same log.
     fn check_fetches(&self, operations: &[Operation<'_>], violations: &mut Violations) {
-        let mut offsets: Vec<i64> = self.accesses.iter().filter_map(|access| access.offset).collect();
+        let mut offsets: Vec<i64> =
+            self.accesses.iter().filter_map(|access| access.offset).collect();
         offsets.sort_unstable();
         for accesses in self.accesses.chunk_by(|a, b| a.operation == b.operation) {
             let fetch = &operations[accesses[0].operation];
-            let (Some(from), Some(first), "fetch") = (fetch.value().as_int(), accesses[0].offset, fetch.f())
+            let (Some(from), Some(first), "fetch") =
+                (fetch.value().as_int(), accesses[0].offset, fetch.f())
             else {
                 continue;
             };
@@ -255,7 +267,8 @@ impl<'h> Logs<'h> {
                     Anomaly::SkippedRecord,
                     &[fetch],
                     &format!(
-                        "a fetch from offset {from} began at {first}, but there is a record at {expected}"
+                        "a fetch from offset {from} began at {first}, but there is a record at \
+                         {expected}"
                     ),
                 );
             }
@@ -293,7 +306,11 @@ impl<'h> Logs<'h> {
                     if self.records[*record].rank.is_some() {
                         let record = self.describe(&self.records[*record]);
                         let message = format!("{record} appears again at offset {offset}");
-                        violations.add(Anomaly::DuplicateRecord, &[&operations[*operation]], &message);
+                        violations.add(
+                            Anomaly::DuplicateRecord,
+                            &[&operations[*operation]],
+                            &message,
+                        );
                     } else {
                         self.records[*record].rank = Some(rank);
                     }
@@ -303,15 +320,23 @@ impl<'h> Logs<'h> {
     }
 
     /// Compares sends with polls. Reports `lost`, `aborted-read` and `unexpected`.
-    fn check_delivery(&self, operations: &[Operation<'_>], initial: &Initial, violations: &mut Violations) {
+    fn check_delivery(
+        &self,
+        operations: &[Operation<'_>],
+        initial: &Initial,
+        violations: &mut Violations,
+    ) {
         // For each log, the highest rank that was polled.
         let mut last = vec![None; self.names.len()];
         for record in self.records.iter().filter(|record| record.polled_by.is_some()) {
             last[record.log] = last[record.log].max(record.rank);
         }
-        // For each log, the lowest rank that a send returned. Records from there on cannot be initial ones.
+        // For each log, the lowest rank that a send returned. Records from there on cannot be
+        // initial ones.
         let mut first_sent = vec![usize::MAX; self.names.len()];
-        for access in self.accesses.iter().filter(|access| access.poll.is_none() && access.offset.is_some()) {
+        for access in
+            self.accesses.iter().filter(|access| access.poll.is_none() && access.offset.is_some())
+        {
             let Record { log, rank, .. } = self.records[access.record];
             first_sent[log] = first_sent[log].min(rank.unwrap_or(usize::MAX));
         }
@@ -328,8 +353,10 @@ impl<'h> Logs<'h> {
                 |send: &usize| matches!(operations[*send].completion(), Completion::Ok { .. });
             let Some(send) = record.sent_by.filter(is_acknowledged) else { continue };
             if record.rank.is_some() && record.rank < last[record.log] {
-                let message =
-                    format!("{} was sent and never polled, but later records were", self.describe(record));
+                let message = format!(
+                    "{} was sent and never polled, but later records were",
+                    self.describe(record)
+                );
                 violations.add_missing(
                     violations.is_finished,
                     Anomaly::LostRecord,
@@ -343,14 +370,15 @@ impl<'h> Logs<'h> {
         violations.count("unseen", unseen);
         if unseen > 0 {
             violations.mark_unknown(format!(
-                "acknowledged records that may be lost, because neither they nor later ones of their logs were polled: {unseen}. \
-                 Poll each log to its end before the test ends"
+                "acknowledged records that may be lost, because neither they nor later ones of \
+                 their logs were polled: {unseen}. Poll each log to its end before the test ends"
             ));
         }
     }
 
-    /// Checks that a send of `record` was invoked before `poll` completed, and did not fail. `poll` is the first operation that
-    /// returned the record. If no send had been invoked, that is a violation unless the initial contents are unknown.
+    /// Checks that a send of `record` was invoked before `poll` completed, and did not fail. `poll`
+    /// is the first operation that returned the record. If no send had been invoked, that is a
+    /// violation unless the initial contents are unknown.
     fn check_sender(
         &self,
         record: &Record<'_>,
@@ -396,15 +424,18 @@ impl<'h> Logs<'h> {
             }
             let Some(send) = record.sent_by else { continue };
             if send == access.operation {
-                let message = format!("a transaction sent {}, and polled it too", self.describe(record));
+                let message =
+                    format!("a transaction sent {}, and polled it too", self.describe(record));
                 violations.add(Anomaly::PrecommittedRead, &[&operations[send]], &message);
             }
             reads.push((send, access.operation));
         }
         for cycle in shortest_cycles(operations.len(), &reads, &[]) {
-            let involved: Vec<&Operation<'_>> = cycle.iter().map(|number| &operations[*number]).collect();
+            let involved: Vec<&Operation<'_>> =
+                cycle.iter().map(|number| &operations[*number]).collect();
             let message = format!(
-                "{} transactions form a cycle in which each polled a record that the previous one sent",
+                "{} transactions form a cycle in which each polled a record that the previous one \
+                 sent",
                 cycle.len()
             );
             violations.add(Anomaly::G1c, &involved, &message);
@@ -429,15 +460,21 @@ impl<'h> Logs<'h> {
             }
             while let Some(access) = accesses.next_if(|access| access.operation == number) {
                 let record = &self.records[access.record];
-                if !matches!(operation.completion(), Completion::Ok { .. }) || record.rank.is_none() {
+                if !matches!(operation.completion(), Completion::Ok { .. }) || record.rank.is_none()
+                {
                     continue;
                 }
-                let Some(before) = latest.insert((process, record.log, access.poll.is_none()), *access)
+                let Some(before) =
+                    latest.insert((process, record.log, access.poll.is_none()), *access)
                 else {
                     continue;
                 };
-                let is_assigned = assigned.get(process).is_some_and(|assigned| *assigned > before.operation);
-                if access.poll.is_some() && access.poll != before.poll && (may_rebalance || is_assigned) {
+                let is_assigned =
+                    assigned.get(process).is_some_and(|assigned| *assigned > before.operation);
+                if access.poll.is_some()
+                    && access.poll != before.poll
+                    && (may_rebalance || is_assigned)
+                {
                     continue;
                 }
                 let previous = &self.records[before.record];
@@ -461,7 +498,8 @@ impl<'h> Logs<'h> {
                 let message = match access.poll {
                     Some(_) => format!("process {process} polled {first} and then {second}"),
                     None => format!(
-                        "process {process} sent {first} and then {second}, which got a smaller offset"
+                        "process {process} sent {first} and then {second}, which got a smaller \
+                         offset"
                     ),
                 };
                 violations.add(kind, &[&operations[before.operation], operation], &message);
@@ -470,24 +508,28 @@ impl<'h> Logs<'h> {
     }
 }
 
-/// Returns whether some operation is a `produce`, or has steps such as `[[:send 0 5]]`, which the model `log` would treat as an ordinary value.
+/// Returns whether some operation is a `produce`, or has steps such as `[[:send 0 5]]`, which the
+/// model `log` would treat as an ordinary value.
 fn is_shown_by(operations: &[Operation<'_>]) -> bool {
     operations.iter().any(|operation| operation.f() == "produce")
-        || operations.iter().filter(|operation| matches!(operation.f(), "txn" | "send" | "poll")).any(
-            |operation| {
-                let step = operation.value().as_sequence().and_then(|steps| steps.first()?.as_sequence());
+        || operations
+            .iter()
+            .filter(|operation| matches!(operation.f(), "txn" | "send" | "poll"))
+            .any(|operation| {
+                let step =
+                    operation.value().as_sequence().and_then(|steps| steps.first()?.as_sequence());
                 matches!(step.and_then(|step| step.first()?.as_name()), Some("send" | "poll"))
-            },
-        )
+            })
 }
 
 /// Returns whether a record was polled before any operation tried to send it.
 fn shows_earlier_state(operations: &[Operation<'_>]) -> bool {
     let is_unsent = |record: &Record<'_>| {
-        let tried_at = record.first_sent_at.or(record.sent_by.map(|send| operations[send].invoked_at()));
-        record
-            .polled_by
-            .is_some_and(|poll| tried_at.is_none_or(|at| Some(at) > operations[poll].completed_at()))
+        let tried_at =
+            record.first_sent_at.or(record.sent_by.map(|send| operations[send].invoked_at()));
+        record.polled_by.is_some_and(|poll| {
+            tried_at.is_none_or(|at| Some(at) > operations[poll].completed_at())
+        })
     };
     logs_of(operations).is_ok_and(|logs| logs.records.iter().any(is_unsent))
 }
@@ -502,7 +544,8 @@ fn logs_of<'h>(operations: &[Operation<'h>]) -> Result<Logs<'h>, CheckError> {
                     .ok_or_else(|| wrong_argument(NAME, operation, expected))?;
             }
             "produce" | "fetch" => {
-                let expected = "`produce value` that returns its offset, or `fetch offset` that returns [[offset value] …]";
+                let expected = "`produce value` that returns its offset, or `fetch offset` that \
+                    returns [[offset value] …]";
                 logs.add_simple(operations, number)
                     .ok_or_else(|| wrong_argument(NAME, operation, expected))?;
             }
@@ -524,7 +567,8 @@ fn check(
     let mut logs = logs_of(operations)?;
     violations.observe(logs.polls);
     logs.rank_records(operations, violations);
-    // A skipped record is often lost too. The skip is reported first, because it shows where the record went missing.
+    // A skipped record is often lost too. The skip is reported first, because it shows where the
+    // record went missing.
     logs.check_process_order(operations, violations);
     logs.check_delivery(operations, initial, violations);
     logs.check_fetches(operations, violations);

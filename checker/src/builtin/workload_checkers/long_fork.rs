@@ -1,15 +1,17 @@
-//! The `long-fork` checker. A transaction either writes one key or reads several, and each key is written only once. All reads must
-//! agree on the order of the writes. A long fork is one read that sees x but not y, and another that sees y
-//! but not x. Parallel snapshot isolation allows it; snapshot isolation does not.
+//! The `long-fork` checker. A transaction either writes one key or reads several, and each key is
+//! written only once. All reads must agree on the order of the writes. A long fork is one read that
+//! sees x but not y, and another that sees y but not x. Parallel snapshot isolation allows it;
+//! snapshot isolation does not.
 //!
 //! | operation | completion | meaning |
 //! | --- | --- | --- |
 //! | `txn [[:w k v]]` | any | sets `k` |
 //! | `txn [[:r k nil] [:r l nil] …]` | `ok [[:r k v] [:r l nil] …]` | `k` was set and `l` was not |
 //!
-//! The function may also be `read` or `write`. Reads may cover different keys, so a fork can involve more than two reads: for
-//! example, one sees x but not y, one y but not z, and one z but not x. The `rw-register` model reports the same anomaly as
-//! `G-nonadjacent-item` if the history contains the writes. O(n) on a valid history, where n counts the keys of all reads.
+//! The function may also be `read` or `write`. Reads may cover different keys, so a fork can
+//! involve more than two reads: for example, one sees x but not y, one y but not z, and one z but
+//! not x. The `rw-register` model reports the same anomaly as `G-nonadjacent-item` if the history
+//! contains the writes. O(n) on a valid history, where n counts the keys of all reads.
 
 use labrys_history::{Completion, MicroOp, Operation, Value};
 use rustc_hash::FxHashMap;
@@ -55,12 +57,17 @@ fn reads_of(transaction: &Value) -> Option<Vec<(&Value, &Value)>> {
     transaction.as_sequence()?.iter().map(read).collect()
 }
 
-fn check(operations: &[Operation<'_>], _: &Initial, violations: &mut Violations) -> Result<(), CheckError> {
+fn check(
+    operations: &[Operation<'_>],
+    _: &Initial,
+    violations: &mut Violations,
+) -> Result<(), CheckError> {
     let mut keys: Vec<&Value> = Vec::new();
     let mut numbers: FxHashMap<&Value, usize> = FxHashMap::default();
     let mut values: FxHashMap<&Value, &Value> = FxHashMap::default();
-    // Edges from a write to a read that observes it, and from a read to a write that it misses. In this graph, the nodes of the
-    // operations come first, followed by one node for the write of each key.
+    // Edges from a write to a read that observes it, and from a read to a write that it misses. In
+    // this graph, the nodes of the operations come first, followed by one node for the write of
+    // each key.
     let mut observed = Vec::new();
     let mut missed = Vec::new();
     for (read, operation) in operations.iter().enumerate() {
@@ -68,10 +75,17 @@ fn check(operations: &[Operation<'_>], _: &Initial, violations: &mut Violations)
             return Err(LONG_FORK.unknown_function(operation).into());
         }
         let Completion::Ok { value, .. } = operation.completion() else { continue };
-        if !value.as_sequence().is_some_and(|steps| steps.iter().all(|step| MicroOp::parse(step).is_some())) {
-            return Err(
-                wrong_result(LONG_FORK.name, operation, "micro-operations [[f key value] …]", value).into()
-            );
+        if !value
+            .as_sequence()
+            .is_some_and(|steps| steps.iter().all(|step| MicroOp::parse(step).is_some()))
+        {
+            return Err(wrong_result(
+                LONG_FORK.name,
+                operation,
+                "micro-operations [[f key value] …]",
+                value,
+            )
+            .into());
         }
         let Some(reads) = reads_of(value).filter(|reads| reads.len() > 1) else { continue };
         violations.observe(reads.iter().filter(|(_, value)| !value.is_nil()).count());
@@ -100,7 +114,12 @@ fn check(operations: &[Operation<'_>], _: &Initial, violations: &mut Violations)
 }
 
 /// Reports a cycle of alternating reads and writes.
-fn report(cycle: &[usize], operations: &[Operation<'_>], keys: &[&Value], violations: &mut Violations) {
+fn report(
+    cycle: &[usize],
+    operations: &[Operation<'_>],
+    keys: &[&Value],
+    violations: &mut Violations,
+) {
     let key = |position: usize| keys[cycle[position % cycle.len()] - operations.len()];
     let mut involved = Vec::new();
     let mut seen = Vec::new();
@@ -111,5 +130,9 @@ fn report(cycle: &[usize], operations: &[Operation<'_>], keys: &[&Value], violat
         involved.push(operation);
         seen.push(format!("the write to key {before} but not the write to key {after}"));
     }
-    violations.add(Anomaly::LongFork, &involved, &format!("one read saw {}", seen.join("; another saw ")));
+    violations.add(
+        Anomaly::LongFork,
+        &involved,
+        &format!("one read saw {}", seen.join("; another saw ")),
+    );
 }

@@ -1,8 +1,9 @@
-//! Checkers for Jepsen's workloads whose property is not linearizability: it is weaker, or it spans several
-//! objects.
+//! Checkers for Jepsen's workloads whose property is not linearizability: it is weaker, or it spans
+//! several objects.
 //!
-//! Each checker is named as in Jepsen, or gives Jepsen's name in its description. Each counts anomalies in one pass, without a
-//! search. An indeterminate operation may or may not have happened, and an anomaly is reported only if neither case explains it.
+//! Each checker is named as in Jepsen, or gives Jepsen's name in its description. Each counts
+//! anomalies in one pass, without a search. An indeterminate operation may or may not have
+//! happened, and an anomaly is reported only if neither case explains it.
 
 pub(crate) mod bank;
 pub(crate) mod causal_reverse;
@@ -28,8 +29,8 @@ use violations::Violations;
 /// The spellings of the field that marks a final read.
 const FINAL_FIELDS: &[&str] = &["final", "final?"];
 
-/// Returns whether an operation has the field `final` (Maelstrom's `final?`), which says that the system had time to converge
-/// before the operation was invoked.
+/// Returns whether an operation has the field `final` (Maelstrom's `final?`), which says that the
+/// system had time to converge before the operation was invoked.
 fn is_marked_final(operation: &Operation<'_>) -> bool {
     operation
         .fields()
@@ -37,8 +38,8 @@ fn is_marked_final(operation: &Operation<'_>) -> bool {
         .any(|(name, value)| FINAL_FIELDS.contains(&&**name) && *value == Value::Bool(true))
 }
 
-/// Returns whether the last reads of a history are set apart from its other operations: they are a drain, they follow a long wait, or
-/// nothing was read until the updates had ended.
+/// Returns whether the last reads of a history are set apart from its other operations: they are a
+/// drain, they follow a long wait, or nothing was read until the updates had ended.
 fn has_final_phase(history: &History) -> bool {
     /// How long Maelstrom, and most tests of Jepsen, wait before their final reads.
     const RECOVERY_NS: u64 = 10_000_000_000;
@@ -47,7 +48,9 @@ fn has_final_phase(history: &History) -> bool {
     let mut reads_throughout = false;
     for event in history.events().iter().filter(|event| event.process.is_client()) {
         match (&*event.f, event.kind) {
-            ("read" | "dequeue" | "poll" | "fetch", EventKind::Invoke) => read_ns = Some(event.time_ns),
+            ("read" | "dequeue" | "poll" | "fetch", EventKind::Invoke) => {
+                read_ns = Some(event.time_ns)
+            }
             (f @ ("add" | "append" | "broadcast" | "enqueue" | "send" | "produce" | "txn"), _) => {
                 updated_ns = Some(event.time_ns);
                 // Maelstrom always mixes broadcasts with reads.
@@ -76,7 +79,8 @@ impl WorkloadChecker {
         Box::new(WorkloadChecker { model, check, initial })
     }
 
-    /// Checks one key from the first of nil and `candidates` that gives no violation, or else from the likeliest candidate.
+    /// Checks one key from the first of nil and `candidates` that gives no violation, or else from
+    /// the likeliest candidate.
     fn check_unknown(
         &self,
         operations: &[Operation<'_>],
@@ -87,7 +91,8 @@ impl WorkloadChecker {
         for value in std::iter::once(Value::Nil).chain(candidates.values) {
             let initial = Initial::Value(value);
             let mut trial = Violations::default();
-            (trial.recovered_at, trial.is_finished) = (violations.recovered_at, violations.is_finished);
+            (trial.recovered_at, trial.is_finished) =
+                (violations.recovered_at, violations.is_finished);
             (self.check)(operations, &initial, &mut trial)?;
             if trial.verdict(self.model.name).validity != Validity::Invalid {
                 return (self.check)(operations, &initial, violations);
@@ -97,7 +102,8 @@ impl WorkloadChecker {
             return (self.check)(operations, &Initial::Value(likeliest), violations);
         }
         violations.mark_unknown(
-            "there are too many possible initial values to try. Give the right one with --initial".to_owned(),
+            "there are too many possible initial values to try. Give the right one with --initial"
+                .to_owned(),
         );
         violations.observe(1);
         Ok(())
@@ -111,7 +117,8 @@ impl Checker for WorkloadChecker {
 
     fn check(&self, history: &History, context: &Context<'_>) -> Result<CheckVerdict, CheckError> {
         let mut violations = Violations::default();
-        violations.recovered_at = crate::types::observer::recovery(history).map(|(event, _)| event.index);
+        violations.recovered_at =
+            crate::types::observer::recovery(history).map(|(event, _)| event.index);
         violations.is_finished = match context.finished {
             Some(finished) => finished,
             None if history.named(Process::OBSERVER).next().is_some() => {

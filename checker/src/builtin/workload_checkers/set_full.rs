@@ -1,5 +1,5 @@
-//! Jepsen's `set-full` checker for a grow-only set: whether each element is retained, and when it becomes
-//! visible. With a single final read, it is Jepsen's `set`.
+//! Jepsen's `set-full` checker for a grow-only set: whether each element is retained, and when it
+//! becomes visible. With a single final read, it is Jepsen's `set`.
 //!
 //! | operation | completion | meaning |
 //! | --- | --- | --- |
@@ -9,22 +9,26 @@
 //!
 //! Maelstrom's `broadcast` is an alias of `add`.
 //!
-//! An element is *known* once its `add`, or a read that contains it, has completed. Reads invoked later
-//! should contain it. The element is
+//! An element is *known* once its `add`, or a read that contains it, has completed. Reads invoked
+//! later should contain it. The element is
 //!
-//! - *lost*, a violation, if a final read invoked after it became known misses it, and no later read contains it. If no read has the
-//!   field `final`, the last reads of a finished test are final;
-//! - *diverged*, a violation, if only some of the reads with the field `final` contain it. Each replica serves one final read after
-//!   the system has had time to converge;
-//! - *stale* if a read missed it but later ones contain it; the statistics report the count and the delay;
+//! - *lost*, a violation, if a final read invoked after it became known misses it, and no later
+//!   read contains it. If no read has the field `final`, the last reads of a finished test are
+//!   final;
+//! - *diverged*, a violation, if only some of the reads with the field `final` contain it. Each
+//!   replica serves one final read after the system has had time to converge;
+//! - *stale* if a read missed it but later ones contain it; the statistics report the count and the
+//!   delay;
 //! - *never read* if no read was invoked after it became known.
 //!
-//! Initial elements are known from the start. It is also a violation if a read contains an element twice, or contains an element
-//! whose `add` had not been invoked when the read completed. O(total size of all reads).
+//! Initial elements are known from the start. It is also a violation if a read contains an element
+//! twice, or contains an element whose `add` had not been invoked when the read completed. O(total
+//! size of all reads).
 //!
-//! `record-append` is the same checker for files to which clients `append` records, as in GFS: records may be duplicated and
-//! separated by padding (nil), and a record becomes known only if its `append` is acknowledged. See Ghemawat, Gobioff and Leung,
-//! "The Google file system", SOSP 2003, section 3.3.
+//! `record-append` is the same checker for files to which clients `append` records, as in GFS:
+//! records may be duplicated and separated by padding (nil), and a record becomes known only if its
+//! `append` is acknowledged. See Ghemawat, Gobioff and Leung, "The Google file system", SOSP 2003,
+//! section 3.3.
 
 use labrys_history::{Completion, Operation, Value};
 use rustc_hash::FxHashMap;
@@ -32,7 +36,9 @@ use rustc_hash::FxHashMap;
 use super::is_marked_final;
 use super::violations::Violations;
 use super::{FINAL_FIELDS, WorkloadChecker};
-use crate::builtin::declaration::{Declaration, Detection, Function, InitialValue, Keys, Property, Time};
+use crate::builtin::declaration::{
+    Declaration, Detection, Function, InitialValue, Keys, Property, Time,
+};
 use crate::builtin::inference::preexisting;
 use crate::builtin::models::{elements, wrong_initial, wrong_result};
 use crate::types::checker::CheckError;
@@ -41,7 +47,8 @@ use crate::types::verdict::Anomaly;
 
 pub(crate) static SET_FULL: Declaration = Declaration {
     name: "set-full",
-    description: "add, read of all elements: no element is permanently lost; --initial ELEMENTS (default: [])",
+    description: "add, read of all elements: no element is permanently lost; --initial ELEMENTS \
+        (default: [])",
     functions: &[Function::update(&["add", "broadcast"]), Function::query(&["read"])],
     fields: FINAL_FIELDS,
     keys: Keys::Independent,
@@ -64,7 +71,8 @@ pub(crate) static SET_FULL: Declaration = Declaration {
 
 pub(crate) static RECORD_APPEND: Declaration = Declaration {
     name: "record-append",
-    description: "append, read of all records: none is lost; duplicates and nil padding are allowed, as in GFS",
+    description: "append, read of all records: none is lost; duplicates and nil padding are \
+        allowed, as in GFS",
     functions: &[Function::update(&["append"]), Function::query(&["read"])],
     fields: FINAL_FIELDS,
     keys: Keys::Independent,
@@ -105,8 +113,8 @@ struct Element<'o, 'h> {
     added: Option<&'o Operation<'h>>,
     /// When it became known: the position in the history, and the time in nanoseconds.
     known: Option<(u64, u64)>,
-    /// The last read that contains the element, and the last read that misses it although it was known. Reads are ordered by
-    /// invocation.
+    /// The last read that contains the element, and the last read that misses it although it was
+    /// known. Reads are ordered by invocation.
     present: Option<&'o Operation<'h>>,
     absent: Option<&'o Operation<'h>>,
 }
@@ -117,12 +125,16 @@ fn end(operation: &Operation<'_>) -> Option<(u64, u64)> {
     operation.completed_at().map(|moment| (moment + 1, time_ns))
 }
 
-/// Returns whether the operations test that a grow-only set converges, as Maelstrom's `broadcast` and `g-set` do.
+/// Returns whether the operations test that a grow-only set converges, as Maelstrom's `broadcast`
+/// and `g-set` do.
 fn is_shown_by(operations: &[Operation<'_>]) -> bool {
     let reads_elements = |read: &Operation<'_>| matches!(read.completion(), Completion::Ok { value, .. } if !value.is_nil() && elements(value).is_some());
     let has = |f: &str| operations.iter().any(|operation| operation.f() == f);
-    let has_final_read =
-        || operations.iter().any(|read| read.f() == "read" && is_marked_final(read) && reads_elements(read));
+    let has_final_read = || {
+        operations
+            .iter()
+            .any(|read| read.f() == "read" && is_marked_final(read) && reads_elements(read))
+    };
     operations.iter().all(|operation| SET_FULL.function(operation.f()).is_some())
         && (has("broadcast") || has("add") && has_final_read())
 }
@@ -141,8 +153,14 @@ fn check(
         .ok_or_else(|| wrong_initial(name, "elements, such as [1 2]", &initial_value))?;
     let mut states = Vec::new();
     let mut numbers = FxHashMap::default();
-    let element =
-        |value, began, added, known| Element { value, began, added, known, present: None, absent: None };
+    let element = |value, began, added, known| Element {
+        value,
+        began,
+        added,
+        known,
+        present: None,
+        absent: None,
+    };
     for value in initial {
         numbers.entry(value).or_insert_with(|| {
             states.push(element(value, 0, None, Some((0, 0))));
@@ -160,14 +178,18 @@ fn check(
                 let number = *numbers.entry(value).or_insert(states.len());
                 if number == states.len() {
                     states.push(element(value, began, Some(operation), known));
-                } else if states[number].known.is_none_or(|first| known.is_some_and(|known| known < first)) {
+                } else if states[number]
+                    .known
+                    .is_none_or(|first| known.is_some_and(|known| known < first))
+                {
                     // Keep the attempt that succeeded first.
                     (states[number].added, states[number].known) = (Some(operation), known);
                 }
             }
             ("read", Completion::Ok { value, .. }) => {
-                let result = elements(value)
-                    .ok_or_else(|| wrong_result(name, operation, "a collection of elements", value))?;
+                let result = elements(value).ok_or_else(|| {
+                    wrong_result(name, operation, "a collection of elements", value)
+                })?;
                 reads.push((operation, result));
             }
             ("read", _) => {}
@@ -178,7 +200,8 @@ fn check(
     find_last_reads(&mut reads, &numbers, &mut states);
     let marked = || operations.iter().filter(|operation| is_marked_final(operation));
     classify(&states, marked().next().map(Operation::invoked_at), violations);
-    // No final read has to contain an element that was acknowledged after they began, so its loss would go unnoticed.
+    // No final read has to contain an element that was acknowledged after they began, so its loss
+    // would go unnoticed.
     let converged_at = marked().next().map(Operation::invoked_at);
     let is_late = |add: &Operation<'_>| {
         matches!(add.completion(), Completion::Ok { .. })
@@ -190,13 +213,15 @@ fn check(
     };
     if states.iter().any(|element| is_unconfirmed(element) && element.added.is_some_and(is_late)) {
         violations.mark_unknown(
-            "convergence was not observed: an element was added after the final reads began, and the last read lacks it"
+            "convergence was not observed: an element was added after the final reads began, and \
+             the last read lacks it"
                 .to_owned(),
         );
     }
     if marked().any(|read| end(read).is_none()) {
         violations.mark_unknown(
-            "convergence was not observed: a read with the field `final` did not succeed".to_owned(),
+            "convergence was not observed: a read with the field `final` did not succeed"
+                .to_owned(),
         );
     }
     Ok(())
@@ -224,7 +249,11 @@ fn scan_reads(
                 continue;
             };
             if std::mem::replace(&mut returned_by[element], number) == number && !may_repeat {
-                violations.add(Anomaly::DuplicateElement, &[read], &format!("a read returned {value} twice"));
+                violations.add(
+                    Anomaly::DuplicateElement,
+                    &[read],
+                    &format!("a read returned {value} twice"),
+                );
             }
             // A record whose append was not acknowledged may stay on some replicas only.
             let known = &mut states[element].known;
@@ -235,8 +264,9 @@ fn scan_reads(
     }
 }
 
-/// Finds the last reads with and without each element, scanning backwards. The scan stops tracking an element at the first read
-/// that misses it, or that was invoked before the element became known.
+/// Finds the last reads with and without each element, scanning backwards. The scan stops tracking
+/// an element at the first read that misses it, or that was invoked before the element became
+/// known.
 fn find_last_reads<'o, 'h>(
     reads: &mut [Read<'o, 'h>],
     numbers: &FxHashMap<&Value, usize>,
@@ -261,7 +291,8 @@ fn find_last_reads<'o, 'h>(
     }
 }
 
-/// Classifies each element. `converged_at` is the invocation of the first read with the field `final`.
+/// Classifies each element. `converged_at` is the invocation of the first read with the field
+/// `final`.
 fn classify(states: &[Element<'_, '_>], converged_at: Option<u64>, violations: &mut Violations) {
     let mut stable = 0;
     let mut stale = 0;
@@ -270,8 +301,8 @@ fn classify(states: &[Element<'_, '_>], converged_at: Option<u64>, violations: &
     for Element { value, added, known, present, absent, .. } in states {
         let Some((known_at, known_ns)) = known else { continue };
         let began = |read: &Option<&Operation<'_>>| read.map(|read| read.invoked_at());
-        // An indeterminate `add` may take effect between two final reads. So an element is required only if it was known before the
-        // first of them.
+        // An indeterminate `add` may take effect between two final reads. So an element is required
+        // only if it was known before the first of them.
         let is_due = converged_at.is_none_or(|converged_at| *known_at <= converged_at);
         match absent {
             Some(missed_by)
@@ -292,7 +323,8 @@ fn classify(states: &[Element<'_, '_>], converged_at: Option<u64>, violations: &
                 let last = if are_final { "final" } else { "last" };
                 let origin = if added.is_some() { "was added" } else { "was in the initial state" };
                 let message = format!("{value} {origin}, but is missing from the {last} reads");
-                let operations: Vec<&Operation<'_>> = added.iter().chain([missed_by]).copied().collect();
+                let operations: Vec<&Operation<'_>> =
+                    added.iter().chain([missed_by]).copied().collect();
                 violations.add_missing(are_final, Anomaly::LostWrite, &operations, &message);
             }
             Some(missed_by) => {
@@ -306,7 +338,8 @@ fn classify(states: &[Element<'_, '_>], converged_at: Option<u64>, violations: &
     violations.count("stable", stable + stale);
     violations.leave_unchecked("stale", stale, |elements| {
         format!(
-            "how soon elements appear: reads missed {elements} of them at first (--model set forbids that)"
+            "how soon elements appear: reads missed {elements} of them at first (--model set \
+             forbids that)"
         )
     });
     violations.leave_unchecked("never-read", never_read, |elements| {

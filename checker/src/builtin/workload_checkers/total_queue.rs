@@ -1,12 +1,13 @@
 //! Jepsen's `total-queue` checker: every enqueued value is eventually dequeued, in any order.
 //!
-//! The operations are those of the `queue` model. Duplicates are counted but allowed, since many queues
-//! deliver at least once. An indeterminate `dequeue` may have removed any value, so values are reported as
-//! lost only if more are missing than there are such dequeues.
+//! The operations are those of the `queue` model. Duplicates are counted but allowed, since many
+//! queues deliver at least once. An indeterminate `dequeue` may have removed any value, so values
+//! are reported as lost only if more are missing than there are such dequeues.
 //!
-//! Values count as lost only if the queue was drained. That requires a dequeue that finds the queue empty, invoked after the last
-//! successful enqueue completed. Every dequeue with the field `final` must also find it empty. If values are missing but the queue
-//! was not drained, or the test may have been interrupted, the verdict is unknown.
+//! Values count as lost only if the queue was drained. That requires a dequeue that finds the queue
+//! empty, invoked after the last successful enqueue completed. Every dequeue with the field `final`
+//! must also find it empty. If values are missing but the queue was not drained, or the test may
+//! have been interrupted, the verdict is unknown.
 
 use labrys_history::{Completion, Operation, Value};
 use rustc_hash::FxHashMap;
@@ -24,7 +25,8 @@ use crate::types::verdict::Anomaly;
 
 pub(crate) static TOTAL_QUEUE: Declaration = Declaration {
     name: NAME,
-    description: "enqueue, dequeue until it is empty: every value is dequeued, in any order; --initial VALUES (default: [])",
+    description: "enqueue, dequeue until it is empty: every value is dequeued, in any order; \
+        --initial VALUES (default: [])",
     functions: QUEUE.functions,
     fields: FINAL_FIELDS,
     keys: Keys::Independent,
@@ -63,10 +65,11 @@ struct Values<'o, 'h> {
 }
 
 impl<'o, 'h> Values<'o, 'h> {
-    /// Creates the counts for the initial contents, which count as enqueued before the first operation.
+    /// Creates the counts for the initial contents, which count as enqueued before the first
+    /// operation.
     fn with_initial(initial: &Value) -> Result<Values<'o, 'h>, ModelChoiceError> {
-        let initial =
-            elements(initial).ok_or_else(|| wrong_initial(NAME, "values, such as [1 2]", initial))?;
+        let initial = elements(initial)
+            .ok_or_else(|| wrong_initial(NAME, "values, such as [1 2]", initial))?;
         let mut values = Values::default();
         for value in initial {
             let counts = values.counts_of(value.clone());
@@ -120,7 +123,8 @@ fn check(
                 enqueued_until = enqueued_until.max(operation.completed_at());
             }
         } else {
-            counts.first_dequeue = counts.first_dequeue.into_iter().chain(operation.completed_at()).min();
+            counts.first_dequeue =
+                counts.first_dequeue.into_iter().chain(operation.completed_at()).min();
         }
         match (is_enqueue, is_known) {
             (true, true) => counts.enqueued += 1,
@@ -132,13 +136,16 @@ fn check(
     let missing: usize =
         values.iter().map(|(_, counts)| counts.enqueued.saturating_sub(counts.dequeued)).sum();
     violations.leave_unchecked("dequeues-of-unknown-outcome", unknown, |dequeues| {
-        format!("missing values that dequeues of unknown outcome may have removed: up to {dequeues}")
+        format!(
+            "missing values that dequeues of unknown outcome may have removed: up to {dequeues}"
+        )
     });
     let are_final = violations.is_finished || operations.iter().any(is_marked_final);
     let is_drained = empty_at > enqueued_until && unconfirmed == 0;
     if missing > unknown && !is_drained {
         violations.mark_unknown(format!(
-            "{missing} values were not dequeued, but the queue was not drained. Dequeue until it is empty"
+            "{missing} values were not dequeued, but the queue was not drained. Dequeue until it \
+             is empty"
         ));
     }
     for (value, counts) in &values {
@@ -146,10 +153,16 @@ fn check(
         violations.observe(counts.dequeued);
         let attempts = counts.enqueued + counts.maybe_enqueued;
         if attempts == 0
-            || counts.first_dequeue.is_some_and(|first_dequeue| Some(first_dequeue) < counts.first_enqueue)
+            || counts
+                .first_dequeue
+                .is_some_and(|first_dequeue| Some(first_dequeue) < counts.first_enqueue)
         {
             let when = if attempts == 0 { "but never enqueued" } else { "before it was enqueued" };
-            violations.add(Anomaly::UnexpectedElement, &last, &format!("{value} was dequeued {when}"));
+            violations.add(
+                Anomaly::UnexpectedElement,
+                &last,
+                &format!("{value} was dequeued {when}"),
+            );
         } else if counts.dequeued > attempts {
             violations.leave_unchecked("duplicated", counts.dequeued - attempts, |values| {
                 format!("duplicate deliveries, which this model allows: {values}")

@@ -1,5 +1,5 @@
-//! The `write-skew` checker (Jepsen's `adya`). Two transactions each insert a row if the other's row is
-//! absent, so at most one may succeed. If both do, that is write skew on a predicate (G2).
+//! The `write-skew` checker (Jepsen's `adya`). Two transactions each insert a row if the other's
+//! row is absent, so at most one may succeed. If both do, that is write skew on a predicate (G2).
 //!
 //! | operation | completion | meaning |
 //! | --- | --- | --- |
@@ -35,18 +35,23 @@ pub(crate) static WRITE_SKEW: Declaration = Declaration {
     not_checked: &[],
 };
 
-/// Returns whether all operations are insertions, and one has the argument `[key [a b]]` or `[a b]` with a nil half. A priority queue may
-/// have such elements too, but also has removals.
+/// Returns whether all operations are insertions, and one has the argument `[key [a b]]` or `[a b]`
+/// with a nil half. A priority queue may have such elements too, but also has removals.
 fn is_shown_by(operations: &[Operation<'_>]) -> bool {
     let inserts_row = |operation: &Operation<'_>| {
         let Some(argument @ [_, pair]) = operation.value().as_sequence() else { return false };
         matches!(pair.as_sequence().unwrap_or(argument), [Value::Nil, _] | [_, Value::Nil])
     };
-    operations.iter().all(|operation| operation.f() == "insert") && operations.iter().any(inserts_row)
+    operations.iter().all(|operation| operation.f() == "insert")
+        && operations.iter().any(inserts_row)
 }
 
 /// Reports keys with more than one successful insert.
-fn check(operations: &[Operation<'_>], _: &Initial, violations: &mut Violations) -> Result<(), CheckError> {
+fn check(
+    operations: &[Operation<'_>],
+    _: &Initial,
+    violations: &mut Violations,
+) -> Result<(), CheckError> {
     let mut inserted: FxHashMap<&Value, &Operation<'_>> = FxHashMap::default();
     for operation in operations {
         if operation.f() != "insert" {

@@ -1,34 +1,41 @@
 //! Shared preprocessing for queues, stacks, bags and priority queues.
 //!
-//! **Precondition.** Every value is inserted at most once. Such histories are called differentiated or unambiguous
-//! (Bouajjani, Emmi, Enea and Hamza, "On reducing linearizability to state reachability", ICALP 2015; Lee and Mathur,
-//! "Efficient decrease-and-conquer linearizability monitoring", OOPSLA 2025).
+//! **Precondition.** Every value is inserted at most once. Such histories are called differentiated
+//! or unambiguous (Bouajjani, Emmi, Enea and Hamza, "On reducing linearizability to state
+//! reachability", ICALP 2015; Lee and Mathur, "Efficient decrease-and-conquer linearizability
+//! monitoring", OOPSLA 2025).
 //!
-//! **Incomplete operations.** The three rules below turn the history into one in which every operation takes effect and every
-//! inserted value is removed. They rely on three properties that all four containers have: (1) dropping all operations on one
-//! value from a legal order leaves a legal order; (2) from every state, all values can be removed in some order; (3) prefixes of
+//! **Incomplete operations.** The three rules below turn the history into one in which every
+//! operation takes effect and every inserted value is removed. They rely on three properties that
+//! all four containers have: (1) dropping all operations on one value from a legal order leaves a
+//! legal order; (2) from every state, all values can be removed in some order; (3) prefixes of
 //! legal orders are legal.
 //!
-//! - *An incomplete insertion whose value no completed operation removed is dropped*, along with any incomplete removal
-//!   of it. By (1), this preserves every legal order.
-//! - *An incomplete insertion whose value a completed operation removed took effect* before that removal.
-//! - *A value that no completed operation removed is removed by the end of time*: by its incomplete removal if it has
-//!   one, at any time after the invocation, and otherwise by an added operation at the end of time. This rule preserves the
-//!   verdict. Given an order of the new history, cut it at the first operation placed at the end of time: all completed
-//!   operations come before the cut, so the result is an order of the old history. Given an order of the old history, append
-//!   removals of the remaining values, which is possible by (2): the result is an order of the new history.
+//! - *An incomplete insertion whose value no completed operation removed is dropped*, along with
+//!   any incomplete removal of it. By (1), this preserves every legal order.
+//! - *An incomplete insertion whose value a completed operation removed took effect* before that
+//!   removal.
+//! - *A value that no completed operation removed is removed by the end of time*: by its incomplete
+//!   removal if it has one, at any time after the invocation, and otherwise by an added operation
+//!   at the end of time. This rule preserves the verdict. Given an order of the new history, cut it
+//!   at the first operation placed at the end of time: all completed operations come before the
+//!   cut, so the result is an order of the old history. Given an order of the old history, append
+//!   removals of the remaining values, which is possible by (2): the result is an order of the new
+//!   history.
 //!
-//! An `Empty` is a removal that found the container empty; an incomplete one has no effect. Crashed removals without a result are
-//! handled in `unknown`.
+//! An `Empty` is a removal that found the container empty; an incomplete one has no effect. Crashed
+//! removals without a result are handled in `unknown`.
 //!
-//! **Tightening.** An operation's *span* is its interval in ranks (see `ranks`). A value is inserted before it is removed. If its
-//! insertion has the span [e, e'] and its removal [d, d'], the insertion happens by min(e', d') and the removal not before max(d,
-//! e). If d' < e, there is no order. From here on, all spans are *tight*, that is, narrowed in this way.
+//! **Tightening.** An operation's *span* is its interval in ranks (see `ranks`). A value is
+//! inserted before it is removed. If its insertion has the span [e, e'] and its removal [d, d'],
+//! the insertion happens by min(e', d') and the removal not before max(d, e). If d' < e, there is
+//! no order. From here on, all spans are *tight*, that is, narrowed in this way.
 //!
-//! **Core.** If the insertion's span ends before the removal's begins, the value is certainly in the container in
-//! between. This open interval of ranks is its *core*. No `Empty` can be placed inside a core. A value without a core
-//! can be inserted and removed at a single rank, anywhere from the start of the removal to the end of the insertion. No
-//! core ends where another begins, because cores end at invocations (or the end of time) and begin at completions.
+//! **Core.** If the insertion's span ends before the removal's begins, the value is certainly in
+//! the container in between. This open interval of ranks is its *core*. No `Empty` can be placed
+//! inside a core. A value without a core can be inserted and removed at a single rank, anywhere
+//! from the start of the removal to the end of the insertion. No core ends where another begins,
+//! because cores end at invocations (or the end of time) and begin at completions.
 
 use rustc_hash::FxHashMap;
 
@@ -127,14 +134,21 @@ impl<'c> Values<'c> {
             let (Role::Insert(value) | Role::Remove(value)) = role else {
                 match role {
                     Role::Empty => empties.push(position),
-                    Role::RemoveAny if operation.completed.is_none() => crashed_removals.push(position),
+                    Role::RemoveAny if operation.completed.is_none() => {
+                        crashed_removals.push(position)
+                    }
                     _ => return None,
                 }
                 continue;
             };
             let number = *by_value.entry(value).or_insert(mentions.len());
             if number == mentions.len() {
-                mentions.push(Mentions { value, insert: None, remove: None, remove_again: Vec::new() });
+                mentions.push(Mentions {
+                    value,
+                    insert: None,
+                    remove: None,
+                    remove_again: Vec::new(),
+                });
             }
             let of_value = &mut mentions[number];
             let is_insert = matches!(role, Role::Insert(_));
@@ -159,7 +173,8 @@ impl<'c> Values<'c> {
         for mentions in &self.mentions {
             elements.extend(mentions.element(ranked)?);
         }
-        let empty = |&operation: &u32| Some(Emptiness { operation, span: ranked.completed(operation)? });
+        let empty =
+            |&operation: &u32| Some(Emptiness { operation, span: ranked.completed(operation)? });
         let empties = self.empties.iter().filter_map(empty).collect();
         let crashed = |&operation: &u32| Some((ranked.span(operation)?.from, operation));
         let mut crashed_removals: Vec<(u32, u32)> =
@@ -173,7 +188,8 @@ impl<'c> Values<'c> {
 struct Contradiction;
 
 impl<'c> Mentions<'c> {
-    /// Returns the value's element, or `None` if the value is dropped because no completed operation inserted or removed it.
+    /// Returns the value's element, or `None` if the value is dropped because no completed
+    /// operation inserted or removed it.
     fn element(&self, ranked: &Ranked) -> Result<Option<Element>, Contradiction> {
         let enters = self.insert.and_then(|insert| ranked.span(insert));
         let removal = self.removal(ranked)?;
@@ -184,7 +200,8 @@ impl<'c> Mentions<'c> {
         if !was_removed && enters.by == ranked.end {
             return Ok(None);
         }
-        let leaves = removal.map_or(Span { from: ranked.end, by: ranked.end }, |(_, leaves)| leaves);
+        let leaves =
+            removal.map_or(Span { from: ranked.end, by: ranked.end }, |(_, leaves)| leaves);
         if leaves.precedes(enters) {
             return Err(Contradiction);
         }
@@ -196,8 +213,9 @@ impl<'c> Mentions<'c> {
         }))
     }
 
-    /// Returns the value's completed removal or, if there is none, the incomplete one that was invoked first. That one can take
-    /// effect wherever another incomplete removal of the value could.
+    /// Returns the value's completed removal or, if there is none, the incomplete one that was
+    /// invoked first. That one can take effect wherever another incomplete removal of the value
+    /// could.
     fn removal(&self, ranked: &Ranked) -> Result<Option<(u32, Span)>, Contradiction> {
         let mut best: Option<(u32, Span)> = None;
         for &remove in self.remove.iter().chain(&self.remove_again) {
@@ -215,7 +233,8 @@ impl<'c> Mentions<'c> {
 }
 
 impl Container {
-    /// Returns the ranks that lie outside the cores of all elements for which `counts` is true. O(n α(n)).
+    /// Returns the ranks that lie outside the cores of all elements for which `counts` is true. O(n
+    /// α(n)).
     pub fn gaps(&self, counts: impl Fn(usize) -> bool) -> Gaps {
         let mut gaps = Gaps::new(self.end);
         for (number, element) in self.elements.iter().enumerate() {
@@ -247,7 +266,8 @@ impl Placement<'_> {
     }
 }
 
-/// Sorts the steps stably by rank and kind, and returns their operations up to the end of time. O(n).
+/// Sorts the steps stably by rank and kind, and returns their operations up to the end of time.
+/// O(n).
 pub(super) fn to_order(container: &Container, steps: &[(u32, Placement<'_>)]) -> Vec<u32> {
     let order = sorted_by_rank(steps.len(), 3 * container.end + 2, |number| {
         let (rank, step) = steps[number];
@@ -271,11 +291,12 @@ pub(super) fn to_order(container: &Container, steps: &[(u32, Placement<'_>)]) ->
     operations
 }
 
-/// The ranks outside a set of open intervals, none of which begins where another ends. All calls on one `Gaps` together take O(n
-/// α(n)).
+/// The ranks outside a set of open intervals, none of which begins where another ends. All calls on
+/// one `Gaps` together take O(n α(n)).
 #[derive(Debug)]
 pub(super) struct Gaps {
-    /// A union-find forest. The root of a rank is the first rank r at or after it such that (r, r + 1) is uncovered.
+    /// A union-find forest. The root of a rank is the first rank r at or after it such that (r,
+    /// r + 1) is uncovered.
     towards: Vec<u32>,
 }
 
@@ -294,8 +315,8 @@ impl Gaps {
 
     /// Returns the first rank in `span` that lies in no interval.
     ///
-    /// A rank r lies in an interval if and only if both (r - 1, r) and (r, r + 1) are covered, because no interval begins where
-    /// another ends.
+    /// A rank r lies in an interval if and only if both (r - 1, r) and (r, r + 1) are covered,
+    /// because no interval begins where another ends.
     pub fn first_in(&mut self, span: Span) -> Option<u32> {
         let follows_gap = span.from > 0 && self.first_free(span.from - 1) < span.from;
         let first = if follows_gap { span.from } else { self.first_free(span.from) };

@@ -1,13 +1,16 @@
 //! Locates the violation that a polynomial algorithm found.
 //!
-//! **The shortest prefix.** A prefix ends with a completion. Operations completed by then are required; those in flight
-//! are optional, and have the results that they returned later. If a prefix is not linearizable, then neither is any longer prefix.
-//! Proof: cut an order of the longer prefix after the last required operation of the shorter one. The result is legal,
-//! and every operation in it was invoked within the shorter prefix, because one invoked later follows all required
-//! ones. Bisection therefore finds the shortest non-linearizable prefix with O(log n) runs of the algorithm.
+//! **The shortest prefix.** A prefix ends with a completion. Operations completed by then are
+//! required; those in flight are optional, and have the results that they returned later. If a
+//! prefix is not linearizable, then neither is any longer prefix. Proof: cut an order of the longer
+//! prefix after the last required operation of the shorter one. The result is legal, and every
+//! operation in it was invoked within the shorter prefix, because one invoked later follows all
+//! required ones. Bisection therefore finds the shortest non-linearizable prefix with O(log n) runs
+//! of the algorithm.
 //!
-//! **The order before the violation** is the algorithm's linearization of the longest linearizable prefix. It contains all
-//! completed operations of that prefix, but not necessarily as many operations in flight as possible.
+//! **The order before the violation** is the algorithm's linearization of the longest linearizable
+//! prefix. It contains all completed operations of that prefix, but not necessarily as many
+//! operations in flight as possible.
 
 use labrys_search::budget::Meter;
 
@@ -16,8 +19,8 @@ use crate::linearizable::impasse::{Impasse, Order, guarded};
 use crate::types::interval::Interval;
 use crate::types::verdict::{CutShort, ExplanationPart};
 
-/// Finds the shortest non-linearizable prefix or, if the budget runs out, the shortest prefix known by then to be
-/// non-linearizable. Returns `None` if the algorithm cannot decide some prefix.
+/// Finds the shortest non-linearizable prefix or, if the budget runs out, the shortest prefix known
+/// by then to be non-linearizable. Returns `None` if the algorithm cannot decide some prefix.
 pub(crate) fn impasse<C>(
     intervals: &[Interval<C>],
     partition: &Partition<'_>,
@@ -26,14 +29,18 @@ pub(crate) fn impasse<C>(
     let mut cut_short = Vec::new();
     let prefixes = Prefixes::of(intervals, partition);
     let mut bounds = Bounds { possible: 0, impossible: prefixes.by_completion.len() };
-    let found =
-        guarded(ExplanationPart::ShortestPrefix, &mut cut_short, || prefixes.narrow(&mut bounds, meter));
+    let found = guarded(ExplanationPart::ShortestPrefix, &mut cut_short, || {
+        prefixes.narrow(&mut bounds, meter)
+    });
     let order = match found {
         Some(order) => Some(order?),
         None => None,
     };
     let order = order.map(|mut positions: Vec<u32>| {
-        while positions.last().is_some_and(|&position| intervals[position as usize].completed.is_none()) {
+        while positions
+            .last()
+            .is_some_and(|&position| intervals[position as usize].completed.is_none())
+        {
             positions.pop();
         }
         Order { positions, is_longest: false }
@@ -78,8 +85,8 @@ impl<'p, 'c> Prefixes<'p, 'c> {
         Prefixes { partition, by_completion, rank }
     }
 
-    /// Bisects until the bounds are adjacent, and returns an order of the longest linearizable prefix. Returns `None`
-    /// if the algorithm cannot decide some prefix.
+    /// Bisects until the bounds are adjacent, and returns an order of the longest linearizable
+    /// prefix. Returns `None` if the algorithm cannot decide some prefix.
     fn narrow(&self, bounds: &mut Bounds, meter: &Meter<'_>) -> Result<Option<Vec<u32>>, String> {
         while bounds.impossible - bounds.possible > 1 {
             meter.check_time().map_err(|why| why.to_string())?;
@@ -97,10 +104,15 @@ impl<'p, 'c> Prefixes<'p, 'c> {
         Ok(self.decide(bounds.possible, Wanted::Order).flatten())
     }
 
-    /// Returns `None` if the algorithm cannot decide this prefix, and otherwise its linearization, if any.
+    /// Returns `None` if the algorithm cannot decide this prefix, and otherwise its linearization,
+    /// if any.
     fn decide(&self, completions: usize, order: Wanted) -> Option<Option<Vec<u32>>> {
         let is_required = |position: u32| (self.rank[position as usize] as usize) < completions;
-        match self.partition.decide_prefix(self.by_completion[completions - 1], is_required, order)? {
+        match self.partition.decide_prefix(
+            self.by_completion[completions - 1],
+            is_required,
+            order,
+        )? {
             Answer::Linearizable(order) => Some(Some(order)),
             Answer::NonLinearizable => Some(None),
         }

@@ -1,35 +1,40 @@
 //! Registers with appends, on strings or vectors.
 //!
-//! If every observed value has only one possible derivation, each append translates to an operation of the [register
-//! algorithm](super::register):
+//! If every observed value has only one possible derivation, each append translates to an operation
+//! of the [register algorithm](super::register):
 //!
-//! - An append that is part of a value observed by a completed operation becomes a compare-and-set from the preceding
-//!   prefix of that value to the extended one.
+//! - An append that is part of a value observed by a completed operation becomes a compare-and-set
+//!   from the preceding prefix of that value to the extended one.
 //! - An unobserved append becomes a write of a fresh value that is never read.
 //!
 //! # Correctness
 //!
-//! A *path* is a base value (the initial one, a write, or the new value of a compare-and-set) followed by appends. The
-//! precondition is that every observed value is the result of only one path that the history's operations could form.
-//! The paths that completed operations observed, and their prefixes, are *seen*.
+//! A *path* is a base value (the initial one, a write, or the new value of a compare-and-set)
+//! followed by appends. The precondition is that every observed value is the result of only one
+//! path that the history's operations could form. The paths that completed operations observed, and
+//! their prefixes, are *seen*.
 //!
-//! *From an order of the history to one of the translation.* An observer found the value that its path produces, so the
-//! operations of that path were the last changes before the observer. An append happens once, so if two different seen paths end
-//! in the same append, there is no order. Hence a seen append always finds the register at the seen path before it, and its
+//! *From an order of the history to one of the translation.* An observer found the value that its
+//! path produces, so the operations of that path were the last changes before the observer. An
+//! append happens once, so if two different seen paths end in the same append, there is no order.
+//! Hence a seen append always finds the register at the seen path before it, and its
 //! compare-and-set is legal. All other appends become writes, which are always legal.
 //!
-//! *Conversely*, follow an order of the translation. Whenever the translated register holds the value of a path, the original
-//! register is at the end of that path: a write starts a path, and each translated append extends it. Whenever the translated
-//! register holds the value of an unobserved append, the original is at some path that ends in that append, and no completed
-//! operation observes anything until the next write. Appends are legal in every reachable state ([`Kind`]). ∎
+//! *Conversely*, follow an order of the translation. Whenever the translated register holds the
+//! value of a path, the original register is at the end of that path: a write starts a path, and
+//! each translated append extends it. Whenever the translated register holds the value of an
+//! unobserved append, the original is at some path that ends in that append, and no completed
+//! operation observes anything until the next write. Appends are legal in every reachable state
+//! ([`Kind`]). ∎
 //!
-//! In the translation, a failed comparison (`CompareUnequal`) is always legal after an unobserved append, because that append
-//! writes a fresh value. This is correct only if no path that ends in an append produces the compared value. If such a path
-//! exists, this algorithm does not apply.
+//! In the translation, a failed comparison (`CompareUnequal`) is always legal after an unobserved
+//! append, because that append writes a fresh value. This is correct only if no path that ends in
+//! an append produces the compared value. If such a path exists, this algorithm does not apply.
 //!
 //! Fewer paths are seen in a prefix of the history, so the translation is repeated for each prefix.
 //!
-//! O(total length of the observed values × number of distinct append lengths), plus the register algorithm.
+//! O(total length of the observed values × number of distinct append lengths), plus the register
+//! algorithm.
 
 use std::cmp::Reverse;
 
@@ -43,8 +48,8 @@ use crate::types::class::Role;
 
 /// The ID of any value that the history cannot produce.
 const IMPOSSIBLE_VALUE: u32 = INITIAL + 1;
-/// Maximum number of distinct lengths of writes or appends. With more, splitting observed values into writes and appends would be
-/// too slow.
+/// Maximum number of distinct lengths of writes or appends. With more, splitting observed values
+/// into writes and appends would be too slow.
 const LENGTHS_LIMIT: usize = 32;
 
 /// The type of every value that a register with appends can hold.
@@ -52,13 +57,14 @@ const LENGTHS_LIMIT: usize = 32;
 pub(crate) enum Kind {
     /// Strings or nil; strings are appended.
     Texts,
-    /// Vectors or nil; elements are appended. If nil can occur, no element is a string, because appending one to nil
-    /// gives a string.
+    /// Vectors or nil; elements are appended. If nil can occur, no element is a string, because
+    /// appending one to nil gives a string.
     Vectors,
 }
 
 impl Kind {
-    /// Infers the type from the calls. Returns `None` if an append's legality or meaning could depend on the state.
+    /// Infers the type from the calls. Returns `None` if an append's legality or meaning could
+    /// depend on the state.
     pub fn of<'v>(initial: &'v Value, roles: impl Iterator<Item = Role<'v>>) -> Option<Kind> {
         let mut are_texts = true;
         let mut are_vectors = true;
@@ -177,10 +183,16 @@ impl Growing {
         let written = paths.before.len() as u32;
         for (call, role) in calls.iter_mut().zip(roles) {
             match (call, role?) {
-                (Call::Read(value), Role::Read(read) | Role::CompareAndSet { expected: read, .. }) => {
+                (
+                    Call::Read(value),
+                    Role::Read(read) | Role::CompareAndSet { expected: read, .. },
+                ) => {
                     *value = paths.observed(read)?;
                 }
-                (Call::CompareAndSet { expected, new }, Role::CompareAndSet { expected: read, .. }) => {
+                (
+                    Call::CompareAndSet { expected, new },
+                    Role::CompareAndSet { expected: read, .. },
+                ) => {
                     *expected = paths.observed(read)?;
                     paths.before[*new as usize] = *expected;
                 }
@@ -203,7 +215,8 @@ impl Growing {
     fn seen(&self, ranked: &Ranked) -> Vec<bool> {
         let mut is_seen = vec![false; self.before.len()];
         for (position, &call) in (0..).zip(&self.calls) {
-            let (Call::Read(mut value) | Call::CompareAndSet { expected: mut value, .. }) = call else {
+            let (Call::Read(mut value) | Call::CompareAndSet { expected: mut value, .. }) = call
+            else {
                 continue;
             };
             if ranked.completed(position).is_none() {
@@ -221,7 +234,9 @@ impl RankAlgorithm for Growing {
     fn decide(&self, ranked: &Ranked, order: Wanted) -> Option<Answer> {
         let is_seen = self.seen(ranked);
         let mut calls = self.calls.clone();
-        for &(position, value) in self.appended.iter().filter(|&&(_, value)| is_seen[value as usize]) {
+        for &(position, value) in
+            self.appended.iter().filter(|&&(_, value)| is_seen[value as usize])
+        {
             let call = &mut calls[position as usize];
             if !matches!(call, Call::Write(_)) {
                 return Some(Answer::NonLinearizable);
@@ -232,8 +247,9 @@ impl RankAlgorithm for Growing {
     }
 }
 
-/// The worklist for splitting an observed value into a write and appends, sorted with the longest prefix first. Each entry has
-/// the length of a prefix of the value, a path that produces that prefix, and whether other paths produce it too.
+/// The worklist for splitting an observed value into a write and appends, sorted with the longest
+/// prefix first. Each entry has the length of a prefix of the value, a path that produces that
+/// prefix, and whether other paths produce it too.
 #[derive(Default)]
 struct Reached(Vec<(usize, (u32, bool))>);
 
@@ -287,7 +303,9 @@ impl<'v> Paths<'v> {
         let number = self.new_value(NONE);
         match Text::of(value) {
             Some(text) => self.writes.add(text, number),
-            None => self.nil = Some((self.nil.map_or(number, |(first, _)| first), self.nil.is_some())),
+            None => {
+                self.nil = Some((self.nil.map_or(number, |(first, _)| first), self.nil.is_some()))
+            }
         }
         number
     }
@@ -298,7 +316,8 @@ impl<'v> Paths<'v> {
         (self.writes.lengths.len() <= LENGTHS_LIMIT).then_some(number)
     }
 
-    /// Registers an append. Returns the ID of a fresh value, which the append writes in the translation if nothing observes it.
+    /// Registers an append. Returns the ID of a fresh value, which the append writes in the
+    /// translation if nothing observes it.
     fn append(&mut self, kind: Kind, value: &'v Value, position: u32) -> Option<u32> {
         let text = match (kind, value) {
             (Kind::Texts, Value::String(text)) => Text::Characters(text.as_bytes()),
@@ -325,8 +344,9 @@ impl<'v> Paths<'v> {
         Some(number)
     }
 
-    /// [`Paths::path_to`] for vectors, which usually extend one another. Each append adds one element, so if no write
-    /// is longer than `longest`, every path to an extension of `longest` passes through the path of `longest`.
+    /// [`Paths::path_to`] for vectors, which usually extend one another. Each append adds one
+    /// element, so if no write is longer than `longest`, every path to an extension of `longest`
+    /// passes through the path of `longest`.
     fn path_to_elements(&mut self, elements: &'v [Value]) -> Option<u32> {
         let written = self.writes.lengths.last().copied().unwrap_or(0);
         let known = if elements.len() >= written { self.longest } else { None };
@@ -338,18 +358,23 @@ impl<'v> Paths<'v> {
             }
             return Some(path);
         }
-        let known = known.filter(|(longest, _)| longest.len() >= written && elements.starts_with(longest));
-        let path =
-            self.path_to(Text::Elements(elements), known.map(|(longest, path)| (longest.len(), path)))?;
-        if path != IMPOSSIBLE_VALUE && self.longest.is_none_or(|(longest, _)| longest.len() < elements.len())
+        let known =
+            known.filter(|(longest, _)| longest.len() >= written && elements.starts_with(longest));
+        let path = self.path_to(
+            Text::Elements(elements),
+            known.map(|(longest, path)| (longest.len(), path)),
+        )?;
+        if path != IMPOSSIBLE_VALUE
+            && self.longest.is_none_or(|(longest, _)| longest.len() < elements.len())
         {
             self.longest = Some((elements, path));
         }
         Some(path)
     }
 
-    /// Returns the only path that produces `text`, or `None` if there are several. If given, `known` is the length of a prefix of
-    /// `text` and the path to that prefix; every derivation of `text` must start with that path.
+    /// Returns the only path that produces `text`, or `None` if there are several. If given,
+    /// `known` is the length of a prefix of `text` and the path to that prefix; every derivation of
+    /// `text` must start with that path.
     fn path_to(&mut self, text: Text<'v>, known: Option<(usize, u32)>) -> Option<u32> {
         let length = text.length();
         let mut reached = Reached::default();
@@ -373,7 +398,8 @@ impl<'v> Paths<'v> {
                 return (!is_ambiguous).then_some(path);
             }
             for &next in self.appends.lengths_up_to(length - at) {
-                let Some(&(append, is_repeated)) = self.appends.numbers.get(&text.part(at, next)) else {
+                let Some(&(append, is_repeated)) = self.appends.numbers.get(&text.part(at, next))
+                else {
                     continue;
                 };
                 let before = &mut self.before;

@@ -1,15 +1,18 @@
-//! Logs in which every polled record was sent once. O(n log n) plus the number of records polled, using [`Counting`].
+//! Logs in which every polled record was sent once. O(n log n) plus the number of records polled,
+//! using [`Counting`].
 //!
-//! A log only grows, so the record at an offset never changes. The offset of a send is known if the send returned it, or if a
-//! poll returned its record. The other sends differ only in their timing. Beyond that, a poll that returned records up to offset
-//! o shows that the log had at least o + 1 records, or exactly that many if it reached the end. An empty poll from offset o shows
-//! that it had at most o records.
+//! A log only grows, so the record at an offset never changes. The offset of a send is known if the
+//! send returned it, or if a poll returned its record. The other sends differ only in their timing.
+//! Beyond that, a poll that returned records up to offset o shows that the log had at least o + 1
+//! records, or exactly that many if it reached the end. An empty poll from offset o shows that it
+//! had at most o records.
 //!
-//! Two offsets for one record, two records at one offset, a record that was never sent, and a skipped offset are
-//! violations.
+//! Two offsets for one record, two records at one offset, a record that was never sent, and a
+//! skipped offset are violations.
 //!
-//! In a prefix of the history, a send in flight may have an offset that is known only because the send returned it later. If
-//! other sends could fill that offset instead, the general search decides.
+//! In a prefix of the history, a send in flight may have an offset that is known only because the
+//! send returned it later. If other sends could fill that offset instead, the general search
+//! decides.
 
 use labrys_history::Value;
 use rustc_hash::FxHashMap;
@@ -83,20 +86,28 @@ impl Log {
             for (expected, (offset, value)) in (from..).zip(records) {
                 match senders.get(value) {
                     Some((_, true)) => return None,
-                    Some(&(send, false)) if *offset == expected && expected < max_records => sends.push(send),
+                    Some(&(send, false)) if *offset == expected && expected < max_records => {
+                        sends.push(send)
+                    }
                     _ => break,
                 }
             }
             if sends.len() < records.len() {
                 log.impossible.push(position);
             } else {
-                log.polls.push(Poll { position, from: from.min(max_records) as u32, sends, reached_end });
+                log.polls.push(Poll {
+                    position,
+                    from: from.min(max_records) as u32,
+                    sends,
+                    reached_end,
+                });
             }
         }
         Some(log)
     }
 
-    /// Collects the known offsets and turns the polls into readers. Returns `None` on a contradiction.
+    /// Collects the known offsets and turns the polls into readers. Returns `None` on a
+    /// contradiction.
     fn counting(&self, ranked: &Ranked, offsets: &mut Offsets) -> Option<Counting> {
         let mut counting = Counting::default();
         for poll in self.polls.iter().filter(|poll| ranked.completed(poll.position).is_some()) {
@@ -130,14 +141,18 @@ impl RankAlgorithm for Log {
         if self.impossible.iter().any(|&operation| ranked.completed(operation).is_some()) {
             return Some(Answer::NonLinearizable);
         }
-        let mut offsets = Offsets { of_send: vec![None; ranked.length()], senders: FxHashMap::default() };
+        let mut offsets =
+            Offsets { of_send: vec![None; ranked.length()], senders: FxHashMap::default() };
         let Some(mut counting) = self.counting(ranked, &mut offsets) else {
             return Some(Answer::NonLinearizable);
         };
         let mut has_unconfirmed_offset = false;
-        for &(send, returned) in self.sends.iter().filter(|(send, _)| ranked.span(*send).is_some()) {
+        for &(send, returned) in self.sends.iter().filter(|(send, _)| ranked.span(*send).is_some())
+        {
             match (offsets.of_send[send as usize], returned) {
-                (Some(offset), Some(returned)) if offset != returned => return Some(Answer::NonLinearizable),
+                (Some(offset), Some(returned)) if offset != returned => {
+                    return Some(Answer::NonLinearizable);
+                }
                 (Some(offset), _) => counting.numbered.push((send, offset + 1)),
                 (None, None) => counting.adds.push(send),
                 // Another record is known to be at this offset.

@@ -1,12 +1,13 @@
 //! Polynomial-time linearizability checks for well-known data types.
 //!
-//! Linearizability is NP-complete in general (Gibbons and Korach 1997), but not for these types if written or inserted values are
-//! unique. A model declares its data type and the meaning of its calls ([`Model::class`], [`Model::role`]), and
-//! [`check_operations`] dispatches to that type's algorithm. An algorithm returns `None` if the history does not meet its
-//! preconditions; the general search then decides.
+//! Linearizability is NP-complete in general (Gibbons and Korach 1997), but not for these types if
+//! written or inserted values are unique. A model declares its data type and the meaning of its
+//! calls ([`Model::class`], [`Model::role`]), and [`check_operations`] dispatches to that type's
+//! algorithm. An algorithm returns `None` if the history does not meet its preconditions; the
+//! general search then decides.
 //!
-//! To add an algorithm, write a module and register it in [`Partition::of`] or [`by_rank`]. [`explain`] finds the
-//! shortest non-linearizable prefix for every algorithm, by bisection.
+//! To add an algorithm, write a module and register it in [`Partition::of`] or [`by_rank`].
+//! [`explain`] finds the shortest non-linearizable prefix for every algorithm, by bisection.
 
 mod containers;
 mod counter;
@@ -41,8 +42,8 @@ use register::Register;
 /// An algorithm's answer for a partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Answer {
-    /// A linearization, as positions in the partition's list of intervals. It contains every completed operation, and the crashed
-    /// ones that took effect.
+    /// A linearization, as positions in the partition's list of intervals. It contains every
+    /// completed operation, and the crashed ones that took effect.
     Linearizable(Vec<u32>),
     NonLinearizable,
 }
@@ -57,12 +58,13 @@ pub(crate) struct Checked {
     pub peak_bytes: usize,
 }
 
-/// An operation's interval and its [`Role`], such as a read or an append; `None` if it has no role. Intervals are closed: one operation
-/// precedes another only if it completed *strictly* before the other was invoked.
+/// An operation's interval and its [`Role`], such as a read or an append; `None` if it has no role.
+/// Intervals are closed: one operation precedes another only if it completed *strictly* before the
+/// other was invoked.
 ///
-/// An incomplete operation either never takes effect, or takes effect after its invocation and returns the result recorded in its `Role`.
-/// This includes reads and removals: in a prefix of a history, an operation in flight has the result that it returned
-/// later.
+/// An incomplete operation either never takes effect, or takes effect after its invocation and
+/// returns the result recorded in its `Role`. This includes reads and removals: in a prefix of a
+/// history, an operation in flight has the result that it returned later.
 pub(crate) type RoleInterval<'c> = Interval<Option<Role<'c>>>;
 
 /// Decides `intervals` and locates any violation. Returns `None` if no algorithm applies.
@@ -87,7 +89,9 @@ pub(crate) fn decide<M: Model>(
     intervals: &[Interval<M::Call>],
     meter: &Meter<'_>,
 ) -> Result<Option<Answer>, Exhausted> {
-    let Some(class) = model.class().filter(|class| algorithm(class).is_some()) else { return Ok(None) };
+    let Some(class) = model.class().filter(|class| algorithm(class).is_some()) else {
+        return Ok(None);
+    };
     let mut account = Account::open(meter);
     account.set(intervals.len() * BYTES_PER_OPERATION)?;
     let intervals: Vec<RoleInterval<'_>> =
@@ -95,7 +99,8 @@ pub(crate) fn decide<M: Model>(
     Ok(Partition::of(&class, &intervals).and_then(|partition| partition.decide()))
 }
 
-/// A partition that is preprocessed for its algorithm. The result can be reused to decide any prefix of the partition.
+/// A partition that is preprocessed for its algorithm. The result can be reused to decide any
+/// prefix of the partition.
 struct Partition<'c> {
     ranked: Ranked,
     by_rank: Box<dyn RankAlgorithm + 'c>,
@@ -103,8 +108,8 @@ struct Partition<'c> {
 
 /// An algorithm that was prepared for the whole history and works on ranks instead of times.
 trait RankAlgorithm {
-    /// Decides the operations that are present in `ranked`. With [`Wanted::Existence`], a linearizable answer may leave its order
-    /// empty.
+    /// Decides the operations that are present in `ranked`. With [`Wanted::Existence`], a
+    /// linearizable answer may leave its order empty.
     fn decide(&self, ranked: &Ranked, order: Wanted) -> Option<Answer>;
 }
 
@@ -112,9 +117,9 @@ impl<'c> Partition<'c> {
     /// Returns `None` if the history does not meet the algorithm's preconditions.
     fn of(class: &'c Class, intervals: &[RoleInterval<'c>]) -> Option<Partition<'c>> {
         let roles = intervals.iter().map(|interval| interval.call);
-        let times = intervals
-            .iter()
-            .map(|interval| (interval.invoked_at, interval.completed.map(|completed| completed.at)));
+        let times = intervals.iter().map(|interval| {
+            (interval.invoked_at, interval.completed.map(|completed| completed.at))
+        });
         let by_rank: Box<dyn RankAlgorithm + 'c> = match class {
             Class::Register { initial }
                 if roles.clone().any(|role| matches!(role, Some(Role::Append(_)))) =>
@@ -143,9 +148,14 @@ impl<'c> Partition<'c> {
         }
     }
 
-    /// Decides the prefix that ends with the completion of `ending`. Operations for which `is_required` is false count as
-    /// incomplete.
-    fn decide_prefix(&self, ending: u32, is_required: impl Fn(u32) -> bool, order: Wanted) -> Option<Answer> {
+    /// Decides the prefix that ends with the completion of `ending`. Operations for which
+    /// `is_required` is false count as incomplete.
+    fn decide_prefix(
+        &self,
+        ending: u32,
+        is_required: impl Fn(u32) -> bool,
+        order: Wanted,
+    ) -> Option<Answer> {
         let end = self.ranked.completed(ending).expect("a prefix ends with a completion").by;
         // At a tie, invocations have lower ranks than completions.
         let is_present = |position| self.ranked.span(position).is_some_and(|span| span.from < end);
@@ -179,13 +189,20 @@ fn algorithm(class: &Class) -> Option<&'static str> {
 }
 
 /// Prepares the algorithm for a class other than registers.
-fn by_rank<'c>(class: &Class, operations: &[RoleInterval<'c>]) -> Option<Box<dyn RankAlgorithm + 'c>> {
+fn by_rank<'c>(
+    class: &Class,
+    operations: &[RoleInterval<'c>],
+) -> Option<Box<dyn RankAlgorithm + 'c>> {
     let values = || Values::new(operations);
     Some(match class {
-        Class::Queue => {
-            Box::new(Containers { values: values()?, order: queue::order, deadlines: queue::deadlines })
+        Class::Queue => Box::new(Containers {
+            values: values()?,
+            order: queue::order,
+            deadlines: queue::deadlines,
+        }),
+        Class::Stack => {
+            Box::new(Containers { values: values()?, order: stack::order, deadlines: |_| None })
         }
-        Class::Stack => Box::new(Containers { values: values()?, order: stack::order, deadlines: |_| None }),
         Class::Bag => Box::new(Containers {
             values: values()?,
             order: priority_queue::order_of_bag,

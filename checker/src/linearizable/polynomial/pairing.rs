@@ -1,12 +1,15 @@
-//! A heuristic for queues and bags with repeated values: guess which insertion each removal matches.
+//! A heuristic for queues and bags with repeated values: guess which insertion each removal
+//! matches.
 //!
-//! The container algorithms need distinct values, so each guessed pair is renamed to a fresh value. A linearization of
-//! the renamed history is a linearization of the original. *If the renamed history has no linearization, that proves nothing*,
-//! because another guess may work. If no guess works, the general search decides.
+//! The container algorithms need distinct values, so each guessed pair is renamed to a fresh value.
+//! A linearization of the renamed history is a linearization of the original. *If the renamed
+//! history has no linearization, that proves nothing*, because another guess may work. If no guess
+//! works, the general search decides.
 //!
-//! The first guesses pair the insertions and removals of each value in order of invocation or completion. As long as there is no
-//! linearization, the heuristic swaps the fresh values (*names*) of two operations that overlap and make the same call, near the
-//! end of the shortest failing prefix. It keeps the swap if that prefix becomes linearizable.
+//! The first guesses pair the insertions and removals of each value in order of invocation or
+//! completion. As long as there is no linearization, the heuristic swaps the fresh values (*names*)
+//! of two operations that overlap and make the same call, near the end of the shortest failing
+//! prefix. It keeps the swap if that prefix becomes linearizable.
 
 use labrys_history::Value;
 use labrys_search::budget::{Exhausted, Meter};
@@ -62,9 +65,12 @@ struct Guesses<'g, 'c> {
 }
 
 impl<'g> Guesses<'g, '_> {
-    /// Returns a name for each operation, pairing the i-th removal of a value with its i-th insertion. Returns `None`
-    /// if an operation has no role.
-    fn first(&self, (inserts_by_completion, removes_by_completion): (bool, bool)) -> Option<Vec<u32>> {
+    /// Returns a name for each operation, pairing the i-th removal of a value with its i-th
+    /// insertion. Returns `None` if an operation has no role.
+    fn first(
+        &self,
+        (inserts_by_completion, removes_by_completion): (bool, bool),
+    ) -> Option<Vec<u32>> {
         let mut on_values: FxHashMap<&Value, [Vec<u32>; 2]> = FxHashMap::default();
         for (position, interval) in (0..).zip(self.intervals) {
             match interval.call? {
@@ -88,7 +94,10 @@ impl<'g> Guesses<'g, '_> {
     fn key(&self, position: u32, by_completion: bool) -> (u64, u64) {
         let interval = &self.intervals[position as usize];
         let completed = interval.completed.map_or(u64::MAX, |completed| completed.at);
-        (interval.completed.is_none().into(), if by_completion { completed } else { interval.invoked_at })
+        (
+            interval.completed.is_none().into(),
+            if by_completion { completed } else { interval.invoked_at },
+        )
     }
 
     /// Returns the sort key of an operation's completion.
@@ -114,24 +123,30 @@ impl<'g> Guesses<'g, '_> {
     }
 
     /// Returns a linearization or the impasse under this guess, or `None` if it cannot be decided.
-    fn check_operations(&mut self, guess: &[u32]) -> Result<Option<Result<Vec<u32>, Impasse>>, Exhausted> {
+    fn check_operations(
+        &mut self,
+        guess: &[u32],
+    ) -> Result<Option<Result<Vec<u32>, Impasse>>, Exhausted> {
         self.meter.check_time()?;
         let renamed = self.renamed(guess);
         let Some(partition) = Partition::of(self.class, &renamed) else { return Ok(None) };
         let decided = partition.explained(&renamed, self.meter);
         if let Some(Err(_)) = decided {
-            self.steps_left = self.steps_left.saturating_sub(guess.len() * guess.len().ilog2() as usize);
+            self.steps_left =
+                self.steps_left.saturating_sub(guess.len() * guess.len().ilog2() as usize);
         }
         Ok(decided)
     }
 
-    /// Returns the guess with two names swapped so that the prefix ending at `blocked` is linearizable, if such a swap
-    /// exists.
+    /// Returns the guess with two names swapped so that the prefix ending at `blocked` is
+    /// linearizable, if such a swap exists.
     fn better(&mut self, guess: &[u32], blocked: u32) -> Result<Option<Vec<u32>>, Exhausted> {
         let end = self.end(blocked);
-        let ends: Vec<(u64, u64)> = (0..guess.len() as u32).map(|position| self.end(position)).collect();
+        let ends: Vec<(u64, u64)> =
+            (0..guess.len() as u32).map(|position| self.end(position)).collect();
         let is_required = |position: u32| ends[position as usize] <= end;
-        // Candidates: the operations concurrent with `blocked`, their partners, and the operations that overlap those.
+        // Candidates: the operations concurrent with `blocked`, their partners, and the operations
+        // that overlap those.
         let concurrent: Vec<u32> =
             (0..guess.len() as u32).filter(|&position| self.overlap(position, blocked)).collect();
         let names: Vec<u32> = concurrent.iter().map(|&position| guess[position as usize]).collect();
@@ -143,7 +158,8 @@ impl<'g> Guesses<'g, '_> {
             .collect();
         for &first in &near {
             for second in 0..guess.len() as u32 {
-                let is_same = self.intervals[first as usize].call == self.intervals[second as usize].call;
+                let is_same =
+                    self.intervals[first as usize].call == self.intervals[second as usize].call;
                 let is_exchange =
                     first != second && is_same && guess[first as usize] != guess[second as usize];
                 if !is_exchange || !self.overlap(first, second) {

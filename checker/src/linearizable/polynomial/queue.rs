@@ -1,37 +1,44 @@
 //! FIFO queues of distinct values. O(n log n).
 //!
-//! See `containers` for the precondition and the terms. If no dequeue found the queue empty, two values suffice to show any
-//! violation (Gibbons, Bruno and Phillips, "Black-box correctness tests for basic parallel data structures", SPAA 2002;
-//! Henzinger, Sezgin and Vafeiadis, "Aspect-oriented linearizability proofs", CONCUR 2013). The order is built by repeatedly
-//! taking a value that can come first, as in Lee and Mathur (OOPSLA 2025).
+//! See `containers` for the precondition and the terms. If no dequeue found the queue empty, two
+//! values suffice to show any violation (Gibbons, Bruno and Phillips, "Black-box correctness tests
+//! for basic parallel data structures", SPAA 2002; Henzinger, Sezgin and Vafeiadis,
+//! "Aspect-oriented linearizability proofs", CONCUR 2013). The order is built by repeatedly taking
+//! a value that can come first, as in Lee and Mathur (OOPSLA 2025).
 //!
-//! **Items.** Each value is an item with the spans `enters` and `leaves`. Each `Empty` is an item too: both its spans are [t, t], where
-//! t is the first rank of the operation's span that lies in no core. If there is no such rank, there is no order (see `containers`).
+//! **Items.** Each value is an item with the spans `enters` and `leaves`. Each `Empty` is an item
+//! too: both its spans are [t, t], where t is the first rank of the operation's span that lies in
+//! no core. If there is no such rank, there is no order (see `containers`).
 //!
-//! **Relation.** Let a ▷ b if a.enters precedes b.enters or a.leaves precedes b.leaves. A legal order inserts and
-//! removes values in the same sequence, and that sequence extends ▷.
+//! **Relation.** Let a ▷ b if a.enters precedes b.enters or a.leaves precedes b.leaves. A legal
+//! order inserts and removes values in the same sequence, and that sequence extends ▷.
 //!
-//! **Lemma 1.** If ▷ has a cycle, it has a cycle of two values. The two *halves* of ▷ are the order of the `enters` and the order
-//! of the `leaves`. Each is an interval order: it is transitive, and a → b and c → d imply a → d or c → b. The steps of a
-//! shortest cycle alternate between the halves. Write → for one half and ⇒ for the other. If the cycle had four or more items a →
-//! b ⇒ c → d ⇒ …, then either a → d shortens it, or c → b forms a two-cycle with b ⇒ c. A two-cycle contains no `Empty` at t: if
-//! v.enters precedes t and t precedes v.leaves, t is in v's core; in the opposite case v leaves before it enters; and two
-//! `Empty`s have the same order in both halves.
+//! **Lemma 1.** If ▷ has a cycle, it has a cycle of two values. The two *halves* of ▷ are the order
+//! of the `enters` and the order of the `leaves`. Each is an interval order: it is transitive, and
+//! a → b and c → d imply a → d or c → b. The steps of a shortest cycle alternate between the
+//! halves. Write → for one half and ⇒ for the other. If the cycle had four or more items a → b ⇒ c
+//! → d ⇒ …, then either a → d shortens it, or c → b forms a two-cycle with b ⇒ c. A two-cycle
+//! contains no `Empty` at t: if v.enters precedes t and t precedes v.leaves, t is in v's core; in
+//! the opposite case v leaves before it enters; and two `Empty`s have the same order in both
+//! halves.
 //!
 //! So if ▷ has a cycle on the items, it has one on the values, and there is no order.
 //!
-//! **Lemma 2.** If ▷ is acyclic, there is an order. Number the items 1, 2, … in an order that extends ▷. Place the
-//! insertion of i at pᵢ, the latest start of `enters` among 1…i, and its removal at qᵢ, the latest start of `leaves`
-//! among them; for an `Empty`, both denote its one operation. Then pᵢ is in its span: if the start of an earlier j came
-//! after the end of i, then i ▷ j. The same holds for qᵢ. Also pᵢ ≤ qᵢ, because a tight removal starts no earlier than
-//! its insertion. Sort by rank, with removals first at ties unless their own insertion is still to come. Values are
-//! then inserted and removed in numbering order, which is legal for a queue. An `Empty` i at t = qᵢ follows the
-//! removals of all earlier values, whose ranks are at most qᵢ, and precedes the insertions of all later ones, whose
-//! ranks are at least pᵢ = t. So the queue is empty there. ∎
+//! **Lemma 2.** If ▷ is acyclic, there is an order. Number the items 1, 2, … in an order that
+//! extends ▷. Place the insertion of i at pᵢ, the latest start of `enters` among 1…i, and its
+//! removal at qᵢ, the latest start of `leaves` among them; for an `Empty`, both denote its one
+//! operation. Then pᵢ is in its span: if the start of an earlier j came after the end of i, then i
+//! ▷ j. The same holds for qᵢ. Also pᵢ ≤ qᵢ, because a tight removal starts no earlier than its
+//! insertion. Sort by rank, with removals first at ties unless their own insertion is still to
+//! come. Values are then inserted and removed in numbering order, which is legal for a queue. An
+//! `Empty` i at t = qᵢ follows the removals of all earlier values, whose ranks are at most qᵢ, and
+//! precedes the insertions of all later ones, whose ranks are at least pᵢ = t. So the queue is
+//! empty there. ∎
 //!
-//! **Numbering.** An item can come next if no remaining item is ▷-before it: its `enters` starts no later than the
-//! first end of a remaining `enters`, and likewise for `leaves`. Both bounds only grow, so each of four sorted lists is
-//! traversed once. If items remain and none can come next, ▷ has a cycle.
+//! **Numbering.** An item can come next if no remaining item is ▷-before it: its `enters` starts no
+//! later than the first end of a remaining `enters`, and likewise for `leaves`. Both bounds only
+//! grow, so each of four sorted lists is traversed once. If items remain and none can come next, ▷
+//! has a cycle.
 
 use super::containers::Container;
 use super::ranks::{Span, sorted_by_rank};
@@ -42,7 +49,8 @@ pub(super) fn order(container: &Container) -> Option<Vec<u32>> {
     Some(to_order(&items, &enumeration(&items, container.end)?, container.end))
 }
 
-/// Returns, for each value, the earliest end of `leaves` among the values that certainly enter after it.
+/// Returns, for each value, the earliest end of `leaves` among the values that certainly enter
+/// after it.
 pub(super) fn deadlines(container: &Container) -> Option<Vec<u32>> {
     let mut first_end = vec![container.end; container.end as usize + 2];
     for element in &container.elements {
@@ -52,7 +60,13 @@ pub(super) fn deadlines(container: &Container) -> Option<Vec<u32>> {
     for rank in (0..=container.end as usize).rev() {
         first_end[rank] = first_end[rank].min(first_end[rank + 1]);
     }
-    Some(container.elements.iter().map(|element| first_end[element.enters.by as usize + 1]).collect())
+    Some(
+        container
+            .elements
+            .iter()
+            .map(|element| first_end[element.enters.by as usize + 1])
+            .collect(),
+    )
 }
 
 /// A value, or an `Empty`.
@@ -79,7 +93,12 @@ fn items(container: &Container) -> Option<Vec<Item>> {
     for empty in &container.empties {
         let rank = gaps.first_in(empty.span)?;
         let instant = Span { from: rank, by: rank };
-        items.push(Item { insert: None, remove: Some(empty.operation), enters: instant, leaves: instant });
+        items.push(Item {
+            insert: None,
+            remove: Some(empty.operation),
+            enters: instant,
+            leaves: instant,
+        });
     }
     Some(items)
 }

@@ -1,12 +1,14 @@
 //! Replaces times by ranks: every event of a partition gets a distinct small integer.
 //!
-//! An operation's *span* runs from the rank of its invocation to that of its completion. At equal times, invocations come before
-//! completions, so closed intervals that touch still overlap. An operation precedes another if and only if its span ends before
-//! the other's begins. The container algorithms rely on no completion having the rank of an invocation.
+//! An operation's *span* runs from the rank of its invocation to that of its completion. At equal
+//! times, invocations come before completions, so closed intervals that touch still overlap. An
+//! operation precedes another if and only if its span ends before the other's begins. The container
+//! algorithms rely on no completion having the rank of an invocation.
 //!
-//! A *placement* gives each operation a rank in its span, and orders operations of equal rank. Sorting by it respects
-//! real time: if a precedes b, every rank in a's span is below every rank in b's. Conversely, every order that respects
-//! real time comes from a placement: put each operation at the latest invocation among it and its predecessors.
+//! A *placement* gives each operation a rank in its span, and orders operations of equal rank.
+//! Sorting by it respects real time: if a precedes b, every rank in a's span is below every rank in
+//! b's. Conversely, every order that respects real time comes from a placement: put each operation
+//! at the latest invocation among it and its predecessors.
 
 /// A closed interval of ranks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,7 +42,9 @@ impl Ranked {
         let length = operations.len();
         let mut events: Vec<(u64, bool, u32)> = Vec::with_capacity(2 * length);
         events.extend(
-            (0..).zip(operations.clone()).map(|(position, (invoked_at, _))| (invoked_at, false, position)),
+            (0..)
+                .zip(operations.clone())
+                .map(|(position, (invoked_at, _))| (invoked_at, false, position)),
         );
         let is_sorted = events.is_sorted();
         let completion = |(position, (_, completed_at))| Some((completed_at?, true, position));
@@ -56,9 +60,13 @@ impl Ranked {
         Ranked { spans, end, is_sorted }
     }
 
-    /// Returns the ranks of a prefix of the history. Operations for which `is_present` is false are left out, and those for which
-    /// `is_required` is false become incomplete.
-    pub fn prefix(&self, is_present: impl Fn(u32) -> bool, is_required: impl Fn(u32) -> bool) -> Ranked {
+    /// Returns the ranks of a prefix of the history. Operations for which `is_present` is false are
+    /// left out, and those for which `is_required` is false become incomplete.
+    pub fn prefix(
+        &self,
+        is_present: impl Fn(u32) -> bool,
+        is_required: impl Fn(u32) -> bool,
+    ) -> Ranked {
         let in_prefix = (0..).zip(&self.spans).map(|(position, &span)| match span {
             _ if !is_present(position) => Span::ABSENT,
             span if !is_required(position) => Span { by: self.end, ..span },
@@ -82,7 +90,8 @@ impl Ranked {
     }
 }
 
-/// Counting sort: returns `0..length` sorted by `rank`, which must not exceed `end`. O(length + end).
+/// Counting sort: returns `0..length` sorted by `rank`, which must not exceed `end`. O(length +
+/// end).
 pub(super) fn sorted_by_rank(length: usize, end: u32, rank: impl Fn(usize) -> u32) -> Vec<u32> {
     let mut next = vec![0_u32; end as usize + 2];
     for number in 0..length {

@@ -1,40 +1,46 @@
-//! Registers with unique writes: Gibbons and Korach, "Testing shared memories", SIAM J. Comput. 26(4), 1997, section 4,
-//! extended to compare-and-set, crashed operations and failed comparisons.
+//! Registers with unique writes: Gibbons and Korach, "Testing shared memories", SIAM J. Comput.
+//! 26(4), 1997, section 4, extended to compare-and-set, crashed operations and failed comparisons.
 //!
 //! # Blocks
 //!
-//! Each value is written once, so the register holds it for one contiguous period. A *cluster* is a write with the
-//! reads of its value; the initial value counts as a write before everything. A successful compare-and-set from a to b
-//! reads a and writes b atomically, so b's cluster directly follows a's. Clusters linked in this way form a *block*: a
-//! chain v₁ → v₂ → … → vₖ that starts with a plain write or the initial value. Two successful compare-and-sets from the
-//! same value, a cyclic chain, and an observed value that was never written are violations.
+//! Each value is written once, so the register holds it for one contiguous period. A *cluster* is a
+//! write with the reads of its value; the initial value counts as a write before everything. A
+//! successful compare-and-set from a to b reads a and writes b atomically, so b's cluster directly
+//! follows a's. Clusters linked in this way form a *block*: a chain v₁ → v₂ → … → vₖ that starts
+//! with a plain write or the initial value. Two successful compare-and-sets from the same value, a
+//! cyclic chain, and an observed value that was never written are violations.
 //!
-//! An incomplete read is ignored. An incomplete write or compare-and-set took effect if its value is observed, either by a
-//! completed operation or by an incomplete one that took effect. It is then treated as completing at infinity. Otherwise it can
-//! be dropped: the register just holds the previous value longer, and nothing reads the register in that time. Only a failed
-//! comparison can tell the difference; see [`unequal`].
+//! An incomplete read is ignored. An incomplete write or compare-and-set took effect if its value
+//! is observed, either by a completed operation or by an incomplete one that took effect. It is
+//! then treated as completing at infinity. Otherwise it can be dropped: the register just holds the
+//! previous value longer, and nothing reads the register in that time. Only a failed comparison can
+//! tell the difference; see [`unequal`].
 //!
 //! # One block
 //!
-//! Let tᵢ be the time at which vᵢ is written. Then lᵢ ≤ tᵢ ≤ hᵢ, where lᵢ is the latest invocation among the writer of
-//! vᵢ and the reads of vᵢ₋₁, and hᵢ is the earliest completion among the writer and the reads of vᵢ. Also t₁ ≤ t₂ ≤ … ≤
-//! tₖ. Conversely, given such times, every read of vᵢ fits between tᵢ and tᵢ₊₁. Such times exist if and only if max(l₁…lᵢ) ≤ hᵢ
-//! for every i: take tᵢ = max(l₁…lᵢ).
+//! Let tᵢ be the time at which vᵢ is written. Then lᵢ ≤ tᵢ ≤ hᵢ, where lᵢ is the latest invocation
+//! among the writer of vᵢ and the reads of vᵢ₋₁, and hᵢ is the earliest completion among the writer
+//! and the reads of vᵢ. Also t₁ ≤ t₂ ≤ … ≤ tₖ. Conversely, given such times, every read of vᵢ fits
+//! between tᵢ and tᵢ₊₁. Such times exist if and only if max(l₁…lᵢ) ≤ hᵢ for every i: take tᵢ =
+//! max(l₁…lᵢ).
 //!
 //! # All blocks
 //!
-//! Let f be the earliest completion in a block and s the latest invocation. The block begins by f and lasts at least
-//! until s. For every start b in [l₁, f] and every end e ≥ max(b, s), the times tᵢ = max(b, l₁…lᵢ) fit. So the history
-//! is linearizable if and only if the blocks can be placed without overlap such that a block with f < s covers [f, s]
-//! (a *forward* zone), and a block with s ≤ f occupies some instant of [s, f] (a *backward* zone).
+//! Let f be the earliest completion in a block and s the latest invocation. The block begins by f
+//! and lasts at least until s. For every start b in [l₁, f] and every end e ≥ max(b, s), the times
+//! tᵢ = max(b, l₁…lᵢ) fit. So the history is linearizable if and only if the blocks can be placed
+//! without overlap such that a block with f < s covers [f, s] (a *forward* zone), and a block
+//! with s ≤ f occupies some instant of [s, f] (a *backward* zone).
 //!
-//! Intervals are closed, so blocks may touch in either order. The conditions are therefore that forward zones overlap
-//! only at their ends, and that no backward zone lies strictly inside a forward one. These suffice: a backward zone that is not
-//! strictly inside a single forward zone has an instant outside the interiors of all of them, because disjoint open intervals
-//! cannot jointly cover a connected set.
+//! Intervals are closed, so blocks may touch in either order. The conditions are therefore that
+//! forward zones overlap only at their ends, and that no backward zone lies strictly inside a
+//! forward one. These suffice: a backward zone that is not strictly inside a single forward zone
+//! has an instant outside the interiors of all of them, because disjoint open intervals cannot
+//! jointly cover a connected set.
 //!
-//! Sorting the blocks by the start of their zones, backward before forward at ties, then gives a linearization: a zone that
-//! starts inside a forward zone F must be a backward zone that extends to the end of F, so it can be placed after F.
+//! Sorting the blocks by the start of their zones, backward before forward at ties, then gives a
+//! linearization: a zone that starts inside a forward zone F must be a backward zone that extends
+//! to the end of F, so it can be placed after F.
 //!
 //! O(n + m log m) for m values, given the ranks.
 
@@ -88,7 +94,9 @@ impl Register {
 
 impl RankAlgorithm for Register {
     fn decide(&self, ranked: &Ranked, order: Wanted) -> Option<Answer> {
-        let Some(clusters) = Clusters::of(self, ranked) else { return Some(Answer::NonLinearizable) };
+        let Some(clusters) = Clusters::of(self, ranked) else {
+            return Some(Answer::NonLinearizable);
+        };
         let Some(mut zones) = clusters.zones() else { return Some(Answer::NonLinearizable) };
         if !Zone::sort(&mut zones) {
             return Some(Answer::NonLinearizable);
@@ -144,7 +152,8 @@ pub(super) struct Clusters<'r> {
 }
 
 impl<'r> Clusters<'r> {
-    /// Builds the clusters of the operations present in `ranked`. Returns `None` on a contradiction.
+    /// Builds the clusters of the operations present in `ranked`. Returns `None` on a
+    /// contradiction.
     fn of(register: &'r Register, ranked: &'r Ranked) -> Option<Clusters<'r>> {
         let clusters = vec![Cluster::UNWRITTEN; register.values as usize];
         let mut clusters = Clusters { register, ranked, clusters };
@@ -154,7 +163,8 @@ impl<'r> Clusters<'r> {
         Some(clusters)
     }
 
-    /// Returns an operation's span with ranks counted from 1. It ends at [`NEVER`] if the operation is incomplete.
+    /// Returns an operation's span with ranks counted from 1. It ends at [`NEVER`] if the operation
+    /// is incomplete.
     pub fn span(&self, position: u32) -> Span {
         let end = self.ranked.end;
         self.ranked.span(position).map_or(Span::ABSENT, |Span { from, by }| Span {
@@ -188,7 +198,8 @@ impl<'r> Clusters<'r> {
         (cluster.writer, cluster.writer_span, cluster.expected) = (writer, writer_span, expected);
     }
 
-    /// Marks the values that took effect and links their clusters. Returns `None` on a contradiction.
+    /// Marks the values that took effect and links their clusters. Returns `None` on a
+    /// contradiction.
     fn link(&mut self) -> Option<()> {
         for value in 0..self.register.values {
             let cluster = &self.clusters[value as usize];
@@ -199,8 +210,8 @@ impl<'r> Clusters<'r> {
         Some(())
     }
 
-    /// Marks `value` as having taken effect. If a compare-and-set wrote it, also marks the value that was expected, and so on
-    /// back to a plain write. Returns `None` on a contradiction.
+    /// Marks `value` as having taken effect. If a compare-and-set wrote it, also marks the value
+    /// that was expected, and so on back to a plain write. Returns `None` on a contradiction.
     fn take_effect(&mut self, mut value: u32) -> Option<()> {
         loop {
             let cluster = &mut self.clusters[value as usize];
@@ -238,7 +249,8 @@ impl<'r> Clusters<'r> {
         (in_blocks == in_all).then_some(zones)
     }
 
-    /// Returns the zone of the block that starts with `first`, and adds the block's number of clusters to `clusters`.
+    /// Returns the zone of the block that starts with `first`, and adds the block's number of
+    /// clusters to `clusters`.
     fn zone(&self, first: u32, clusters: &mut u32) -> Option<Zone> {
         let mut zone = Zone { earliest_completion: NEVER, latest_invocation: BEFORE_ALL, first };
         let mut value = first;
@@ -307,14 +319,16 @@ impl Reads {
         if ranked.is_sorted {
             (0..length as u32).for_each(put);
         } else {
-            let invoked = |position: usize| ranked.span(position as u32).map_or(ranked.end, |span| span.from);
+            let invoked =
+                |position: usize| ranked.span(position as u32).map_or(ranked.end, |span| span.from);
             sorted_by_rank(length, ranked.end, invoked).into_iter().for_each(put);
         }
         Reads { starts, positions }
     }
 
     fn of_value(&self, value: u32) -> &[u32] {
-        &self.positions[self.starts[value as usize] as usize..self.starts[value as usize + 1] as usize]
+        &self.positions
+            [self.starts[value as usize] as usize..self.starts[value as usize + 1] as usize]
     }
 }
 

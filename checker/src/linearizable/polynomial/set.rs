@@ -1,36 +1,40 @@
 //! Sets. O(n log n), plus the total size of the whole-set reads.
 //!
-//! Two kinds of histories are decided. In the first, nothing is removed; values may be inserted repeatedly and observed
-//! by [`Role::Members`] or [`Role::Contains`]. In the second, there is no whole-set read ([`Role::Members`]), and a value that is
-//! removed has exactly one removal and at most one insertion. Incomplete operations are optional, and incomplete observations are
-//! dropped.
+//! Two kinds of histories are decided. In the first, nothing is removed; values may be inserted
+//! repeatedly and observed by [`Role::Members`] or [`Role::Contains`]. In the second, there is no
+//! whole-set read ([`Role::Members`]), and a value that is removed has exactly one removal and at
+//! most one insertion. Incomplete operations are optional, and incomplete observations are dropped.
 //!
-//! **Without removals**, an order is legal if and only if each observation of a value's presence follows one of its
-//! insertions, and each observation of its absence precedes all of them. The observed sets grow along such an order, so
-//! the distinct ones form a chain G₁ ⊂ G₂ ⊂ … . A value *belongs* to the first set that contains it. A value that no set contains
-//! counts as later than all sets. An order is then legal if and only if:
+//! **Without removals**, an order is legal if and only if each observation of a value's presence
+//! follows one of its insertions, and each observation of its absence precedes all of them. The
+//! observed sets grow along such an order, so the distinct ones form a chain G₁ ⊂ G₂ ⊂ … . A value
+//! *belongs* to the first set that contains it. A value that no set contains counts as later than
+//! all sets. An order is then legal if and only if:
 //!
-//! 1. all readers of Gₖ follow some insertion of each value that belongs to Gₖ, and precede all insertions of later
-//!    values;
+//! 1. all readers of Gₖ follow some insertion of each value that belongs to Gₖ, and precede all
+//!    insertions of later values;
 //! 2. `Contains(v, false)` precedes all insertions of v, and `Contains(v, true)` follows one.
 //!
-//! A placement (see `ranks`) is built along the chain, giving each operation the least rank that real time and these rules allow.
-//! First comes each `Contains(v, false)`, which waits for nothing. The insertions of a value v that belongs to Gₖ wait for each
-//! `Contains(v, false)` and for the readers of Gₖ₋₁. `Contains(v, true)` waits for the first insertion of v, and the readers of
-//! Gₖ wait for the first insertions of all its values. The first insertion is the one invoked first, since all insertions of v
-//! wait for the same operations. If it is incomplete, it takes effect if and only if the value was observed. By induction, no
-//! legal order has any operation at a lower rank. So if a rank exceeds its operation's span, there is no order; otherwise,
-//! sorting stably by rank gives one. ∎
+//! A placement (see `ranks`) is built along the chain, giving each operation the least rank that
+//! real time and these rules allow. First comes each `Contains(v, false)`, which waits for nothing.
+//! The insertions of a value v that belongs to Gₖ wait for each `Contains(v, false)` and for the
+//! readers of Gₖ₋₁. `Contains(v, true)` waits for the first insertion of v, and the readers of Gₖ
+//! wait for the first insertions of all its values. The first insertion is the one invoked first,
+//! since all insertions of v wait for the same operations. If it is incomplete, it takes effect if
+//! and only if the value was observed. By induction, no legal order has any operation at a lower
+//! rank. So if a rank exceeds its operation's span, there is no order; otherwise, sorting stably by
+//! rank gives one. ∎
 //!
-//! **With a removal**, and no whole-set reads, each value is an independent history. Let its insertion I happen at
-//! x and its removal R at y. There are three cases:
+//! **With a removal**, and no whole-set reads, each value is an independent history. Let its
+//! insertion I happen at x and its removal R at y. There are three cases:
 //!
 //! - *I is incomplete and does not take effect.* There must be no `Contains(v, true)`.
-//! - *R precedes I, or does not take effect.* Then x is at least the start of I, of each `Contains(v, false)`, and of R
-//!   if R completed. The maximum of these is the best x.
-//! - *I precedes R.* Then x ≤ X, the earliest end among I, R and each `Contains(v, true)`, and y ≥ Y, the latest start among
-//!   them. No `Contains(v, false)` may lie strictly between x and y, so the shortest interval is best: x = X and y = Y or, if Y <
-//!   X, x = y = Y, which lies in all those spans.
+//! - *R precedes I, or does not take effect.* Then x is at least the start of I, of each
+//!   `Contains(v, false)`, and of R if R completed. The maximum of these is the best x.
+//! - *I precedes R.* Then x ≤ X, the earliest end among I, R and each `Contains(v, true)`, and y ≥
+//!   Y, the latest start among them. No `Contains(v, false)` may lie strictly between x and y, so
+//!   the shortest interval is best: x = X and y = Y or, if Y < X, x = y = Y, which lies in all
+//!   those spans.
 //!
 //! There is an order if and only if one of the three cases allows it. ∎
 
@@ -71,7 +75,8 @@ impl Set {
                 number
             };
             let role = operation.call?;
-            let (Role::Insert(value) | Role::Remove(value) | Role::Contains(value, _)) = role else {
+            let (Role::Insert(value) | Role::Remove(value) | Role::Contains(value, _)) = role
+            else {
                 let Role::Members(members) = role else { return None };
                 let mut seen: Vec<u32> = members.iter().map(number_of).collect();
                 seen.sort_unstable();
@@ -91,15 +96,17 @@ impl Set {
         }
         let seen = |reader: usize| set.readers[reader].1.len() as u32;
         let by_seen = sorted_by_rank(set.readers.len(), set.values.len() as u32, seen);
-        let readers = by_seen.into_iter().map(|reader| std::mem::take(&mut set.readers[reader as usize]));
+        let readers =
+            by_seen.into_iter().map(|reader| std::mem::take(&mut set.readers[reader as usize]));
         set.readers = readers.collect();
-        let is_decided =
-            |value: &OnValue| value.remove.is_none() || (value.inserts.len() <= 1 && set.readers.is_empty());
+        let is_decided = |value: &OnValue| {
+            value.remove.is_none() || (value.inserts.len() <= 1 && set.readers.is_empty())
+        };
         set.values.iter().all(is_decided).then_some(set)
     }
 
-    /// Returns, for each value, the index of the first reader that saw it, or `readers.len()`. Returns `None` if the
-    /// sets do not form a chain.
+    /// Returns, for each value, the index of the first reader that saw it, or `readers.len()`.
+    /// Returns `None` if the sets do not form a chain.
     fn first_seen(&self, readers: &[&(u32, Vec<u32>)]) -> Option<Vec<u32>> {
         let mut first = vec![readers.len() as u32; self.values.len()];
         let mut times = vec![0; self.values.len()];
@@ -110,7 +117,8 @@ impl Set {
             }
         }
         // Every reader after the first must have seen it too.
-        let is_chain = first.iter().zip(times).all(|(&first, times)| first + times == readers.len() as u32);
+        let is_chain =
+            first.iter().zip(times).all(|(&first, times)| first + times == readers.len() as u32);
         is_chain.then_some(first)
     }
 
@@ -118,14 +126,17 @@ impl Set {
         let completed = |reader: &&(u32, Vec<u32>)| ranked.completed(reader.0).is_some();
         let readers: Vec<&(u32, Vec<u32>)> = self.readers.iter().filter(completed).collect();
         let first_seen = self.first_seen(&readers)?;
-        let by_reader = sorted_by_rank(self.values.len(), readers.len() as u32, |value| first_seen[value]);
+        let by_reader =
+            sorted_by_rank(self.values.len(), readers.len() as u32, |value| first_seen[value]);
         let mut schedule = Schedule { ranked, steps: Vec::new() };
         let mut by_reader = by_reader.into_iter().peekable();
         // The greatest rank of a reader so far.
         let mut floor = 0;
         for (position, group) in groups(&readers) {
             let mut ready = floor;
-            while let Some(value) = by_reader.next_if(|&value| first_seen[value as usize] <= position) {
+            while let Some(value) =
+                by_reader.next_if(|&value| first_seen[value as usize] <= position)
+            {
                 ready = ready.max(schedule.grow(&self.values[value as usize], floor, true)?);
             }
             for (reader, _) in group {
@@ -148,8 +159,11 @@ impl RankAlgorithm for Set {
     }
 }
 
-/// Groups the readers of equal sets, and returns each group with the index of its first reader. The sets must form a chain.
-fn groups<'r>(readers: &'r [&'r (u32, Vec<u32>)]) -> impl Iterator<Item = (u32, &'r [&'r (u32, Vec<u32>)])> {
+/// Groups the readers of equal sets, and returns each group with the index of its first reader. The
+/// sets must form a chain.
+fn groups<'r>(
+    readers: &'r [&'r (u32, Vec<u32>)],
+) -> impl Iterator<Item = (u32, &'r [&'r (u32, Vec<u32>)])> {
     let mut position = 0;
     readers.chunk_by(|(_, one), (_, other)| one.len() == other.len()).map(move |group| {
         let first = position;
@@ -166,7 +180,8 @@ struct Schedule<'r> {
 }
 
 impl Schedule<'_> {
-    /// Places an operation at the first rank from `floor` on. Returns `None` if that is outside its span.
+    /// Places an operation at the first rank from `floor` on. Returns `None` if that is outside its
+    /// span.
     fn place(&mut self, operation: u32, span: Span, floor: u32) -> Option<u32> {
         let rank = span.from.max(floor);
         self.steps.push((rank, operation));
@@ -181,17 +196,22 @@ impl Schedule<'_> {
         }
     }
 
-    /// Places the operations on a value that is never removed, with its insertions not before `floor`. Returns the rank
-    /// of the first insertion.
+    /// Places the operations on a value that is never removed, with its insertions not before
+    /// `floor`. Returns the rank of the first insertion.
     fn grow(&mut self, value: &OnValue, mut floor: u32, is_seen: bool) -> Option<u32> {
         for &observation in &value.absent {
             floor = floor.max(self.place_completed(observation, 0)?);
         }
-        let is_seen = is_seen || value.present.iter().any(|&seen| self.ranked.completed(seen).is_some());
+        let is_seen =
+            is_seen || value.present.iter().any(|&seen| self.ranked.completed(seen).is_some());
         let span_of = |&insert: &u32| Some((self.ranked.span(insert)?, insert));
         let happens = |&(span, _): &(Span, u32)| is_seen || span.by < self.ranked.end;
-        let first =
-            value.inserts.iter().filter_map(span_of).filter(happens).min_by_key(|(span, _)| span.from);
+        let first = value
+            .inserts
+            .iter()
+            .filter_map(span_of)
+            .filter(happens)
+            .min_by_key(|(span, _)| span.from);
         let Some((span, first)) = first else { return if is_seen { None } else { Some(floor) } };
         let inserted_at = self.place(first, span, floor)?;
         for &insert in value.inserts.iter().filter(|&&insert| insert != first) {
@@ -206,7 +226,8 @@ impl Schedule<'_> {
     /// Places the operations on a value that has a removal, trying each of the three cases.
     fn place_removed(&mut self, value: &OnValue, remove: u32) -> Option<()> {
         let before = self.steps.len();
-        let insert = value.inserts.first().and_then(|&insert| Some((insert, self.ranked.span(insert)?)));
+        let insert =
+            value.inserts.first().and_then(|&insert| Some((insert, self.ranked.span(insert)?)));
         let cases = [Self::never_inserted, Self::removed_before, Self::removed_after];
         cases.iter().find_map(|case| {
             self.steps.truncate(before);
@@ -214,7 +235,12 @@ impl Schedule<'_> {
         })
     }
 
-    fn never_inserted(&mut self, value: &OnValue, insert: Option<(u32, Span)>, remove: u32) -> Option<()> {
+    fn never_inserted(
+        &mut self,
+        value: &OnValue,
+        insert: Option<(u32, Span)>,
+        remove: u32,
+    ) -> Option<()> {
         let is_seen = value.present.iter().any(|&seen| self.ranked.completed(seen).is_some());
         if is_seen || insert.is_some_and(|(_, span)| span.by < self.ranked.end) {
             return None;
@@ -225,7 +251,12 @@ impl Schedule<'_> {
         Some(())
     }
 
-    fn removed_before(&mut self, value: &OnValue, insert: Option<(u32, Span)>, remove: u32) -> Option<()> {
+    fn removed_before(
+        &mut self,
+        value: &OnValue,
+        insert: Option<(u32, Span)>,
+        remove: u32,
+    ) -> Option<()> {
         let (insert, span) = insert?;
         let mut floor = 0;
         for &operation in value.absent.iter().chain([&remove]) {
@@ -238,10 +269,16 @@ impl Schedule<'_> {
         Some(())
     }
 
-    fn removed_after(&mut self, value: &OnValue, insert: Option<(u32, Span)>, remove: u32) -> Option<()> {
+    fn removed_after(
+        &mut self,
+        value: &OnValue,
+        insert: Option<(u32, Span)>,
+        remove: u32,
+    ) -> Option<()> {
         let (insert, enters) = insert?;
         let leaves = self.ranked.span(remove)?;
-        let present = || value.present.iter().filter_map(|&seen| Some((seen, self.ranked.completed(seen)?)));
+        let present =
+            || value.present.iter().filter_map(|&seen| Some((seen, self.ranked.completed(seen)?)));
         let seen_by = present().map(|(_, span)| span.by).min().unwrap_or(u32::MAX);
         let seen_from = present().map(|(_, span)| span.from).max().unwrap_or(0);
         let removed_at = leaves.from.max(enters.from).max(seen_from);

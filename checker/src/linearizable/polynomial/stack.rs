@@ -1,45 +1,51 @@
 //! Stacks of distinct values. O(n log n).
 //!
-//! See `containers` for the precondition and the terms. The algorithm repeatedly takes a value that can lie at the
-//! bottom, as in Lee and Mathur (OOPSLA 2025) and Abdulla, Grahn, Jonsson, Krishna and Mishra, "Efficient
-//! linearizability monitoring" (PLDI 2025).
+//! See `containers` for the precondition and the terms. The algorithm repeatedly takes a value that
+//! can lie at the bottom, as in Lee and Mathur (OOPSLA 2025) and Abdulla, Grahn, Jonsson, Krishna
+//! and Mishra, "Efficient linearizability monitoring" (PLDI 2025).
 //!
-//! **Stays.** A value's *stay* lasts from its insertion to its removal. An order is legal for a stack if and only if
-//! any two stays are disjoint or nested, and no `Empty` is inside a stay.
+//! **Stays.** A value's *stay* lasts from its insertion to its removal. An order is legal for a
+//! stack if and only if any two stays are disjoint or nested, and no `Empty` is inside a stay.
 //!
-//! **Values without a core** can be added to any legal order, as an insertion directly followed by its removal. So they do not
-//! affect whether an order exists.
+//! **Values without a core** can be added to any legal order, as an insertion directly followed by
+//! its removal. So they do not affect whether an order exists.
 //!
-//! **Lemma 1.** If there is an order, there is one in which the stack is empty at every rank t outside all cores. The
-//! stays that strictly contain t are nested. Since t is not in their cores, each of their values can be removed at t or
-//! inserted at t. At t, remove the values that can be removed there, innermost first, and then insert the others, outermost
-//! first. Any other stay does not strictly contain t, so it lies within the piece that was cut off one of these stays, within the
-//! piece that remains, or outside both. Stays only shrink, so the stack remains empty wherever it was.
+//! **Lemma 1.** If there is an order, there is one in which the stack is empty at every rank t
+//! outside all cores. The stays that strictly contain t are nested. Since t is not in their cores,
+//! each of their values can be removed at t or inserted at t. At t, remove the values that can be
+//! removed there, innermost first, and then insert the others, outermost first. Any other stay does
+//! not strictly contain t, so it lies within the piece that was cut off one of these stays, within
+//! the piece that remains, or outside both. Stays only shrink, so the stack remains empty wherever
+//! it was.
 //!
-//! Hence an `Empty` can be placed if and only if its span has a rank outside all cores, and the gaps between cores
-//! split the history into independent parts. A part is a maximal open interval (A, B) covered by cores, with the values
-//! whose cores lie in it. Their stays can be assumed to lie within [A, B].
+//! Hence an `Empty` can be placed if and only if its span has a rank outside all cores, and the
+//! gaps between cores split the history into independent parts. A part is a maximal open interval
+//! (A, B) covered by cores, with the values whose cores lie in it. Their stays can be assumed to
+//! lie within [A, B].
 //!
-//! **Lemma 2.** In a part, a single value lies at the bottom of the stack from A to B: between two successive bottom values there
-//! would be a rank outside all cores. That value's spans must allow it to enter by A, the first end of an `enters` in the part,
-//! and to leave no earlier than B, the last start of a `leaves`. *Any* value r whose spans allow this will do: take r out of an
-//! order, and let it enter first at A and leave last at B. So a part has an order if and only if it has such a value r, and its
-//! other values have an order. Without r, those values split into parts again. ∎
+//! **Lemma 2.** In a part, a single value lies at the bottom of the stack from A to B: between two
+//! successive bottom values there would be a rank outside all cores. That value's spans must allow
+//! it to enter by A, the first end of an `enters` in the part, and to leave no earlier than B, the
+//! last start of a `leaves`. *Any* value r whose spans allow this will do: take r out of an order,
+//! and let it enter first at A and leave last at B. So a part has an order if and only if it has
+//! such a value r, and its other values have an order. Without r, those values split into parts
+//! again. ∎
 //!
-//! Crashed removals without a result are left out: a legal order without them is a linearization. If the history has such
-//! removals and no order exists without them, the general search decides.
+//! Crashed removals without a result are left out: a legal order without them is a linearization.
+//! If the history has such removals and no order exists without them, the general search decides.
 //!
-//! **Implementation.** The leftmost part is always processed next, so A never decreases, and a value whose `enters` has
-//! started by A stays eligible. A segment tree over the values, sorted by the start of their cores, holds the end of
-//! `leaves` for each eligible one. A part is a range of this tree, and its maximum identifies the bottom value if there
-//! is one. A second tree counts the cores that cover each rank, to find where a part ends.
+//! **Implementation.** The leftmost part is always processed next, so A never decreases, and a
+//! value whose `enters` has started by A stays eligible. A segment tree over the values, sorted by
+//! the start of their cores, holds the end of `leaves` for each eligible one. A part is a range of
+//! this tree, and its maximum identifies the bottom value if there is one. A second tree counts the
+//! cores that cover each rank, to find where a part ends.
 
 use super::containers::{Container, Element, Placement, to_order};
 use super::ranks::sorted_by_rank;
 use super::trees::{Cover, Maxima};
 
-/// Finds a legal order for the values that have cores. Returns their insertions and removals with their ranks, or `None` if there
-/// is no such order.
+/// Finds a legal order for the values that have cores. Returns their insertions and removals with
+/// their ranks, or `None` if there is no such order.
 fn stays(container: &Container) -> Option<Vec<(u32, Placement<'_>)>> {
     let mut parts = Parts::of(container);
     let mut steps = Vec::with_capacity(2 * container.elements.len());
@@ -81,7 +87,8 @@ struct Part {
 struct Parts<'a> {
     /// Values with cores, sorted by the start of the core.
     by_core: Vec<&'a Element>,
-    /// Indices into `by_core`, sorted by the start of `enters`. The first `entering` have been added to `bottoms`.
+    /// Indices into `by_core`, sorted by the start of `enters`. The first `entering` have been
+    /// added to `bottoms`.
     by_entering: Vec<u32>,
     entering: usize,
     is_taken: Vec<bool>,
@@ -94,10 +101,12 @@ struct Parts<'a> {
 impl<'a> Parts<'a> {
     fn of(container: &'a Container) -> Parts<'a> {
         let elements = &container.elements;
-        let by_core = sorted_by_rank(elements.len(), container.end, |number| elements[number].enters.by);
+        let by_core =
+            sorted_by_rank(elements.len(), container.end, |number| elements[number].enters.by);
         let by_core = by_core.into_iter().map(|number| &elements[number as usize]);
         let by_core: Vec<&Element> = by_core.filter(|element| element.core().is_some()).collect();
-        let by_entering = sorted_by_rank(by_core.len(), container.end, |number| by_core[number].enters.from);
+        let by_entering =
+            sorted_by_rank(by_core.len(), container.end, |number| by_core[number].enters.from);
         let mut change = vec![0; container.end as usize + 1];
         for core in by_core.iter().filter_map(|element| element.core()) {
             change[core.from as usize] += 1;

@@ -1,4 +1,5 @@
-//! Two array-based segment trees, in which node i has the children 2i and 2i + 1. Updates and queries take O(log n).
+//! Two array-based segment trees, in which node i has the children 2i and 2i + 1. Updates and
+//! queries take O(log n).
 
 /// Point updates and range-maximum queries. All values are initially 0.
 #[derive(Debug)]
@@ -47,13 +48,18 @@ impl Maxima {
             return None;
         }
         while best < self.leaves {
-            best = if self.greatest[2 * best] == self.greatest[best] { 2 * best } else { 2 * best + 1 };
+            best = if self.greatest[2 * best] == self.greatest[best] {
+                2 * best
+            } else {
+                2 * best + 1
+            };
         }
         Some(best - self.leaves)
     }
 }
 
-/// Counts the intervals that cover each unit interval (r, r + 1). A position is *covered* if its count is positive.
+/// Counts the intervals that cover each unit interval (r, r + 1). A position is *covered* if its
+/// count is positive.
 #[derive(Debug)]
 pub(super) struct Cover {
     leaves: usize,
@@ -109,11 +115,13 @@ impl Cover {
     fn update(&mut self, mut node: usize) {
         while node > 1 {
             node /= 2;
-            self.least[node] = self.least[2 * node].min(self.least[2 * node + 1]) + self.added[node];
+            self.least[node] =
+                self.least[2 * node].min(self.least[2 * node + 1]) + self.added[node];
         }
     }
 
-    /// Returns the first uncovered position from `from` on. The last position must be uncovered, so that there is one.
+    /// Returns the first uncovered position from `from` on. The last position must be uncovered, so
+    /// that there is one.
     pub fn first_gap(&self, from: u32) -> u32 {
         // Sum of the pending additions above `node`.
         let mut node = self.leaves + from as usize;

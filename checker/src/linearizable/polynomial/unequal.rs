@@ -1,24 +1,29 @@
-//! Failed comparisons on a register with unique writes: a compare-and-set that found a value other than `a`.
+//! Failed comparisons on a register with unique writes: a compare-and-set that found a value other
+//! than `a`.
 //!
-//! In this module, an *observation* is a failed comparison. Observations change nothing, so the history must be linearizable
-//! without them. Each value is held for one contiguous *stretch*, and an observation only requires that its interval [x, y] is
-//! not strictly inside the stretch of `a`. Let `a` be the i-th value of its block; the notation is that of `register`.
+//! In this module, an *observation* is a failed comparison. Observations change nothing, so the
+//! history must be linearizable without them. Each value is held for one contiguous *stretch*, and
+//! an observation only requires that its interval [x, y] is not strictly inside the stretch of `a`.
+//! Let `a` be the i-th value of its block; the notation is that of `register`.
 //!
-//! **A necessary condition**, independent of the order of the blocks. The stretch begins at tᵢ ≤ min(hᵢ…hₖ). If that is
-//! before x, the observation must follow the stretch, so the next value must be written by y. Within the block, that
-//! happens no earlier than max(l₁…lᵢ₊₁). If `a` is the last value of its block, the next write happens no earlier than the
-//! block's latest invocation, and must come from one of two sources. The first is another block that starts with an operation
-//! invoked by y and does not precede this block in real time. The second is an otherwise unused incomplete operation: a write, or
-//! a compare-and-set that expects `a`. If the next value cannot be written by y, the history is not linearizable.
+//! **A necessary condition**, independent of the order of the blocks. The stretch begins at tᵢ ≤
+//! min(hᵢ…hₖ). If that is before x, the observation must follow the stretch, so the next value must
+//! be written by y. Within the block, that happens no earlier than max(l₁…lᵢ₊₁). If `a` is the last
+//! value of its block, the next write happens no earlier than the block's latest invocation, and
+//! must come from one of two sources. The first is another block that starts with an operation
+//! invoked by y and does not precede this block in real time. The second is an otherwise unused
+//! incomplete operation: a write, or a compare-and-set that expects `a`. If the next value cannot
+//! be written by y, the history is not linearizable.
 //!
-//! **A sufficient condition.** Given an order of the other operations, observations are inserted greedily by
-//! invocation, each at the first place that respects real time and where the register holds another value. If the observations
-//! can be inserted at all, the greedy choice succeeds, because it places each of them as early as possible. Four orders are
-//! tried: all blocks as early as possible, all as late as possible, and both again with unused incomplete operations inserted
+//! **A sufficient condition.** Given an order of the other operations, observations are inserted
+//! greedily by invocation, each at the first place that respects real time and where the register
+//! holds another value. If the observations can be inserted at all, the greedy choice succeeds,
+//! because it places each of them as early as possible. Four orders are tried: all blocks as early
+//! as possible, all as late as possible, and both again with unused incomplete operations inserted
 //! after each block whose last value is held so long that an observation does not fit.
 //!
-//! **Otherwise** the general search decides. Each observation requires that a stretch either begins late or ends early, and
-//! making all these choices consistently may well be a hard problem.
+//! **Otherwise** the general search decides. Each observation requires that a stretch either begins
+//! late or ends early, and making all these choices consistently may well be a hard problem.
 
 use super::Answer;
 use super::ranks::Span;
@@ -33,8 +38,8 @@ struct Observation {
     span: Span,
 }
 
-/// Decides the history, given zones that are feasible without the observations. Returns `None` if the necessary condition holds
-/// but the sufficient one does not.
+/// Decides the history, given zones that are feasible without the observations. Returns `None` if
+/// the necessary condition holds but the sufficient one does not.
 pub(super) fn decide(clusters: &Clusters<'_>, zones: &mut [Zone]) -> Option<Answer> {
     let observations = observations(clusters);
     let spare = Spare::of(clusters);
@@ -47,7 +52,9 @@ pub(super) fn decide(clusters: &Clusters<'_>, zones: &mut [Zone]) -> Option<Answ
         let order = Order::of(clusters, blocks);
         let order = match order.with(&observations) {
             Ok(order) => return Some(Answer::Linearizable(order)),
-            Err(held_too_long) => Order::of(clusters, &spare.inserted(blocks, &order, held_too_long)),
+            Err(held_too_long) => {
+                Order::of(clusters, &spare.inserted(blocks, &order, held_too_long))
+            }
         };
         if let Ok(order) = order.with(&observations) {
             return Some(Answer::Linearizable(order));
@@ -71,7 +78,8 @@ fn observations(clusters: &Clusters<'_>) -> Vec<Observation> {
     observations
 }
 
-/// Incomplete operations that need not take effect, but may be used to make a failed comparison legal.
+/// Incomplete operations that need not take effect, but may be used to make a failed comparison
+/// legal.
 struct Spare {
     /// Plain writes as (invocation, value), sorted.
     writes: Vec<(u32, u32)>,
@@ -101,16 +109,17 @@ impl Spare {
             || self.compare_and_set(value, by).is_some()
     }
 
-    /// Returns the new value of a spare compare-and-set that expects `value` and was invoked no later than `by`.
+    /// Returns the new value of a spare compare-and-set that expects `value` and was invoked no
+    /// later than `by`.
     fn compare_and_set(&self, value: u32, by: u32) -> Option<u32> {
         let first = self.compare_and_sets.partition_point(|&(expected, ..)| expected < value);
         let &(expected, invoked, new) = self.compare_and_sets.get(first)?;
         (expected == value && invoked <= by).then_some(new)
     }
 
-    /// Returns the blocks with spare operations inserted after those whose last value is held too long. The observation that
-    /// completes first gets a spare operation first, because it has the fewest choices: an operation that is invoked in time for
-    /// it is in time for all the others.
+    /// Returns the blocks with spare operations inserted after those whose last value is held too
+    /// long. The observation that completes first gets a spare operation first, because it has the
+    /// fewest choices: an operation that is invoked in time for it is in time for all the others.
     fn inserted(
         &self,
         blocks: &[Zone],
@@ -125,7 +134,9 @@ impl Spare {
             if successor[value as usize] == NONE {
                 successor[value as usize] = self
                     .compare_and_set(value, by)
-                    .or_else(|| writes.next_if(|&&(invoked, _)| invoked <= by).map(|&(_, value)| value))
+                    .or_else(|| {
+                        writes.next_if(|&&(invoked, _)| invoked <= by).map(|&(_, value)| value)
+                    })
                     .unwrap_or(NONE);
             }
         }
@@ -156,9 +167,9 @@ struct Stretch {
 struct Stretches<'s> {
     /// Indexed by value ID.
     of_value: Vec<Option<Stretch>>,
-    /// One entry per block, sorted by the invocation of the block's first write. An entry holds that invocation, and two of the
-    /// blocks up to and including its own: those whose earliest completions are latest. Each of the two is stored as (earliest
-    /// completion, first value).
+    /// One entry per block, sorted by the invocation of the block's first write. An entry holds
+    /// that invocation, and two of the blocks up to and including its own: those whose earliest
+    /// completions are latest. Each of the two is stored as (earliest completion, first value).
     latest: Vec<(u32, [(u32, u32); 2])>,
     spare: &'s Spare,
 }
@@ -202,15 +213,17 @@ impl<'s> Stretches<'s> {
         })
     }
 
-    /// Returns whether another block can follow the block of `stretch`, and begin no later than `by`.
+    /// Returns whether another block can follow the block of `stretch`, and begin no later than
+    /// `by`.
     fn can_be_followed(&self, stretch: Stretch, by: u32) -> bool {
         let (block, latest_invocation) = stretch.block;
         let begun = self.latest.partition_point(|&(first_write, _)| first_write <= by);
         let Some(&(_, two)) = begun.checked_sub(1).and_then(|last| self.latest.get(last)) else {
             return false;
         };
-        two.iter()
-            .any(|&(completion, first)| first != NONE && first != block && completion >= latest_invocation)
+        two.iter().any(|&(completion, first)| {
+            first != NONE && first != block && completion >= latest_invocation
+        })
     }
 }
 
@@ -292,17 +305,22 @@ impl<'c, 'r> Order<'c, 'r> {
         value
     }
 
-    /// Returns the order with the observations inserted or, as the error, the observations that do not fit.
+    /// Returns the order with the observations inserted or, as the error, the observations that do
+    /// not fit.
     fn with(&self, observations: &[Observation]) -> Result<Vec<u32>, Vec<Observation>> {
         let places = self.places(observations)?;
-        let mut placed: Vec<(u32, u32)> =
-            places.into_iter().zip(observations.iter().map(|observation| observation.position)).collect();
+        let mut placed: Vec<(u32, u32)> = places
+            .into_iter()
+            .zip(observations.iter().map(|observation| observation.position))
+            .collect();
         // Observations at the same place stay sorted by invocation.
         sort_by_numbers(&mut placed, |&(place, _)| (place.into(), 0));
         let mut merged = Vec::with_capacity(self.operations.len() + observations.len());
         let mut placed = placed.into_iter().peekable();
         for place in 0..=self.operations.len() as u32 {
-            while let Some((_, position)) = placed.next_if(|&(of_observation, _)| of_observation == place) {
+            while let Some((_, position)) =
+                placed.next_if(|&(of_observation, _)| of_observation == place)
+            {
                 merged.push(position);
             }
             merged.extend(self.operations.get(place as usize));
@@ -321,7 +339,9 @@ impl<'c, 'r> Order<'c, 'r> {
         let mut furthest = 0;
         for &observation in observations {
             let Span { from: invoked, by: last } = observation.span;
-            while let Some(number) = completed.next_if(|&number| observations[number].span.by < invoked) {
+            while let Some(number) =
+                completed.next_if(|&number| observations[number].span.by < invoked)
+            {
                 furthest = furthest.max(places[number]);
             }
             let from = self.completed_from.partition_point(|&completed| completed < invoked) as u32;

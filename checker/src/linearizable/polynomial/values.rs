@@ -41,7 +41,8 @@ impl<'v> Values<'v> {
         number
     }
 
-    /// Records a write of `value` and returns the value's ID. If the value was written before, returns a fresh ID instead.
+    /// Records a write of `value` and returns the value's ID. If the value was written before,
+    /// returns a fresh ID instead.
     fn written(&mut self, value: &'v Value) -> u32 {
         let number = self.number(value);
         let facts = &mut self.facts[number as usize];
@@ -60,7 +61,9 @@ impl<'v> Values<'v> {
             Role::Read(value) => Call::Read(self.observed(value)),
             Role::Write(value) => Call::Write(self.written(value)),
             // The value does not change, so this is a read.
-            Role::CompareAndSet { expected, new } if expected == new => Call::Read(self.observed(expected)),
+            Role::CompareAndSet { expected, new } if expected == new => {
+                Call::Read(self.observed(expected))
+            }
             Role::CompareAndSet { expected, new } => {
                 Call::CompareAndSet { expected: self.observed(expected), new: self.written(new) }
             }
@@ -69,8 +72,8 @@ impl<'v> Values<'v> {
         })
     }
 
-    /// Returns the number of IDs, or `None` if an observed value is written twice. An unobserved value may be written
-    /// repeatedly: each write counts as a distinct value.
+    /// Returns the number of IDs, or `None` if an observed value is written twice. An unobserved
+    /// value may be written repeatedly: each write counts as a distinct value.
     pub fn unique(&self) -> Option<u32> {
         let is_unique = |facts: &Facts| !(facts.is_written_again && facts.is_observed);
         self.facts.iter().all(is_unique).then_some(self.facts.len() as u32)

@@ -1,22 +1,24 @@
 //! Removal rules for registers with appends.
 //!
-//! Pure observations can be dropped alone. A change x (a write, compare-and-set or append) is dropped together with
-//! every operation that can follow it *with no write in between* and may have observed it. An operation may have observed x if it
-//! is a failed comparison, or if the value that it observed starts with what x wrote or contains what x appended. Later appends
-//! may stay.
+//! Pure observations can be dropped alone. A change x (a write, compare-and-set or append) is
+//! dropped together with every operation that can follow it *with no write in between* and may have
+//! observed it. An operation may have observed x if it is a failed comparison, or if the value that
+//! it observed starts with what x wrote or contains what x appended. Later appends may stay.
 //!
-//! A write is between x and an operation o if it was invoked after x completed, and completed before o was invoked. A
-//! compare-and-set counts as a write, because the value that it stores does not depend on the previous state.
+//! A write is between x and an operation o if it was invoked after x completed, and completed
+//! before o was invoked. A compare-and-set counts as a write, because the value that it stores does
+//! not depend on the previous state.
 //!
-//! **Soundness.** Drop a set U that is closed under these bonds from a linearization. Let o be a remaining observation,
-//! w the last write before it in the original (or the initial value), and A the appends in between. If w and A remain,
-//! o finds the same value. If one of them, x, is in U, then no write is between x and o, and o's value starts with w's
-//! and contains each append of A; so o is in U, a contradiction. Writes are always legal. Appends are always legal if all values
+//! **Soundness.** Drop a set U that is closed under these bonds from a linearization. Let o be a
+//! remaining observation, w the last write before it in the original (or the initial value), and A
+//! the appends in between. If w and A remain, o finds the same value. If one of them, x, is in U,
+//! then no write is between x and o, and o's value starts with w's and contains each append of A;
+//! so o is in U, a contradiction. Writes are always legal. Appends are always legal if all values
 //! of the history are of one [`Kind`]; if they are not, only pure calls are removable.
 //!
-//! To keep counterexamples readable, a change is also bonded to every observation whose value it may have contributed to, even if
-//! a write lies between them. Otherwise a stale read would look like a read of an unwritten value. Extra bonds never affect
-//! soundness.
+//! To keep counterexamples readable, a change is also bonded to every observation whose value it
+//! may have contributed to, even if a write lies between them. Otherwise a stale read would look
+//! like a read of an unwritten value. Extra bonds never affect soundness.
 
 use labrys_history::Value;
 
@@ -77,7 +79,8 @@ pub(super) fn of_growing_register<C>(
 
 /// Returns the cost, in steps, of searching the value that `observation` saw for one change.
 fn cost(observation: &Role<'_>) -> usize {
-    let (Role::Read(observed) | Role::CompareAndSet { expected: observed, .. }) = observation else {
+    let (Role::Read(observed) | Role::CompareAndSet { expected: observed, .. }) = observation
+    else {
         return 1;
     };
     match observed {
@@ -89,7 +92,8 @@ fn cost(observation: &Role<'_>) -> usize {
 
 /// Returns whether `change` may have contributed to the value that `observation` saw.
 fn may_show(observation: &Role<'_>, change: &Role<'_>) -> bool {
-    let (Role::Read(observed) | Role::CompareAndSet { expected: observed, .. }) = observation else {
+    let (Role::Read(observed) | Role::CompareAndSet { expected: observed, .. }) = observation
+    else {
         return true;
     };
     match (observed, change) {

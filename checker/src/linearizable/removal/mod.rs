@@ -1,9 +1,9 @@
 //! Determines which operations can be dropped from a history without creating a violation.
 //!
-//! An arbitrary non-linearizable subset proves nothing about the whole history: drop a write, and the reads of its
-//! value become violations. So minimization (`minimal.rs`) drops only sets of operations with this property: *if the
-//! history is linearizable, it is still linearizable without them.* By contraposition, a violation in the rest is a
-//! violation of the whole.
+//! An arbitrary non-linearizable subset proves nothing about the whole history: drop a write, and
+//! the reads of its value become violations. So minimization (`minimal.rs`) drops only sets of
+//! operations with this property: *if the history is linearizable, it is still linearizable without
+//! them.* By contraposition, a violation in the rest is a violation of the whole.
 
 mod growing;
 mod locks;
@@ -19,8 +19,9 @@ use crate::types::model::Model;
 
 /// The operations that can be dropped from a history, and their dependencies, by position.
 ///
-/// A *bond* (a, b) says that dropping a requires dropping b. Guarantee: let U be a set of removable operations that contains b
-/// whenever it contains a, for every bond (a, b). If the history is linearizable, it is still linearizable without U.
+/// A *bond* (a, b) says that dropping a requires dropping b. Guarantee: let U be a set of removable
+/// operations that contains b whenever it contains a, for every bond (a, b). If the history is
+/// linearizable, it is still linearizable without U.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Removal {
     /// Whether each operation can be dropped at all.
@@ -29,8 +30,9 @@ pub struct Removal {
     pub bonds: Vec<(u32, u32)>,
 }
 
-/// Maximum average number of bonds per operation. Rules that need more are not used; the fallback is that only pure calls are
-/// removable or, for a set, that all operations on a value are dropped together.
+/// Maximum average number of bonds per operation. Rules that need more are not used; the fallback
+/// is that only pure calls are removable or, for a set, that all operations on a value are dropped
+/// together.
 const BONDS_PER_OPERATION: usize = 64;
 /// Maximum total number of bonds, to bound memory.
 const BONDS_LIMIT: usize = 1 << 21;
@@ -38,14 +40,17 @@ const BONDS_LIMIT: usize = 1 << 21;
 impl Removal {
     /// Derives the rules from the model's class and the roles of the calls.
     ///
-    /// If the class and the roles give no rules, exactly the pure calls are removable, each by itself. That is sound for every model:
-    /// dropping a pure call from a linearization leaves every other call in the same state.
+    /// If the class and the roles give no rules, exactly the pure calls are removable, each by
+    /// itself. That is sound for every model: dropping a pure call from a linearization leaves
+    /// every other call in the same state.
     pub fn of<M: Model>(model: &M, intervals: &[Interval<M::Call>]) -> Removal {
         let roles: Option<Vec<Role<'_>>> =
             intervals.iter().map(|interval| model.role(&interval.call)).collect();
-        let known = model.class().zip(roles).and_then(|(class, roles)| of_class(&class, intervals, &roles));
+        let known =
+            model.class().zip(roles).and_then(|(class, roles)| of_class(&class, intervals, &roles));
         known.unwrap_or_else(|| {
-            let removable = intervals.iter().map(|interval| model.is_pure(&interval.call)).collect();
+            let removable =
+                intervals.iter().map(|interval| model.is_pure(&interval.call)).collect();
             Removal { removable, bonds: Vec::new() }
         })
     }
@@ -70,15 +75,18 @@ fn limit(operations: usize) -> usize {
     (BONDS_PER_OPERATION * operations.max(64)).min(BONDS_LIMIT)
 }
 
-/// Rules for queues, stacks, bags and priority queues, and for sets with too many bonds for [`sets`].
+/// Rules for queues, stacks, bags and priority queues, and for sets with too many bonds for
+/// [`sets`].
 ///
-/// All operations on a value v are dropped together: its insertions, removals and membership tests, and the whole-set
-/// reads that contain it. Every state of a linearization then loses its copies of v and nothing else. An element other than v
-/// that was first, last or least still is, an empty container stays empty, and observations of other values are unaffected.
-/// `Empty`, `Contains` and `Members` are pure, and can be dropped alone. A crashed removal with an unknown result must stay; if
-/// it took v, it now does not take effect.
+/// All operations on a value v are dropped together: its insertions, removals and membership tests,
+/// and the whole-set reads that contain it. Every state of a linearization then loses its copies of
+/// v and nothing else. An element other than v that was first, last or least still is, an empty
+/// container stays empty, and observations of other values are unaffected. `Empty`, `Contains` and
+/// `Members` are pure, and can be dropped alone. A crashed removal with an unknown result must
+/// stay; if it took v, it now does not take effect.
 fn of_container(roles: &[Role<'_>]) -> Option<Removal> {
-    // The first and last change of each value. The changes of a value are bonded in a cycle, so that dropping one drops them all.
+    // The first and last change of each value. The changes of a value are bonded in a cycle, so
+    // that dropping one drops them all.
     let mut rings: FxHashMap<&Value, (u32, u32)> = FxHashMap::default();
     let mut bonds = Vec::new();
     for (position, role) in (0..).zip(roles) {
@@ -117,20 +125,22 @@ fn of_container(roles: &[Role<'_>]) -> Option<Removal> {
 
 /// Rules for registers, whose values need not be unique.
 ///
-/// Reads, failed comparisons and compare-and-sets of a value to itself can be dropped alone. An operation w that writes
-/// v is dropped together with every operation that can *directly follow* it, with no write in between, and that
-/// observes v or is a failed comparison. An operation can directly follow w unless it completed before w was invoked,
-/// or a completed write lies entirely between the two.
+/// Reads, failed comparisons and compare-and-sets of a value to itself can be dropped alone. An
+/// operation w that writes v is dropped together with every operation that can *directly follow*
+/// it, with no write in between, and that observes v or is a failed comparison. An operation can
+/// directly follow w unless it completed before w was invoked, or a completed write lies entirely
+/// between the two.
 ///
-/// To keep counterexamples readable, an observation of v is also bonded to its likely source, so that the source stays as long as
-/// the observation does. The likely source is the last write of v that was invoked before the observation completed, and did not
-/// crash if there is such a write. Otherwise a
-/// stale read would look like a read of an unwritten value.
+/// To keep counterexamples readable, an observation of v is also bonded to its likely source, so
+/// that the source stays as long as the observation does. The likely source is the last write of v
+/// that was invoked before the observation completed, and did not crash if there is such a write.
+/// Otherwise a stale read would look like a read of an unwritten value.
 ///
-/// **Soundness.** Drop a set U that is closed under these bonds from a linearization. Let o be a remaining operation,
-/// and w the last write before it in the original. If w remains, o finds the same value, because the value written does
-/// not depend on the previous state. If there is no w, o still finds the initial value. If w is in U, then o would be in U too if
-/// it observed the register, because it directly follows w. So o is a plain write, which is always legal.
+/// **Soundness.** Drop a set U that is closed under these bonds from a linearization. Let o be a
+/// remaining operation, and w the last write before it in the original. If w remains, o finds the
+/// same value, because the value written does not depend on the previous state. If there is no w, o
+/// still finds the initial value. If w is in U, then o would be in U too if it observed the
+/// register, because it directly follows w. So o is a plain write, which is always legal.
 fn of_register<C>(intervals: &[Interval<C>], roles: &[Role<'_>], limit: usize) -> Option<Removal> {
     let writes = Writes::of(intervals, roles);
     let mut observers: FxHashMap<&Value, Observers> = FxHashMap::default();
@@ -157,7 +167,8 @@ fn of_register<C>(intervals: &[Interval<C>], roles: &[Role<'_>], limit: usize) -
         let interval = &intervals[position as usize];
         let until = writes.overwritten_at(interval);
         let of_value = observers.get(value).into_iter().chain([&unequal]);
-        for observer in of_value.flat_map(|observers| observers.between(interval.invoked_at, until)) {
+        for observer in of_value.flat_map(|observers| observers.between(interval.invoked_at, until))
+        {
             if observer != position {
                 bonds.push((position, observer));
             }
@@ -188,8 +199,11 @@ fn sources<C>(intervals: &[Interval<C>], roles: &[Role<'_>]) -> Vec<(u32, u32)> 
         of_value.sort_unstable();
     }
     let source = |(position, role): (u32, &Role<'_>)| {
-        let (Role::Read(value) | Role::CompareAndSet { expected: value, .. }) = *role else { return None };
-        let completed = intervals[position as usize].completed.map_or(u64::MAX, |completed| completed.at);
+        let (Role::Read(value) | Role::CompareAndSet { expected: value, .. }) = *role else {
+            return None;
+        };
+        let completed =
+            intervals[position as usize].completed.map_or(u64::MAX, |completed| completed.at);
         let last = |is_completed: bool| {
             let of_value = writes.get(&(value, is_completed))?;
             of_value[..of_value.partition_point(|&(invoked_at, _)| invoked_at <= completed)].last()
@@ -215,8 +229,8 @@ fn written<'c>(role: &Role<'c>) -> Option<&'c Value> {
 
 /// The completed writes.
 struct Writes {
-    /// One entry for each write, sorted by invocation: its invocation time, and the earliest completion among it and all later
-    /// entries.
+    /// One entry for each write, sorted by invocation: its invocation time, and the earliest
+    /// completion among it and all later entries.
     completed_from: Vec<(u64, u64)>,
 }
 
@@ -227,7 +241,8 @@ impl Writes {
     }
 
     fn from_intervals<'i, C: 'i>(writes: impl Iterator<Item = &'i Interval<C>>) -> Writes {
-        let ends = writes.filter_map(|interval| Some((interval.invoked_at, interval.completed?.at)));
+        let ends =
+            writes.filter_map(|interval| Some((interval.invoked_at, interval.completed?.at)));
         let mut completed_from: Vec<(u64, u64)> = ends.collect();
         completed_from.sort_unstable();
         let mut earliest = u64::MAX;
@@ -238,8 +253,8 @@ impl Writes {
         Writes { completed_from }
     }
 
-    /// Returns the time by which `interval` is certainly overwritten: a write lies entirely between `interval` and any operation
-    /// invoked after that time.
+    /// Returns the time by which `interval` is certainly overwritten: a write lies entirely between
+    /// `interval` and any operation invoked after that time.
     fn overwritten_at<C>(&self, interval: &Interval<C>) -> u64 {
         let Some(completed) = interval.completed else { return u64::MAX };
         let later = self.completed_from.partition_point(|&(invoked, _)| invoked <= completed.at);

@@ -1,26 +1,28 @@
-//! Removal rules for sets. They allow a single addition or removal to be dropped, while other changes of the same value stay.
+//! Removal rules for sets. They allow a single addition or removal to be dropped, while other
+//! changes of the same value stay.
 //!
 //! An observation can be dropped alone. A change is dropped together with its dependents:
 //!
-//! - an addition, with every observation that found the value and can follow it with no other change of that value in
-//!   between;
-//! - a removal, with every addition of the value that can precede it with no other removal in between.
+//! - an addition, with every observation that found the value and can follow it with no other
+//!   change of that value in between;
+//! - a removal, with every addition of the value that can precede it with no other removal in
+//!   between.
 //!
-//! In both rules, an operation b can follow an operation a unless b completed before a was invoked, or a change that the rule
-//! excludes lies entirely between them in real time.
+//! In both rules, an operation b can follow an operation a unless b completed before a was invoked,
+//! or a change that the rule excludes lies entirely between them in real time.
 //!
-//! **Soundness.** Drop a set U that is closed under these bonds from a linearization. Let o be a remaining observation,
-//! and consider the last change of its value before it.
+//! **Soundness.** Drop a set U that is closed under these bonds from a linearization. Let o be a
+//! remaining observation, and consider the last change of its value before it.
 //!
-//! - *o found the value.* That change is an addition, and it remains, because otherwise o would be in U. So o still
-//!   finds the value.
-//! - *o did not find it.* Suppose that it now does. Then some addition a remains, and all changes between a and o are
-//!   in U. The last of them is a removal. The first removal among them follows a with no other removal in between, so a is in
-//!   U: a contradiction.
+//! - *o found the value.* That change is an addition, and it remains, because otherwise o would be
+//!   in U. So o still finds the value.
+//! - *o did not find it.* Suppose that it now does. Then some addition a remains, and all changes
+//!   between a and o are in U. The last of them is a removal. The first removal among them follows
+//!   a with no other removal in between, so a is in U: a contradiction.
 //!
-//! To keep counterexamples readable, an observation that found or tested a value is also bonded to the last addition of that
-//! value invoked before the observation completed. That addition then stays as long as the observation does. Extra bonds never
-//! affect soundness.
+//! To keep counterexamples readable, an observation that found or tested a value is also bonded to
+//! the last addition of that value invoked before the observation completed. That addition then
+//! stays as long as the observation does. Extra bonds never affect soundness.
 
 use labrys_history::Value;
 use rustc_hash::FxHashMap;
@@ -56,9 +58,13 @@ impl<'c> Values<'c> {
     }
 }
 
-/// Returns `None` if there are more than `limit` bonds. O(n log n + bonds), where a whole-set read counts once for each
-/// element.
-pub(super) fn of_set<C>(intervals: &[Interval<C>], roles: &[Role<'_>], limit: usize) -> Option<Removal> {
+/// Returns `None` if there are more than `limit` bonds. O(n log n + bonds), where a whole-set read
+/// counts once for each element.
+pub(super) fn of_set<C>(
+    intervals: &[Interval<C>],
+    roles: &[Role<'_>],
+    limit: usize,
+) -> Option<Removal> {
     let mut values = Values::default();
     for (position, role) in (0..).zip(roles) {
         match *role {

@@ -29,7 +29,9 @@ pub(super) fn tallies(run: &Run<'_>) -> BTreeMap<String, FaultCoverage> {
     for (name, active) in active {
         let active = merged(active);
         let family = families.entry(name.clone()).or_default();
-        for operation in run.operations.iter().filter(|operation| overlaps(span(operation), &active)) {
+        for operation in
+            run.operations.iter().filter(|operation| overlaps(span(operation), &active))
+        {
             count(&mut family.operations, operation);
         }
     }
@@ -52,7 +54,8 @@ pub(super) fn gaps(run: &Run<'_>) -> Vec<Gap> {
         .collect()
 }
 
-/// A crash is meant to lose acknowledged writes. If the node is back before there is one, it has only started late.
+/// A crash is meant to lose acknowledged writes. If the node is back before there is one, it has
+/// only started late.
 fn only_early_crashes(run: &Run<'_>) -> Option<Gap> {
     let requested = run.planned.faults.iter().find(|requested| requested.is_required)?;
     let (first_write_ns, f) = first_write(run)?;
@@ -60,21 +63,29 @@ fn only_early_crashes(run: &Run<'_>) -> Option<Gap> {
         fault.id.is_some_and(|id| run.planned.random_crashes.contains(&id))
             && fault.undo_ns.is_some_and(|ns| ns < first_write_ns)
     };
-    (run.faults.iter().any(took_effect) && run.faults.iter().all(is_early_crash)).then(|| Gap::Fault {
-        name: requested.name.clone(),
-        is_required: true,
-        why: Missed::NoEffect {
-            applied: run.faults.len() as u64,
-            evidence: format!("it was over before any `{f}` had succeeded; try a longer --time-limit"),
-        },
+    (run.faults.iter().any(took_effect) && run.faults.iter().all(is_early_crash)).then(|| {
+        Gap::Fault {
+            name: requested.name.clone(),
+            is_required: true,
+            why: Missed::NoEffect {
+                applied: run.faults.len() as u64,
+                evidence: format!(
+                    "it was over before any `{f}` had succeeded; try a longer --time-limit"
+                ),
+            },
+        }
     })
 }
 
-/// Returns the end and the function of the first successful write. In a workload with names of its own, any function may be the one
-/// that writes, so this waits for each function of the main phase.
+/// Returns the end and the function of the first successful write. In a workload with names of its
+/// own, any function may be the one that writes, so this waits for each function of the main phase.
 fn first_write<'a>(run: &'a Run<'_>) -> Option<(u64, &'a str)> {
     let first_success = |is_wanted: &dyn Fn(&Operation<'_>) -> bool| {
-        run.operations.iter().filter(|it| is_ok(it) && is_wanted(it)).map(|it| (span(it).1, it.f())).min()
+        run.operations
+            .iter()
+            .filter(|it| is_ok(it) && is_wanted(it))
+            .map(|it| (span(it).1, it.f()))
+            .min()
     };
     first_success(&is_known_write).or_else(|| {
         let recovery_ns = run.recovery.map_or(u64::MAX, |recovery| recovery.time_ns);
@@ -112,7 +123,10 @@ fn missed(
         return None;
     }
     if let Some(first) = applied.first() {
-        return Some(Missed::NoEffect { applied: applied.len() as u64, evidence: first.evidence.clone() });
+        return Some(Missed::NoEffect {
+            applied: applied.len() as u64,
+            evidence: first.evidence.clone(),
+        });
     }
     if let Some(reason) = &requested.left_out {
         return Some(Missed::NotPlanned { reason: reason.clone() });
@@ -122,17 +136,22 @@ fn missed(
         requested.ids.contains(fault).then(|| waited_for.clone())
     });
     Some(Missed::NotInjected {
-        waited_for: waited_for.unwrap_or_else(|| "its start time, which the run did not reach".to_owned()),
+        waited_for: waited_for
+            .unwrap_or_else(|| "its start time, which the run did not reach".to_owned()),
     })
 }
 
-/// A fault is active from the start of its apply step, which on a slow machine may take all of the fault's time, to the start of its undo
-/// step. In a run without clients, it is enough that a fault took effect.
+/// A fault is active from the start of its apply step, which on a slow machine may take all of the
+/// fault's time, to the start of its undo step. In a run without clients, it is enough that a fault
+/// took effect.
 fn none_during_operations(run: &Run<'_>) -> Option<Gap> {
-    let in_flight = merged(run.operations.iter().map(span).chain(run.commands_ns.iter().copied()).collect());
-    let effective: Vec<&AppliedFault> = run.faults.iter().filter(|fault| took_effect(fault)).collect();
+    let in_flight =
+        merged(run.operations.iter().map(span).chain(run.commands_ns.iter().copied()).collect());
+    let effective: Vec<&AppliedFault> =
+        run.faults.iter().filter(|fault| took_effect(fault)).collect();
     let counts = |fault: &&AppliedFault| {
-        in_flight.is_empty() || overlaps((fault.began_ns, fault.undo_ns.unwrap_or(u64::MAX)), &in_flight)
+        in_flight.is_empty()
+            || overlaps((fault.began_ns, fault.undo_ns.unwrap_or(u64::MAX)), &in_flight)
     };
     (!run.planned.faults.is_empty() && !effective.iter().any(counts)).then_some(
         Gap::NoFaultDuringOperations {

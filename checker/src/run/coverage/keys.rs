@@ -11,7 +11,8 @@ use crate::types::account::Gap;
 /// Number of failures in a row from which they are not taken for chance.
 const FAILURES_ON_A_KEY: usize = 10;
 
-/// Maximum number of series of failures that are compared with the other operations. Each takes a pass over the history.
+/// Maximum number of series of failures that are compared with the other operations. Each takes a
+/// pass over the history.
 const EXAMINED: usize = 100;
 
 /// Returns the gap of one such key, if there is any.
@@ -19,7 +20,8 @@ pub(super) fn gap(run: &Run<'_>) -> Option<Gap> {
     in_final_phase(run).or_else(|| without_a_fault(run))
 }
 
-/// Before its final reads, a built-in workload retries an update of each old key until the system answers. Finds one that got no answer.
+/// Before its final reads, a built-in workload retries an update of each old key until the system
+/// answers. Finds one that got no answer.
 fn in_final_phase(run: &Run<'_>) -> Option<Gap> {
     let (main, last) = run.phases();
     let final_reads = if run.is_custom { return None } else { run.final_reads? };
@@ -74,8 +76,9 @@ fn without_a_fault(run: &Run<'_>) -> Option<Gap> {
     gaps.iter().find(|gap| gap.is_decisive()).or(gaps.first()).cloned()
 }
 
-/// Returns whether a node, between its failures, answered both the same function on another key and another function on the same key.
-/// It was then neither down, nor a mere replica, nor cut off from the key's shard.
+/// Returns whether a node, between its failures, answered both the same function on another key and
+/// another function on the same key. It was then neither down, nor a mere replica, nor cut off from
+/// the key's shard.
 fn is_due_to_the_key(run: &Run<'_>, failed: &[&Operation<'_>]) -> bool {
     let mut by_node: BTreeMap<Option<&str>, Vec<u64>> = BTreeMap::new();
     for operation in failed {
@@ -83,21 +86,26 @@ fn is_due_to_the_key(run: &Run<'_>, failed: &[&Operation<'_>]) -> bool {
     }
     let key = failed[0].key();
     let function = kind_of(failed[0]);
-    by_node.into_iter().filter(|(_, times)| times.len() >= FAILURES_ON_A_KEY).any(|(node, times)| {
-        // The first half, because a system that recovers during the last failures answers others meanwhile.
-        let between = times[0]..times[times.len() / 2];
-        let answered = || {
-            let meanwhile = run.operations.iter().filter(|other| between.contains(&span(other).1));
-            meanwhile.filter(|other| node_of(other) == node && is_answered(other))
-        };
-        answered()
-            .any(|other| kind_of(other) == function && other.key() != key && between.contains(&span(other).0))
-            && answered().any(|other| other.key() == key && between.contains(&span(other).0))
-    })
+    by_node.into_iter().filter(|(_, times)| times.len() >= FAILURES_ON_A_KEY).any(
+        |(node, times)| {
+            // The first half, because a system that recovers during the last failures answers
+            // others meanwhile.
+            let between = times[0]..times[times.len() / 2];
+            let answered = || {
+                let meanwhile =
+                    run.operations.iter().filter(|other| between.contains(&span(other).1));
+                meanwhile.filter(|other| node_of(other) == node && is_answered(other))
+            };
+            answered().any(|other| {
+                kind_of(other) == function && other.key() != key && between.contains(&span(other).0)
+            }) && answered().any(|other| other.key() == key && between.contains(&span(other).0))
+        },
+    )
 }
 
-/// Returns whether a node rejected every attempt on the key before any fault, although it served the key meanwhile and the function both
-/// before and afterwards. This needs no second key at the same time. Timeouts do not count, because a slow machine causes them too.
+/// Returns whether a node rejected every attempt on the key before any fault, although it served
+/// the key meanwhile and the function both before and afterwards. This needs no second key at the
+/// same time. Timeouts do not count, because a slow machine causes them too.
 fn is_always_rejected(run: &Run<'_>, failed: &[&Operation<'_>]) -> bool {
     let first = failed[0];
     let last = failed[failed.len() - 1];
@@ -105,11 +113,13 @@ fn is_always_rejected(run: &Run<'_>, failed: &[&Operation<'_>]) -> bool {
     let to_ns = last.invoke_time_ns();
     let answered = || run.operations.iter().filter(|it| is_answered(it));
     let on_node = || answered().filter(|it| node_of(it) == node_of(first));
-    let served_ns = || on_node().filter(|it| kind_of(it) == kind_of(first)).map(|it| it.invoke_time_ns());
+    let served_ns =
+        || on_node().filter(|it| kind_of(it) == kind_of(first)).map(|it| it.invoke_time_ns());
     run.faults.iter().all(|fault| fault.began_ns > to_ns)
         && failed.iter().all(|it| it.completion().kind() == EventKind::Fail)
         && !answered().any(|it| it.key() == first.key() && kind_of(it) == kind_of(first))
-        && on_node().any(|it| it.key() == first.key() && (from_ns..to_ns).contains(&it.invoke_time_ns()))
+        && on_node()
+            .any(|it| it.key() == first.key() && (from_ns..to_ns).contains(&it.invoke_time_ns()))
         && served_ns().any(|at_ns| at_ns < from_ns)
         && served_ns().any(|at_ns| at_ns > to_ns)
 }

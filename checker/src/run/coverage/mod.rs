@@ -1,14 +1,17 @@
 //! The account of what a run tested ([`Coverage`]), computed from its history.
 //!
-//! A run that shows no violation is valid only if its account has no [decisive gap](Gap::is_decisive). That requires:
+//! A run that shows no violation is valid only if its account has no [decisive
+//! gap](Gap::is_decisive). That requires:
 //!
-//! - After the last fault, every kind of operation works again, and the final reads follow (`operations`, `keys`).
+//! - After the last fault, every kind of operation works again, and the final reads follow
+//!   (`operations`, `keys`).
 //! - No function was only ever rejected, and no reply was unreadable (`operations`).
 //! - The system was not down for many failover times while no fault was active (`outages`).
 //! - Each fault that the user named took effect (`faults`).
 //! - The user's own checkers object when the results are scrambled (`scramble`).
 //!
-//! Only a history with an [`Observation::Planned`] has an account. Other tools' histories are not held to these conditions.
+//! Only a history with an [`Observation::Planned`] has an account. Other tools' histories are not
+//! held to these conditions.
 
 mod faults;
 mod keys;
@@ -38,7 +41,8 @@ pub(crate) fn applies_to(history: &History) -> bool {
     observations(history).any(|(_, seen)| matches!(seen, Observation::Planned(_)))
 }
 
-/// Returns the account of a run, or `None` if Labrys did not record `history`. O(n log n) for n operations.
+/// Returns the account of a run, or `None` if Labrys did not record `history`. O(n log n) for n
+/// operations.
 #[must_use]
 pub fn of(history: &History) -> Option<Coverage> {
     let run = Run::of(history)?;
@@ -51,13 +55,13 @@ pub fn of(history: &History) -> Option<Coverage> {
     } else {
         None
     };
-    let is_retrying =
-        |gap: &Gap| matches!(gap, Gap::Down { from_ms, .. } if retries_ms.is_some_and(|ms| *from_ms >= ms));
+    let is_retrying = |gap: &Gap| matches!(gap, Gap::Down { from_ms, .. } if retries_ms.is_some_and(|ms| *from_ms >= ms));
     gaps.extend(on_key);
     let works_again = !gaps.iter().any(Gap::is_decisive);
     gaps.extend(outages::gaps(&run).into_iter().filter(|gap| !is_retrying(gap)));
     gaps.extend(faults::gaps(&run));
-    let unknown = run.operations.iter().filter(|operation| operation.completion().kind() == EventKind::Info);
+    let unknown =
+        run.operations.iter().filter(|operation| operation.completion().kind() == EventKind::Info);
     let mut coverage = Coverage {
         functions,
         faults: faults::tallies(&run),
@@ -76,7 +80,8 @@ pub fn of(history: &History) -> Option<Coverage> {
     Some(coverage)
 }
 
-/// Adds the account of a run to the verdict of all other checks, of which `own` are the user's. Does nothing for other histories.
+/// Adds the account of a run to the verdict of all other checks, of which `own` are the user's.
+/// Does nothing for other histories.
 pub(crate) fn add_to(
     verdict: &mut Verdict,
     history: &History,
@@ -93,9 +98,10 @@ pub(crate) fn add_to(
     }
     if verdict.validity == Validity::Valid && !coverage.gaps.iter().any(Gap::is_decisive) {
         let blind = own.iter().filter(|checker| !scramble::objects(&***checker, history, context));
-        coverage
-            .gaps
-            .splice(..0, blind.map(|checker| Gap::BlindChecker { checker: checker.name().to_owned() }));
+        coverage.gaps.splice(
+            ..0,
+            blind.map(|checker| Gap::BlindChecker { checker: checker.name().to_owned() }),
+        );
     }
     coverage.gaps.extend(verdict.not_checked.drain(..).map(|what| Gap::NotChecked { what }));
     let reason = coverage.gaps.iter().find(|gap| gap.is_decisive()).map(Gap::to_string);
@@ -113,7 +119,8 @@ fn not_simulated(history: &History) -> Option<String> {
         Some(features.join(", "))
     })?;
     Some(format!(
-        "the result is not due to what the simulator lacks (to be sure, compare with `labrys test`): {features}"
+        "the result is not due to what the simulator lacks (to be sure, compare with `labrys \
+         test`): {features}"
     ))
 }
 
@@ -146,12 +153,17 @@ fn missed_situations(run: &Run<'_>, coverage: &Coverage) -> Vec<Gap> {
         }
     }
     let first_success_ns = run.first_success_ns();
-    if !run.faults.is_empty() && run.faults.iter().all(|fault| first_success_ns > Some(fault.began_ns)) {
-        let what = "faults that could lose data: each began before any operation had succeeded".to_owned();
+    if !run.faults.is_empty()
+        && run.faults.iter().all(|fault| first_success_ns > Some(fault.began_ns))
+    {
+        let what =
+            "faults that could lose data: each began before any operation had succeeded".to_owned();
         gaps.push(Gap::NotChecked { what });
     }
     if run.observations.contains(&Observation::Attached { watches_processes: false }) {
-        gaps.push(Gap::NotChecked { what: "crashes of the nodes (add `process` to hosts.toml)".to_owned() });
+        gaps.push(Gap::NotChecked {
+            what: "crashes of the nodes (add `process` to hosts.toml)".to_owned(),
+        });
     }
     let mut is_reached: BTreeMap<&String, bool> = BTreeMap::new();
     for seen in &run.observations {
@@ -159,8 +171,11 @@ fn missed_situations(run: &Run<'_>, coverage: &Coverage) -> Vec<Gap> {
             *is_reached.entry(name).or_default() |= *count > 0;
         }
     }
-    let states: Vec<String> =
-        is_reached.into_iter().filter(|(_, is_reached)| !is_reached).map(|(name, _)| name.clone()).collect();
+    let states: Vec<String> = is_reached
+        .into_iter()
+        .filter(|(_, is_reached)| !is_reached)
+        .map(|(name, _)| name.clone())
+        .collect();
     if !states.is_empty() {
         gaps.push(Gap::StatesNotReached { states });
     }

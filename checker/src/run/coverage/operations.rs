@@ -9,8 +9,8 @@ use crate::run::statistics::error_of;
 use crate::types::account::{FunctionCoverage, Gap};
 use crate::types::observer::Observation;
 
-/// A function is common if at least one in this many operations during the faults has it. The final phase is then sure to try it,
-/// unless the workload has ended.
+/// A function is common if at least one in this many operations during the faults has it. The final
+/// phase is then sure to try it, unless the workload has ended.
 const COMMON_ONE_IN: u64 = 20;
 
 /// Number of failures on a node from which they are not taken for chance.
@@ -24,7 +24,8 @@ pub(super) fn tallies(run: &Run<'_>) -> BTreeMap<String, FunctionCoverage> {
     let mut functions: BTreeMap<&str, FunctionCoverage> = BTreeMap::new();
     let (main, last) = run.phases();
     for operation in main {
-        let FunctionCoverage { before, during, after } = functions.entry(kind_of(operation)).or_default();
+        let FunctionCoverage { before, during, after } =
+            functions.entry(kind_of(operation)).or_default();
         match operation.invoke_time_ns() {
             time_ns if time_ns < first_ns => count(before, operation),
             time_ns if time_ns < last_ns => count(during, operation),
@@ -42,14 +43,17 @@ pub(super) fn gaps(run: &Run<'_>, functions: &BTreeMap<String, FunctionCoverage>
     if run.operations.is_empty() && !run.planned.client_nodes.is_empty() {
         gaps.push(Gap::NoOperations);
     }
-    let lost =
-        attempts(run.operations.iter().filter(|operation| error_of(operation).is_some_and(is_lost_result)));
+    let lost = attempts(
+        run.operations.iter().filter(|operation| error_of(operation).is_some_and(is_lost_result)),
+    );
     if lost.count > 0 {
         gaps.push(Gap::LostResults { attempts: lost });
     }
     let during_faults = functions.values().map(|function| function.during.attempts).sum();
     gaps.extend(
-        functions.iter().filter_map(|(name, function)| function_gap(run, name, function, during_faults)),
+        functions
+            .iter()
+            .filter_map(|(name, function)| function_gap(run, name, function, during_faults)),
     );
     gaps.extend(mixed_transactions(run));
     gaps.extend(deliveries(run));
@@ -59,8 +63,14 @@ pub(super) fn gaps(run: &Run<'_>, functions: &BTreeMap<String, FunctionCoverage>
     gaps
 }
 
-/// Returns what is missing to show that a function works. `during_faults` counts the operations of all functions during the faults.
-fn function_gap(run: &Run<'_>, name: &str, coverage: &FunctionCoverage, during_faults: u64) -> Option<Gap> {
+/// Returns what is missing to show that a function works. `during_faults` counts the operations of
+/// all functions during the faults.
+fn function_gap(
+    run: &Run<'_>,
+    name: &str,
+    coverage: &FunctionCoverage,
+    during_faults: u64,
+) -> Option<Gap> {
     let FunctionCoverage { before, during, after } = coverage;
     let function = name.to_owned();
     let is_this = |operation: &&Operation<'_>| kind_of(operation) == name;
@@ -74,44 +84,55 @@ fn function_gap(run: &Run<'_>, name: &str, coverage: &FunctionCoverage, during_f
     run.recovery?;
     let last: Vec<&Operation<'_>> = run.phases().1.iter().filter(is_this).collect();
     if last.is_empty() {
-        // A function that only sets the workload up occurs before the faults, and need not work again.
+        // A function that only sets the workload up occurs before the faults, and need not work
+        // again.
         let is_common = during.attempts.saturating_mul(COMMON_ONE_IN) >= during_faults;
         return (during.attempts > 0 && after.succeeded == 0)
             .then_some(Gap::NotTriedAgain { function, is_common });
     }
-    // A built-in workload moves to fresh keys, so its conditions can be met. A program may have used up what it could change.
-    let works = last.iter().any(|operation| is_ok(operation) || (run.is_custom && is_answered(operation)));
+    // A built-in workload moves to fresh keys, so its conditions can be met. A program may have
+    // used up what it could change.
+    let works =
+        last.iter().any(|operation| is_ok(operation) || (run.is_custom && is_answered(operation)));
     (!works).then(|| Gap::StoppedWorking { function, attempts: attempts(last) })
 }
 
 /// Most anomalies of isolation need transactions that both read and write.
 fn mixed_transactions(run: &Run<'_>) -> Option<Gap> {
-    let is_read = |step: &Value| step.as_sequence().and_then(|step| step.first()?.as_text()) == Some("r");
+    let is_read =
+        |step: &Value| step.as_sequence().and_then(|step| step.first()?.as_text()) == Some("r");
     let is_mixed = |operation: &&Operation<'_>| {
         kind_of(operation) == "txn"
             && operation.value().as_sequence().is_some_and(|steps| steps.iter().any(is_read))
     };
     let mixed: Vec<&Operation<'_>> = run.operations.iter().filter(is_mixed).collect();
-    (mixed.len() as u64 >= FAILURES_ON_A_NODE && !mixed.iter().any(|operation| is_ok(operation))).then(|| {
-        Gap::NeverSucceeded { function: "txn that reads and writes".to_owned(), attempts: attempts(mixed) }
-    })
+    (mixed.len() as u64 >= FAILURES_ON_A_NODE && !mixed.iter().any(|operation| is_ok(operation)))
+        .then(|| Gap::NeverSucceeded {
+            function: "txn that reads and writes".to_owned(),
+            attempts: attempts(mixed),
+        })
 }
 
-/// A dequeue with an unknown outcome explains any missing element, so a queue that only answers when it is empty would pass.
+/// A dequeue with an unknown outcome explains any missing element, so a queue that only answers
+/// when it is empty would pass.
 fn deliveries(run: &Run<'_>) -> Option<Gap> {
     let finds_nothing =
         |it: &Operation<'_>| matches!(it.completion(), Completion::Ok { value: Value::Nil, .. });
     let others: Vec<_> =
         run.operations.iter().filter(|it| kind_of(it) == "dequeue" && !finds_nothing(it)).collect();
-    (!others.is_empty() && !others.iter().any(|operation| is_ok(operation))).then(|| Gap::NeverSucceeded {
-        function: "dequeue of an element".to_owned(),
-        attempts: attempts(others),
+    (!others.is_empty() && !others.iter().any(|operation| is_ok(operation))).then(|| {
+        Gap::NeverSucceeded {
+            function: "dequeue of an element".to_owned(),
+            attempts: attempts(others),
+        }
     })
 }
 
 /// Only a final read can reveal the loss of an acknowledged write that no later operation observed.
 fn final_reads(run: &Run<'_>) -> Option<Gap> {
-    let (Some(_), Some(index)) = (run.recovery, run.final_reads) else { return Some(Gap::NoFinalPhase) };
+    let (Some(_), Some(index)) = (run.recovery, run.final_reads) else {
+        return Some(Gap::NoFinalPhase);
+    };
     let (earlier, reads) = run.split_at(index);
     if run.is_custom {
         let abandoned = run.observations.iter().find_map(|seen| {
@@ -120,8 +141,9 @@ fn final_reads(run: &Run<'_>) -> Option<Gap> {
         });
         return abandoned.or(reads.is_empty().then_some(Gap::NoFinalReads));
     }
-    let has_read =
-        |operation: &&Operation<'_>| shows_final_state(operation.completion().kind(), error_of(operation));
+    let has_read = |operation: &&Operation<'_>| {
+        shows_final_state(operation.completion().kind(), error_of(operation))
+    };
     let used: BTreeSet<&Value> = earlier.iter().flat_map(keys_of).collect();
     let read: BTreeSet<&Value> = reads.iter().filter(has_read).flat_map(keys_of).collect();
     let unread: Vec<&&Value> = used.difference(&read).collect();
@@ -135,12 +157,14 @@ fn final_reads(run: &Run<'_>) -> Option<Gap> {
     })
 }
 
-/// Finds the nodes on which a function had worked before the end of the faults, and then only failed, while it worked on others.
+/// Finds the nodes on which a function had worked before the end of the faults, and then only
+/// failed, while it worked on others.
 fn failing_nodes(run: &Run<'_>, functions: &BTreeMap<String, FunctionCoverage>) -> Vec<Gap> {
     let Some((_, last_ns)) = run.fault_span_ns() else { return Vec::new() };
     // The number of failures by function and node, or `None` once there is an answer.
     let mut failures: BTreeMap<(&str, &str), Option<u64>> = BTreeMap::new();
-    for operation in run.operations.iter().filter(|operation| operation.invoke_time_ns() >= last_ns) {
+    for operation in run.operations.iter().filter(|operation| operation.invoke_time_ns() >= last_ns)
+    {
         let Some(node) = node_of(operation) else { continue };
         let failed = failures.entry((kind_of(operation), node)).or_insert(Some(0));
         *failed = if is_answered(operation) { None } else { failed.map(|failed| failed + 1) };
@@ -151,8 +175,13 @@ fn failing_nodes(run: &Run<'_>, functions: &BTreeMap<String, FunctionCoverage>) 
                 .get(&(name.as_str(), node.as_str()))
                 .is_some_and(|failed| *failed >= Some(FAILURES_ON_A_NODE))
         };
-        let nodes: Vec<String> =
-            function.before.nodes.union(&function.during.nodes).filter(has_failed).cloned().collect();
+        let nodes: Vec<String> = function
+            .before
+            .nodes
+            .union(&function.during.nodes)
+            .filter(has_failed)
+            .cloned()
+            .collect();
         (!nodes.is_empty() && function.after.succeeded > 0)
             .then(|| Gap::FailsOnNodes { function: name.clone(), nodes })
     };
@@ -165,5 +194,6 @@ fn idle_nodes(run: &Run<'_>) -> Option<Gap> {
         nodes.retain(|idle| idle != node);
     }
     // If all seem idle, the clients do not say which nodes they use.
-    (!nodes.is_empty() && nodes.len() < run.planned.client_nodes.len()).then_some(Gap::IdleNodes { nodes })
+    (!nodes.is_empty() && nodes.len() < run.planned.client_nodes.len())
+        .then_some(Gap::IdleNodes { nodes })
 }

@@ -1,8 +1,9 @@
 //! Outages while no fault is active.
 //!
-//! An *outage* is a series of operations that all fail or time out, with no answer in between. It lasts from the first invocation to
-//! the last completion, but counts only from the end of the preceding fault. Idle time and slow successes are therefore no outage, so a
-//! low rate or a busy machine does not cause one.
+//! An *outage* is a series of operations that all fail or time out, with no answer in between. It
+//! lasts from the first invocation to the last completion, but counts only from the end of the
+//! preceding fault. Idle time and slow successes are therefore no outage, so a low rate or a busy
+//! machine does not cause one.
 
 use std::collections::BTreeMap;
 
@@ -17,11 +18,12 @@ const SECOND_NS: u64 = 1_000_000_000;
 /// The longest outage, in failover times.
 const FAILOVERS: u64 = 5;
 
-/// Failover times below this count as this, because a busy machine stalls any system for some hundred milliseconds.
+/// Failover times below this count as this, because a busy machine stalls any system for some
+/// hundred milliseconds.
 const MIN_FAILOVER_MS: u64 = 1_000;
 
-/// The [weight](weight) of failures from which they show an outage of the whole system, and one of a single function. A conditional
-/// write may well fail many times in a row.
+/// The [weight](weight) of failures from which they show an outage of the whole system, and one of
+/// a single function. A conditional write may well fail many times in a row.
 const SYSTEM_WEIGHT: u64 = 20;
 const FUNCTION_WEIGHT: u64 = 100;
 
@@ -57,8 +59,11 @@ pub(super) fn gaps(run: &Run<'_>) -> Vec<Gap> {
         })
     };
     let periods = periods(run);
-    let mut completed: Vec<&Operation<'_>> =
-        run.operations.iter().filter(|operation| operation.completion().time_ns().is_some()).collect();
+    let mut completed: Vec<&Operation<'_>> = run
+        .operations
+        .iter()
+        .filter(|operation| operation.completion().time_ns().is_some())
+        .collect();
     completed.sort_by_key(|operation| completed_ns(operation));
 
     let mut of_system = outages(&completed, &periods, SYSTEM_WEIGHT);
@@ -66,8 +71,9 @@ pub(super) fn gaps(run: &Run<'_>) -> Vec<Gap> {
     if let Some(gap) = too_long(None, &of_system) {
         return vec![gap];
     }
-    let unprovoked =
-        of_system.iter().filter(|outage| outage.recovery_ns == 0 && outage.duration_ns >= failover_ns);
+    let unprovoked = of_system
+        .iter()
+        .filter(|outage| outage.recovery_ns == 0 && outage.duration_ns >= failover_ns);
     let down_ns = unprovoked.map(|outage| outage.duration_ns).fold(0, u64::saturating_add);
     let fault_free_ns =
         periods.iter().map(|period| period.until_ns - period.from_ns).fold(0, u64::saturating_add);
@@ -104,7 +110,10 @@ pub(super) fn gaps(run: &Run<'_>) -> Vec<Gap> {
 pub(super) fn recovery_ms(run: &Run<'_>) -> Option<u64> {
     let (_, last_ns) = run.fault_span_ns()?;
     let successes_ns = run.operations.iter().filter(|operation| is_ok(operation)).map(completed_ns);
-    successes_ns.filter_map(|time_ns| time_ns.checked_sub(last_ns)).min().map(|ns| ns / MILLISECOND_NS)
+    successes_ns
+        .filter_map(|time_ns| time_ns.checked_sub(last_ns))
+        .min()
+        .map(|ns| ns / MILLISECOND_NS)
 }
 
 fn completed_ns(operation: &Operation<'_>) -> u64 {
@@ -125,7 +134,8 @@ fn periods(run: &Run<'_>) -> Vec<Period> {
     let mut recovery_ns = 0;
     for (began_ns, ended_ns) in faults.into_iter().chain([(u64::MAX, u64::MAX)]) {
         periods.push(Period { from_ns, until_ns: began_ns.min(main_end_ns), recovery_ns });
-        // Nodes may have to start again, and peers that back off exponentially may wait as long as the fault lasted.
+        // Nodes may have to start again, and peers that back off exponentially may wait as long as
+        // the fault lasted.
         (from_ns, recovery_ns) = (
             ended_ns,
             run.planned.start_ms.saturating_mul(MILLISECOND_NS).saturating_add(ended_ns - began_ns),
@@ -148,7 +158,9 @@ fn outages<'a, 'h>(
 ) -> Vec<Outage<'a, 'h>> {
     let mut outages = Vec::new();
     for period in periods {
-        let up_to = |time_ns: u64| completed.partition_point(|operation| completed_ns(operation) <= time_ns);
+        let up_to = |time_ns: u64| {
+            completed.partition_point(|operation| completed_ns(operation) <= time_ns)
+        };
         let mut from_ns = period.from_ns;
         let mut recovery_ns = period.recovery_ns;
         for alike in completed[up_to(period.from_ns)..up_to(period.until_ns)]
@@ -175,14 +187,16 @@ fn outages<'a, 'h>(
     outages
 }
 
-/// Returns how much a failure counts. A client can be refused many times in the time of one timeout.
+/// Returns how much a failure counts. A client can be refused many times in the time of one
+/// timeout.
 fn weight(operation: &Operation<'_>) -> u64 {
     let is_slow = completed_ns(operation).saturating_sub(operation.invoke_time_ns()) >= SECOND_NS;
     if is_slow || operation.completion().kind() == EventKind::Info { 10 } else { 1 }
 }
 
-/// Adds the wait for recovery, in which no client runs, to an outage that was under way when the main phase ended, unless a fault had
-/// caused it. `--recovery-timeout` limits that wait, as it does for a fault that lasts until the end.
+/// Adds the wait for recovery, in which no client runs, to an outage that was under way when the
+/// main phase ended, unless a fault had caused it. `--recovery-timeout` limits that wait, as it
+/// does for a fault that lasts until the end.
 fn extend_over_recovery(outages: &mut [Outage<'_, '_>], run: &Run<'_>) {
     let (Some(recovery), main_end_ns) = (run.recovery, end_ns(run.phases().0)) else { return };
     let is_under_way = |outage: &&mut Outage<'_, '_>| {

@@ -52,8 +52,10 @@ impl<'h> Run<'h> {
             } else if let Observation::FinalReads { is_custom: of_program } = seen {
                 (final_reads, is_custom) = (Some(event.index), of_program);
             } else if let Observation::Command { took_ms, .. } = seen {
-                commands_ns
-                    .push((event.time_ns.saturating_sub(took_ms.saturating_mul(1_000_000)), event.time_ns));
+                commands_ns.push((
+                    event.time_ns.saturating_sub(took_ms.saturating_mul(1_000_000)),
+                    event.time_ns,
+                ));
             }
             all.push(seen);
         }
@@ -71,7 +73,11 @@ impl<'h> Run<'h> {
 
     /// Returns the time at which an operation first succeeded.
     pub fn first_success_ns(&self) -> Option<u64> {
-        self.operations.iter().filter(|it| is_ok(it)).filter_map(|it| it.completion().time_ns()).min()
+        self.operations
+            .iter()
+            .filter(|it| is_ok(it))
+            .filter_map(|it| it.completion().time_ns())
+            .min()
     }
 
     /// Returns the time at which a fault was gone.
@@ -92,8 +98,9 @@ impl<'h> Run<'h> {
 
     /// Splits the operations into those up to the event `index` and those after it.
     pub fn split_at(&self, index: u64) -> (&[Operation<'h>], &[Operation<'h>]) {
-        self.operations
-            .split_at(self.operations.partition_point(|operation| operation.invoke_index() <= index))
+        self.operations.split_at(
+            self.operations.partition_point(|operation| operation.invoke_index() <= index),
+        )
     }
 
     /// Returns the operations of the main phase and those of the final phase.
@@ -108,8 +115,11 @@ pub(super) fn kind_of<'h>(operation: &Operation<'h>) -> &'h str {
 
 /// Returns the key of an operation, or the keys of a transaction's steps.
 pub(super) fn keys_of<'h>(operation: &Operation<'h>) -> impl Iterator<Item = &'h Value> + use<'h> {
-    let steps =
-        if operation.key().is_none() { operation.value().as_sequence().unwrap_or_default() } else { &[] };
+    let steps = if operation.key().is_none() {
+        operation.value().as_sequence().unwrap_or_default()
+    } else {
+        &[]
+    };
     operation.key().into_iter().chain(steps.iter().filter_map(|step| step.as_sequence()?.get(1)))
 }
 
@@ -136,7 +146,9 @@ pub(super) fn count(tally: &mut Tally, operation: &Operation<'_>) {
 }
 
 /// Counts failed operations, and finds their most frequent error.
-pub(super) fn attempts<'a, 'h: 'a>(operations: impl IntoIterator<Item = &'a Operation<'h>>) -> Attempts {
+pub(super) fn attempts<'a, 'h: 'a>(
+    operations: impl IntoIterator<Item = &'a Operation<'h>>,
+) -> Attempts {
     let mut errors: Vec<Option<&Value>> = operations.into_iter().map(error_of).collect();
     let count = errors.len() as u64;
     errors.retain(|error| error.is_some_and(|error| !error.is_nil()));

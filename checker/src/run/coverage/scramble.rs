@@ -1,5 +1,6 @@
-//! Tests that a user's checker looks at the history, by giving it histories that are wrong. This is mutation testing, with the history as
-//! the mutant. A checker that misspells a function's name accepts them all.
+//! Tests that a user's checker looks at the history, by giving it histories that are wrong. This is
+//! mutation testing, with the history as the mutant. A checker that misspells a function's name
+//! accepts them all.
 
 use std::collections::BTreeMap;
 
@@ -11,11 +12,12 @@ use crate::types::verdict::Validity;
 /// Changes the completions of one function, which are in history order.
 type Scramble = fn(&mut [&mut Event]);
 
-/// Each breaks another sort of property: freshness, durability, uniqueness, ranges, exclusion, and that results have causes.
+/// Each breaks another sort of property: freshness, durability, uniqueness, ranges, exclusion, and
+/// that results have causes.
 const SCRAMBLES: [Scramble; 6] = [reverse, erase, repeat, corrupt, accept_all, reject_half];
 
-/// Returns whether `checker` does not accept some scrambled form of `history`. An error counts too, because a result has caused it.
-/// Runs the checker at most once for each scramble.
+/// Returns whether `checker` does not accept some scrambled form of `history`. An error counts too,
+/// because a result has caused it. Runs the checker at most once for each scramble.
 pub(super) fn objects(checker: &dyn Checker, history: &History, context: &Context<'_>) -> bool {
     SCRAMBLES.into_iter().any(|scramble| {
         !checker
@@ -36,7 +38,9 @@ fn scrambled(history: &History, scramble: Scramble) -> History {
     history.with_events(events)
 }
 
-fn successes<'a>(completions: &'a mut [&mut Event]) -> impl DoubleEndedIterator<Item = &'a mut Event> {
+fn successes<'a>(
+    completions: &'a mut [&mut Event],
+) -> impl DoubleEndedIterator<Item = &'a mut Event> {
     completions.iter_mut().map(|event| &mut **event).filter(|event| event.kind == EventKind::Ok)
 }
 
@@ -53,7 +57,8 @@ fn reverse(completions: &mut [&mut Event]) {
 fn erase(completions: &mut [&mut Event]) {
     let half = completions.len() / 2;
     for event in successes(&mut completions[half..]) {
-        event.value = if event.value.as_sequence().is_some() { Value::from(Vec::new()) } else { Value::Nil };
+        event.value =
+            if event.value.as_sequence().is_some() { Value::from(Vec::new()) } else { Value::Nil };
     }
 }
 
@@ -66,9 +71,12 @@ fn repeat(completions: &mut [&mut Event]) {
     }
 }
 
-/// Replaces the numbers and strings in the results by ones that were never written, alternately very high and very low.
+/// Replaces the numbers and strings in the results by ones that were never written, alternately
+/// very high and very low.
 fn corrupt(completions: &mut [&mut Event]) {
-    for (event, shift) in successes(completions).zip([1_000_000_007, -1_000_000_007].into_iter().cycle()) {
+    for (event, shift) in
+        successes(completions).zip([1_000_000_007, -1_000_000_007].into_iter().cycle())
+    {
         event.value = corrupted(&event.value, shift);
     }
 }
@@ -77,7 +85,9 @@ fn corrupted(value: &Value, shift: i64) -> Value {
     if let Some(elements) = value.as_sequence() {
         Value::Vector(elements.iter().map(|element| corrupted(element, shift)).collect())
     } else if let Value::Map(entries) = value {
-        Value::Map(entries.iter().map(|(name, field)| (name.clone(), corrupted(field, shift))).collect())
+        Value::Map(
+            entries.iter().map(|(name, field)| (name.clone(), corrupted(field, shift))).collect(),
+        )
     } else if let Value::Bool(flag) = value {
         Value::Bool(!flag)
     } else if let Some(text) = value.as_text() {

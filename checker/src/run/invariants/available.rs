@@ -1,15 +1,16 @@
 //! [`Available`]: checks limits on outages, recovery time and success rate.
 //!
-//! An *outage* is an interval in which some operation is pending and none succeeds. It starts at the last success or, if no
-//! operation was pending then, at the next invocation, and it ends at the next success. Failures and timeouts are not successes.
-//! The limits are options, because an acceptable outage depends on the faults, the system's timeouts and the machine. A run that
+//! An *outage* is an interval in which some operation is pending and none succeeds. It starts at
+//! the last success or, if no operation was pending then, at the next invocation, and it ends at
+//! the next success. Failures and timeouts are not successes. The limits are options, because an
+//! acceptable outage depends on the faults, the system's timeouts and the machine. A run that
 //! exceeds a limit is *invalid*.
 //!
-//! The measured interval starts with the first operation. It ends when the last operation completes or when the harness starts to
-//! wait for recovery, whichever comes first.
+//! The measured interval starts with the first operation. It ends when the last operation completes
+//! or when the harness starts to wait for recovery, whichever comes first.
 //!
-//! The limits apply to the whole cluster, not to each side of a network partition. Clients may fail over to another node, and the
-//! history does not record which one.
+//! The limits apply to the whole cluster, not to each side of a network partition. Clients may fail
+//! over to another node, and the history does not record which one.
 //!
 //! O(n log n) for n operations.
 
@@ -22,11 +23,12 @@ use crate::types::checker::{CheckError, Checker, Context};
 use crate::types::observer::{self, Observation, applied_faults};
 use crate::types::verdict::{Anomaly, CheckVerdict, Evidence, Validity};
 
-/// Minimum length of an outage that counts towards [`Available::max_percent`]. Shorter gaps are normal.
+/// Minimum length of an outage that counts towards [`Available::max_percent`]. Shorter gaps are
+/// normal.
 pub const COUNTED_OUTAGE: Duration = Duration::from_millis(500);
 
-/// Conditional operations. An available system can reject them because the condition does not hold, so those that end in `fail` are
-/// left out of the success rate.
+/// Conditional operations. An available system can reject them because the condition does not hold,
+/// so those that end in `fail` are left out of the success rate.
 const CONDITIONAL: [&str; 6] = ["acquire", "cas", "insert", "release", "revoke", "write-if-held"];
 
 /// The checker `available`.
@@ -78,14 +80,16 @@ impl Metrics {
 
     /// The longest outage and the longest recovery count only up to `end_ns`.
     fn until(history: &History, end_ns: u64) -> Metrics {
-        let cut = |span: &Span| Span { from_ns: span.from_ns.min(end_ns), to_ns: span.to_ns.min(end_ns) };
+        let cut =
+            |span: &Span| Span { from_ns: span.from_ns.min(end_ns), to_ns: span.to_ns.min(end_ns) };
         let (outages, measured) = outages(history);
         let counted: Vec<Duration> = outages
             .iter()
             .map(|outage| outage.duration())
             .filter(|duration| *duration >= COUNTED_OUTAGE)
             .collect();
-        let share = counted.iter().sum::<Duration>().as_secs_f64() / measured.as_secs_f64().max(1e-9);
+        let share =
+            counted.iter().sum::<Duration>().as_secs_f64() / measured.as_secs_f64().max(1e-9);
         let longest = |spans: &[Span]| spans.iter().map(cut).max_by_key(|span| span.duration());
         Metrics {
             longest: longest(&outages).unwrap_or_default(),
@@ -104,7 +108,8 @@ impl Available {
     /// Returns whether any limit is set.
     #[must_use]
     pub fn is_limited(&self) -> bool {
-        self.longest.or(self.recovery).is_some() || self.max_percent.or(self.min_success_percent).is_some()
+        self.longest.or(self.recovery).is_some()
+            || self.max_percent.or(self.min_success_percent).is_some()
     }
 
     /// Returns a message and a timestamp for each exceeded limit.
@@ -116,15 +121,16 @@ impl Available {
             let (duration, from) = seconds(longest);
             let limit_s = limit.as_secs_f64();
             let message = format!(
-                "no operation succeeded for {duration:.1} s, from {from:.1} s on; the limit is {limit_s:.1} s (--max-outage)"
+                "no operation succeeded for {duration:.1} s, from {from:.1} s on; the limit is \
+                 {limit_s:.1} s (--max-outage)"
             );
             violations.push((message, longest.exceeds_ns(limit)));
         }
         if let Some(limit) = self.max_percent.filter(|limit| outage_percent > limit) {
             let outages_of = if *outages == 1 { "outage of" } else { "outages of" };
             let message = format!(
-                "{outages} {outages_of} 500 ms or more took {outage_percent:.0} % of the time; the limit is {limit} % \
-                 (--max-outage-percent)"
+                "{outages} {outages_of} 500 ms or more took {outage_percent:.0} % of the time; \
+                 the limit is {limit} % (--max-outage-percent)"
             );
             violations.push((message, longest.from_ns));
         }
@@ -132,14 +138,15 @@ impl Available {
             let (duration, from) = seconds(recovery);
             let limit_s = limit.as_secs_f64();
             let message = format!(
-                "the system did not recover for {duration:.1} s after the end of a fault, from {from:.1} s on; the limit is \
-                 {limit_s:.1} s (--max-recovery)"
+                "the system did not recover for {duration:.1} s after the end of a fault, from \
+                 {from:.1} s on; the limit is {limit_s:.1} s (--max-recovery)"
             );
             violations.push((message, recovery.exceeds_ns(limit)));
         }
         if let Some(limit) = self.min_success_percent.filter(|limit| success_percent < limit) {
             let message = format!(
-                "{success_percent:.1} % of the operations succeeded; the limit is {limit} % (--min-success-percent)"
+                "{success_percent:.1} % of the operations succeeded; the limit is {limit} % \
+                 (--min-success-percent)"
             );
             violations.push((message, longest.from_ns));
         }
@@ -156,8 +163,10 @@ impl Checker for Available {
         let metrics = Metrics::of(history);
         let mut violations = self.violations(&metrics);
         let mut excuse = None;
-        let cut_short = || is_cut_short(history).then(|| (u64::MAX, "the run did not finish".to_owned()));
-        if let Some((lost_ns, what)) = observer::first_host_lost(history, false).or_else(cut_short) {
+        let cut_short =
+            || is_cut_short(history).then(|| (u64::MAX, "the run did not finish".to_owned()));
+        if let Some((lost_ns, what)) = observer::first_host_lost(history, false).or_else(cut_short)
+        {
             excuse = violations.first().map(|(message, _)| format!("{message}. But {what}"));
             // A share of the whole run says nothing about the time before.
             let durations = Available { max_percent: None, min_success_percent: None, ..*self };
@@ -206,13 +215,16 @@ fn event_at(history: &History, at_ns: u64) -> Vec<u64> {
 /// Returns the outages in time order, and the length of the measured interval.
 fn outages(history: &History) -> (Vec<Span>, Duration) {
     let recovery_wait_start_ns = recovery_wait_start_ns(history);
-    let last_ns =
-        recovery_wait_start_ns.or_else(|| history.events().last().map(|event| event.time_ns)).unwrap_or(0);
+    let last_ns = recovery_wait_start_ns
+        .or_else(|| history.events().last().map(|event| event.time_ns))
+        .unwrap_or(0);
     let mut waits: Vec<(u64, u64)> = Vec::new();
     let mut successes: Vec<u64> = Vec::new();
     for operation in history.operations() {
         let invoked_ns = operation.invoke_time_ns();
-        if recovery_wait_start_ns.is_some_and(|recovery_wait_start_ns| invoked_ns >= recovery_wait_start_ns) {
+        if recovery_wait_start_ns
+            .is_some_and(|recovery_wait_start_ns| invoked_ns >= recovery_wait_start_ns)
+        {
             continue;
         }
         waits.push(span(&operation));
@@ -223,14 +235,20 @@ fn outages(history: &History) -> (Vec<Span>, Duration) {
     successes.sort_unstable();
     let last_invoked_ns = waits.iter().map(|(invoked_ns, _)| *invoked_ns).max().unwrap_or(0);
     let waits = merged(waits);
-    let (Some((begin_ns, _)), Some((_, latest_ns))) = (waits.first().copied(), waits.last().copied()) else {
+    let (Some((begin_ns, _)), Some((_, latest_ns))) =
+        (waits.first().copied(), waits.last().copied())
+    else {
         return (Vec::new(), Duration::ZERO);
     };
     let end_ns = latest_ns.min(last_ns).max(last_invoked_ns);
     let waiting_from = |from_ns: u64| {
         let next = waits.partition_point(|(invoked_ns, _)| *invoked_ns <= from_ns);
         let is_waiting = next > 0 && waits[next - 1].1 > from_ns;
-        if is_waiting { from_ns } else { waits.get(next).map_or(u64::MAX, |(invoked_ns, _)| *invoked_ns) }
+        if is_waiting {
+            from_ns
+        } else {
+            waits.get(next).map_or(u64::MAX, |(invoked_ns, _)| *invoked_ns)
+        }
     };
     let mut found = Vec::new();
     let mut success_ns = begin_ns;
@@ -244,11 +262,14 @@ fn outages(history: &History) -> (Vec<Span>, Duration) {
     (found, Duration::from_nanos(end_ns - begin_ns))
 }
 
-/// Returns the recovery intervals. Each starts when a fault ends and leaves no other fault active, and ends at the next success or the
-/// next fault. If no operation is pending when the fault ends, the interval starts at the next invocation. If no operation succeeds
-/// afterwards, the interval lasts until the harness observes recovery.
+/// Returns the recovery intervals. Each starts when a fault ends and leaves no other fault active,
+/// and ends at the next success or the next fault. If no operation is pending when the fault ends,
+/// the interval starts at the next invocation. If no operation succeeds afterwards, the interval
+/// lasts until the harness observes recovery.
 fn recoveries(history: &History, mut outages: Vec<Span>) -> Vec<Span> {
-    if let (Some(last), Some((recovery, _))) = (outages.last().copied(), observer::recovery(history)) {
+    if let (Some(last), Some((recovery, _))) =
+        (outages.last().copied(), observer::recovery(history))
+    {
         let is_over = history.operations().iter().any(|operation| {
             matches!(operation.completion(), Completion::Ok { time_ns, .. } if time_ns == last.to_ns)
         });
@@ -281,14 +302,14 @@ fn is_success(operation: &Operation<'_>) -> bool {
     operation.completion().kind() == EventKind::Ok
 }
 
-/// Returns the operations that count towards availability: those invoked before the wait for recovery, except conditional operations
-/// that ended in `fail`.
+/// Returns the operations that count towards availability: those invoked before the wait for
+/// recovery, except conditional operations that ended in `fail`.
 fn attempts(history: &History) -> Vec<Operation<'_>> {
     let recovery_wait_start_ns = recovery_wait_start_ns(history).unwrap_or(u64::MAX);
     let mut operations = history.operations();
     operations.retain(|operation| {
-        let is_failed_condition =
-            operation.completion().kind() == EventKind::Fail && CONDITIONAL.contains(&operation.f());
+        let is_failed_condition = operation.completion().kind() == EventKind::Fail
+            && CONDITIONAL.contains(&operation.f());
         operation.invoke_time_ns() < recovery_wait_start_ns && !is_failed_condition
     });
     operations
@@ -310,7 +331,8 @@ mod tests {
     use super::*;
     use crate::types::verdict::Validity::{Invalid, Valid};
 
-    /// Builds a history from `(invoked_ms, completed_ms, succeeded)` triples and an optional recovery event.
+    /// Builds a history from `(invoked_ms, completed_ms, succeeded)` triples and an optional
+    /// recovery event.
     fn history(operations: &[(u64, u64, bool)], recovery_ms: Option<u64>) -> History {
         let mut events: Vec<Event> = Vec::new();
         for (process, &(invoked, completed, succeeded)) in (0..).zip(operations) {
@@ -320,9 +342,17 @@ mod tests {
                 events.push(Event::new(0, ms * 1_000_000, client, kind, "read", Value::Int(1)));
             }
         }
-        let recovery = Value::fields([("recovered", Value::Bool(true)), ("after_ms", Value::Int(1))]);
+        let recovery =
+            Value::fields([("recovered", Value::Bool(true)), ("after_ms", Value::Int(1))]);
         events.extend(recovery_ms.map(|ms| {
-            Event::new(0, ms * 1_000_000, Process::observer(), EventKind::Info, "recovery", recovery)
+            Event::new(
+                0,
+                ms * 1_000_000,
+                Process::observer(),
+                EventKind::Info,
+                "recovery",
+                recovery,
+            )
         }));
         in_order(events)
     }
@@ -332,7 +362,8 @@ mod tests {
         let mut events = history.into_events();
         for (fault, (from_ms, to_ms)) in (0..).zip(faults) {
             for (ms, action) in [(from_ms, "apply"), (to_ms, "undo")] {
-                let value = Value::fields([("fault", Value::Int(fault)), ("action", Value::from(action))]);
+                let value =
+                    Value::fields([("fault", Value::Int(fault)), ("action", Value::from(action))]);
                 events.push(Event::new(
                     0,
                     ms * 1_000_000,
@@ -357,8 +388,10 @@ mod tests {
 
     #[test]
     fn an_outage_starts_when_an_operation_is_pending_and_ends_with_a_success() {
-        // Nothing is pending from 10 to 500 ms. The second operation times out and the third succeeds.
-        let operations = [(0, 10, true), (500, 1500, false), (1500, 1600, true), (1700, 1800, true)];
+        // Nothing is pending from 10 to 500 ms. The second operation times out and the third
+        // succeeds.
+        let operations =
+            [(0, 10, true), (500, 1500, false), (1500, 1600, true), (1700, 1800, true)];
         assert_eq!(outages_ms(&operations, None), [(0, 10), (500, 1600), (1700, 1800)]);
         // With an operation pending, the outage starts at the last success.
         let operations = [(0, 10, true), (5, 1500, false), (1500, 1600, true), (1700, 1800, true)];
@@ -382,8 +415,13 @@ mod tests {
 
     #[test]
     fn outages_are_compared_with_the_limits_only_if_there_are_any() {
-        let operations =
-            [(0, 10, true), (20, 1020, false), (1020, 2020, false), (2020, 2100, true), (4150, 4160, true)];
+        let operations = [
+            (0, 10, true),
+            (20, 1020, false),
+            (1020, 2020, false),
+            (2020, 2100, true),
+            (4150, 4160, true),
+        ];
         let history = history(&operations, None);
         let within = |longest_ms: u64, percent| Available {
             longest: Some(Duration::from_millis(longest_ms)),
@@ -431,11 +469,14 @@ mod tests {
         assert_eq!(recoveries_ms(None, &[(20, 1500), (2000, 2500)]), [(1500, 2000), (2500, 3100)]);
         // The last fault is undone after the clients have finished.
         assert_eq!(recoveries_ms(Some(9000), &[(20, 5000)]), [(5000, 9000)]);
-        // The last fault is undone before the last success, so the wait for the whole cluster does not count.
+        // The last fault is undone before the last success, so the wait for the whole cluster does
+        // not count.
         assert_eq!(recoveries_ms(Some(9000), &[(20, 3150)]), [(3150, 3200)]);
         let history = with_faults(history(&operations, None), &[(20, 1500)]);
-        let within =
-            |limit_ms| Available { recovery: Some(Duration::from_millis(limit_ms)), ..Available::default() };
+        let within = |limit_ms| Available {
+            recovery: Some(Duration::from_millis(limit_ms)),
+            ..Available::default()
+        };
         assert_eq!(checked(within(1600), &history).validity, Valid);
         let verdict = checked(within(1599), &history);
         assert_eq!(verdict.validity, Invalid);
@@ -450,9 +491,13 @@ mod tests {
             let history = with_faults(history(&operations, recovery_ms), &[fault]);
             recoveries(&history, outages(&history).0)
         };
-        let span = |from_ms: u64, to_ms: u64| Span { from_ns: from_ms * 1_000_000, to_ns: to_ms * 1_000_000 };
+        let span = |from_ms: u64, to_ms: u64| Span {
+            from_ns: from_ms * 1_000_000,
+            to_ns: to_ms * 1_000_000,
+        };
         assert_eq!(recoveries_of(None, (20, 50)), [span(100, 3000)]);
-        // The last operation did not succeed, so the outage lasts until the harness observes recovery.
+        // The last operation did not succeed, so the outage lasts until the harness observes
+        // recovery.
         assert_eq!(recoveries_of(Some(9000), (20, 3050)), [span(3050, 9000)]);
     }
 
@@ -464,10 +509,15 @@ mod tests {
             events.push(Event::new(0, 80_000_000, Process::Client(9), kind, "cas", Value::Nil));
         }
         let history = in_order(events);
-        let at_least = |percent| Available { min_success_percent: Some(percent), ..Available::default() };
+        let at_least =
+            |percent| Available { min_success_percent: Some(percent), ..Available::default() };
         assert_eq!(checked(at_least(75.0), &history).validity, Valid);
         let verdict = checked(at_least(76.0), &history);
         assert_eq!(verdict.validity, Invalid);
-        assert!(verdict.reason.starts_with("75.0 % of the operations succeeded"), "{}", verdict.reason);
+        assert!(
+            verdict.reason.starts_with("75.0 % of the operations succeeded"),
+            "{}",
+            verdict.reason
+        );
     }
 }

@@ -7,8 +7,8 @@ use crate::support::slug::slug;
 use crate::types::account::ExcusedError;
 use crate::types::checker::CheckError;
 use crate::types::observer::{
-    CommandFailure, CommandPhase, CommandProblem, Observation, applied_faults, first_host_lost, observations,
-    well_formed,
+    CommandFailure, CommandPhase, CommandProblem, Observation, applied_faults, first_host_lost,
+    observations, well_formed,
 };
 use crate::types::verdict::{Anomaly, CheckVerdict, Evidence, Validity, Verdict};
 use crate::types::violation::ViolationId;
@@ -16,8 +16,10 @@ use crate::types::violation::ViolationId;
 /// Every command passes. One that was cut off makes the verdict *unknown*.
 pub const COMMANDS_PASS: Observed = Observed { name: "commands-pass", check: commands_pass };
 
-/// Says that a command was undecided although another has failed. Otherwise a waiver for that violation would excuse both.
-pub const COMMANDS_DECIDED: Observed = Observed { name: "commands-decided", check: commands_decided };
+/// Says that a command was undecided although another has failed. Otherwise a waiver for that
+/// violation would excuse both.
+pub const COMMANDS_DECIDED: Observed =
+    Observed { name: "commands-decided", check: commands_decided };
 
 pub(crate) fn has_commands(history: &History) -> bool {
     observations(history).any(|(_, seen)| matches!(seen, Observation::Command { .. }))
@@ -63,14 +65,18 @@ struct Outcomes {
 
 impl Outcomes {
     fn of(history: &History) -> Result<Outcomes, CheckError> {
-        let effective = applied_faults(history).into_iter().filter(|fault| fault.took_effect != Some(false));
+        let effective =
+            applied_faults(history).into_iter().filter(|fault| fault.took_effect != Some(false));
         let first_fault_ns = effective.map(|fault| fault.began_ns).min().unwrap_or(u64::MAX);
         let lost_ns = first_host_lost(history, false).map_or(u64::MAX, |(time_ns, _)| time_ns);
         let mut outcomes = Outcomes::default();
         for (event, observation) in well_formed(history)? {
-            let Observation::Command { name, phase, problems, log_file, .. } = observation else { continue };
+            let Observation::Command { name, phase, problems, log_file, .. } = observation else {
+                continue;
+            };
             let follows_fault = phase != CommandPhase::Repeated && event.time_ns >= first_fault_ns;
-            let may_fail = phase == CommandPhase::Retried || phase == CommandPhase::Driving && follows_fault;
+            let may_fail =
+                phase == CommandPhase::Retried || phase == CommandPhase::Driving && follows_fault;
             outcomes.passed += u64::from(problems.is_empty());
             for problem in problems {
                 match problem {
@@ -92,8 +98,12 @@ impl Outcomes {
                             identity += "/after-recovery";
                         }
                         let sentence = describe(&name, &failure, phase, follows_fault);
-                        let mut what = format!("{}. See {log_file}", sentence.trim_end_matches('.'));
-                        if phase == CommandPhase::Main && follows_fault && failure.may_be_transient() {
+                        let mut what =
+                            format!("{}. See {log_file}", sentence.trim_end_matches('.'));
+                        if phase == CommandPhase::Main
+                            && follows_fault
+                            && failure.may_be_transient()
+                        {
                             what += ". If the tests do not retry, let --finally judge instead";
                         }
                         outcomes.violations.push(Evidence::named(
@@ -111,7 +121,8 @@ impl Outcomes {
 }
 
 fn excuse(command: &str, failure: CommandFailure) -> ExcusedError {
-    // Assertions may differ only in their numbers, and a wrong balance must not be counted among the wrong statuses.
+    // Assertions may differ only in their numbers, and a wrong balance must not be counted among
+    // the wrong statuses.
     let place = match &failure {
         CommandFailure::Test { error, .. } if error.contains("Assert") => error.clone(),
         CommandFailure::Test { .. }
@@ -135,7 +146,9 @@ fn commands_pass(history: &History, checker: &str) -> Result<CheckVerdict, Check
         _ if verdict.validity == Validity::Invalid => {}
         Some(reason) => (verdict.validity, verdict.reason) = (Validity::Unknown, reason),
         None if excused.is_empty() => verdict.reason = format!("{passed} of {passed} passed"),
-        None => verdict.reason = format!("{passed} passed, and the errors of the others are excused"),
+        None => {
+            verdict.reason = format!("{passed} passed, and the errors of the others are excused")
+        }
     }
     Ok(verdict)
 }
@@ -170,22 +183,37 @@ fn identify(command: &str, failure: &CommandFailure, follows_fault: bool) -> (An
     }
 }
 
-fn describe(command: &str, failure: &CommandFailure, phase: CommandPhase, follows_fault: bool) -> String {
+fn describe(
+    command: &str,
+    failure: &CommandFailure,
+    phase: CommandPhase,
+    follows_fault: bool,
+) -> String {
     let when = match phase {
-        CommandPhase::Repeated => " without any fault, when it was run a second time on the same data",
+        CommandPhase::Repeated => {
+            " without any fault, when it was run a second time on the same data"
+        }
         _ if !follows_fault => " before any fault took effect",
         CommandPhase::Final => " after the faults had ended",
-        CommandPhase::First | CommandPhase::Main | CommandPhase::Driving | CommandPhase::Retried => "",
+        CommandPhase::First
+        | CommandPhase::Main
+        | CommandPhase::Driving
+        | CommandPhase::Retried => "",
     };
     match failure {
         CommandFailure::Exit { code: 0, .. } => {
-            format!("`{command}` failed{when}: it exited with code 0, but its JUnit report has an error")
+            format!(
+                "`{command}` failed{when}: it exited with code 0, but its JUnit report has an error"
+            )
         }
         CommandFailure::Exit { code, log } => {
             format!("`{command}` exited with code {code}{when}: {}", last_words(log))
         }
         CommandFailure::Deadlock { places } => {
-            format!("`{command}` ended in a deadlock{when}: its threads wait in {}", places.join(", "))
+            format!(
+                "`{command}` ended in a deadlock{when}: its threads wait in {}",
+                places.join(", ")
+            )
         }
         CommandFailure::Test { name, message, .. } => format!("`{name}` failed{when}: {message}"),
         CommandFailure::History { message, .. } => {

@@ -4,7 +4,8 @@ use labrys_history::{History, Process, Value};
 
 use crate::types::observer::{Observation, applied_faults, observations};
 
-/// How long a node may take to notice that a fault has ended, such as a change of its clock that it missed while it was paused.
+/// How long a node may take to notice that a fault has ended, such as a change of its clock that it
+/// missed while it was paused.
 const AFTERMATH_NS: u64 = 1_000_000_000;
 
 /// The functions of Jepsen's clock nemesis.
@@ -26,7 +27,8 @@ pub(crate) struct Disturbances(Vec<Period>);
 impl Disturbances {
     /// A fault whose end the history does not record, such as one of Jepsen's, lasts forever.
     pub fn of(history: &History) -> Disturbances {
-        let are_spared = observations(history).any(|(_, seen)| seen == Observation::MonotonicClocksSpared);
+        let are_spared =
+            observations(history).any(|(_, seen)| seen == Observation::MonotonicClocksSpared);
         let period = |f: &str, from_ns: u64, to_ns: u64| {
             let is_clock = !are_spared && (f.contains("clock") || JEPSEN_CLOCK_FAULTS.contains(&f));
             Period {
@@ -39,7 +41,8 @@ impl Disturbances {
         let mut periods: Vec<Period> = applied
             .map(|fault| period(&fault.kind, fault.applied_ns, fault.undone_ns.unwrap_or(u64::MAX)))
             .collect();
-        // A fault acts while it is being applied, even if that fails. The nemesis takes one step at a time.
+        // A fault acts while it is being applied, even if that fails. The nemesis takes one step at
+        // a time.
         let steps: Vec<_> = history.named(Process::NEMESIS).collect();
         for (position, step) in steps.iter().enumerate() {
             let to_ns = match step.value.get("phase").and_then(Value::as_text) {

@@ -1,4 +1,5 @@
-//! Checkers of observer events about the nodes and their recovery. [`crate::observer`] defines the events.
+//! Checkers of observer events about the nodes and their recovery. [`crate::observer`] defines the
+//! events.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +10,8 @@ use crate::support::slug::slug;
 use crate::support::spans::{merged, overlaps};
 use crate::types::checker::{CheckError, Checker, Context};
 use crate::types::observer::{
-    AT_REST, AppliedFault, Observation, applied_faults, first_host_lost, groups, observations, well_formed,
+    AT_REST, AppliedFault, Observation, applied_faults, first_host_lost, groups, observations,
+    well_formed,
 };
 use crate::types::verdict::{Anomaly, CheckVerdict, Evidence, Validity};
 
@@ -30,29 +32,32 @@ impl Checker for Observed {
     }
 }
 
-/// Election safety, "at most one leader can be elected in a given term" (Ongaro and Ousterhout, "In search of an understandable consensus
-/// algorithm", USENIX ATC 2014, figure 3).
+/// Election safety, "at most one leader can be elected in a given term" (Ongaro and Ousterhout, "In
+/// search of an understandable consensus algorithm", USENIX ATC 2014, figure 3).
 pub const ONE_LEADER_PER_TERM: Observed =
     Observed { name: "one-leader-per-term", check: one_leader_per_term };
 
-/// State machine safety (figure 3 of the Raft paper): replicas that have applied the log up to the same index are in the same state.
+/// State machine safety (figure 3 of the Raft paper): replicas that have applied the log up to the
+/// same index are in the same state.
 pub const REPLICAS_AGREE: Observed = Observed { name: "replicas-agree", check: replicas_agree };
 
-/// A node's process exits only when the harness stops it, or, if it has a restart policy, while a fault explains that.
+/// A node's process exits only when the harness stops it, or, if it has a restart policy, while a
+/// fault explains that.
 ///
-/// A crash is *invalid*. An exit that the harness attributes to the environment (a full disk, an external `kill -9`) is
-/// *unknown*; see [`environment_exit`].
+/// A crash is *invalid*. An exit that the harness attributes to the environment (a full disk, an
+/// external `kill -9`) is *unknown*; see [`environment_exit`].
 pub const NO_CRASHES: Observed = Observed { name: "no-crashes", check: no_crashes };
 
 /// No node reports a violation of its own invariants.
 pub const NODE_INVARIANTS: Observed = Observed { name: "node-invariants", check: node_invariants };
 
-/// The system recovers once all faults are undone. If it does not, its final state cannot be observed, and the verdict is
-/// *unknown*. If it recovers and then fails a requested liveness check, the verdict is *invalid*.
+/// The system recovers once all faults are undone. If it does not, its final state cannot be
+/// observed, and the verdict is *unknown*. If it recovers and then fails a requested liveness
+/// check, the verdict is *invalid*.
 pub const RECOVERY: Observed = Observed { name: "recovery", check: recovery };
 
-/// One node's report: its group with a term or log index; the leader or digest that it reported, on which all nodes must agree; and a description for
-/// messages.
+/// One node's report: its group with a term or log index; the leader or digest that it reported, on
+/// which all nodes must agree; and a description for messages.
 type Claim<'a> = ((Option<&'a String>, u64), String, String);
 
 fn one_leader_per_term(history: &History, name: &str) -> Result<CheckVerdict, CheckError> {
@@ -78,7 +83,8 @@ fn replicas_agree(history: &History, name: &str) -> Result<CheckVerdict, CheckEr
         }
     }
     Ok(check_agreement(name, Anomaly::DivergingReplicas, seen, |index, states| {
-        let when = if index == AT_REST { "at rest".to_owned() } else { format!("at index {index}") };
+        let when =
+            if index == AT_REST { "at rest".to_owned() } else { format!("at index {index}") };
         format!("replicas differ {when}: {}", states.join(", "))
     }))
 }
@@ -103,13 +109,18 @@ fn check_agreement(
             let descriptions: Vec<&str> =
                 first.iter().map(|(_, (.., description))| description.as_str()).collect();
             let what = describe(first[0].1.0.1, &descriptions);
-            violations.push(Evidence::broken(anomaly, what, first.iter().map(|(event, _)| *event).collect()));
+            violations.push(Evidence::broken(
+                anomaly,
+                what,
+                first.iter().map(|(event, _)| *event).collect(),
+            ));
         }
     }
     verdict(checker, vec![("events", seen.len().into())], violations)
 }
 
-/// Returns the periods in which a fault can explain an exit: while it acts, and then until the system should have recovered.
+/// Returns the periods in which a fault can explain an exit: while it acts, and then until the
+/// system should have recovered.
 fn aftermaths_ns(history: &History, counts: fn(&AppliedFault) -> bool) -> Vec<(u64, u64)> {
     const FAILOVERS: u64 = 5;
     let recovery_ms = observations(history).find_map(|(_, seen)| {
@@ -118,8 +129,10 @@ fn aftermaths_ns(history: &History, counts: fn(&AppliedFault) -> bool) -> Vec<(u
     });
     let recovery_ns = recovery_ms.unwrap_or(0).saturating_mul(1_000_000);
     let effective = applied_faults(history).into_iter().filter(counts);
-    let active = effective.filter_map(|fault| fault.active_ns(fault.undone_ns.unwrap_or(u64::MAX)).pop());
-    // A peer that backs off exponentially may learn of a broken connection as late as the fault has lasted.
+    let active =
+        effective.filter_map(|fault| fault.active_ns(fault.undone_ns.unwrap_or(u64::MAX)).pop());
+    // A peer that backs off exponentially may learn of a broken connection as late as the fault has
+    // lasted.
     let extended = active.map(|(from_ns, to_ns)| {
         (from_ns, to_ns.saturating_add(to_ns.saturating_sub(from_ns)).saturating_add(recovery_ns))
     });
@@ -131,11 +144,14 @@ fn no_crashes(history: &History, name: &str) -> Result<CheckVerdict, CheckError>
     let mut crashed = Vec::new();
     let mut restarts = BTreeMap::<String, u64>::new();
     let aftermaths = aftermaths_ns(history, |fault| fault.took_effect == Some(true));
-    // An effect may show only when its fault is undone, and a partition that leaks can still have dropped most packets.
-    let doubtful =
-        aftermaths_ns(history, |fault| fault.undone_ns.is_none() || fault.kind.contains("partition"));
-    let [lost_ns, absent_ns] = [true, false]
-        .map(|only_final| first_host_lost(history, only_final).map_or(u64::MAX, |(time_ns, _)| time_ns));
+    // An effect may show only when its fault is undone, and a partition that leaks can still have
+    // dropped most packets.
+    let doubtful = aftermaths_ns(history, |fault| {
+        fault.undone_ns.is_none() || fault.kind.contains("partition")
+    });
+    let [lost_ns, absent_ns] = [true, false].map(|only_final| {
+        first_host_lost(history, only_final).map_or(u64::MAX, |(time_ns, _)| time_ns)
+    });
     let mut doubt = None;
     let mut last_exits_ns = BTreeMap::new();
     for (event, observation) in well_formed(history)? {
@@ -157,7 +173,8 @@ fn no_crashes(history: &History, name: &str) -> Result<CheckVerdict, CheckError>
                 && overlaps((event.time_ns, event.time_ns), periods)
                 && !crash::SURPRISES.contains(&status.as_str())
         };
-        // A process that has lived through a fault may notice a broken connection only when it next uses it.
+        // A process that has lived through a fault may notice a broken connection only when it next
+        // uses it.
         let began_ns = last_exits_ns.insert(node.clone(), event.time_ns).unwrap_or(0);
         let survived: Vec<_> = aftermaths
             .iter()
@@ -174,14 +191,18 @@ fn no_crashes(history: &History, name: &str) -> Result<CheckVerdict, CheckError>
         } else if event.time_ns >= lost_ns || is_restarted && event.time_ns >= absent_ns {
             doubt.get_or_insert(format!("{node} exited ({status}) after a machine was lost"));
         } else if is_explained_by(&survived) {
-            doubt.get_or_insert(format!("{node} exited ({status}) long after a fault, and was restarted. If it needs so long to notice one, raise --failover-time"));
+            doubt.get_or_insert(format!(
+                "{node} exited ({status}) long after a fault, and was restarted. If it needs so \
+                 long to notice one, raise --failover-time"
+            ));
         } else {
             crashed.push(crash::evidence(&node, &status, &log, log_file.as_deref(), event.index));
         }
     }
     let mut verdict = verdict(name, vec![("events", events.into())], crashed);
     if verdict.validity == Validity::Valid && !restarts.is_empty() {
-        let counts: Vec<_> = restarts.iter().map(|(node, count)| format!("{node} {count} ×")).collect();
+        let counts: Vec<_> =
+            restarts.iter().map(|(node, count)| format!("{node} {count} ×")).collect();
         verdict.reason = format!("exited during faults and was restarted: {}", counts.join(", "));
     }
     if verdict.validity == Validity::Valid
@@ -197,14 +218,21 @@ fn no_crashes(history: &History, name: &str) -> Result<CheckVerdict, CheckError>
 pub fn environment_exit(history: &History) -> Option<String> {
     observations(history).find_map(|(_, seen)| {
         let Observation::Exit {
-            node, status, expected: false, environment: Some(why), log, log_file, ..
+            node,
+            status,
+            expected: false,
+            environment: Some(why),
+            log,
+            log_file,
+            ..
         } = seen
         else {
             return None;
         };
         let log_file = log_file.as_deref().unwrap_or("its log");
-        let from_log =
-            crash::last_words(&log).map(|line| format!("; {log_file} says: {line}")).unwrap_or_default();
+        let from_log = crash::last_words(&log)
+            .map(|line| format!("; {log_file} says: {line}"))
+            .unwrap_or_default();
         Some(format!("{node} exited because of its environment ({status}: {why}){from_log}"))
     })
 }
@@ -216,7 +244,12 @@ fn node_invariants(history: &History, name: &str) -> Result<CheckVerdict, CheckE
             let name = name.or_else(|| Some(slug(&what))).filter(|name| !name.is_empty());
             let place = line.map(|line| format!(" (line {line} of its log)")).unwrap_or_default();
             let what = format!("{node} says: {what}{place}");
-            violations.push(Evidence::named(Anomaly::BrokenInvariant, name, what, vec![event.index]));
+            violations.push(Evidence::named(
+                Anomaly::BrokenInvariant,
+                name,
+                what,
+                vec![event.index],
+            ));
         }
     }
     Ok(verdict(name, vec![("events", violations.len().into())], violations))

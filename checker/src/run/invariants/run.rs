@@ -1,7 +1,9 @@
-//! Checkers of the run itself: whether it completed, and the results of checks that the harness or the simulator recorded.
+//! Checkers of the run itself: whether it completed, and the results of checks that the harness or
+//! the simulator recorded.
 //!
-//! Some facts are known only while a run is in progress: a simulator oracle saw two leaders, or a fault could not be undone. They
-//! are recorded as observer events ([`crate::observer`]), so that the verdict is a function of the history alone.
+//! Some facts are known only while a run is in progress: a simulator oracle saw two leaders, or a
+//! fault could not be undone. They are recorded as observer events ([`crate::observer`]), so that
+//! the verdict is a function of the history alone.
 
 use labrys_history::History;
 
@@ -12,8 +14,9 @@ use crate::types::verdict::{CheckVerdict, Validity};
 
 /// The run was not stopped early, and its history is complete. Otherwise the verdict is *unknown*.
 ///
-/// The history of a run begins with an observer event and ends with `run-ended`, so any truncation that leaves at least one event
-/// is detected. A history without observer events was not recorded by the harness, and passes.
+/// The history of a run begins with an observer event and ends with `run-ended`, so any truncation
+/// that leaves at least one event is detected. A history without observer events was not recorded
+/// by the harness, and passes.
 pub const RUN_COMPLETED: Observed = Observed { name: "run-completed", check: run_completed };
 
 fn run_completed(history: &History, name: &str) -> Result<CheckVerdict, CheckError> {
@@ -25,11 +28,13 @@ fn run_completed(history: &History, name: &str) -> Result<CheckVerdict, CheckErr
         let Observation::StoppedEarly { what, .. } = seen else { return None };
         Some(what)
     });
-    let loss = first_host_lost(history, true).map(|(_, what)| format!("a machine was lost: {what}"));
+    let loss =
+        first_host_lost(history, true).map(|(_, what)| format!("a machine was lost: {what}"));
     let (validity, reason) = match loss.or(stop) {
         Some(reason) => (Validity::Unknown, reason),
         None if is_truncated => {
-            let reason = "the history is incomplete: its last event is not `run-ended`. The run was killed, or the file is truncated";
+            let reason = "the history is incomplete: its last event is not `run-ended`. The run \
+                was killed, or the file is truncated";
             (Validity::Unknown, reason.to_owned())
         }
         None => (Validity::Valid, String::new()),

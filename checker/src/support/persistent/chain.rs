@@ -147,13 +147,17 @@ mod tests {
         assert_ne!(a, a.with(3));
         assert_ne!(a, [1, 3, 2].into_iter().collect());
         assert_ne!(a, [2, 2, 3].into_iter().collect());
-        assert_eq!(Chain::<u32>::new(), [1].into_iter().collect::<Chain<u32>>().without_last().unwrap());
+        assert_eq!(
+            Chain::<u32>::new(),
+            [1].into_iter().collect::<Chain<u32>>().without_last().unwrap()
+        );
     }
 
     #[test]
     fn lists_of_equal_hash_are_still_compared() {
-        let list =
-            |value| Chain { last: Some(Arc::new(Link { before: Chain::new(), value, length: 1, hash: 7 })) };
+        let list = |value| Chain {
+            last: Some(Arc::new(Link { before: Chain::new(), value, length: 1, hash: 7 })),
+        };
         assert_ne!(list(1), list(2));
         assert_eq!(list(1), list(1));
     }

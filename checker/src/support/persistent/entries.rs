@@ -84,7 +84,8 @@ impl<K: Ord + Clone + Hash> Entries<K, usize> {
         self.with(key.clone(), number + 1)
     }
 
-    /// Returns the multiset with the count of `key` decremented, or `None` if it is absent. O(log n).
+    /// Returns the multiset with the count of `key` decremented, or `None` if it is absent. O(log
+    /// n).
     pub fn with_one_less(&self, key: &K) -> Option<Entries<K, usize>> {
         match *self.get(key)? {
             1 => Some(self.without(key)),

@@ -7,13 +7,14 @@ use rpds::QueueSync;
 
 use super::hash_of;
 
-/// Base of the polynomial rolling hash: the i-th element from the end has weight `BASE`^i. It is odd, and hence
-/// invertible modulo 2^64, so that the first element can be subtracted.
+/// Base of the polynomial rolling hash: the i-th element from the end has weight `BASE`^i. It is
+/// odd, and hence invertible modulo 2^64, so that the first element can be subtracted.
 const BASE: u64 = 0x9e37_79b9_7f4a_7c15;
 /// The inverse of [`BASE`] modulo 2^64.
 const INVERSE: u64 = inverse(BASE);
 
-/// Returns the inverse of an odd number modulo 2^64 by Newton's iteration, which doubles the correct bits in each step.
+/// Returns the inverse of an odd number modulo 2^64 by Newton's iteration, which doubles the
+/// correct bits in each step.
 const fn inverse(number: u64) -> u64 {
     let mut inverse = number;
     let mut step = 0;
@@ -61,8 +62,8 @@ impl<T: Clone + Hash> Fifo<T> {
         Fifo { elements: self.elements.enqueue(value), hash, power: self.power.wrapping_mul(BASE) }
     }
 
-    /// Returns the queue without its first element, or `None` if it is empty. Amortized O(1), provided that each version is
-    /// updated at most once.
+    /// Returns the queue without its first element, or `None` if it is empty. Amortized O(1),
+    /// provided that each version is updated at most once.
     pub fn without_first(&self) -> Option<Fifo<T>> {
         let elements = self.elements.dequeue()?;
         let power = self.power.wrapping_mul(INVERSE);

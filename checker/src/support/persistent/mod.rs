@@ -1,7 +1,8 @@
 //! Persistent collections for model states that grow with the history.
 //!
-//! A search holds many states that differ by one call each. These collections share structure and maintain their hashes
-//! incrementally, so cloning is O(1) and a large state is still cheap to update and memoize.
+//! A search holds many states that differ by one call each. These collections share structure and
+//! maintain their hashes incrementally, so cloning is O(1) and a large state is still cheap to
+//! update and memoize.
 //!
 //! | type | used for | update | hash | equality |
 //! | --- | --- | --- | --- | --- |

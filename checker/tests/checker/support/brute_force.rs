@@ -1,5 +1,5 @@
-//! The oracle, which tries every order. It shares no code with the checker, not even the model, and has no memoization.
-//! Practical for about eight operations.
+//! The oracle, which tries every order. It shares no code with the checker, not even the model, and
+//! has no memoization. Practical for about eight operations.
 
 use super::{Call, Op};
 
@@ -44,14 +44,18 @@ pub fn is_write(call: Call) -> bool {
     }
 }
 
-/// Returns whether some order is legal and respects real time. It must contain all non-optional operations, and may contain
-/// optional ones.
+/// Returns whether some order is legal and respects real time. It must contain all non-optional
+/// operations, and may contain optional ones.
 pub fn is_linearizable(ops: &[Timed], initial: i64) -> bool {
     is_linearizable_by(step, ops, initial)
 }
 
 /// Like `is_linearizable`, for the data type that `step` defines.
-pub fn is_linearizable_by<C: Copy, S: Clone>(step: StepFunction<C, S>, ops: &[Timed<C>], initial: S) -> bool {
+pub fn is_linearizable_by<C: Copy, S: Clone>(
+    step: StepFunction<C, S>,
+    ops: &[Timed<C>],
+    initial: S,
+) -> bool {
     extend(step, ops, 0, initial, &mut |placed, _| {
         ops.iter().enumerate().all(|(position, op)| op.optional || placed >> position & 1 == 1)
     })
@@ -60,8 +64,8 @@ pub fn is_linearizable_by<C: Copy, S: Clone>(step: StepFunction<C, S>, ops: &[Ti
 /// Returns the state after a call, if it is legal.
 pub type StepFunction<C, S = i64> = fn(S, C) -> Option<S>;
 
-/// Returns the length of the longest legal order that contains the operations at the `required` positions. Only operations that
-/// satisfy `counts` add to the length.
+/// Returns the length of the longest legal order that contains the operations at the `required`
+/// positions. Only operations that satisfy `counts` add to the length.
 pub fn longest(
     ops: &[Timed],
     initial: i64,

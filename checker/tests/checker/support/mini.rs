@@ -1,5 +1,5 @@
-//! A compact notation for histories. Statements are separated by `;`. Each advances the time, unless it starts with
-//! `=`.
+//! A compact notation for histories. Statements are separated by `;`. Each advances the time,
+//! unless it starts with `=`.
 //!
 //! | statement | event |
 //! | --- | --- |
@@ -28,7 +28,8 @@ pub fn history(text: &str) -> History {
         let last_ns = events.last().map_or(0, |event| event.time_ns);
         let time_ns = if is_same_moment { last_ns } else { last_ns + 1 };
         let words: Vec<&str> = statement.split_whitespace().collect();
-        let process: u64 = words[0].parse().unwrap_or_else(|_| panic!("no process in {statement:?}"));
+        let process: u64 =
+            words[0].parse().unwrap_or_else(|_| panic!("no process in {statement:?}"));
         let rest = words[2..].join(" ");
         let mut event = if words[1] == "inv" {
             invocation(&rest)
@@ -65,7 +66,8 @@ fn invocation(text: &str) -> Event {
 }
 
 fn completion(invoked: Event, kind: &str, text: &str) -> Event {
-    let (kind, text) = if kind == "unequal" { ("fail", "precondition-failed") } else { (kind, text) };
+    let (kind, text) =
+        if kind == "unequal" { ("fail", "precondition-failed") } else { (kind, text) };
     let kind = EventKind::named(kind).unwrap_or_else(|| panic!("no such kind: {kind}"));
     let event = Event { kind, ..invoked };
     match kind {

@@ -1,5 +1,5 @@
-//! Shared test support: small register histories as data, their conversion to a [`labrys_history::History`], an
-//! independent brute-force oracle, a generator and a mini language.
+//! Shared test support: small register histories as data, their conversion to a
+//! [`labrys_history::History`], an independent brute-force oracle, a generator and a mini language.
 
 pub mod brute_force;
 pub mod generate;
@@ -35,7 +35,8 @@ pub struct Op {
 
 /// Returns the history of `ops`, each in its own process, and the event indices of each operation.
 pub fn history_of(ops: &[Op]) -> (History, Vec<(u64, Option<u64>)>) {
-    // (time, position, is completion). Ties are arbitrary, except that an invocation precedes its own completion.
+    // (time, position, is completion). Ties are arbitrary, except that an invocation precedes its
+    // own completion.
     let mut ends: Vec<(u64, usize, bool)> = Vec::new();
     for (position, op) in ops.iter().enumerate() {
         ends.push((op.invoked, position, false));
@@ -104,7 +105,8 @@ pub fn proofs(verdict: &Verdict) -> Vec<(&PartitionVerdict, &NonLinearizable)> {
     proofs.collect()
 }
 
-/// Returns the operations that must be dropped with `first`, or `None` if one of them is not removable.
+/// Returns the operations that must be dropped with `first`, or `None` if one of them is not
+/// removable.
 pub fn unit(removal: &Removal, first: usize) -> Option<Vec<usize>> {
     let mut unit = vec![first];
     let mut next = 0;

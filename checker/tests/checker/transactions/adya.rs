@@ -1,4 +1,5 @@
-//! Compares verdicts with those of `adya`, an independent implementation of Elle. Like Elle, it is sound but not complete.
+//! Compares verdicts with those of `adya`, an independent implementation of Elle. Like Elle, it is
+//! sound but not complete.
 
 use std::process::Command;
 
@@ -26,9 +27,12 @@ fn verdict_of_adya(history: &History, data: DataModel, level: &str) -> Validity 
     let mut text = Vec::new();
     write_edn(&mut text, history.events()).unwrap();
     std::fs::write(file, text).unwrap();
-    let program = std::env::var("ADYA").expect("`cargo xtask test --all` installs adya, and sets ADYA");
-    let output =
-        Command::new(program).args(["check", "-m", data.name(), "-c", level, file]).output().unwrap();
+    let program =
+        std::env::var("ADYA").expect("`cargo xtask test --all` installs adya, and sets ADYA");
+    let output = Command::new(program)
+        .args(["check", "-m", data.name(), "-c", level, file])
+        .output()
+        .unwrap();
     match output.status.code() {
         Some(0) => Validity::Valid,
         Some(1) => Validity::Invalid,
@@ -46,24 +50,31 @@ fn each_violation_that_adya_finds_is_found() {
     for number in 0..400 {
         let mut rng = Seed(number as u64).fork("adya").rng();
         let store =
-            [Store::Serializable, Store::Snapshot, Store::ReadCommitted, Store::ReadUncommitted][number % 4];
+            [Store::Serializable, Store::Snapshot, Store::ReadCommitted, Store::ReadUncommitted]
+                [number % 4];
         let data = DataModel::ALL[number / 4 % 2];
         let history = run(store, data, size(&mut rng), &mut rng);
         for name in LEVELS {
             let ours =
-                check_operations(&history, Isolation { level: level(name), ..Isolation::of(data) }).validity;
+                check_operations(&history, Isolation { level: level(name), ..Isolation::of(data) })
+                    .validity;
             match (verdict_of_adya(&history, data, name), ours) {
                 (Validity::Valid, Validity::Valid) => both_valid += 1,
                 (Validity::Invalid, Validity::Invalid) => both_invalid += 1,
-                (Validity::Invalid, _) => panic!("only adya finds that history {number} violates {name}"),
+                (Validity::Invalid, _) => {
+                    panic!("only adya finds that history {number} violates {name}")
+                }
                 // A register hides its versions, whose order only we search for.
-                (Validity::Valid, Validity::Invalid) if data == DataModel::ListAppend => only_ours += 1,
+                (Validity::Valid, Validity::Invalid) if data == DataModel::ListAppend => {
+                    only_ours += 1
+                }
                 _ => {}
             }
         }
     }
     println!(
-        "{both_valid} valid and {both_invalid} invalid for both; {only_ours} on lists are invalid only for us"
+        "{both_valid} valid and {both_invalid} invalid for both; {only_ours} on lists are invalid \
+         only for us"
     );
     assert!(both_valid > 1_000 && both_invalid > 300 && only_ours < both_invalid / 20);
 }

@@ -11,7 +11,10 @@ use labrys_history::{History, Value, read_value};
 use super::{anomalies, check_operations, mini, names};
 
 fn lists(text: &str) -> CheckVerdict {
-    check_operations(&mini::history(DataModel::ListAppend, text), Isolation::of(DataModel::ListAppend))
+    check_operations(
+        &mini::history(DataModel::ListAppend, text),
+        Isolation::of(DataModel::ListAppend),
+    )
 }
 
 fn registers(text: &str, assumption: Assumption) -> CheckVerdict {
@@ -22,7 +25,9 @@ fn registers(text: &str, assumption: Assumption) -> CheckVerdict {
 fn evidence(verdict: &CheckVerdict) -> Vec<&IsolationAnomaly> {
     let evidence = verdict.evidence.iter();
     evidence
-        .filter_map(|evidence| if let Evidence::Anomaly(anomaly) = evidence { Some(anomaly) } else { None })
+        .filter_map(
+            |evidence| if let Evidence::Anomaly(anomaly) = evidence { Some(anomaly) } else { None },
+        )
         .collect()
 }
 
@@ -30,7 +35,8 @@ fn evidence(verdict: &CheckVerdict) -> Vec<&IsolationAnomaly> {
 type Case = (&'static str, &'static [&'static str], &'static [&'static str]);
 
 fn assert_found(cases: &[Case], check: impl Fn(&str) -> CheckVerdict) {
-    let set = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect::<BTreeSet<String>>();
+    let set =
+        |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect::<BTreeSet<String>>();
     for (text, expected, not) in cases {
         let verdict = check(text);
         assert_eq!(anomalies(&verdict), set(expected), "{text}: {verdict:#?}");
@@ -47,7 +53,11 @@ fn lists_show_each_anomaly() {
         ("ax1 ax2, rx1", &["G1b", "G-single-item"], &["read-committed"]),
         ("ax1 ry1, ax2 ay1, rx12 ry1", &["G1c"], &["read-committed"]),
         ("ax1 ay1, ax2 ry, rx12", &["G-single-item"], &["consistent-view", "repeatable-read"]),
-        ("ax1, rx1 ry, ay1, ry1 rx", &["G-nonadjacent-item"], &["repeatable-read", "snapshot-isolation"]),
+        (
+            "ax1, rx1 ry, ay1, ry1 rx",
+            &["G-nonadjacent-item"],
+            &["repeatable-read", "snapshot-isolation"],
+        ),
         ("ax1 ry, ay1 rx", &["G2-item"], &["repeatable-read"]),
         (
             "0: ax1; 1: ax2; 1: rx1; 2: rx12",
@@ -65,7 +75,11 @@ fn lists_show_each_anomaly() {
         ("rx1 ax1", &["future-read"], &["read-committed"]),
         ("rx1 rx ax1", &["future-read", "internal"], &["read-committed"]),
         ("ax1 fail, ax2, rx12", &["G1a", "dirty-update"], &["read-committed"]),
-        ("ax0, rx0 ax1, rx0 ax2", &["G2-item", "lost-update"], &["cursor-stability", "update-atomic"]),
+        (
+            "ax0, rx0 ax1, rx0 ax2",
+            &["G2-item", "lost-update"],
+            &["cursor-stability", "update-atomic"],
+        ),
         ("ax1, rx11", &["duplicate-elements"], &["read-uncommitted"]),
         ("ax1, rx17", &["garbage-read"], &["read-uncommitted"]),
         // A transaction's appends keep their order for every reader.
@@ -79,8 +93,9 @@ fn lists_show_each_anomaly() {
         // An indeterminate transaction counts if another one read from it.
         ("ax1 ay1 info, rx1 ry", &["G-single-item"], &["consistent-view", "repeatable-read"]),
         ("ax1 info, ax2, rx21, rx12", &["incompatible-order"], &["read-committed"]),
-        // Under read uncommitted, an indeterminate transaction may be read and then fail, so a cycle through it is not G0. The
-        // committed appends before and after it still keep their order.
+        // Under read uncommitted, an indeterminate transaction may be read and then fail, so a
+        // cycle through it is not G0. The committed appends before and after it still keep their
+        // order.
         ("ax1 ay1 info, rx1, ax2 ay2, ry2", &["G1c"], &["read-committed"]),
         ("ax1 ay1 info, ax2 ay2, rx12 ry21", &["G1c"], &["read-committed"]),
         ("ax1 ax2 info, rx2", &["G-single-item", "G1a"], &["read-committed"]),
@@ -157,7 +172,8 @@ fn committed_writes_stay_ordered_across_an_indeterminate_one() {
 #[test]
 fn a_list_that_contradicts_the_order_of_appends_is_explained() {
     let verdict = lists("ax1 ax2, ax3, rx213");
-    let what = "T1 appended 1 to key :x and then 2, but T2 read a list that has 2 without 1 before it";
+    let what =
+        "T1 appended 1 to key :x and then 2, but T2 read a list that has 2 without 1 before it";
     assert_eq!(evidence(&verdict)[0].what, what);
     let verdict = lists("ax1 ax2 rx2");
     assert_eq!(evidence(&verdict)[0].what, what.replace("T2 ", ""));
@@ -188,11 +204,9 @@ fn a_cycle_is_explained_edge_by_edge() {
         serde_json::json!([[":x", 8, 0, 1], [":y", 3, 0, 0], [":x", 8, 1, 0]])
     );
     assert!(anomaly.is_shortest);
-    assert!(
-        verdict
-            .reason
-            .starts_with("The transactions violate consistent-view and repeatable-read (G-single-item).")
-    );
+    assert!(verdict.reason.starts_with(
+        "The transactions violate consistent-view and repeatable-read (G-single-item)."
+    ));
 }
 
 #[test]
@@ -232,7 +246,8 @@ fn an_initial_value_by_independent_key_is_that_of_a_whole_database() {
     let registers = |text| check_under_7(DataModel::RwRegister, text, "{:x 5}").unwrap().validity;
     assert_eq!(registers("rx5; wx1; rx1"), Validity::Valid);
     assert_eq!(registers("rx6; wx1; rx1"), Validity::Invalid);
-    let error = check_under_7(DataModel::ListAppend, "rx5; ax1; rx51", "[5]").unwrap_err().to_string();
+    let error =
+        check_under_7(DataModel::ListAppend, "rx5; ax1; rx51", "[5]").unwrap_err().to_string();
     assert!(error.contains("nil, [] or unknown"), "{error}");
 }
 
@@ -243,7 +258,8 @@ fn a_value_that_is_written_twice_is_refused() {
     let error = config.check(&history).unwrap_err().to_string();
     assert_eq!(
         error,
-        "event 1: `txn` of the model rw-register: expected values that are unique per key, found 1, which event 0 writes too"
+        "event 1: `txn` of the model rw-register: expected values that are unique per key, found \
+         1, which event 0 writes too"
     );
     // A retry after a failure is not a duplicate write.
     assert_eq!(registers("wx1 fail; wx1; rx1", Assumption::Nothing).validity, Validity::Valid);

@@ -40,7 +40,8 @@ fn a_counterexample_keeps_the_anomaly_and_the_reads_that_show_the_version_order(
     for (data, text, kept) in cases {
         let found = counterexample(data, &mini::history(data, text)).expect(text);
         let operations = found.history.operations();
-        let invocations: Vec<u64> = operations.iter().map(|operation| operation.invoke_index()).collect();
+        let invocations: Vec<u64> =
+            operations.iter().map(|operation| operation.invoke_index()).collect();
         assert_eq!(invocations, kept, "{text}");
     }
 }

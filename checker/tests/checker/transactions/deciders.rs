@@ -1,5 +1,5 @@
-//! Compares the deciders with a brute-force evaluation of the axioms of Biswas and Enea 2019 over all commit orders. A
-//! list must contain all appends that are visible to its reader.
+//! Compares the deciders with a brute-force evaluation of the axioms of Biswas and Enea 2019 over
+//! all commit orders. A list must contain all appends that are visible to its reader.
 
 use std::path::{Path, PathBuf};
 
@@ -24,9 +24,16 @@ fn check_level(data: DataModel, history: &History, level: Level) -> CheckVerdict
 }
 
 /// Asserts the verdict of each level on the history `text`.
-fn assert_levels(data: DataModel, text: &str, holding: &[&str], violated: &[&str], unknown: &[&str]) {
+fn assert_levels(
+    data: DataModel,
+    text: &str,
+    holding: &[&str],
+    violated: &[&str],
+    unknown: &[&str],
+) {
     let history = mini::history(data, text);
-    let expected = [(holding, Validity::Valid), (violated, Validity::Invalid), (unknown, Validity::Unknown)];
+    let expected =
+        [(holding, Validity::Valid), (violated, Validity::Invalid), (unknown, Validity::Unknown)];
     for (names, validity) in expected {
         for name in names {
             let verdict = check_level(data, &history, level(name));
@@ -37,12 +44,31 @@ fn assert_levels(data: DataModel, text: &str, holding: &[&str], violated: &[&str
 
 #[test]
 fn a_transaction_that_sees_one_effect_of_another_one_sees_all() {
-    // Monotonic atomic view constrains only later reads: the second writer may have committed between the two.
+    // Monotonic atomic view constrains only later reads: the second writer may have committed
+    // between the two.
     let fractured = "wx1 wy1, wx2 wy2, rx1 ry2";
-    assert_levels(REGISTERS, fractured, &["monotonic-atomic-view"], &["read-atomic", "causal-cerone"], &[]);
-    assert_levels(REGISTERS, "wx1 wy1, wx2 wy2, rx1 ry2, rx2 ry1", &[], &["monotonic-atomic-view"], &[]);
+    assert_levels(
+        REGISTERS,
+        fractured,
+        &["monotonic-atomic-view"],
+        &["read-atomic", "causal-cerone"],
+        &[],
+    );
+    assert_levels(
+        REGISTERS,
+        "wx1 wy1, wx2 wy2, rx1 ry2, rx2 ry1",
+        &[],
+        &["monotonic-atomic-view"],
+        &[],
+    );
     // The level also constrains a transaction that has written first.
-    assert_levels(REGISTERS, "wx1 wy1, wx2 rx1 ry", &["read-committed"], &["monotonic-atomic-view"], &[]);
+    assert_levels(
+        REGISTERS,
+        "wx1 wy1, wx2 rx1 ry",
+        &["read-committed"],
+        &["monotonic-atomic-view"],
+        &[],
+    );
     assert_levels(
         LISTS,
         "ax1 ay1, rx1 ry",
@@ -52,8 +78,20 @@ fn a_transaction_that_sees_one_effect_of_another_one_sees_all() {
     );
     assert_levels(LISTS, "ax1 ay1, ry rx1", &["monotonic-atomic-view"], &["read-atomic"], &[]);
     // The level also constrains a repeated read.
-    assert_levels(REGISTERS, "wx1 wy1, ry rx1 ry", &["read-committed"], &["monotonic-atomic-view"], &[]);
-    assert_levels(LISTS, "ax1 ay1, ry rx1 ry", &["read-committed"], &["monotonic-atomic-view"], &[]);
+    assert_levels(
+        REGISTERS,
+        "wx1 wy1, ry rx1 ry",
+        &["read-committed"],
+        &["monotonic-atomic-view"],
+        &[],
+    );
+    assert_levels(
+        LISTS,
+        "ax1 ay1, ry rx1 ry",
+        &["read-committed"],
+        &["monotonic-atomic-view"],
+        &[],
+    );
     assert_levels(LISTS, "ax1 ay1, ax2, rx12 ry", &["read-committed"], &["read-atomic"], &[]);
 }
 
@@ -62,26 +100,69 @@ fn visibility_is_causally_closed() {
     let text = "0: wx1; 0: wx2; 1: rx2 wy1; 2: ry1 rx1";
     let holding = ["causal-cerone", "strong-session-read-atomic"];
     assert_levels(REGISTERS, text, &holding, &["strong-session-causal"], &[]);
-    assert_levels(REGISTERS, "wx1, rx1 wx2, rx2 wy1, ry1 rx1", &["read-atomic"], &["causal-cerone"], &[]);
+    assert_levels(
+        REGISTERS,
+        "wx1, rx1 wx2, rx2 wy1, ry1 rx1",
+        &["read-atomic"],
+        &["causal-cerone"],
+        &[],
+    );
     assert_levels(LISTS, "ax1, rx1 ay1, ry1 rx", &["read-atomic"], &["causal-cerone"], &[]);
-    assert_levels(LISTS, "0: ax1; 0: ay1; 1: ry1 rx", &["causal-cerone"], &["strong-session-causal"], &[]);
+    assert_levels(
+        LISTS,
+        "0: ax1; 0: ay1; 1: ry1 rx",
+        &["causal-cerone"],
+        &["strong-session-causal"],
+        &[],
+    );
 }
 
 #[test]
 fn long_fork_lost_update_and_write_skew_separate_the_strong_levels() {
     let weak = ["causal-cerone"];
-    assert_levels(REGISTERS, "wx1, wy1, rx1 ry, ry1 rx", &weak, &["prefix", "snapshot-isolation"], &[]);
+    assert_levels(
+        REGISTERS,
+        "wx1, wy1, rx1 ry, ry1 rx",
+        &weak,
+        &["prefix", "snapshot-isolation"],
+        &[],
+    );
     assert_levels(LISTS, "ax1, ay1, rx1 ry, ry1 rx", &weak, &["prefix", "snapshot-isolation"], &[]);
     assert_levels(REGISTERS, "wx9, rx9 wx1, rx9 wx2", &["prefix"], &["snapshot-isolation"], &[]);
     let skew = "wx9 wy9, rx9 ry9 wx1, rx9 ry9 wy1";
-    assert_levels(REGISTERS, skew, &["snapshot-isolation"], &["serializable", "update-serializable"], &[]);
+    assert_levels(
+        REGISTERS,
+        skew,
+        &["snapshot-isolation"],
+        &["serializable", "update-serializable"],
+        &[],
+    );
     let weak = ["snapshot-isolation", "read-atomic", "cursor-stability"];
     assert_levels(LISTS, "ax1 ry, ay1 rx", &weak, &["serializable", "update-serializable"], &[]);
-    assert_levels(LISTS, "ax1, ay1, rx1 ry, ry1 rx", &["update-serializable"], &["serializable"], &[]);
-    // A level without a decider is unknown if all stronger levels are violated, but no weaker one is.
-    assert_levels(REGISTERS, "wx1, wy1, rx1 ry, ry1 rx", &[], &["serializable"], &["update-serializable"]);
+    assert_levels(
+        LISTS,
+        "ax1, ay1, rx1 ry, ry1 rx",
+        &["update-serializable"],
+        &["serializable"],
+        &[],
+    );
+    // A level without a decider is unknown if all stronger levels are violated, but no weaker one
+    // is.
+    assert_levels(
+        REGISTERS,
+        "wx1, wy1, rx1 ry, ry1 rx",
+        &[],
+        &["serializable"],
+        &["update-serializable"],
+    );
     assert_levels(REGISTERS, "0: wx1; 0: wx2; 1: rx1", &["serializable"], &[], &[]);
-    assert_levels(REGISTERS, "wx1, rx1 wx2, rx2", &["cursor-stability", "update-serializable"], &[], &[]);
+    assert_levels(
+        REGISTERS,
+        "wx1, rx1 wx2, rx2",
+        &["cursor-stability", "update-serializable"],
+        &[],
+        &[],
+    );
 }
 
 #[test]
@@ -96,7 +177,8 @@ fn a_level_without_a_decider_is_violated_if_a_weaker_one_is() {
 
 #[test]
 fn unobserved_appends_conflict_too() {
-    // Each transaction missed an append of the other, and both appended to x, so they cannot have overlapped.
+    // Each transaction missed an append of the other, and both appended to x, so they cannot have
+    // overlapped.
     assert_levels(LISTS, "ry ax1 az1, rz ax2 ay1", &["prefix"], &["snapshot-isolation"], &[]);
     assert_levels(LISTS, "ry az1, rz ay1", &["snapshot-isolation"], &["serializable"], &[]);
 }
@@ -108,8 +190,8 @@ fn a_read_that_real_time_forbids_violates_strict_serializability() {
     assert_levels(REGISTERS, "wx1, wx2; rx1; rx1", &["strict-serializable"], &[], &[]);
     let history = mini::history(REGISTERS, "wx1; wx2; rx1");
     let verdict = check_level(REGISTERS, &history, Level::default());
-    let expected = "T1 ended before T2 began, so T1 comes before T2; \
-                    #4 read 1 from key :x, but must have seen T2, so T2 comes before T1: a contradiction";
+    let expected = "T1 ended before T2 began, so T1 comes before T2; #4 read 1 from key :x, but \
+        must have seen T2, so T2 comes before T1: a contradiction";
     assert!(verdict.reason.contains(expected), "{verdict:#?}");
 }
 
@@ -126,7 +208,8 @@ fn the_version_order_implied_by_a_level_reveals_anomalies() {
 #[test]
 fn an_assumption_counts_for_levels_that_no_anomaly_decides() {
     let check_if = |assumption, text: &str, required| {
-        let isolation = Isolation { level: level(required), assumption, ..Isolation::of(REGISTERS) };
+        let isolation =
+            Isolation { level: level(required), assumption, ..Isolation::of(REGISTERS) };
         check_operations(&mini::history(REGISTERS, text), isolation)
     };
     // In each case, process order determines the version order of x.
@@ -149,10 +232,12 @@ fn an_assumption_counts_for_levels_that_no_anomaly_decides() {
 
 #[test]
 fn a_failed_search_names_a_few_transactions_without_a_commit_order() {
-    let history = mini::history(REGISTERS, "2: wz1; 0: wx3; 2: rz1 wz2; 1: rx3 wx4 wy1; 0: ry wx5; 3: rz2");
+    let history =
+        mini::history(REGISTERS, "2: wz1; 0: wx3; 2: rz1 wz2; 1: rx3 wx4 wy1; 0: ry wx5; 3: rz2");
     let level = level("snapshot-isolation");
     let assumption = Assumption::SequentialKeys;
-    let verdict = check_operations(&history, Isolation { level, assumption, ..Isolation::of(REGISTERS) });
+    let verdict =
+        check_operations(&history, Isolation { level, assumption, ..Isolation::of(REGISTERS) });
     let Some(Evidence::Broken(Broken { events, .. })) = verdict.evidence.first() else {
         panic!("{verdict:#?}")
     };
@@ -164,7 +249,9 @@ fn a_failed_search_names_a_few_transactions_without_a_commit_order() {
 fn a_violation_that_no_anomaly_shows_is_explained() {
     let reasons = |data, text, required| {
         let verdict = check_level(data, &mini::history(data, text), level(required));
-        let Some(Evidence::Anomaly(anomaly)) = verdict.evidence.first() else { panic!("{verdict:#?}") };
+        let Some(Evidence::Anomaly(anomaly)) = verdict.evidence.first() else {
+            panic!("{verdict:#?}")
+        };
         assert_eq!(anomaly.violates, [required]);
         anomaly.sentences().collect::<Vec<String>>()
     };
@@ -203,7 +290,12 @@ fn external_corpus_of_awdit_satisfies_exactly_the_level_of_each_directory() {
                 let required = super::level(&format!("strong-session-{level}"));
                 let verdict = check_level(REGISTERS, &history, required);
                 let found = verdict.validity != Validity::Invalid;
-                assert_eq!(found, position <= strongest, "{}, {level}: {verdict:#?}", file.display());
+                assert_eq!(
+                    found,
+                    position <= strongest,
+                    "{}, {level}: {verdict:#?}",
+                    file.display()
+                );
             }
         }
     }
@@ -219,7 +311,8 @@ struct Txn {
     writes: Vec<usize>,
 }
 
-/// A few transactions that read arbitrary versions, sometimes twice, and then write each of their keys once.
+/// A few transactions that read arbitrary versions, sometimes twice, and then write each of their
+/// keys once.
 struct Case {
     data: DataModel,
     txns: Vec<Txn>,
@@ -230,14 +323,16 @@ struct Case {
 fn random(data: DataModel, rng: &mut Rng) -> Case {
     let number = rng.random_range(2..6);
     let keys = rng.random_range(1..4);
-    let mut some =
-        |probability: f64| (0..keys).filter(|_| rng.random_bool(probability)).collect::<Vec<usize>>();
+    let mut some = |probability: f64| {
+        (0..keys).filter(|_| rng.random_bool(probability)).collect::<Vec<usize>>()
+    };
     let written: Vec<Vec<usize>> = (0..number).map(|_| some(0.45)).collect();
     let read: Vec<Vec<usize>> = (0..number).map(|_| some(0.5)).collect();
     // The writers of each key, in list order.
     let mut writers: Vec<Vec<usize>> = Vec::new();
     for key in 0..keys {
-        let mut of_key: Vec<usize> = (0..number).filter(|txn| written[*txn].contains(&key)).collect();
+        let mut of_key: Vec<usize> =
+            (0..number).filter(|txn| written[*txn].contains(&key)).collect();
         if rng.random_bool(0.3) {
             of_key.shuffle(rng);
         }
@@ -280,7 +375,9 @@ fn order_of_appends(txns: &[Txn], writers: &[Vec<usize>]) -> Vec<(usize, usize)>
         let known = reads.map(|(_, shown)| shown.len()).max().unwrap_or(0);
         // Unobserved appends come last, in any order.
         let before = |position: usize| Some(writers[position.min(known).checked_sub(1)?]);
-        pairs.extend((1..writers.len()).filter_map(|position| Some((before(position)?, writers[position]))));
+        pairs.extend(
+            (1..writers.len()).filter_map(|position| Some((before(position)?, writers[position]))),
+        );
     }
     pairs
 }
@@ -293,7 +390,9 @@ fn history_of(Case { data, txns, .. }: &Case) -> History {
         };
         let written = |txn: &usize| Value::Int(*txn as i64 + 1);
         let seen = |shown: &[usize]| match data {
-            DataModel::ListAppend => Value::vector(shown.iter().map(written).collect::<Vec<Value>>()),
+            DataModel::ListAppend => {
+                Value::vector(shown.iter().map(written).collect::<Vec<Value>>())
+            }
             DataModel::RwRegister => shown.first().map_or(Value::Nil, written),
         };
         let reads = txn.reads.iter().map(|(key, shown)| step("r", *key, seen(shown)));
@@ -303,7 +402,14 @@ fn history_of(Case { data, txns, .. }: &Case) -> History {
         let begin = 8 * number as u64;
         let end = begin + if txn.is_long { 9 } else { 2 };
         for (time, kind) in [(begin, EventKind::Invoke), (end, EventKind::Ok)] {
-            events.push(Event::new(0, time, Process::Client(txn.session), kind, "txn", steps.clone()));
+            events.push(Event::new(
+                0,
+                time,
+                Process::Client(txn.session),
+                kind,
+                "txn",
+                steps.clone(),
+            ));
         }
     }
     in_order(events)
@@ -327,7 +433,8 @@ const LEVELS: [(&str, &str, Order); 14] = [
     ("strict-serializable", "serial", Order::Realtime),
 ];
 
-/// Returns whether some commit order makes every read return the last visible write, or all visible appends.
+/// Returns whether some commit order makes every read return the last visible write, or all visible
+/// appends.
 fn holds(case: &Case, axiom: &str, order: Order) -> bool {
     let txns = &case.txns;
     let is_direct = |one: usize, other: usize| {
@@ -352,7 +459,8 @@ fn extends(
         return satisfies_axiom(case, axiom, is_direct, order);
     }
     (0..case.txns.len()).any(|next| {
-        let precedes = |other: usize| is_direct(other, next) || case.appends.contains(&(other, next));
+        let precedes =
+            |other: usize| is_direct(other, next) || case.appends.contains(&(other, next));
         let waits = |other: usize| !order.contains(&other) && precedes(other);
         if order.contains(&next) || (0..case.txns.len()).any(waits) {
             return false;
@@ -371,10 +479,12 @@ fn satisfies_axiom(
     order: &[usize],
 ) -> bool {
     let txns = &case.txns;
-    let position = |txn: usize| order.iter().position(|other| *other == txn).expect("all are in the order");
+    let position =
+        |txn: usize| order.iter().position(|other| *other == txn).expect("all are in the order");
     let all = || 0..txns.len();
-    let has_conflict =
-        |one: usize, other: usize| txns[one].writes.iter().any(|key| txns[other].writes.contains(key));
+    let has_conflict = |one: usize, other: usize| {
+        txns[one].writes.iter().any(|key| txns[other].writes.contains(key))
+    };
     let is_cause = |one: usize, other: usize| {
         let mut reached = vec![false; txns.len()];
         let mut open = vec![other];
@@ -409,8 +519,9 @@ fn satisfies_axiom(
     all().all(|reader| {
         txns[reader].reads.iter().enumerate().all(|(read, (key, shown))| {
             let others = all().filter(|writer| *writer != reader && !shown.contains(writer));
-            let mut hidden =
-                others.filter(|writer| txns[*writer].writes.contains(key) && must_see(*writer, reader, read));
+            let mut hidden = others.filter(|writer| {
+                txns[*writer].writes.contains(key) && must_see(*writer, reader, read)
+            });
             // The last write to a register hides those before it.
             let source = if case.data == REGISTERS { shown.first() } else { None };
             hidden.all(|writer| source.is_some_and(|source| position(writer) < position(*source)))
@@ -440,11 +551,15 @@ fn a_level_holds_if_and_only_if_some_order_of_commits_satisfies_its_axiom() {
                     let events = history.events();
                     assert!(
                         !is_wrong,
-                        "{data:?} {number}, {required}, {name} is {is_satisfied}: {verdict:#?} {events:#?}"
+                        "{data:?} {number}, {required}, {name} is {is_satisfied}: {verdict:#?} \
+                         {events:#?}"
                     );
                 }
             }
-            violated.iter_mut().zip(expected).for_each(|(count, holds)| *count += u64::from(!holds));
+            violated
+                .iter_mut()
+                .zip(expected)
+                .for_each(|(count, holds)| *count += u64::from(!holds));
         }
         let is_tried =
             |count: &u64| (number_of_histories / 50..number_of_histories * 49 / 50).contains(count);
@@ -452,8 +567,9 @@ fn a_level_holds_if_and_only_if_some_order_of_commits_satisfies_its_axiom() {
     }
 }
 
-/// Returns whether some version order leaves no cycle among the updates and any one transaction (PL-3U, in Adya 1999). That is so if
-/// each transaction has a serial order with the updates, and these orders agree on the writers of each key.
+/// Returns whether some version order leaves no cycle among the updates and any one transaction
+/// (PL-3U, in Adya 1999). That is so if each transaction has a serial order with the updates, and
+/// these orders agree on the writers of each key.
 fn is_update_serializable(case: &Case) -> bool {
     let txns = &case.txns;
     let (queries, updates): (Vec<usize>, Vec<usize>) =
@@ -470,23 +586,27 @@ fn is_update_serializable(case: &Case) -> bool {
     let mut orders: Vec<Vec<usize>> = vec![Vec::new()];
     for _ in &updates {
         for order in std::mem::take(&mut orders) {
-            let next = updates.iter().filter(|txn| !order.contains(txn) && can_follow(**txn, &order));
+            let next =
+                updates.iter().filter(|txn| !order.contains(txn) && can_follow(**txn, &order));
             orders.extend(next.map(|txn| [&order[..], &[*txn]].concat()));
         }
     }
     let agree = |one: &[usize], other: &[usize]| {
-        txns.iter().flat_map(|txn| &txn.writes).all(|key| writers(one, *key) == writers(other, *key))
+        txns.iter()
+            .flat_map(|txn| &txn.writes)
+            .all(|key| writers(one, *key) == writers(other, *key))
     };
     let has_place =
         |query: usize, order: &[usize]| (0..=order.len()).any(|at| can_follow(query, &order[..at]));
     orders.iter().any(|versions| {
-        queries
-            .iter()
-            .all(|query| orders.iter().any(|order| agree(order, versions) && has_place(*query, order)))
+        queries.iter().all(|query| {
+            orders.iter().any(|order| agree(order, versions) && has_place(*query, order))
+        })
     })
 }
 
-/// Returns four updates of one key each, and three queries. Long forks and write skews are common among them.
+/// Returns four updates of one key each, and three queries. Long forks and write skews are common
+/// among them.
 fn updates_and_queries(data: DataModel, rng: &mut Rng) -> Case {
     let written = [0, 1, 2, rng.random_range(2..4)];
     let writers: Vec<_> =
@@ -494,9 +614,11 @@ fn updates_and_queries(data: DataModel, rng: &mut Rng) -> Case {
     let txns: Vec<_> = (0..7)
         .map(|txn| {
             let writes: Vec<_> = written.get(txn).copied().into_iter().collect();
-            let keys: Vec<_> =
-                (0..4).filter(|_| rng.random_bool(if writes.is_empty() { 0.7 } else { 0.2 })).collect();
-            let reads = keys.into_iter().map(|key| (key, shown(data, &writers[key], txn, rng))).collect();
+            let keys: Vec<_> = (0..4)
+                .filter(|_| rng.random_bool(if writes.is_empty() { 0.7 } else { 0.2 }))
+                .collect();
+            let reads =
+                keys.into_iter().map(|key| (key, shown(data, &writers[key], txn, rng))).collect();
             Txn { session: txn as u64, is_long: false, reads, writes }
         })
         .collect();
@@ -522,7 +644,9 @@ fn update_serializability_is_that_of_adya() {
             let is_right = match verdict.validity {
                 Validity::Valid => is_satisfied,
                 Validity::Invalid => !is_satisfied,
-                Validity::Unknown => !is_decidable || verdict.reason.starts_with("nothing was checked"),
+                Validity::Unknown => {
+                    !is_decidable || verdict.reason.starts_with("nothing was checked")
+                }
             };
             assert!(is_right, "{data:?} {number} is {is_satisfied}: {verdict:#?}");
             if super::anomalies(&verdict).iter().eq(["G-nonadjacent-item"]) {

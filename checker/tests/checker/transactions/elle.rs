@@ -1,7 +1,7 @@
 //! Compares our verdicts with those of Elle's unit tests and of elle-cli, on their histories.
 //!
-//! A unit test's file starts with comments that hold its options and results: `;; opts {:consistency-models
-//! [:serializable]}`.
+//! A unit test's file starts with comments that hold its options and results:
+//! `;; opts {:consistency-models [:serializable]}`.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -65,7 +65,9 @@ fn rows() -> Vec<Row> {
 }
 
 fn read(row: &Row) -> History {
-    read_history(&row.file, &ReadOptions::default()).unwrap_or_else(|error| panic!("{error}")).history
+    read_history(&row.file, &ReadOptions::default())
+        .unwrap_or_else(|error| panic!("{error}"))
+        .history
 }
 
 fn isolation(data: DataModel, level: Level) -> Isolation {
@@ -84,7 +86,8 @@ fn external_corpus_has_its_transactional_verdicts() {
 }
 
 /// Levels that Elle lacks: it has only their variants without session order.
-const SESSIONS: [&str; 3] = ["strong-session-read-atomic", "strong-session-causal", "strong-session-prefix"];
+const SESSIONS: [&str; 3] =
+    ["strong-session-read-atomic", "strong-session-causal", "strong-session-prefix"];
 
 /// The options and the results of a unit test.
 struct UnitTest {
@@ -148,28 +151,37 @@ impl UnitTest {
     fn numbered(&self, history: History) -> History {
         let order_by = history.order_by();
         let mut events = history.into_events();
-        for (position, event) in (0..).zip(events.iter_mut().filter(|event| event.kind == EventKind::Ok)) {
+        for (position, event) in
+            (0..).zip(events.iter_mut().filter(|event| event.kind == EventKind::Ok))
+        {
             if let Some((_, number)) =
                 self.transaction_order.iter().find(|(of, _)| *of == Value::Int(position))
             {
-                event.details = Details::new(None, vec![("transaction-order".into(), number.clone())]);
+                event.details =
+                    Details::new(None, vec![("transaction-order".into(), number.clone())]);
             }
         }
         History::from_validated(events).ordered_by(order_by)
     }
 
-    /// Returns the serializable level with exactly the session and real-time orders that the test requests.
+    /// Returns the serializable level with exactly the session and real-time orders that the test
+    /// requests.
     fn level_to_check(&self) -> Level {
-        let asks_for =
-            |order: &str| self.levels.iter().any(|required| required.included().contains(level(order)));
-        level(match (asks_for("strong-read-uncommitted"), asks_for("strong-session-read-uncommitted")) {
-            (true, _) => "strict-serializable",
-            (_, true) => "strong-session-serializable",
-            _ => "serializable",
-        })
+        let asks_for = |order: &str| {
+            self.levels.iter().any(|required| required.included().contains(level(order)))
+        };
+        level(
+            match (asks_for("strong-read-uncommitted"), asks_for("strong-session-read-uncommitted"))
+            {
+                (true, _) => "strict-serializable",
+                (_, true) => "strong-session-serializable",
+                _ => "serializable",
+            },
+        )
     }
 
-    /// Returns those of the verdict's anomalies that the unit test asks about, either by name or through a level that they violate.
+    /// Returns those of the verdict's anomalies that the unit test asks about, either by name or
+    /// through a level that they violate.
     fn requested(&self, verdict: &CheckVerdict) -> BTreeSet<String> {
         let mut requested = BTreeSet::new();
         for evidence in &verdict.evidence {
@@ -190,9 +202,8 @@ impl UnitTest {
 /// Returns whether the anomaly `name` is a special case of `wanted`.
 fn is_a(name: &str, wanted: &str) -> bool {
     match wanted {
-        "G1" => {
-            ["G0", "G1a", "G1b", "G1c", "dirty-update", "future-read", "incompatible-order"].contains(&name)
-        }
+        "G1" => ["G0", "G1a", "G1b", "G1c", "dirty-update", "future-read", "incompatible-order"]
+            .contains(&name),
         "G-single" => name == "G-single-item",
         "G2" => ["G-single-item", "G-nonadjacent-item", "G2-item", "lost-update"].contains(&name),
         _ => name == wanted,
@@ -225,10 +236,15 @@ fn external_corpus_has_the_anomalies_and_levels_of_elles_unit_tests() {
         match &test.valid {
             // The dependency graph is empty, so the verdict is unknown at any level.
             Value::Keyword(_) => {
-                assert_eq!(checked(level("read-uncommitted")).validity, Validity::Unknown, "{name}");
+                assert_eq!(
+                    checked(level("read-uncommitted")).validity,
+                    Validity::Unknown,
+                    "{name}"
+                );
             }
             valid => {
-                let expected = if *valid == Value::Bool(true) { Validity::Valid } else { Validity::Invalid };
+                let expected =
+                    if *valid == Value::Bool(true) { Validity::Valid } else { Validity::Invalid };
                 if let [required] = test.levels[..] {
                     assert_eq!(checked(required).validity, expected, "{name}");
                 }

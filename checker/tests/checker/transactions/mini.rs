@@ -1,8 +1,9 @@
-//! A mini language for transactions, as in Elle's tests: `ax1 ry12` appends 1 to x and reads `[1 2]` from y; `wx1`
-//! writes 1 to x; `ry` reads nil.
+//! A mini language for transactions, as in Elle's tests: `ax1 ry12` appends 1 to x and reads
+//! `[1 2]` from y; `wx1` writes 1 to x; `ry` reads nil.
 //!
-//! `,` separates concurrent transactions, and `;` is a real-time barrier: all transactions before it complete before any after it
-//! is invoked. Each transaction has its own process unless it names one: `0: ax1`. A transaction may end in `fail` or `info`.
+//! `,` separates concurrent transactions, and `;` is a real-time barrier: all transactions before
+//! it complete before any after it is invoked. Each transaction has its own process unless it names
+//! one: `0: ax1`. A transaction may end in `fail` or `info`.
 
 use labrys_checker::transactions::DataModel;
 use labrys_history::{Event, EventKind, History, Process, Value};
@@ -26,9 +27,18 @@ pub fn history(data: DataModel, text: &str) -> History {
             .collect();
         let mut push = |process: u64, kind, value: &Value| {
             let index = events.len() as u64;
-            events.push(Event::new(index, index, Process::Client(process), kind, "txn", value.clone()));
+            events.push(Event::new(
+                index,
+                index,
+                Process::Client(process),
+                kind,
+                "txn",
+                value.clone(),
+            ));
         };
-        transactions.iter().for_each(|(process, txn)| push(*process, EventKind::Invoke, &txn.invoked));
+        transactions
+            .iter()
+            .for_each(|(process, txn)| push(*process, EventKind::Invoke, &txn.invoked));
         transactions.iter().for_each(|(process, txn)| push(*process, txn.end, &txn.completed));
     }
     History::new(events).expect("a valid history")
@@ -52,8 +62,9 @@ impl Transaction {
             }
             let (f, rest) = word.split_at(1);
             let (key, value) = rest.split_at(1);
-            let step =
-                |value: Value| Value::vector([Value::keyword(function(f)), Value::keyword(key), value]);
+            let step = |value: Value| {
+                Value::vector([Value::keyword(function(f)), Value::keyword(key), value])
+            };
             let number = |text: &str| text.parse().map_or(Value::Nil, Value::Int);
             if f != "r" {
                 invoked.push(step(number(value)));
@@ -68,7 +79,8 @@ impl Transaction {
             }));
         }
         let invoked = Value::vector(invoked);
-        let completed = if end == EventKind::Ok { Value::vector(completed) } else { invoked.clone() };
+        let completed =
+            if end == EventKind::Ok { Value::vector(completed) } else { invoked.clone() };
         Transaction { invoked, completed, end }
     }
 }

@@ -1,5 +1,5 @@
-//! Tests of isolation levels (named anomalies, a simulated store, brute force, Elle's test cases) and of session
-//! guarantees.
+//! Tests of isolation levels (named anomalies, a simulated store, brute force, Elle's test cases)
+//! and of session guarantees.
 
 mod adya;
 mod anomalies;
@@ -35,7 +35,8 @@ fn anomalies(verdict: &CheckVerdict) -> BTreeSet<String> {
     verdict.statistics["anomalies"].as_object().expect("numbers by name").keys().cloned().collect()
 }
 
-/// Returns the names of the weakest levels that do `not` hold, of those that `also-not` hold, or of the strongest that `holds`.
+/// Returns the names of the weakest levels that do `not` hold, of those that `also-not` hold, or of
+/// the strongest that `holds`.
 fn names(verdict: &CheckVerdict, which: &str) -> BTreeSet<String> {
     let levels = verdict.levels.clone().expect("levels");
     match which {

@@ -14,8 +14,8 @@ use super::store::{self, Size, Store};
 use super::{check_operations, level, mini};
 use crate::support::histories;
 
-/// Returns whether some serial order of the committed and some indeterminate transactions explains all reads,
-/// respecting real time if `in_real_time`.
+/// Returns whether some serial order of the committed and some indeterminate transactions explains
+/// all reads, respecting real time if `in_real_time`.
 fn is_serializable(history: &History, data: DataModel, in_real_time: bool) -> bool {
     let operations = history.operations();
     let left: Vec<&Operation<'_>> = operations
@@ -32,20 +32,23 @@ fn extends(
     data: DataModel,
     in_real_time: bool,
 ) -> bool {
-    let is_committed = |operation: &Operation<'_>| matches!(operation.completion(), Completion::Ok { .. });
+    let is_committed =
+        |operation: &Operation<'_>| matches!(operation.completion(), Completion::Ok { .. });
     if !left.iter().any(|operation| is_committed(operation)) {
         return true;
     }
     (0..left.len()).any(|next| {
         let precedes = |other: &Operation<'_>| {
-            is_committed(other) && other.completed_at().is_some_and(|at| at < left[next].invoked_at())
+            is_committed(other)
+                && other.completed_at().is_some_and(|at| at < left[next].invoked_at())
         };
         if in_real_time && left.iter().any(|other| precedes(other)) {
             return false;
         }
         let mut rest = left.to_vec();
         rest.remove(next);
-        execute(state, left[next], data).is_some_and(|state| extends(&state, &rest, data, in_real_time))
+        execute(state, left[next], data)
+            .is_some_and(|state| extends(&state, &rest, data, in_real_time))
     })
 }
 
@@ -81,10 +84,13 @@ fn execute(
 /// Swaps two values of a key in all reads. One transaction may have written both.
 fn exchange_two_values(history: History, rng: &mut Rng) -> History {
     let operations = history.operations();
-    let steps = operations.iter().flat_map(|operation| operation.value().as_sequence().unwrap_or_default());
-    let writes: Vec<&[Value]> = steps.filter_map(Value::as_sequence).filter(|step| !is_read(step)).collect();
+    let steps =
+        operations.iter().flat_map(|operation| operation.value().as_sequence().unwrap_or_default());
+    let writes: Vec<&[Value]> =
+        steps.filter_map(Value::as_sequence).filter(|step| !is_read(step)).collect();
     let of_one_key = writes.windows(2).filter(|pair| pair[0][1] == pair[1][1]);
-    let pairs: Vec<[Value; 2]> = of_one_key.map(|pair| [pair[0][2].clone(), pair[1][2].clone()]).collect();
+    let pairs: Vec<[Value; 2]> =
+        of_one_key.map(|pair| [pair[0][2].clone(), pair[1][2].clone()]).collect();
     if pairs.is_empty() {
         return history;
     }
@@ -100,8 +106,13 @@ fn exchange_two_values(history: History, rng: &mut Rng) -> History {
     };
     let with_other_value = |step: &Value| match step.as_sequence() {
         Some(parts @ [f, key, seen]) if is_read(parts) => {
-            let list = seen.as_sequence().map(|list| list.iter().map(exchanged).collect::<Vec<Value>>());
-            Value::vector([f.clone(), key.clone(), list.map_or_else(|| exchanged(seen), Value::vector)])
+            let list =
+                seen.as_sequence().map(|list| list.iter().map(exchanged).collect::<Vec<Value>>());
+            Value::vector([
+                f.clone(),
+                key.clone(),
+                list.map_or_else(|| exchanged(seen), Value::vector),
+            ])
         }
         _ => step.clone(),
     };
@@ -117,9 +128,11 @@ fn is_read(step: &[Value]) -> bool {
     step[0].as_text() == Some("r")
 }
 
-/// Returns a small history from a store with a random isolation level, sometimes with two values swapped.
+/// Returns a small history from a store with a random isolation level, sometimes with two values
+/// swapped.
 fn small(data: DataModel, rng: &mut Rng) -> History {
-    let stores = [Store::Serializable, Store::Snapshot, Store::ReadCommitted, Store::ReadUncommitted];
+    let stores =
+        [Store::Serializable, Store::Snapshot, Store::ReadCommitted, Store::ReadUncommitted];
     let size = Size {
         transactions: rng.random_range(2..7),
         clients: rng.random_range(2..5),
@@ -137,18 +150,25 @@ fn transactions_are_serializable_if_and_only_if_some_order_explains_them() {
         let mut counts = [0_u64; 2];
         for number in 0..histories(10_000) {
             let history = small(data, &mut Seed(0x5e1).fork_index(number).rng());
-            for (required, in_real_time) in [("serializable", false), ("strict-serializable", true)] {
+            for (required, in_real_time) in [("serializable", false), ("strict-serializable", true)]
+            {
                 let isolation = Isolation { level: level(required), ..Isolation::of(data) };
                 let verdict = check_operations(&history, isolation);
                 let expected = is_serializable(&history, data, in_real_time);
                 // A history without dependencies is unknown.
                 let found = verdict.validity != Validity::Invalid;
                 let events = history.events();
-                assert_eq!(found, expected, "{data:?} {number}, {required}: {verdict:#?} {events:#?}");
+                assert_eq!(
+                    found, expected,
+                    "{data:?} {number}, {required}: {verdict:#?} {events:#?}"
+                );
                 counts[usize::from(expected)] += 1;
             }
         }
-        assert!(counts.iter().all(|count| *count * 20 > counts[0] + counts[1]), "{data:?}: {counts:?}");
+        assert!(
+            counts.iter().all(|count| *count * 20 > counts[0] + counts[1]),
+            "{data:?}: {counts:?}"
+        );
     }
 }
 
@@ -168,7 +188,8 @@ fn the_linearizability_search_decides_when_anomalies_do_not() {
 #[test]
 fn the_initial_values_of_several_keys_are_inferred_from_transactions() {
     let validity = |text: &str| {
-        let config = CheckConfig::linearizable("multi-register", Initial::Unknown).expect("a model");
+        let config =
+            CheckConfig::linearizable("multi-register", Initial::Unknown).expect("a model");
         config.check(&mini::history(DataModel::RwRegister, text)).expect("a verdict").validity
     };
     assert_eq!(validity("rx7 ry8; wx1 wy2; rx1 ry2"), Validity::Valid);

@@ -1,7 +1,8 @@
-//! Session guarantees: one history for each violation, and a brute-force comparison on small histories.
+//! Session guarantees: one history for each violation, and a brute-force comparison on small
+//! histories.
 //!
-//! A history is a sequence of operations: `0wx1` means that process 0 writes 1 to x, `0rx1` reads 1, `0rx` reads nil,
-//! and `0cx12` is a cas from 1 to 2. A trailing `?` makes the outcome unknown.
+//! A history is a sequence of operations: `0wx1` means that process 0 writes 1 to x, `0rx1` reads
+//! 1, `0rx` reads nil, and `0cx12` is a cas from 1 to 2. A trailing `?` makes the outcome unknown.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -89,7 +90,8 @@ fn check_operations(ops: &[Op], guarantee: Guarantee) -> CheckVerdict {
 
 #[test]
 fn reports_the_weakest_violated_and_strongest_satisfied_guarantees() {
-    let set = |names: &str| names.split_whitespace().map(str::to_owned).collect::<BTreeSet<String>>();
+    let set =
+        |names: &str| names.split_whitespace().map(str::to_owned).collect::<BTreeSet<String>>();
     for (text, not, holds) in [
         // A read of a value that the process had overwritten.
         ("0wx1 0rx", "read-your-writes", "monotonic-writes writes-follow-reads"),
@@ -176,7 +178,10 @@ fn a_value_that_no_operation_wrote_violates_everything() {
     for text in ["0wx1 1rx7", "0cx78? 1rx8"] {
         let verdict = check_operations(&parse(text), Guarantee::ReadYourWrites);
         assert_eq!(verdict.validity, Validity::Invalid, "{text}");
-        assert!(verdict.reason.contains("returned a value that no operation had written"), "{verdict:#?}");
+        assert!(
+            verdict.reason.contains("returned a value that no operation had written"),
+            "{verdict:#?}"
+        );
     }
 }
 
@@ -190,7 +195,8 @@ fn a_failed_cas_is_a_read_if_it_reports_the_value_found() {
             (EventKind::Fail, found, Some("precondition-failed".into())),
         ] {
             let index = events.len() as u64;
-            let event = Event::new(index, index, Process::Client(0), kind, "cas", value).with_error(error);
+            let event =
+                Event::new(index, index, Process::Client(0), kind, "cas", value).with_error(error);
             events.push(Event { key: Some(Value::keyword("x")), ..event });
         }
         let history = History::new(events).expect("a valid history");
@@ -227,8 +233,10 @@ fn the_value_of_a_failed_write_is_initial_only_if_the_user_allows_it() {
         let verdict = check_history(&history, Sessions { initial, ..sessions(Guarantee::Causal) });
         assert_eq!(verdict.validity, validity, "{verdict:#?}");
     }
-    let not_said = labrys_checker::CheckSpec { consistency: Some("causal".to_owned()), ..Default::default() };
-    let verdict = labrys_checker::check(&history, &not_said, &Default::default()).expect("registers");
+    let not_said =
+        labrys_checker::CheckSpec { consistency: Some("causal".to_owned()), ..Default::default() };
+    let verdict =
+        labrys_checker::check(&history, &not_said, &Default::default()).expect("registers");
     assert_eq!(verdict.validity, Validity::Invalid, "{verdict:#?}");
 }
 
@@ -278,7 +286,8 @@ impl Oracle<'_> {
             ops.iter().position(|other| other.key == op.key && other.written.as_ref() == Some(read))
         };
         let source = ops.iter().map(writer).collect();
-        let mut oracle = Oracle { ops, source, seen: vec![0; ops.len()], before: vec![0; ops.len()] };
+        let mut oracle =
+            Oracle { ops, source, seen: vec![0; ops.len()], before: vec![0; ops.len()] };
         while oracle.grow(guarantee) {}
         oracle
     }
@@ -286,7 +295,8 @@ impl Oracle<'_> {
     /// Applies the rules once. Returns whether anything changed.
     fn grow(&mut self, guarantee: Guarantee) -> bool {
         let implies = |other| guarantee.implies(other);
-        let writes_in_order = implies(Guarantee::MonotonicWrites) || guarantee == Guarantee::ReadYourWrites;
+        let writes_in_order =
+            implies(Guarantee::MonotonicWrites) || guarantee == Guarantee::ReadYourWrites;
         let earlier_sets = (self.seen.clone(), self.before.clone());
         for later in 0..self.ops.len() {
             if let Some(source) = self.source[later] {
@@ -303,12 +313,13 @@ impl Oracle<'_> {
                     continue;
                 }
                 let read = if first.read.is_some() { self.seen[earlier] } else { 0 };
-                let written = if first.written.is_some() { 1 << earlier | self.before[earlier] } else { 0 };
+                let written =
+                    if first.written.is_some() { 1 << earlier | self.before[earlier] } else { 0 };
                 let kept = |is_kept: bool, set: Set| if is_kept { set } else { 0 };
                 self.seen[later] |= kept(implies(Guarantee::MonotonicReads), read)
                     | kept(implies(Guarantee::ReadYourWrites), written);
-                self.before[later] |=
-                    kept(implies(Guarantee::WritesFollowReads), read) | kept(writes_in_order, written);
+                self.before[later] |= kept(implies(Guarantee::WritesFollowReads), read)
+                    | kept(writes_in_order, written);
             }
         }
         earlier_sets != (self.seen.clone(), self.before.clone())
@@ -337,18 +348,20 @@ impl Oracle<'_> {
 
     /// Returns whether an operation read the last visible write.
     fn is_right(&self, order: &[usize], op: usize) -> bool {
-        let is_seen =
-            |write: &&usize| self.seen[op] >> **write & 1 == 1 && self.ops[**write].key == self.ops[op].key;
+        let is_seen = |write: &&usize| {
+            self.seen[op] >> **write & 1 == 1 && self.ops[**write].key == self.ops[op].key
+        };
         self.ops[op].read.is_none() || order.iter().rev().find(is_seen).copied() == self.source[op]
     }
 
-    /// Returns whether the operations can be issued so that every read comes after the write that it returns.
+    /// Returns whether the operations can be issued so that every read comes after the write that
+    /// it returns.
     fn is_acyclic(&self) -> bool {
         let ops = self.ops;
         let mut issued: Set = 0;
         for op in (0..ops.len()).cycle().take(ops.len() * ops.len()) {
-            let earlier =
-                (0..op).filter(|other| ops[*other].is_known && ops[*other].process == ops[op].process);
+            let earlier = (0..op)
+                .filter(|other| ops[*other].is_known && ops[*other].process == ops[op].process);
             if earlier.chain(self.source[op]).all(|other| issued >> other & 1 == 1) {
                 issued |= 1 << op;
             }
@@ -361,22 +374,28 @@ impl Oracle<'_> {
             _ if !self.is_acyclic() => false,
             Guarantee::Sequential => is_sequential(self.ops, &self.source, 0, &mut Vec::new()),
             Guarantee::CausalConvergence => self.is_explained(&mut Vec::new(), &|_| true),
-            _ => {
-                self.ops.iter().all(|op| self.is_explained(&mut Vec::new(), &|process| process == op.process))
-            }
+            _ => self
+                .ops
+                .iter()
+                .all(|op| self.is_explained(&mut Vec::new(), &|process| process == op.process)),
         }
     }
 }
 
 /// Returns whether the operations that are not `placed` can follow the writes in `order`.
-fn is_sequential(ops: &[Op], source: &[Option<usize>], placed: Set, order: &mut Vec<usize>) -> bool {
+fn is_sequential(
+    ops: &[Op],
+    source: &[Option<usize>],
+    placed: Set,
+    order: &mut Vec<usize>,
+) -> bool {
     let is_placed = |op: usize| placed >> op & 1 == 1;
     if (0..ops.len()).all(is_placed) {
         return true;
     }
     (0..ops.len()).filter(|op| !is_placed(*op)).any(|next| {
-        let waits =
-            (0..next).any(|op| !is_placed(op) && ops[op].is_known && ops[op].process == ops[next].process);
+        let waits = (0..next)
+            .any(|op| !is_placed(op) && ops[op].is_known && ops[op].process == ops[next].process);
         let held = order.iter().rev().find(|write| ops[**write].key == ops[next].key).copied();
         if waits || (ops[next].read.is_some() && held != source[next]) {
             return false;
@@ -408,8 +427,9 @@ fn random(rng: &mut Rng) -> Vec<Op> {
         })
         .collect();
     for op in 0..ops.len() {
-        let is_source =
-            |other: &usize| *other != op && ops[*other].key == ops[op].key && ops[*other].written.is_some();
+        let is_source = |other: &usize| {
+            *other != op && ops[*other].key == ops[op].key && ops[*other].written.is_some()
+        };
         let sources: Vec<usize> = (0..ops.len()).filter(is_source).collect();
         if ops[op].read.is_some() && !sources.is_empty() && rng.random_bool(0.8) {
             let earlier = sources.iter().filter(|other| **other < op).count();
@@ -417,10 +437,12 @@ fn random(rng: &mut Rng) -> Vec<Op> {
             ops[op].read = ops[sources[rng.random_range(0..limit)]].written.clone();
         }
     }
-    // A write, or a cas that is last in its process, may have an unknown outcome if a read shows that it took effect.
+    // A write, or a cas that is last in its process, may have an unknown outcome if a read shows
+    // that it took effect.
     for op in 0..ops.len() {
-        let shows =
-            |other: &Op| other.key == ops[op].key && other.read == ops[op].written && other.written.is_none();
+        let shows = |other: &Op| {
+            other.key == ops[op].key && other.read == ops[op].written && other.written.is_none()
+        };
         let is_last = ops[op + 1..].iter().all(|other| other.process != ops[op].process);
         if (ops[op].read.is_none() || is_last) && ops.iter().any(shows) && rng.random_bool(0.3) {
             ops[op].is_known = false;
@@ -446,6 +468,7 @@ fn each_guarantee_holds_if_and_only_if_some_order_of_the_writes_explains_the_rea
         }
     }
     // Both outcomes must be common.
-    let is_tried = |count: &u64| (number_of_histories / 50..number_of_histories * 49 / 50).contains(count);
+    let is_tried =
+        |count: &u64| (number_of_histories / 50..number_of_histories * 49 / 50).contains(count);
     assert!(violated.iter().all(is_tried), "{violated:?}");
 }

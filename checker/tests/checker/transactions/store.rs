@@ -1,5 +1,5 @@
-//! A small multi-version store for tests, with overlapping transactions. Its histories satisfy its isolation level, and
-//! show the anomalies that the level allows.
+//! A small multi-version store for tests, with overlapping transactions. Its histories satisfy its
+//! isolation level, and show the anomalies that the level allows.
 
 use std::collections::BTreeSet;
 
@@ -98,8 +98,9 @@ pub fn run(store: Store, data: DataModel, size: Size, rng: &mut Rng) -> History 
         let is_locked = !store.reads_snapshot() && writes && others.any(|(other, _)| *other == key);
         if txn.steps_left > 0 && !is_locked {
             txn.steps_left -= 1;
-            let step =
-                |f: &str, value: Value| Value::vector([Value::keyword(f), Value::Int(key as i64), value]);
+            let step = |f: &str, value: Value| {
+                Value::vector([Value::keyword(f), Value::Int(key as i64), value])
+            };
             if writes {
                 fresh += 1;
                 txn.written.push((key, fresh));
@@ -108,8 +109,10 @@ pub fn run(store: Store, data: DataModel, size: Size, rng: &mut Rng) -> History 
                 txn.completed.push(step(f, Value::Int(fresh)));
             } else {
                 let is_visible = |at: usize| at <= txn.began || !store.reads_snapshot();
-                let visible =
-                    committed[key].iter().filter(|(_, at)| is_visible(*at)).map(|(value, _)| *value);
+                let visible = committed[key]
+                    .iter()
+                    .filter(|(_, at)| is_visible(*at))
+                    .map(|(value, _)| *value);
                 let exposed = if store == Store::ReadUncommitted { &running[..] } else { &[] };
                 let dirty = exposed.iter().flatten();
                 let written = dirty.chain([&txn]).flat_map(|txn| &txn.written);
@@ -148,7 +151,8 @@ pub fn run(store: Store, data: DataModel, size: Size, rng: &mut Rng) -> History 
         };
         drafts[txn.invocation].value = Value::vector(txn.invoked.clone());
         let value = if kind == EventKind::Ok { txn.completed } else { txn.invoked };
-        drafts.push(Draft { kind, ..Draft::invoke(processes[client], "txn", Value::vector(value)) });
+        drafts
+            .push(Draft { kind, ..Draft::invoke(processes[client], "txn", Value::vector(value)) });
         if is_unknown {
             processes[client] += size.clients as u64;
         }
@@ -172,9 +176,9 @@ const HISTORIES: u64 = if option_env!("TEST_FULL_SIZE").is_some() { 10_000 } els
 /// No search of so few transactions should need more.
 const MEMORY_LIMIT_BYTES: usize = 16 << 20;
 
-/// Returns how many of `number` histories violate the level `required`. If `required` is the store's own level, asserts that no
-/// history violates it. Also asserts that every history with dependencies is decided, unless `required` is `cursor-stability`,
-/// which has no decider.
+/// Returns how many of `number` histories violate the level `required`. If `required` is the
+/// store's own level, asserts that no history violates it. Also asserts that every history with
+/// dependencies is decided, unless `required` is `cursor-stability`, which has no decider.
 fn violations(store: Store, data: DataModel, required: &str, number: u64) -> u64 {
     let isolation = Isolation { level: level(required), ..Isolation::of(data) };
     let mut invalid = 0;
@@ -184,12 +188,19 @@ fn violations(store: Store, data: DataModel, required: &str, number: u64) -> u64
         let budget = Budget::unlimited().with_memory_limit_bytes(MEMORY_LIMIT_BYTES);
         let config = CheckConfig::default().with(isolation.clone()).within(budget);
         let verdict = config.check(&run(store, data, size, &mut rng)).unwrap().checks.remove(0);
-        let is_decided =
-            verdict.validity != Validity::Unknown || verdict.reason.starts_with("nothing was checked");
-        assert!(is_decided || required == "cursor-stability", "{store:?} {data:?} {number}: {verdict:#?}");
+        let is_decided = verdict.validity != Validity::Unknown
+            || verdict.reason.starts_with("nothing was checked");
+        assert!(
+            is_decided || required == "cursor-stability",
+            "{store:?} {data:?} {number}: {verdict:#?}"
+        );
         invalid += u64::from(verdict.validity == Validity::Invalid);
         if required == store.level() {
-            assert_ne!(verdict.validity, Validity::Invalid, "{store:?} {data:?} {number}: {verdict:#?}");
+            assert_ne!(
+                verdict.validity,
+                Validity::Invalid,
+                "{store:?} {data:?} {number}: {verdict:#?}"
+            );
         }
     }
     invalid
@@ -197,7 +208,9 @@ fn violations(store: Store, data: DataModel, required: &str, number: u64) -> u64
 
 #[test]
 fn a_store_shows_no_anomaly_that_its_level_forbids() {
-    for store in [Store::Serializable, Store::Snapshot, Store::ReadCommitted, Store::ReadUncommitted] {
+    for store in
+        [Store::Serializable, Store::Snapshot, Store::ReadCommitted, Store::ReadUncommitted]
+    {
         for data in DataModel::ALL {
             violations(store, data, store.level(), histories(HISTORIES));
         }
@@ -221,8 +234,10 @@ fn a_store_shows_the_anomalies_of_its_level_when_checked_at_a_stronger_one() {
 
 #[test]
 fn keys_of_a_serializable_store_are_linearizable() {
-    let isolation =
-        Isolation { assumption: Assumption::LinearizableKeys, ..Isolation::of(DataModel::RwRegister) };
+    let isolation = Isolation {
+        assumption: Assumption::LinearizableKeys,
+        ..Isolation::of(DataModel::RwRegister)
+    };
     for number in 0..histories(500) {
         let mut rng = Seed(0x151).fork_index(number).rng();
         let size = size(&mut rng);
@@ -235,10 +250,12 @@ fn keys_of_a_serializable_store_are_linearizable() {
 
 #[test]
 fn long_histories_with_large_components_are_checked_to_the_end() {
-    let size = Size { transactions: 20_000, clients: 20, keys: 10, steps: 4, unknown_per_mille: 10 };
+    let size =
+        Size { transactions: 20_000, clients: 20, keys: 10, steps: 4, unknown_per_mille: 10 };
     let mut rng = Seed(0x152).rng();
     let history = run(Store::ReadCommitted, DataModel::RwRegister, size, &mut rng);
-    let isolation = Isolation { level: level("serializable"), ..Isolation::of(DataModel::RwRegister) };
+    let isolation =
+        Isolation { level: level("serializable"), ..Isolation::of(DataModel::RwRegister) };
     let verdict = CheckConfig::default().with(isolation).check(&history).unwrap();
     assert_eq!(verdict.validity, Validity::Invalid);
     let found = anomalies(&verdict.checks[0]);
@@ -249,22 +266,26 @@ fn long_histories_with_large_components_are_checked_to_the_end() {
 fn without_times(history: History) -> History {
     let mut events = history.into_events();
     events.sort_by_key(|event| event.process.to_string());
-    let renumbered = (0..).zip(events).map(|(index, event)| Event { index, time_ns: index, ..event });
+    let renumbered =
+        (0..).zip(events).map(|(index, event)| Event { index, time_ns: index, ..event });
     History::new(renumbered.collect()).expect("a valid history")
 }
 
-/// Blind writes to many keys put few constraints on the commit order. A backtracking search exceeds the memory limit on these
-/// histories.
+/// Blind writes to many keys put few constraints on the commit order. A backtracking search exceeds
+/// the memory limit on these histories.
 #[test]
 fn snapshot_isolation_is_decided_for_many_sessions_without_times() {
     let mut not_serializable = 0;
     let sizes = if option_env!("TEST_FULL_SIZE").is_some() { 4 } else { 2 };
-    for (number, (clients, keys)) in (0..sizes).zip([(20, 5_000), (20, 500), (50, 3_000), (30, 10_000)]) {
+    for (number, (clients, keys)) in
+        (0..sizes).zip([(20, 5_000), (20, 500), (50, 3_000), (30, 10_000)])
+    {
         let size = Size { transactions: 2_000, clients, keys, steps: 20, unknown_per_mille: 0 };
         let mut rng = Seed(0x153).fork_index(number).rng();
         let history = without_times(run(Store::Snapshot, DataModel::RwRegister, size, &mut rng));
         let validity = |required| {
-            let isolation = Isolation { level: level(required), ..Isolation::of(DataModel::RwRegister) };
+            let isolation =
+                Isolation { level: level(required), ..Isolation::of(DataModel::RwRegister) };
             let budget = Budget::unlimited().with_memory_limit_bytes(2 * MEMORY_LIMIT_BYTES);
             CheckConfig::default().with(isolation).within(budget).check(&history).unwrap().validity
         };

@@ -1,5 +1,5 @@
-//! Verifies a fix by replaying a recorded violation. A replay that passes is valid only once [`Variations`]
-//! have shown that the violation is gone.
+//! Verifies a fix by replaying a recorded violation. A replay that passes is valid only once
+//! [`Variations`] have shown that the violation is gone.
 
 #[cfg(test)]
 mod tests;
@@ -22,13 +22,16 @@ use crate::runs;
 use crate::shrink::{with_faults, with_faults_of};
 use crate::{RunResult, configure};
 
-/// Minimum number of invocations in the original run for a function to be expected in the replay. A rarer
-/// function could be missing by chance.
+/// Minimum number of invocations in the original run for a function to be expected in the replay. A
+/// rarer function could be missing by chance.
 const COMMON_INVOCATIONS: usize = 5;
 
-/// Leaves the fix of `violation` undecided if its replay has only other violations, which may have waivers.
+/// Leaves the fix of `violation` undecided if its replay has only other violations, which may have
+/// waivers.
 pub(crate) fn doubt_fix_if_preempted(violation: &RecordedViolation, result: &mut RunResult) {
-    if result.is(Validity::Invalid) && !result.violates.iter().any(|other| violation.is_alike(&other.id)) {
+    if result.is(Validity::Invalid)
+        && !result.violates.iter().any(|other| violation.is_alike(&other.id))
+    {
         result.add_undecided(FIXED, "a different violation ended the test of the fix");
     }
 }
@@ -43,8 +46,8 @@ pub(crate) struct Replay<'a> {
 }
 
 impl Replay<'_> {
-    /// Decides whether `violation` is fixed. Returns the result of an invalid variation if there is one, and
-    /// otherwise that of the replay, with the conclusion added.
+    /// Decides whether `violation` is fixed. Returns the result of an invalid variation if there is
+    /// one, and otherwise that of the replay, with the conclusion added.
     pub fn verify(&self, violation: RecordedViolation, result: RunResult) -> Result<RunResult> {
         let mut result = self.decide(violation.clone(), result)?;
         doubt_fix_if_preempted(&violation, &mut result);
@@ -67,8 +70,8 @@ impl Replay<'_> {
         if labrys_catalog::can_sweep(&self.config.to_options(), &self.request.configure()?.1) {
             let swept = self.sweep();
             let points = swept.sweep.clone().unwrap_or_default();
-            // Do not insist on a sweep that cannot hit this system's messages. That may be why the user chose
-            // other faults.
+            // Do not insist on a sweep that cannot hit this system's messages. That may be why the
+            // user chose other faults.
             let is_impossible = self.config.sweep == Sweep::OFF
                 && swept.is(Validity::Unknown)
                 && points.left == 0
@@ -84,9 +87,10 @@ impl Replay<'_> {
             replay.make_latest()?;
             let covered = format!("a sweep of the changed system finds no violation: {points}");
             if is_impossible {
-                passed
-                    .not_checked
-                    .push(format!("whether the bug has only moved to another message ({})", swept.reason));
+                passed.not_checked.push(format!(
+                    "whether the bug has only moved to another message ({})",
+                    swept.reason
+                ));
             } else if self.config.sweep == Sweep::OFF {
                 passed.checks.push(CheckVerdict::new(SWEEP, Validity::Valid, covered, Vec::new()));
             } else {
@@ -97,10 +101,12 @@ impl Replay<'_> {
         self.vary(violation, &replay, &passed)
     }
 
-    /// Sweeps the system as it is now. A change often moves a bug to another message, where the old faults would not find it.
+    /// Sweeps the system as it is now. A change often moves a bug to another message, where the old
+    /// faults would not find it.
     fn sweep(&self) -> RunResult {
         self.note(
-            "the replay passes, but the change may only have moved the bug: sweeping the changed system",
+            "the replay passes, but the change may only have moved the bug: sweeping the changed \
+             system",
         );
         let config = TestConfig {
             sweep: Sweep::WHOLE,
@@ -120,11 +126,15 @@ impl Replay<'_> {
         self.note("the replay passes, which may be luck: trying the same faults in other runs");
         let out = tempfile::tempdir_in(replay.internal())?;
         let perform = |config: &TestConfig, experiment: &Experiment| {
-            self.try_variation(&TestConfig { out: out.path().to_owned(), ..config.clone() }, experiment)
+            self.try_variation(
+                &TestConfig { out: out.path().to_owned(), ..config.clone() },
+                experiment,
+            )
         };
         let listed = with_faults_of(self.config, replay)?;
-        let conclusion = Variations::new(&perform, self.listener, self.config, &listed, &mut violation)
-            .conclude(|| self.before(replay));
+        let conclusion =
+            Variations::new(&perform, self.listener, self.config, &listed, &mut violation)
+                .conclude(|| self.before(replay));
         let concluded = write_file(&replay.config(), violation.added_to(&self.config.to_toml()))
             .and_then(|()| self.conclude(replay, passed, &conclusion));
         let Conclusion::Failed(what, variation) = conclusion else { return concluded };
@@ -145,8 +155,10 @@ impl Replay<'_> {
 
     /// Performs a variation. Only one that is invalid keeps its directory.
     fn try_variation(&self, config: &TestConfig, experiment: &Experiment) -> RunResult {
-        let mut result =
-            (self.perform)(&self.request.related(config, Purpose::Experiment(experiment.clone())), &|_| ());
+        let mut result = (self.perform)(
+            &self.request.related(config, Purpose::Experiment(experiment.clone())),
+            &|_| (),
+        );
         if !result.is(Validity::Invalid)
             && let Some(directory) = result.run_directory.take()
             && let Err(error) = fs::remove_dir_all(&directory)
@@ -172,8 +184,8 @@ impl Replay<'_> {
         let Some(run) = original.directory.as_deref().map(RunDirectory::open).transpose()? else {
             return Ok(None);
         };
-        // Compare only runs of the same test. Another campaign file in that directory, such as a shrunk one,
-        // may use fewer functions.
+        // Compare only runs of the same test. Another campaign file in that directory, such as a
+        // shrunk one, may use fewer functions.
         let test = |options: TestOptions| TestOptions {
             workload: None,
             model: None,
@@ -201,7 +213,8 @@ impl Replay<'_> {
         Ok(Some(Baseline { listed: with_faults_of(&config, replay)?, config, programs }))
     }
 
-    /// Adds `conclusion` to the verdict and the report of a replay that has `passed` all other checks.
+    /// Adds `conclusion` to the verdict and the report of a replay that has `passed` all other
+    /// checks.
     fn conclude(
         &self,
         replay: &RunDirectory,
@@ -211,8 +224,8 @@ impl Replay<'_> {
         runs::conclude(self.config, replay, passed.clone(), conclusion.check())
     }
 
-    /// Repeats an invalid variation as an ordinary run, to get its story. If the violation does not recur,
-    /// moves the variation itself to the output directory. Updates `result`.
+    /// Repeats an invalid variation as an ordinary run, to get its story. If the violation does not
+    /// recur, moves the variation itself to the output directory. Updates `result`.
     fn report(&self, config: TestConfig, result: &mut RunResult) -> Result<()> {
         let config = TestConfig { out: self.config.out.clone(), ..config };
         let again = (self.perform)(&self.request.related(&config, Purpose::Test), &|_| ());
@@ -220,7 +233,9 @@ impl Replay<'_> {
             *result = again;
             return Ok(());
         }
-        (self.listener)(Message::Warning(format!("the invalid run does not replay. When repeated: {again}")));
+        (self.listener)(Message::Warning(format!(
+            "the invalid run does not replay. When repeated: {again}"
+        )));
         result.run_directory = Some(runs::keep(&config, result)?);
         Ok(())
     }

@@ -24,13 +24,17 @@ fn fake_run(request: &RunRequest, outcome: Outcome) -> RunResult {
         Outcome::Passes => Validity::Valid,
         Outcome::Fails => Validity::Invalid,
         Outcome::Misses => Validity::Unknown,
-        Outcome::Crashes => return RunResult::failed(config.seed.0, &anyhow::anyhow!("n1 did not start")),
+        Outcome::Crashes => {
+            return RunResult::failed(config.seed.0, &anyhow::anyhow!("n1 did not start"));
+        }
     };
     let run =
-        RunDirectory::create(&config.out, &config.name, std::time::SystemTime::now(), config.seed).unwrap();
+        RunDirectory::create(&config.out, &config.name, std::time::SystemTime::now(), config.seed)
+            .unwrap();
     run.write_config(&config).unwrap();
     fs::write(run.history(), "").unwrap();
-    let verdict = Verdict::of(vec![CheckVerdict::new("linearizable", validity, String::new(), Vec::new())]);
+    let verdict =
+        Verdict::of(vec![CheckVerdict::new("linearizable", validity, String::new(), Vec::new())]);
     run.write_verdict(&verdict).unwrap();
     RunResult {
         run_directory: Some(run.path().to_owned()),
@@ -39,13 +43,21 @@ fn fake_run(request: &RunRequest, outcome: Outcome) -> RunResult {
     }
 }
 
-/// Verifies the fix of a violation that occurred in all `runs_before` baseline runs. The baseline has the
-/// defect `follower-read`. `outcome` receives each request and its index; index 0 is the replay.
-fn verify(runs_before: u64, outcome: impl Fn(&RunRequest, u64) -> Outcome + Sync) -> (RunResult, TempDir) {
+/// Verifies the fix of a violation that occurred in all `runs_before` baseline runs. The baseline
+/// has the defect `follower-read`. `outcome` receives each request and its index; index 0 is the
+/// replay.
+fn verify(
+    runs_before: u64,
+    outcome: impl Fn(&RunRequest, u64) -> Outcome + Sync,
+) -> (RunResult, TempDir) {
     let out = tempfile::tempdir().unwrap();
-    let config =
-        TestConfig { out: out.path().to_owned(), testbed: TestbedKind::Sim, ..TestConfig::defaults() };
-    let options = TestOptions { defect: Some(vec!["follower-read".to_owned()]), ..config.to_options() };
+    let config = TestConfig {
+        out: out.path().to_owned(),
+        testbed: TestbedKind::Sim,
+        ..TestConfig::defaults()
+    };
+    let options =
+        TestOptions { defect: Some(vec!["follower-read".to_owned()]), ..config.to_options() };
     let original = Original { options, directory: None, is_same_test: true, is_elsewhere: false };
     let request = RunRequest::default().related(&config, Purpose::Replay(Box::new(original)));
     let count = AtomicU64::new(0);
@@ -58,7 +70,8 @@ fn verify(runs_before: u64, outcome: impl Fn(&RunRequest, u64) -> Outcome + Sync
         failed: runs_before,
         runs: runs_before,
     };
-    let replay = Replay { request: &request, config: &config, perform: &perform, listener: &|_| () };
+    let replay =
+        Replay { request: &request, config: &config, perform: &perform, listener: &|_| () };
     let passed = perform(&request, &|_| ());
     assert!(
         crate::result::await_other_runs(
@@ -105,13 +118,15 @@ fn runs_whose_faults_meet_no_operation_are_replaced() {
 
 #[test]
 fn a_variation_without_a_verdict_leaves_the_fix_undecided() {
-    let (result, _out) = verify(8, |_, number| if number == 7 { Outcome::Crashes } else { Outcome::Passes });
+    let (result, _out) =
+        verify(8, |_, number| if number == 7 { Outcome::Crashes } else { Outcome::Passes });
     expect(&result, Validity::Unknown, "n1 did not start");
 }
 
 #[test]
 fn a_violation_that_does_not_recur_is_reported_with_its_directory() {
-    let (result, out) = verify(8, |_, number| if number == 7 { Outcome::Fails } else { Outcome::Passes });
+    let (result, out) =
+        verify(8, |_, number| if number == 7 { Outcome::Fails } else { Outcome::Passes });
     expect(&result, Validity::Invalid, "linearizable");
     assert_eq!(out.path().join("latest").canonicalize().ok(), result.run_directory);
     assert!(out.path().join("latest/report/index.html").is_file());

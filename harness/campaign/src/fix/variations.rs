@@ -1,14 +1,15 @@
 //! Decides whether a change has fixed a violation that the simulator found.
 //!
-//! A passing replay proves little, because any change can alter the schedule. So the same faults are injected
-//! in further runs, called *variations*:
+//! A passing replay proves little, because any change can alter the schedule. So the same faults
+//! are injected in further runs, called *variations*:
 //!
-//! - One in three has other operations, but keeps the seed, and with it the places where the simulator stalls
-//!   threads. These are the most likely to show the violation again.
-//! - The others have new seeds. Only these count as evidence, because recompiling a program moves those
-//!   places.
+//! - One in three has other operations, but keeps the seed, and with it the places where the
+//!   simulator stalls threads. These are the most likely to show the violation again.
+//! - The others have new seeds. Only these count as evidence, because recompiling a program moves
+//!   those places.
 //!
-//! The rarer the violation was before the change, the more variations must pass: see [`variations_needed`].
+//! The rarer the violation was before the change, the more variations must pass: see
+//! [`variations_needed`].
 
 use std::ops::{ControlFlow, Range};
 use std::path::PathBuf;
@@ -23,29 +24,29 @@ use crate::run::{Experiment, Listener, Message};
 use crate::shrink::reseeded;
 use crate::{RunResult, in_parallel, job_count};
 
-/// Significance level: the highest accepted probability of calling a violation fixed when it is as frequent
-/// as before. A lower level needs more variations.
+/// Significance level: the highest accepted probability of calling a violation fixed when it is as
+/// frequent as before. A lower level needs more variations.
 const SIGNIFICANCE: f64 = 0.001;
-/// Every `PERIOD`th variation keeps the original seed. Those expose a bad fix soonest, but do not count as
-/// evidence of a good one.
+/// Every `PERIOD`th variation keeps the original seed. Those expose a bad fix soonest, but do not
+/// count as evidence of a good one.
 const PERIOD: u64 = 3;
-/// Minimum number of variations. Fewer would be significant for a violation that occurred in every run, but
-/// would miss a change that only makes it rarer.
+/// Minimum number of variations. Fewer would be significant for a violation that occurred in every
+/// run, but would miss a change that only makes it rarer.
 const MIN_VARIATIONS: u64 = 30;
-/// Maximum number of variations. It bounds the wait, at the price of an unknown verdict for the fix of a very
-/// rare violation.
+/// Maximum number of variations. It bounds the wait, at the price of an unknown verdict for the fix
+/// of a very rare violation.
 const MAX_VARIATIONS: u64 = 450;
-/// The baseline is run until it has shown the violation this many times, or for [`MAX_RUNS_BEFORE`] runs.
-/// The more occurrences there are, the fewer variations are needed.
+/// The baseline is run until it has shown the violation this many times, or for [`MAX_RUNS_BEFORE`]
+/// runs. The more occurrences there are, the fewer variations are needed.
 const ENOUGH_VIOLATIONS: u64 = 8;
 /// Maximum number of baseline runs. More would measure rarer violations, but lengthen the wait.
 const MAX_RUNS_BEFORE: u64 = 100;
 
-/// Returns how many variations must pass if `failed` of `runs` with other seeds have failed before, or `None`
-/// if that is too many.
+/// Returns how many variations must pass if `failed` of `runs` with other seeds have failed before,
+/// or `None` if that is too many.
 ///
-/// This is Fisher's exact test: if the change made no difference, how likely is it that all violations fall
-/// on the runs before it?
+/// This is Fisher's exact test: if the change made no difference, how likely is it that all
+/// violations fall on the runs before it?
 pub fn variations_needed(failed: u64, runs: u64) -> Option<u64> {
     // A change that fixes nothing can easily make a timing-dependent violation several times rarer.
     let fewest = if failed < runs { 2 * MIN_VARIATIONS } else { MIN_VARIATIONS };
@@ -91,7 +92,9 @@ impl Conclusion {
     pub fn check(&self) -> CheckVerdict {
         let (validity, reason) = match self {
             Conclusion::Fixed(numbers) => (Validity::Valid, numbers.clone()),
-            Conclusion::Undecided(why) => (Validity::Unknown, format!("not shown to be fixed: {why}")),
+            Conclusion::Undecided(why) => {
+                (Validity::Unknown, format!("not shown to be fixed: {why}"))
+            }
             Conclusion::Failed(what, _) => (Validity::Unknown, what.clone()),
         };
         CheckVerdict::new(FIXED, validity, reason, Vec::new())
@@ -106,7 +109,8 @@ pub struct Variations<'a> {
     listed: &'a TestConfig,
     violation: &'a mut RecordedViolation,
     runs: u64,
-    /// Number of variations whose faults overlapped no operation. They prove nothing, so they are replaced.
+    /// Number of variations whose faults overlapped no operation. They prove nothing, so they are
+    /// replaced.
     missed: u64,
     /// The first variation that is invalid, or else the first that is not valid.
     worst: Option<(TestConfig, RunResult)>,
@@ -124,8 +128,8 @@ impl<'a> Variations<'a> {
         Variations { run, listener, config, listed, violation, runs: 0, missed: 0, worst: None }
     }
 
-    /// Runs the variations on all cores. If the violation's original rate is too uncertain, measures it on
-    /// the baseline that `before` returns.
+    /// Runs the variations on all cores. If the violation's original rate is too uncertain,
+    /// measures it on the baseline that `before` returns.
     pub fn conclude(mut self, before: impl FnOnce() -> Result<Option<Baseline>>) -> Conclusion {
         // These are needed in any case, and expose most changes that fix nothing.
         self.extend_to(MIN_VARIATIONS);
@@ -133,9 +137,9 @@ impl<'a> Variations<'a> {
             match before() {
                 Ok(Some(before)) => self.measure(&before),
                 Ok(None) => {}
-                Err(error) => {
-                    (self.listener)(Message::Warning(format!("the old system cannot run: {error:#}")))
-                }
+                Err(error) => (self.listener)(Message::Warning(format!(
+                    "the old system cannot run: {error:#}"
+                ))),
             }
         }
         self.extend_to(self.needed().unwrap_or(MIN_VARIATIONS));
@@ -163,7 +167,10 @@ impl<'a> Variations<'a> {
         let listed = lenient(self.listed.clone());
         let variation = |number: u64| {
             if number.is_multiple_of(PERIOD) {
-                TestConfig { variation: same.variation.wrapping_add(number as u32 + 1), ..same.clone() }
+                TestConfig {
+                    variation: same.variation.wrapping_add(number as u32 + 1),
+                    ..same.clone()
+                }
             } else {
                 reseeded(&listed, "reproduction", number - number / PERIOD)
             }
@@ -191,7 +198,8 @@ impl<'a> Variations<'a> {
         }
     }
 
-    /// Counts how often the old system fails with other seeds, provided that it still fails with its own.
+    /// Counts how often the old system fails with other seeds, provided that it still fails with
+    /// its own.
     fn measure(&mut self, before: &Baseline) {
         let experiment = Experiment { programs: before.programs.clone(), ..Experiment::default() };
         let replay = (self.run)(&before.config, &experiment);
@@ -200,7 +208,8 @@ impl<'a> Variations<'a> {
             return;
         }
         self.log(format!(
-            "measuring the old system, until {ENOUGH_VIOLATIONS} runs have failed or {MAX_RUNS_BEFORE} are done"
+            "measuring the old system, until {ENOUGH_VIOLATIONS} runs have failed or \
+             {MAX_RUNS_BEFORE} are done"
         ));
         (self.violation.failed, self.violation.runs) = (0, 0);
         let listed = lenient(before.listed.clone());
@@ -210,11 +219,16 @@ impl<'a> Variations<'a> {
             this.violation.failed += u64::from(this.has_recurred(&result));
             let RecordedViolation { failed, runs, .. } = *this.violation;
             this.log(format!("  before the change: {failed} of {runs} failed"));
-            if failed < ENOUGH_VIOLATIONS { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+            if failed < ENOUGH_VIOLATIONS {
+                ControlFlow::Continue(())
+            } else {
+                ControlFlow::Break(())
+            }
         })
     }
 
-    /// Passes the results of runs to `note` in order, so that the conclusion does not depend on the number of cores.
+    /// Passes the results of runs to `note` in order, so that the conclusion does not depend on the
+    /// number of cores.
     fn perform(
         &mut self,
         mut numbers: Range<u64>,
@@ -224,7 +238,8 @@ impl<'a> Variations<'a> {
     ) {
         let jobs = job_count(None, MIN_VARIATIONS);
         while !numbers.is_empty() && interrupt::received().is_none() {
-            let batch: Vec<TestConfig> = numbers.by_ref().take(jobs as usize).map(&variation).collect();
+            let batch: Vec<TestConfig> =
+                numbers.by_ref().take(jobs as usize).map(&variation).collect();
             let results = in_parallel(batch.iter(), jobs, |config| (self.run)(config, experiment));
             for (config, result) in batch.into_iter().zip(results) {
                 // A violation counts even in a run that was interrupted.
@@ -238,7 +253,9 @@ impl<'a> Variations<'a> {
 
     fn conclusion(&self) -> Conclusion {
         let numbers = |now: u64| match *self.violation {
-            RecordedViolation { runs: 0, .. } => format!("failed in {now} of {} runs now", self.runs),
+            RecordedViolation { runs: 0, .. } => {
+                format!("failed in {now} of {} runs now", self.runs)
+            }
             RecordedViolation { failed, runs, .. } => {
                 format!("failed in {failed} of {runs} runs before; in {now} of {} now", self.runs)
             }
@@ -255,7 +272,9 @@ impl<'a> Variations<'a> {
                     Box::new(Variation { config: config.clone(), result: result.clone() }),
                 );
             }
-            Some((_, result)) => format!("not all of these were valid. The first that was not: {result}"),
+            Some((_, result)) => {
+                format!("not all of these were valid. The first that was not: {result}")
+            }
             None if self.needed().is_some_and(|needed| self.runs >= needed) => {
                 return Conclusion::Fixed(numbers(0));
             }
@@ -265,18 +284,17 @@ impl<'a> Variations<'a> {
                 Undo the change, run `labrys shrink`, and replay its shrunk.toml with the change"
                     .to_owned()
             }
-            None => {
-                "the violation is so rare that these runs may have missed it. Make it more frequent first, \
-                with `labrys shrink`, a higher --rate or a longer --time-limit"
-                    .to_owned()
-            }
+            None => "the violation is so rare that these runs may have missed it. Make it more \
+                     frequent first, with `labrys shrink`, a higher --rate or a longer \
+                     --time-limit"
+                .to_owned(),
         };
         Conclusion::Undecided(format!("{}, but {doubt}", numbers(0)))
     }
 }
 
-/// Allows faults to have no effect. The replay has shown that they can take effect, and with another seed one
-/// could miss before the change, too.
+/// Allows faults to have no effect. The replay has shown that they can take effect, and with
+/// another seed one could miss before the change, too.
 fn lenient(config: TestConfig) -> TestConfig {
     TestConfig { require_effect: vec!["none".to_owned()], ..config }
 }

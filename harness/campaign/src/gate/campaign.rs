@@ -53,7 +53,8 @@ impl Campaign {
     ) -> anyhow::Result<Campaign> {
         let options = &gate.campaigns[name];
         let directory = out.join(name);
-        output::create(&directory, Content::Runs).with_context(|| directory.display().to_string())?;
+        output::create(&directory, Content::Runs)
+            .with_context(|| directory.display().to_string())?;
         write_file(&directory.join("campaign.toml"), options.to_toml())?;
         let seeds = match (&options.violation, options.seed) {
             // A regression test is one replay, which makes as many further runs as it needs.
@@ -108,12 +109,18 @@ impl Campaign {
     pub fn run_batch(&mut self, runner: &Runner) -> Vec<RunResult> {
         let started = Instant::now();
         let runs = if let Some(seed) = self.for_real_nodes.pop_front() {
-            run_and_prune(&self.options_of(seed), Seeds::repeated(seed, 1), None, &with_real_nodes(runner))
+            run_and_prune(
+                &self.options_of(seed),
+                Seeds::repeated(seed, 1),
+                None,
+                &with_real_nodes(runner),
+            )
         } else {
             self.run_next_seeds(runner)
         };
         for run in &runs {
-            self.consecutive_errors = if run.error.is_some() { self.consecutive_errors + 1 } else { 0 };
+            self.consecutive_errors =
+                if run.error.is_some() { self.consecutive_errors + 1 } else { 0 };
         }
         if self.consecutive_errors >= MAX_CONSECUTIVE_ERRORS {
             (runner.log)(&format!(
@@ -125,7 +132,8 @@ impl Campaign {
         runs
     }
 
-    /// Runs as many seeds as there are jobs. Those for real nodes are put off, since they must not be starved of CPU time.
+    /// Runs as many seeds as there are jobs. Those for real nodes are put off, since they must not
+    /// be starved of CPU time.
     fn run_next_seeds(&mut self, runner: &Runner) -> Vec<RunResult> {
         let Some(first) = self.seeds.clone().next() else { return Vec::new() };
         // A sweep uses all jobs by itself.
@@ -137,27 +145,30 @@ impl Campaign {
         let (real, simulated): (Vec<u64>, Vec<u64>) =
             self.seeds.take_next(jobs).partition(|&seed| self.is_for_real_nodes(seed));
         self.for_real_nodes.extend(real);
-        let run = |seed| run_and_prune(&self.options_of(seed), Seeds::repeated(seed, 1), None, runner);
+        let run =
+            |seed| run_and_prune(&self.options_of(seed), Seeds::repeated(seed, 1), None, runner);
         in_parallel(simulated.into_iter(), jobs, run).concat()
     }
 
     /// Returns all remaining runs as messages for workers. The number of seeds must be limited.
     pub fn queued_runs(&self, known: &Waivers, shard: Shard) -> Vec<QueuedRun> {
-        let request =
-            |seed| serde_json::json!(RunRequest::new(TestOptions { out: None, ..self.options_of(seed) }));
+        let request = |seed| {
+            serde_json::json!(RunRequest::new(TestOptions { out: None, ..self.options_of(seed) }))
+        };
         let run = |seed| QueuedRun {
             campaign: self.name.clone(),
             seed,
             request: request(seed),
             known: known.clone(),
-            sweep_shard: (self.sweep_seed == Some(seed)).then(|| format!("{}/{}", shard.number, shard.count)),
+            sweep_shard: (self.sweep_seed == Some(seed))
+                .then(|| format!("{}/{}", shard.number, shard.count)),
             is_for_real_nodes: self.is_for_real_nodes(seed),
         };
         self.seeds.clone().map(run).collect()
     }
 
-    /// Repeats `run` with the same seed, and writes a campaign file for each of its `new` violations.
-    /// Returns the reproductions by signature.
+    /// Repeats `run` with the same seed, and writes a campaign file for each of its `new`
+    /// violations. Returns the reproductions by signature.
     pub fn reproduce(
         &self,
         run: &mut RunResult,
@@ -185,12 +196,19 @@ impl Campaign {
             let request = RunRequest::new(options.clone()).with_seed(run.seed);
             vec![runner.run_quietly(&RunRequest { is_repetition: true, ..request })]
         } else {
-            run_and_prune(&self.options, Seeds::repeated(run.seed, self.repetitions), self.jobs, runner)
+            run_and_prune(
+                &self.options,
+                Seeds::repeated(run.seed, self.repetitions),
+                self.jobs,
+                runner,
+            )
         };
         if run.run_directory.is_none() {
-            run.run_directory = repeated.iter().find_map(|repetition| repetition.run_directory.clone());
+            run.run_directory =
+                repeated.iter().find_map(|repetition| repetition.run_directory.clone());
         }
-        // The file includes the randomized options, so that it describes the same run even if a later release randomizes differently.
+        // The file includes the randomized options, so that it describes the same run even if a
+        // later release randomizes differently.
         let options = TestOptions { out: None, seed: Some(Seed(run.seed)), ..options };
         let config = match on_real_nodes(&options) {
             Some(real) if run.is_on_real_nodes => real,
@@ -204,13 +222,17 @@ impl Campaign {
                 None => config.to_toml(),
             };
             if config.capabilities().replays {
-                let recorded =
-                    self.options.violation.clone().unwrap_or_else(|| RecordedViolation::of(&violation.id));
+                let recorded = self
+                    .options
+                    .violation
+                    .clone()
+                    .unwrap_or_else(|| RecordedViolation::of(&violation.id));
                 campaign = recorded.added_to(&campaign);
             }
             write_file(&file, campaign)?;
-            let is_same =
-                |repetition: &&RunResult| repetition.violates.iter().any(|other| other.id == violation.id);
+            let is_same = |repetition: &&RunResult| {
+                repetition.violates.iter().any(|other| other.id == violation.id)
+            };
             let repetitions = repeated.len() as u64;
             let failed = repeated.iter().filter(is_same).count() as u64;
             let reproduction = Reproduction { file, testbed: config.testbed, repetitions, failed };
@@ -233,27 +255,34 @@ pub fn run_and_prune(
     jobs: Option<u64>,
     runner: &Runner,
 ) -> Vec<RunResult> {
-    let mut runs =
-        runner.run_series(&RunRequest::new(options.clone()), &Series { jobs, ..Series::of(seeds) }, |_| ());
-    // Keep a run that left files on a remote machine, because the cleanup needs its directory. Keep a sweep
-    // too: it lists its points and the errors that it tolerated.
-    let is_fetched = |run: &RunResult| run.directory().is_ok_and(|directory| !directory.unfetched().exists());
-    let valid =
-        runs.iter_mut().filter(|run| run.is(Validity::Valid) && run.sweep.is_none() && is_fetched(run));
+    let mut runs = runner.run_series(
+        &RunRequest::new(options.clone()),
+        &Series { jobs, ..Series::of(seeds) },
+        |_| (),
+    );
+    // Keep a run that left files on a remote machine, because the cleanup needs its directory. Keep
+    // a sweep too: it lists its points and the errors that it tolerated.
+    let is_fetched =
+        |run: &RunResult| run.directory().is_ok_and(|directory| !directory.unfetched().exists());
+    let valid = runs
+        .iter_mut()
+        .filter(|run| run.is(Validity::Valid) && run.sweep.is_none() && is_fetched(run));
     for directory in valid.filter_map(|run| run.run_directory.take()) {
         if let Err(error) = fs::remove_dir_all(&directory) {
             runner.warn(&format!("{}: {error}", directory.display()));
         }
     }
-    if let Some(latest) = options.out.as_ref().map(|out| out.join("latest")).filter(|link| !link.exists()) {
+    if let Some(latest) =
+        options.out.as_ref().map(|out| out.join("latest")).filter(|link| !link.exists())
+    {
         // The link is dangling, or there is none.
         let _ = fs::remove_file(latest);
     }
     runs
 }
 
-/// Returns the name of the campaign file that reproduces a violation. The name is sanitized and truncated,
-/// because it may contain an arbitrary test name.
+/// Returns the name of the campaign file that reproduces a violation. The name is sanitized and
+/// truncated, because it may contain an arbitrary test name.
 fn file_name(violation: &Violation) -> String {
     /// Leaves room for a suffix within the 255 bytes of a file name.
     const MAX_CHARS: usize = 180;

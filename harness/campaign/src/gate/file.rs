@@ -19,8 +19,8 @@ use crate::configure;
 /// Enough to tell a reliable violation from a rare one. Each repetition costs a run on real nodes.
 const DEFAULT_REPETITIONS: u64 = 3;
 
-/// Most runs are simulated, because the simulator finds more violations and can replay them. A few runs on
-/// real nodes are enough to reveal what it consistently gets wrong.
+/// Most runs are simulated, because the simulator finds more violations and can replay them. A few
+/// runs on real nodes are enough to reveal what it consistently gets wrong.
 const DEFAULT_REAL_EVERY: u64 = 5;
 
 /// A validated gate file.
@@ -29,7 +29,8 @@ pub struct GateFile {
     pub budget: Option<Duration>,
     /// Number of runs per campaign, over all shards.
     pub test_count: Option<u64>,
-    /// How many times to rerun a seed that found a new violation on real nodes, to see whether it reproduces.
+    /// How many times to rerun a seed that found a new violation on real nodes, to see whether it
+    /// reproduces.
     pub(super) repetitions: u64,
     /// Every `real_every`th run of a simulated campaign uses real nodes; 0 for none.
     pub(super) real_every: u64,
@@ -42,16 +43,19 @@ pub struct GateFile {
 #[derive(Default, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
 pub struct RawGateFile {
-    /// Time for all campaigns together, e.g. `10m`. A gate needs this or `test-count`, here or as a flag.
-    /// No new seed starts after the budget, but a run that has begun is finished. A simulated one can take longer than its `time-limit`.
+    /// Time for all campaigns together, e.g. `10m`. A gate needs this or `test-count`, here or as a
+    /// flag. No new seed starts after the budget, but a run that has begun is finished. A simulated
+    /// one can take longer than its `time-limit`.
     #[serde(default, with = "humantime_serde")]
     #[schemars(with = "Option<String>")]
     budget: Option<Duration>,
     /// Number of runs of each campaign, over all shards.
     test_count: Option<u64>,
-    /// How many times to rerun a seed that found a new violation on real nodes, to see whether it reproduces. Default: 3.
+    /// How many times to rerun a seed that found a new violation on real nodes, to see whether it
+    /// reproduces. Default: 3.
     repetitions: Option<u64>,
-    /// Every Nth run of a simulated campaign is on real nodes, starting with the second; 0 for none. Default: 5.
+    /// Every Nth run of a simulated campaign is on real nodes, starting with the second; 0 for
+    /// none. Default: 5.
     real_every: Option<u64>,
     /// The file of waivers, relative to this one. Default: `waivers.toml`, if it exists.
     waivers: Option<PathBuf>,
@@ -71,11 +75,13 @@ enum Campaign {
 impl GateFile {
     /// Reads a gate file with its campaigns and waivers, whose paths are relative to its directory.
     ///
-    /// A file that has none of the keys `campaigns`, `budget` and `test-count` is read as a single campaign, named after the file.
+    /// A file that has none of the keys `campaigns`, `budget` and `test-count` is read as a single
+    /// campaign, named after the file.
     pub fn read(path: &Path) -> anyhow::Result<GateFile> {
         let text = std::fs::read_to_string(path)
             .map_err(|source| ConfigError::Unreadable { path: path.to_owned(), source })?;
-        let malformed = |source| ConfigError::Malformed { path: path.to_owned(), source: Box::new(source) };
+        let malformed =
+            |source| ConfigError::Malformed { path: path.to_owned(), source: Box::new(source) };
         let table: toml::Table = text.parse().map_err(malformed)?;
         if ["campaigns", "budget", "test-count"].iter().any(|key| table.contains_key(*key)) {
             return GateFile::validate(toml::from_str(&text).map_err(malformed)?, path);
@@ -89,7 +95,10 @@ impl GateFile {
     fn validate(raw: RawGateFile, path: &Path) -> anyhow::Result<GateFile> {
         let file = path.display();
         ensure!(!raw.campaigns.is_empty(), "{file}: no campaign. Add a table [campaigns.NAME]");
-        ensure!(raw.test_count != Some(0), "{file}: test-count = 0 leaves nothing to run. Use at least 1");
+        ensure!(
+            raw.test_count != Some(0),
+            "{file}: test-count = 0 leaves nothing to run. Use at least 1"
+        );
         let directory = path.parent().unwrap_or(Path::new(""));
         let mut campaigns = BTreeMap::new();
         for (name, campaign) in raw.campaigns {
@@ -120,7 +129,8 @@ impl Campaign {
             }
             Campaign::Options(options) => options.with_hosts_read(directory)?,
         };
-        // The campaign's name overrides any name in its options, so that run directories and signatures use the same name.
+        // The campaign's name overrides any name in its options, so that run directories and
+        // signatures use the same name.
         let own = TestOptions { name: Some(name.to_owned()), ..TestOptions::default() };
         let options = own.or(options);
         configure(&options, Seed(0)).map(|_| options)
@@ -167,11 +177,13 @@ mod tests {
     #[test]
     fn campaigns_are_files_or_inline_tables() {
         let directory = tempfile::tempdir().expect("a directory");
-        let write = |name: &str, text: &str| std::fs::write(directory.path().join(name), text).expect(name);
+        let write =
+            |name: &str, text: &str| std::fs::write(directory.path().join(name), text).expect(name);
         write("small.toml", "name = 'other'\nnodes = 3\ntestbed = 'sim'");
         write(
             "gate.toml",
-            "budget = '10m'\n[campaigns]\nsmall = 'small.toml'\n[campaigns.large]\nnodes = 7\ntestbed = 'sim'",
+            "budget = '10m'\n[campaigns]\nsmall = 'small.toml'\n[campaigns.large]\nnodes = 7\n\
+             testbed = 'sim'",
         );
         let gate = GateFile::read(&directory.path().join("gate.toml")).expect("a gate");
         let campaigns = gate.campaigns.iter().map(|(name, options)| {
@@ -196,10 +208,12 @@ mod tests {
     fn options_are_randomized_on_request_or_if_none_is_set() {
         let directory = tempfile::tempdir().expect("a directory");
         let file = directory.path().join("gate.toml");
-        let text = "budget = '1m'\n[campaigns.none]\n[campaigns.some]\nnodes = 3\n[campaigns.drawn]\nnodes = 3\nswarm = true";
+        let text = "budget = '1m'\n[campaigns.none]\n[campaigns.some]\nnodes = 3\n\
+                    [campaigns.drawn]\nnodes = 3\nswarm = true";
         std::fs::write(&file, text).expect("written");
         let campaigns = GateFile::read(&file).expect("a gate").campaigns;
-        let are_randomized = ["none", "some", "drawn"].map(|name| campaigns[name].swarm == Some(true));
+        let are_randomized =
+            ["none", "some", "drawn"].map(|name| campaigns[name].swarm == Some(true));
         assert_eq!(are_randomized, [true, false, true]);
     }
 
@@ -210,7 +224,10 @@ mod tests {
             ("budget = '1m'\ntest-count = 0\n[campaigns.a]", "gate.toml: test-count = 0"),
             ("budget = 'long'\n[campaigns.a]", "line 1"),
             ("budget = '1m'\n[campaigns.a]\nnodez = 3", "line 3"),
-            ("budget = '1m'\n[campaigns]\na = 7", "options of `labrys test`, or the path of a file"),
+            (
+                "budget = '1m'\n[campaigns]\na = 7",
+                "options of `labrys test`, or the path of a file",
+            ),
             ("budget = '1m'\n[campaigns.a]\nnodes = 0", "campaign `a`: --nodes: 0 is not between"),
             ("budget = '1m'\n[campaigns]\na = 'absent.toml'", "absent.toml"),
             ("budget = '1m'\nwaivers = 'absent.toml'\n[campaigns.a]", "absent.toml"),
@@ -234,7 +251,9 @@ mod tests {
         assert!(gate.campaigns.len() > 1);
         let waivers: Waivers = toml::from_str(waivers).unwrap_or_else(|error| panic!("{error}"));
         let names_campaign = |signature: &String| {
-            signature.split_once('/').is_some_and(|(campaign, _)| gate.campaigns.contains_key(campaign))
+            signature
+                .split_once('/')
+                .is_some_and(|(campaign, _)| gate.campaigns.contains_key(campaign))
         };
         assert!(!waivers.is_empty() && waivers.keys().all(names_campaign), "{:?}", waivers.keys());
     }

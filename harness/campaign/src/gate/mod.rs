@@ -1,4 +1,5 @@
-//! A gate runs several campaigns and fails only on new violations. Known ones have *waivers*, which are listed in `waivers.toml`.
+//! A gate runs several campaigns and fails only on new violations. Known ones have *waivers*, which
+//! are listed in `waivers.toml`.
 
 mod campaign;
 mod file;
@@ -32,7 +33,8 @@ pub use self::summary::{Report, Summary};
 use self::waivers::{Day, Waivers, covering, signature};
 use crate::{Ledger, RunRequest, RunResult, Runner, Seeds, Shard, Subject};
 
-/// The largest seed of a gate. The seed of a run is the gate's seed times a million plus the run's number, and must fit in 63 bits.
+/// The largest seed of a gate. The seed of a run is the gate's seed times a million plus the run's
+/// number, and must fit in 63 bits.
 pub const MAX_SEED: u64 = 9_000_000_000_000;
 /// A power of ten, so that the gate's seed can be read off a run's seed.
 const RUNS_PER_GATE: u64 = 1_000_000;
@@ -56,7 +58,8 @@ pub struct Settings {
 pub(crate) struct QueuedRun {
     campaign: String,
     seed: u64,
-    /// A [`RunRequest`]. It is parsed later, so that a worker can answer one that it does not understand.
+    /// A [`RunRequest`]. It is parsed later, so that a worker can answer one that it does not
+    /// understand.
     request: serde_json::Value,
     #[serde(default)]
     known: Waivers,
@@ -90,7 +93,8 @@ impl Gate {
     /// Prepares the output directory and writes each campaign's file into it.
     ///
     /// # Errors
-    /// A [`ConfigError`](labrys_harness::config::ConfigError) if the shard is empty; otherwise I/O errors.
+    /// A [`ConfigError`](labrys_harness::config::ConfigError) if the shard is empty; otherwise I/O
+    /// errors.
     pub fn new(file: GateFile, settings: &Settings, mut runner: Runner) -> anyhow::Result<Gate> {
         let day = Day::of(SystemTime::now());
         let seeds_of = |seed: u64| {
@@ -109,10 +113,14 @@ impl Gate {
         let ledger = Arc::new(Ledger::open(subject, runner.log)?);
         let seed = ledger.seed();
         let seeds = seeds_of(seed)?;
-        let out = fs::canonicalize(&settings.out).with_context(|| settings.out.display().to_string())?;
-        let campaign = |name: &String| Campaign::new(name, &file, seeds.clone(), settings.jobs, &out);
-        let mut campaigns = file.campaigns.keys().map(campaign).collect::<anyhow::Result<Vec<_>>>()?;
-        // Sweeps go last, so that they can use whatever time is left after each other campaign's first batch.
+        let out =
+            fs::canonicalize(&settings.out).with_context(|| settings.out.display().to_string())?;
+        let campaign =
+            |name: &String| Campaign::new(name, &file, seeds.clone(), settings.jobs, &out);
+        let mut campaigns =
+            file.campaigns.keys().map(campaign).collect::<anyhow::Result<Vec<_>>>()?;
+        // Sweeps go last, so that they can use whatever time is left after each other campaign's
+        // first batch.
         campaigns.sort_by_key(|campaign| campaign.sweep_seed.is_some());
         let results = Results {
             schema: Results::SCHEMA,
@@ -136,32 +144,44 @@ impl Gate {
 
     /// Runs the campaigns on this machine until they are done or the budget is spent.
     ///
-    /// Every campaign gets a turn before any violation is reproduced, because reproducing is slow. After that, the campaign that has
-    /// used the least time goes next.
+    /// Every campaign gets a turn before any violation is reproduced, because reproducing is slow.
+    /// After that, the campaign that has used the least time goes next.
     pub fn run_locally(&mut self, observer: &Observer<'_>) {
         self.save(observer);
         let deadline = self.ledger.budget_left().and_then(|left| Instant::now().checked_add(left));
-        let may_start =
-            || deadline.is_none_or(|deadline| Instant::now() < deadline) && interrupt::received().is_none();
+        let may_start = || {
+            deadline.is_none_or(|deadline| Instant::now() < deadline)
+                && interrupt::received().is_none()
+        };
         let indices = 0..self.campaigns.len();
-        let first_turns: Vec<_> =
-            indices.clone().take_while(|_| may_start()).map(|index| self.turn(index, observer)).collect();
+        let first_turns: Vec<_> = indices
+            .clone()
+            .take_while(|_| may_start())
+            .map(|index| self.turn(index, observer))
+            .collect();
         for (index, runs) in first_turns.into_iter().enumerate() {
             self.record(index, runs);
         }
         while may_start() {
             let unfinished = indices.clone().filter(|index| self.campaigns[*index].has_more_runs());
-            let Some(index) = unfinished.min_by_key(|index| self.campaigns[*index].spent) else { break };
+            let Some(index) = unfinished.min_by_key(|index| self.campaigns[*index].spent) else {
+                break;
+            };
             let runs = self.turn(index, observer);
             self.record(index, runs);
         }
         self.results.interrupted = interrupt::received().is_some();
     }
 
-    /// Queues all runs for workers and waits for their results. New violations are reproduced on this machine.
+    /// Queues all runs for workers and waits for their results. New violations are reproduced on
+    /// this machine.
     ///
     /// The gate must have a test count.
-    pub fn run_on_workers(&mut self, server: &ServerAddr, observer: &Observer<'_>) -> anyhow::Result<()> {
+    pub fn run_on_workers(
+        &mut self,
+        server: &ServerAddr,
+        observer: &Observer<'_>,
+    ) -> anyhow::Result<()> {
         let log = self.runner.log;
         let mut runs: Vec<QueuedRun> = self
             .campaigns
@@ -170,7 +190,9 @@ impl Gate {
             .collect();
         self.save(observer);
         let earlier = self.results().campaigns;
-        runs.retain(|run| earlier[&run.campaign].binary_search_by_key(&run.seed, |done| done.seed).is_err());
+        runs.retain(|run| {
+            earlier[&run.campaign].binary_search_by_key(&run.seed, |done| done.seed).is_err()
+        });
         // All campaigns use the same seeds, so this interleaves them.
         runs.sort_by_key(|run| run.seed);
         log(&format!("queued {} runs for `labrys gate worker`", runs.len()));
@@ -178,7 +200,8 @@ impl Gate {
             self.ledger.add(campaign, &RunResult { run_directory: None, ..run.clone() });
         };
         let on_result = |campaign: &str, run: &RunResult| {
-            // An error is recorded only at the end, because a second delivery of its run may still bring a verdict.
+            // An error is recorded only at the end, because a second delivery of its run may still
+            // bring a verdict.
             if run.validity.is_some() {
                 add_to_ledger(campaign, run);
                 self.save(observer);
@@ -203,7 +226,8 @@ impl Gate {
             log(&format!("stopped after {} of {} runs", results.len(), runs.len()));
         }
         // An unfinished sweep counts as unknown, even if the campaign's random runs were all valid.
-        for QueuedRun { campaign, seed, .. } in runs.iter().filter(|run| run.sweep_shard.is_some()) {
+        for QueuedRun { campaign, seed, .. } in runs.iter().filter(|run| run.sweep_shard.is_some())
+        {
             let reason = "no worker has finished the sweep. Raise the budget".to_owned();
             results.entry((campaign.clone(), *seed)).or_insert(RunResult {
                 seed: *seed,
@@ -226,11 +250,14 @@ impl Gate {
     pub fn results(&self) -> Results {
         let mut results = self.results.clone();
         for (name, runs) in &mut results.campaigns {
-            // The ledger adds the runs from before a resume, the runs that have not been reproduced yet, and
-            // the repetitions.
+            // The ledger adds the runs from before a resume, the runs that have not been reproduced
+            // yet, and the repetitions.
             runs.extend(self.ledger.results(name));
             runs.sort_by_key(|run| {
-                (run.seed, Reverse((run.is(Validity::Invalid), run.validity.is_none(), run.validity)))
+                (
+                    run.seed,
+                    Reverse((run.is(Validity::Invalid), run.validity.is_none(), run.validity)),
+                )
             });
             runs.dedup_by(|later, kept| {
                 let is_same_run = later.seed == kept.seed;
@@ -278,9 +305,13 @@ impl Gate {
         known
     }
 
-    /// Returns a runner whose sweep ends at a new violation of this campaign, and shares the rest of the budget with the later sweeps.
+    /// Returns a runner whose sweep ends at a new violation of this campaign, and shares the rest
+    /// of the budget with the later sweeps.
     fn runner_of(&self, index: usize) -> Runner {
-        let share = self.ledger.budget_left().map(|left| left.div_f64((self.campaigns.len() - index) as f64));
+        let share = self
+            .ledger
+            .budget_left()
+            .map(|left| left.div_f64((self.campaigns.len() - index) as f64));
         let mut runner = with_waivers(&self.runner, &self.campaigns[index].name, self.known());
         runner.sweep.deadline = share.and_then(|share| Instant::now().checked_add(share));
         runner
@@ -306,7 +337,8 @@ impl Gate {
             let new = self.new_violations(index, &run);
             if !new.is_empty() {
                 match campaign.reproduce(&mut run, &new, &self.runner_of(index)) {
-                    // Discard interrupted repetitions: they do not show how often the violation recurs.
+                    // Discard interrupted repetitions: they do not show how often the violation
+                    // recurs.
                     _ if interrupt::received().is_some() => {}
                     Ok(reproductions) => self.results.reproductions.extend(reproductions),
                     // The violation fails the gate even though it could not be repeated.
@@ -330,11 +362,15 @@ impl Gate {
 
     fn log_run(&self, index: usize, run: &RunResult) {
         let place = if run.is_on_real_nodes { ", on real nodes" } else { "" };
-        (self.runner.log)(&format!("{} seed {}{place}: {run}", self.campaigns[index].name, run.seed));
+        (self.runner.log)(&format!(
+            "{} seed {}{place}: {run}",
+            self.campaigns[index].name, run.seed
+        ));
     }
 }
 
-/// Returns a runner whose runs and sweeps continue past the violations that have a waiver in `known`.
+/// Returns a runner whose runs and sweeps continue past the violations that have a waiver in
+/// `known`.
 fn with_waivers(runner: &Runner, campaign: &str, known: Waivers) -> Runner {
     let mut runner = runner.clone();
     let campaign = campaign.to_owned();
@@ -342,7 +378,8 @@ fn with_waivers(runner: &Runner, campaign: &str, known: Waivers) -> Runner {
         .keys()
         .filter_map(|key| Some(key.strip_prefix(&campaign)?.strip_prefix('/')?.to_owned()))
         .collect();
-    runner.sweep.goes_on_after = Arc::new(move |violation| covering(&known, &campaign, violation).is_some());
+    runner.sweep.goes_on_after =
+        Arc::new(move |violation| covering(&known, &campaign, violation).is_some());
     runner
 }
 
@@ -350,7 +387,8 @@ fn with_waivers(runner: &Runner, campaign: &str, known: Waivers) -> Runner {
 pub fn serve_as_worker(server: &ServerAddr, out: PathBuf, runner: Runner) -> anyhow::Result<()> {
     let log = runner.log;
     let execute = move |run: &QueuedRun| {
-        execute_queued(run, &out, &runner).unwrap_or_else(|error| RunResult::failed(run.seed, &error))
+        execute_queued(run, &out, &runner)
+            .unwrap_or_else(|error| RunResult::failed(run.seed, &error))
     };
     tokio::runtime::Runtime::new()?.block_on(queue::serve(server, log, execute))
 }
@@ -359,7 +397,8 @@ fn execute_queued(run: &QueuedRun, out: &Path, runner: &Runner) -> anyhow::Resul
     // A message is untrusted, so it can ask only for a test, and cannot say where the results go.
     let RunRequest { options, .. } =
         serde_json::from_value(run.request.clone()).context("reading the queued run")?;
-    let options = TestOptions { out: Some(out.to_owned()), name: Some(run.campaign.clone()), ..options };
+    let options =
+        TestOptions { out: Some(out.to_owned()), name: Some(run.campaign.clone()), ..options };
     let mut runner = with_waivers(runner, &run.campaign, run.known.clone());
     runner.prefers_real_nodes = run.is_for_real_nodes;
     if let Some(shard) = &run.sweep_shard {

@@ -1,8 +1,8 @@
 //! A work queue on NATS JetStream: runs for workers, and their results.
 //!
-//! The server delivers each run to one worker, which sends a heartbeat every few seconds. If the heartbeats stop, the server gives the
-//! run to another worker. So a run may execute twice, but none is lost. A malformed message is reported and moved to
-//! `labrys.GATE.rejected`.
+//! The server delivers each run to one worker, which sends a heartbeat every few seconds. If the
+//! heartbeats stop, the server gives the run to another worker. So a run may execute twice, but
+//! none is lost. A malformed message is reported and moved to `labrys.GATE.rejected`.
 
 use std::collections::BTreeSet;
 use std::fmt::Display;
@@ -26,17 +26,19 @@ use tokio_stream::StreamExt;
 use super::{QueuedResults, QueuedRun, transfer};
 use crate::RunResult;
 
-/// Name of the stream. Its subjects are `labrys.GATE.run`, `labrys.GATE.result` and `labrys.GATE.rejected`.
+/// Name of the stream. Its subjects are `labrys.GATE.run`, `labrys.GATE.result` and
+/// `labrys.GATE.rejected`.
 const STREAM: &str = "labrys";
 /// The consumer that all workers share, so that each run goes to one of them.
 const WORKERS: &str = "workers";
-/// A run without a heartbeat for this long is redelivered. A shorter time would replace a dead worker sooner,
-/// but repeat more runs of slow ones.
+/// A run without a heartbeat for this long is redelivered. A shorter time would replace a dead
+/// worker sooner, but repeat more runs of slow ones.
 const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(10);
-/// After this many deliveries without a result, a run is reported as an error instead of being executed again. The run itself may be
-/// killing the workers, e.g. by exhausting their memory.
+/// After this many deliveries without a result, a run is reported as an error instead of being
+/// executed again. The run itself may be killing the workers, e.g. by exhausting their memory.
 const MAX_DELIVERIES: i64 = 5;
-/// If a gate has not polled for results for this long, its submitter is presumed dead and workers drop its runs.
+/// If a gate has not polled for results for this long, its submitter is presumed dead and workers
+/// drop its runs.
 const SUBMITTER_TIMEOUT: Duration = Duration::from_secs(120);
 /// Maximum age of a message, so that abandoned gates do not fill the server's disk.
 const MAX_AGE: Duration = Duration::from_secs(7 * 24 * 60 * 60);
@@ -59,8 +61,9 @@ struct Queue {
     log: fn(&str),
 }
 
-/// Queues `runs` and returns their results, or as many as have arrived when the budget is spent or a signal arrives. Calls `on_result` with the
-/// campaign and the merged result of a run, whenever that changes. The directories of runs that are not valid arrive below `out`.
+/// Queues `runs` and returns their results, or as many as have arrived when the budget is spent or
+/// a signal arrives. Calls `on_result` with the campaign and the merged result of a run, whenever
+/// that changes. The directories of runs that are not valid arrive below `out`.
 pub async fn submit(
     server: &ServerAddr,
     runs: &[QueuedRun],
@@ -70,7 +73,8 @@ pub async fn submit(
     on_result: impl Fn(&str, &RunResult),
 ) -> anyhow::Result<QueuedResults> {
     let queue = Queue::open(server, log).await?;
-    // Gates with the same seed can be queued at the same time, so a gate is identified by a timestamp instead of its seed.
+    // Gates with the same seed can be queued at the same time, so a gate is identified by a
+    // timestamp instead of its seed.
     let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
     let gate = now.as_nanos().to_string();
     let config = pull::Config {
@@ -91,8 +95,8 @@ pub async fn submit(
         outcome = timeout(budget, all) => outcome.ok(),
         _ = interrupt::wait() => None,
     };
-    // Deleting the consumer tells the workers to drop this gate's remaining runs. If the request fails, the server deletes the consumer
-    // by itself after `SUBMITTER_TIMEOUT`.
+    // Deleting the consumer tells the workers to drop this gate's remaining runs. If the request
+    // fails, the server deletes the consumer by itself after `SUBMITTER_TIMEOUT`.
     let _ = queue.stream.delete_consumer(&gate).await;
     match outcome {
         Some(Err(error)) => Err(error),
@@ -125,20 +129,23 @@ pub async fn serve(
             })
             .await;
             let mut result = with_host(result);
-            // Shorten the error, which can quote the whole message. The server refuses a result above its size limit, and the worker
-            // would retry forever.
+            // Shorten the error, which can quote the whole message. The server refuses a result
+            // above its size limit, and the worker would retry forever.
             result.error = result.error.map(|error| text::line(error.replace('\n', " ")));
             let line = format!("{} seed {}: {result}", run.campaign, run.seed);
-            let result = as_message(&QueuedResult { campaign: run.campaign, run: result, archive })?;
+            let result =
+                as_message(&QueuedResult { campaign: run.campaign, run: result, archive })?;
             let subject = format!("{STREAM}.{gate}.result");
             retry(log, || queue.store(&subject, result.clone())).await;
             log(&line);
         }
-        // Acknowledge only now, so that the run is redelivered if this worker dies. A restarted server may have forgotten the delivery.
-        // It then does not confirm the acknowledgement, and delivers the run again. Duplicate results count once.
+        // Acknowledge only now, so that the run is redelivered if this worker dies. A restarted
+        // server may have forgotten the delivery. It then does not confirm the acknowledgement, and
+        // delivers the run again. Duplicate results count once.
         if let Err(error) = message.double_ack().await {
             log(&format!(
-                "labrys: warning: the queue did not acknowledge a finished run, so it may run again: {error}"
+                "labrys: warning: the queue did not acknowledge a finished run, so it may run \
+                 again: {error}"
             ));
         }
     }
@@ -171,9 +178,13 @@ fn parse_run(payload: &[u8]) -> Result<QueuedRun, String> {
 
 /// Parses a result, which must belong to one of the `expected` campaigns and seeds.
 fn parse_result(payload: &[u8], expected: &BTreeSet<(&str, u64)>) -> Result<QueuedResult, String> {
-    let result: QueuedResult = serde_json::from_slice(payload).map_err(|error| error.to_string())?;
+    let result: QueuedResult =
+        serde_json::from_slice(payload).map_err(|error| error.to_string())?;
     if !expected.contains(&(result.campaign.as_str(), result.run.seed)) {
-        return Err(format!("this gate has no run `{}` with seed {}", result.campaign, result.run.seed));
+        return Err(format!(
+            "this gate has no run `{}` with seed {}",
+            result.campaign, result.run.seed
+        ));
     }
     Ok(result)
 }
@@ -212,11 +223,16 @@ async fn with_heartbeats<T>(message: &Message, work: impl Future<Output = T>) ->
 }
 
 /// Retries a request until it succeeds, because the server may be restarting.
-async fn retry<T, E: Display, F: Future<Output = Result<T, E>>>(log: fn(&str), request: impl Fn() -> F) -> T {
+async fn retry<T, E: Display, F: Future<Output = Result<T, E>>>(
+    log: fn(&str),
+    request: impl Fn() -> F,
+) -> T {
     loop {
         match request().await {
             Ok(response) => return response,
-            Err(error) => log(&format!("labrys: warning: the queue is not responding, retrying: {error}")),
+            Err(error) => {
+                log(&format!("labrys: warning: the queue is not responding, retrying: {error}"))
+            }
         }
         sleep(RETRY_DELAY).await;
     }
@@ -232,7 +248,10 @@ impl Queue {
         let failed = |error: &dyn Display| {
             let host = address.host();
             let port = address.port();
-            anyhow!("--queue: no NATS JetStream at {host}:{port} ({error}). Start it with `nats-server -js`")
+            anyhow!(
+                "--queue: no NATS JetStream at {host}:{port} ({error}). Start it with \
+                 `nats-server -js`"
+            )
         };
         let mut options = ConnectOptions::new();
         if let (Some(user), Some(password)) = (address.username(), address.password()) {
@@ -260,20 +279,24 @@ impl Queue {
         let subject = format!("{STREAM}.{gate}.run");
         for run in runs {
             // The server deduplicates by message ID.
-            let message = as_message(run)?.message_id(format!("{gate}/{}/{}", run.campaign, run.seed));
+            let message =
+                as_message(run)?.message_id(format!("{gate}/{}/{}", run.campaign, run.seed));
             retry(self.log, || self.store(&subject, message.clone())).await;
         }
         Ok(())
     }
 
-    /// Reports a malformed message and acknowledges it, so that it is not delivered again. A copy stays on the server for inspection.
+    /// Reports a malformed message and acknowledges it, so that it is not delivered again. A copy
+    /// stays on the server for inspection.
     async fn reject(&self, message: &Message, problem: &str) {
         let subject = format!("{STREAM}.{}.rejected", gate_of(message));
-        let copied = self.store(&subject, PublishMessage::build().payload(message.payload.clone())).await;
-        let copy =
-            copied.map_or_else(|error| format!("not kept: {error}"), |()| format!("moved to {subject}"));
+        let copied =
+            self.store(&subject, PublishMessage::build().payload(message.payload.clone())).await;
+        let copy = copied
+            .map_or_else(|error| format!("not kept: {error}"), |()| format!("moved to {subject}"));
         (self.log)(&format!(
-            "labrys: warning: rejected a malformed message ({}): {}. Check that all machines run the same version of Labrys",
+            "labrys: warning: rejected a malformed message ({}): {}. Check that all machines run \
+             the same version of Labrys",
             text::line(copy),
             text::line(problem)
         ));
@@ -292,7 +315,8 @@ impl Queue {
         on_result: impl Fn(&str, &RunResult),
     ) -> anyhow::Result<()> {
         let mut messages = consumer.messages().await?;
-        let expected: BTreeSet<_> = runs.iter().map(|run| (run.campaign.as_str(), run.seed)).collect();
+        let expected: BTreeSet<_> =
+            runs.iter().map(|run| (run.campaign.as_str(), run.seed)).collect();
         while results.len() < expected.len() {
             let message = match messages.next().await {
                 Some(Ok(message)) => message,
@@ -302,17 +326,19 @@ impl Queue {
                         continue;
                     }
                     bail!(
-                        "the queue has dropped the runs, because this command was disconnected for too long"
+                        "the queue has dropped the runs, because this command was disconnected \
+                         for too long"
                     );
                 }
             };
-            let QueuedResult { campaign, run, archive } = match parse_result(&message.payload, &expected) {
-                Ok(result) => result,
-                Err(problem) => {
-                    self.reject(&message, &problem).await;
-                    continue;
-                }
-            };
+            let QueuedResult { campaign, run, archive } =
+                match parse_result(&message.payload, &expected) {
+                    Ok(result) => result,
+                    Err(problem) => {
+                        self.reject(&message, &problem).await;
+                        continue;
+                    }
+                };
             message.ack().await.map_err(anyhow::Error::from_boxed)?;
             let key = (campaign, run.seed);
             let known = results.get(&key).cloned();
@@ -332,7 +358,10 @@ impl Queue {
             let packed = transfer::fetch(&self.server, gate, number).await;
             match packed.and_then(|packed| transfer::unpack(&packed, out, &key.0, run.seed)) {
                 Ok(directory) => {
-                    results.insert(key, with_known(RunResult { run_directory: Some(directory), ..run }));
+                    results.insert(
+                        key,
+                        with_known(RunResult { run_directory: Some(directory), ..run }),
+                    );
                 }
                 Err(error) => self.warn_of_transfer(&run, &error),
             }
@@ -372,7 +401,8 @@ impl Queue {
             ..pull::Config::default()
         };
         let workers = self.stream.get_or_create_consumer(WORKERS, config).await?;
-        let mut messages = workers.batch().max_messages(1).expires(FETCH_TIMEOUT).messages().await?;
+        let mut messages =
+            workers.batch().max_messages(1).expires(FETCH_TIMEOUT).messages().await?;
         messages.next().await.transpose().map_err(anyhow::Error::from_boxed)
     }
 }

@@ -77,7 +77,8 @@ impl Results {
         let Version { schema } = serde_json::from_slice(&text).with_context(in_file)?;
         ensure!(
             schema == Self::SCHEMA,
-            "{}: version {schema} cannot be read, only {}. Use the same version of Labrys for all shards",
+            "{}: version {schema} cannot be read, only {}. Use the same version of Labrys for all \
+             shards",
             path.display(),
             Self::SCHEMA
         );
@@ -89,7 +90,9 @@ impl Results {
             results.shard_count
         );
         for name in results.campaigns.keys() {
-            labrys_sanitize::fs::check_name(name).map_err(anyhow::Error::msg).with_context(in_file)?;
+            labrys_sanitize::fs::check_name(name)
+                .map_err(anyhow::Error::msg)
+                .with_context(in_file)?;
         }
         let directory = fs::canonicalize(directory).with_context(in_file)?;
         for path in results.paths() {
@@ -98,7 +101,8 @@ impl Results {
         Ok(results)
     }
 
-    /// Writes `gate.json` into `directory`, with relative paths so that the directory can be moved to another machine.
+    /// Writes `gate.json` into `directory`, with relative paths so that the directory can be moved
+    /// to another machine.
     pub(super) fn write(&self, directory: &Path) -> anyhow::Result<()> {
         let mut results = self.clone();
         for path in results.paths() {
@@ -115,10 +119,12 @@ impl Results {
         let run_directories = runs.flat_map(|run| {
             run.run_directory.iter_mut().chain(run.shown_in.iter_mut().map(|(_, path)| path))
         });
-        run_directories.chain(self.reproductions.values_mut().map(|reproduction| &mut reproduction.file))
+        run_directories
+            .chain(self.reproductions.values_mut().map(|reproduction| &mut reproduction.file))
     }
 
-    /// Adds the results of other shards. If `self` and `other` both contain a run, its results are [merged](RunResult::merge).
+    /// Adds the results of other shards. If `self` and `other` both contain a run, its results are
+    /// [merged](RunResult::merge).
     ///
     /// # Errors
     /// The results belong to different gates.
@@ -130,7 +136,9 @@ impl Results {
             ("waivers", self.waivers != other.waivers),
         ];
         if let Some((what, _)) = differing.iter().find(|(_, differs)| *differs) {
-            bail!("the shards differ in their {what}. Run all shards with the same files and --seed");
+            bail!(
+                "the shards differ in their {what}. Run all shards with the same files and --seed"
+            );
         }
         self.day = self.day.max(other.day);
         self.interrupted |= other.interrupted;

@@ -35,11 +35,14 @@ pub struct Report<'a> {
 pub struct Summary<'a> {
     pub(super) exit_code: u8,
     pub(super) campaigns: BTreeMap<&'a str, Counts>,
-    /// The kinds of violation by signature, which is the name that a waiver uses: `CAMPAIGN/CHECKER/ANOMALY`.
+    /// The kinds of violation by signature, which is the name that a waiver uses:
+    /// `CAMPAIGN/CHECKER/ANOMALY`.
     pub(super) violations: BTreeMap<String, ViolationKind<'a>>,
-    /// Known violations that occurred in no run. Empty if shards or verdicts are missing, because the violations may have occurred there.
+    /// Known violations that occurred in no run. Empty if shards or verdicts are missing, because
+    /// the violations may have occurred there.
     pub(super) not_seen: Vec<&'a str>,
-    /// Checks that were unknown in runs with only known violations, by signature, with the first reason. Such a run counts as unknown.
+    /// Checks that were unknown in runs with only known violations, by signature, with the first
+    /// reason. Such a run counts as unknown.
     undecided: BTreeMap<String, String>,
     /// The progress of each campaign's sweep, summed over all shards.
     sweeps: BTreeMap<&'a str, SweepProgress>,
@@ -99,9 +102,9 @@ impl Counts {
         *counter += 1;
     }
 
-    /// Returns the CI test case for the campaign as a whole. A run without a verdict makes it an error,
-    /// unless the campaign also has a new violation. In that case it is only unknown, so that the error does
-    /// not hide the violation.
+    /// Returns the CI test case for the campaign as a whole. A run without a verdict makes it an
+    /// error, unless the campaign also has a new violation. In that case it is only unknown, so
+    /// that the error does not hide the violation.
     fn case(&self, first_error: Option<&str>, interrupted: bool) -> Case {
         let validity = if self.without_verdict > 0 && self.new_violations == 0 {
             None
@@ -168,11 +171,14 @@ impl<'a> Summary<'a> {
                             excused.push(signature);
                         } else {
                             let advice = if can_be_known(&check.id) {
-                                ". If a known violation causes this, add a waiver for this check too"
+                                ". If a known violation causes this, add a waiver for this check \
+                                 too"
                             } else {
                                 ""
                             };
-                            undecided.entry(signature).or_insert(format!("{}{advice}", check.message));
+                            undecided
+                                .entry(signature)
+                                .or_insert(format!("{}{advice}", check.message));
                             validity = Some(Validity::Unknown);
                         }
                     }
@@ -187,10 +193,9 @@ impl<'a> Summary<'a> {
         let is_complete = sweeps.values().all(|sweep| sweep.left == 0)
             && results.missing_shards().is_empty()
             && first_error.is_none();
-        let not_seen = results
-            .waivers
-            .keys()
-            .filter(|known| is_complete && !violations.contains_key(*known) && !excused.contains(known));
+        let not_seen = results.waivers.keys().filter(|known| {
+            is_complete && !violations.contains_key(*known) && !excused.contains(known)
+        });
         let not_seen = not_seen.map(String::as_str).collect();
         Summary {
             exit_code: exit_code(&campaigns, &missing_shards, results.interrupted),
@@ -218,13 +223,16 @@ impl<'a> Summary<'a> {
     /// There is no new violation, but runs or shards have no result.
     pub fn outcome(&self) -> anyhow::Result<u8> {
         match (self.exit_code, &self.first_error) {
-            (INCOMPLETE, Some(error)) => bail!("some runs ended without a verdict. The first: {error}"),
+            (INCOMPLETE, Some(error)) => {
+                bail!("some runs ended without a verdict. The first: {error}")
+            }
             (INCOMPLETE, None) => bail!("the results of some shards are missing"),
             (code, _) => Ok(code),
         }
     }
 
-    /// Returns the summary for the terminal: missing shards, the verdict, a table of campaigns, and the violations.
+    /// Returns the summary for the terminal: missing shards, the verdict, a table of campaigns, and
+    /// the violations.
     pub fn text(&self) -> String {
         let mut text = String::new();
         if !self.missing_shards.is_empty() {
@@ -232,7 +240,11 @@ impl<'a> Summary<'a> {
         }
         let _ = writeln!(text, "{}\n\n{}", self.headline(), self.table());
         if self.runs_on_real_nodes > 0 {
-            let _ = writeln!(text, "runs of simulated campaigns on real nodes: {}", self.runs_on_real_nodes);
+            let _ = writeln!(
+                text,
+                "runs of simulated campaigns on real nodes: {}",
+                self.runs_on_real_nodes
+            );
         }
         if self.not_started_on_real_nodes > 0 {
             let _ = writeln!(
@@ -257,7 +269,8 @@ impl<'a> Summary<'a> {
             let _ = if self.violations.iter().any(is_new_under_prefix) {
                 writeln!(
                     text,
-                    "too wide: {signature} waives nothing. A waiver needs the full name of one violation"
+                    "too wide: {signature} waives nothing. A waiver needs the full name of one \
+                     violation"
                 )
             } else {
                 writeln!(text, "not seen again: {signature}. If it is fixed, remove its waiver")
@@ -266,16 +279,18 @@ impl<'a> Summary<'a> {
         text
     }
 
-    /// Returns a suite per campaign for CI, with one case for its runs and one per kind of violation.
+    /// Returns a suite per campaign for CI, with one case for its runs and one per kind of
+    /// violation.
     pub fn suites(&self) -> Vec<Suite> {
         let of_campaign = |(name, counts): (&&str, &Counts)| {
             let mut cases = vec![counts.case(self.first_error.as_deref(), self.interrupted)];
             if let Some(swept) = self.sweeps.get(name) {
-                let validity = if swept.left == 0 && (swept.tried > 0 || counts.valid == counts.runs) {
-                    Validity::Valid
-                } else {
-                    Validity::Unknown
-                };
+                let validity =
+                    if swept.left == 0 && (swept.tried > 0 || counts.valid == counts.runs) {
+                        Validity::Valid
+                    } else {
+                        Validity::Unknown
+                    };
                 cases.push(Case::new("the sweep", "", Some(validity), &swept.to_string(), ""));
             }
             let own = self.violations.iter().filter(|(_, kind)| kind.campaign == *name);
@@ -283,7 +298,8 @@ impl<'a> Summary<'a> {
             Suite::of_campaign(name, cases)
         };
         let mut suites: Vec<Suite> = self.campaigns.iter().map(of_campaign).collect();
-        // With the exit code `INCOMPLETE`, the command fails with an error, and that error is reported as a suite of its own.
+        // With the exit code `INCOMPLETE`, the command fails with an error, and that error is
+        // reported as a suite of its own.
         if self.exit_code != INCOMPLETE && !self.missing_shards.is_empty() {
             suites.push(Suite::failed("missing shards", &comma_separated(&self.missing_shards)));
         }
@@ -296,14 +312,22 @@ impl<'a> Summary<'a> {
             0 => format!("{}: no new violation", word(Validity::Valid)),
             1 => format!("{}: new kinds of violations: {new}", word(Validity::Invalid)),
             2 if self.interrupted => {
-                format!("{}: no new violation, but the gate was interrupted", word(Validity::Unknown))
+                format!(
+                    "{}: no new violation, but the gate was interrupted",
+                    word(Validity::Unknown)
+                )
             }
             2 if self.sweeps.values().any(|sweep| sweep.left > 0) => format!(
                 "{}: no new violation, but a sweep has not tried all its points",
                 word(Validity::Unknown)
             ),
-            2 => format!("{}: no new violation, but some results are unknown", word(Validity::Unknown)),
-            _ if self.first_error.is_none() => "no verdict: the results are not complete".to_owned(),
+            2 => format!(
+                "{}: no new violation, but some results are unknown",
+                word(Validity::Unknown)
+            ),
+            _ if self.first_error.is_none() => {
+                "no verdict: the results are not complete".to_owned()
+            }
             _ => "no verdict: the environment failed, so some results are missing".to_owned(),
         }
     }
@@ -312,9 +336,14 @@ impl<'a> Summary<'a> {
         let mut text = String::new();
         for (campaign, swept) in &self.sweeps {
             let _ = writeln!(text, "sweep of {campaign}: {swept}");
-            let errors =
-                swept.excused_errors.iter().map(|error| format!("{} × {}", error.count, error.message));
-            text += &first_lines(&format!("excused in {campaign}"), &errors.into_iter().collect::<Vec<_>>());
+            let errors = swept
+                .excused_errors
+                .iter()
+                .map(|error| format!("{} × {}", error.count, error.message));
+            text += &first_lines(
+                &format!("excused in {campaign}"),
+                &errors.into_iter().collect::<Vec<_>>(),
+            );
         }
         for (campaign, sentences) in &self.not_covered {
             text += &first_lines(&format!("not covered by {campaign}"), sentences);
@@ -348,7 +377,9 @@ fn sweeps(results: &Results) -> BTreeMap<&str, SweepProgress> {
             sum.tried = sum.tried.saturating_add(part.tried);
             sum.missed = sum.missed.saturating_add(part.missed);
             sum.left = sum.left.saturating_add(part.left);
-            part.excused_errors.iter().for_each(|error| error.clone().add_to(&mut sum.excused_errors));
+            part.excused_errors
+                .iter()
+                .for_each(|error| error.clone().add_to(&mut sum.excused_errors));
             // A wrong result is rarer than a lost connection, and should be shown first.
             sum.excused_errors.sort_by_key(|error| error.count);
         }
@@ -356,7 +387,8 @@ fn sweeps(results: &Results) -> BTreeMap<&str, SweepProgress> {
     sums
 }
 
-/// Returns a labelled line for each of the first few `sentences`, so that the summary fits on a screen.
+/// Returns a labelled line for each of the first few `sentences`, so that the summary fits on a
+/// screen.
 fn first_lines(label: &str, sentences: &[impl std::fmt::Display]) -> String {
     const SHOWN: usize = 3;
     let mut text = String::new();
@@ -380,8 +412,8 @@ fn count_runs(results: &Results, predicate: fn(&crate::RunResult) -> bool) -> us
     results.campaigns.values().flatten().filter(|run| predicate(run)).count()
 }
 
-/// Returns the exit code. A new violation takes precedence over missing results, because the gate would fail
-/// whatever the missing results were.
+/// Returns the exit code. A new violation takes precedence over missing results, because the gate
+/// would fail whatever the missing results were.
 fn exit_code(campaigns: &BTreeMap<&str, Counts>, missing_shards: &[u64], interrupted: bool) -> u8 {
     let any = |has: fn(&Counts) -> bool| campaigns.values().any(has);
     if any(|counts| counts.new_violations > 0) {
@@ -405,7 +437,8 @@ impl ViolationKind<'_> {
         }
         let evidence: String = self.evidence().lines().map(|line| format!("  {line}\n")).collect();
         let advice = if self.violates.is_bare_exit_code() {
-            "  An exit code cannot be waived. For the names of tests, have the command write JUnit XML to {results}/junit.xml\n"
+            "  An exit code cannot be waived. For the names of tests, have the command write \
+             JUnit XML to {results}/junit.xml\n"
         } else {
             ""
         };
@@ -426,7 +459,9 @@ impl ViolationKind<'_> {
     fn title(&self, signature: &str) -> String {
         let ViolationKind { runs, first_seed, .. } = self;
         let status = match (self.status, self.waiver) {
-            (Status::Known, Some(waiver)) => format!("known until {} ({})", waiver.expires, waiver.ticket),
+            (Status::Known, Some(waiver)) => {
+                format!("known until {} ({})", waiver.expires, waiver.ticket)
+            }
             (Status::Expired, Some(waiver)) => {
                 format!("expired on {} ({})", waiver.expires, waiver.ticket)
             }
@@ -438,22 +473,25 @@ impl ViolationKind<'_> {
 
     /// Returns the first run's counterexample; empty if that run is not on this machine.
     fn evidence(&self) -> String {
-        self.run_directory.and_then(|directory| evidence(directory, self.violates)).unwrap_or_default()
+        self.run_directory
+            .and_then(|directory| evidence(directory, self.violates))
+            .unwrap_or_default()
     }
 
-    /// Returns a line for each of these that is known: the reproduction rate, the path of the report, and the
-    /// command that repeats the violation.
+    /// Returns a line for each of these that is known: the reproduction rate, the path of the
+    /// report, and the command that repeats the violation.
     fn next_steps(&self) -> String {
         let repeated = self.reproduction.filter(|it| it.repetitions > 0).map(
             |Reproduction { repetitions, failed, .. }| {
                 format!("  reproduced in {failed} of {repetitions} repetitions with this seed\n")
             },
         );
-        let page = self.run_directory.map(|directory| from_here(directory.join("report/index.html")));
+        let page =
+            self.run_directory.map(|directory| from_here(directory.join("report/index.html")));
         let report = page.map(|page| format!("  report  {page}\n"));
         let repeat = self.reproduction.map(|again| {
-            // Prefer the run's own campaign file: only that has the recording beside it, with which a replay
-            // is compared.
+            // Prefer the run's own campaign file: only that has the recording beside it, with which
+            // a replay is compared.
             let file = match self.run_directory.map(RunDirectory::open) {
                 Some(Ok(run)) if again.testbed.capabilities().replays => run.config(),
                 _ => again.file.clone(),

@@ -66,10 +66,14 @@ fn exit_code(results: &Results) -> u8 {
 
 #[test]
 fn the_summary_lists_what_no_run_has_covered() {
-    let lacking =
-        |seed, gaps: [&str; 2]| RunResult { not_covered: gaps.map(str::to_owned).into(), ..valid(seed) };
-    let results =
-        whole(vec![lacking(1, ["retry", "election"]), failed(2), lacking(3, ["election", "timeout"])], &[]);
+    let lacking = |seed, gaps: [&str; 2]| RunResult {
+        not_covered: gaps.map(str::to_owned).into(),
+        ..valid(seed)
+    };
+    let results = whole(
+        vec![lacking(1, ["retry", "election"]), failed(2), lacking(3, ["election", "timeout"])],
+        &[],
+    );
     let text = Summary::of(&results, Vec::new()).text();
     let lines: Vec<&str> = text.lines().filter(|line| line.starts_with("not covered")).collect();
     assert_eq!(lines, ["not covered by a: election"]);
@@ -79,7 +83,8 @@ fn the_summary_lists_what_no_run_has_covered() {
 fn signatures_ignore_keys_and_times() {
     let results = whole(vec![invalid(1, &["linearizable"]), invalid(2, &["linearizable"])], &[]);
     let summary = Summary::of(&results, Vec::new());
-    let kinds: Vec<_> = summary.violations.iter().map(|(name, kind)| (name.as_str(), kind.runs)).collect();
+    let kinds: Vec<_> =
+        summary.violations.iter().map(|(name, kind)| (name.as_str(), kind.runs)).collect();
     assert_eq!(kinds, [("a/linearizable", 2)]);
     assert_eq!(summary.violations["a/linearizable"].first_seed, 1);
 }
@@ -125,7 +130,10 @@ fn only_a_checker_of_consistency_is_waived_as_a_whole_and_an_exit_code_never() {
             let results = whole(vec![run.clone()], &[(&format!("a/{entry}"), 10)]);
             assert_eq!(exit_code(&results), code, "{id} with {entry}");
             let text = Summary::of(&results, Vec::new()).text();
-            assert!(text.contains(&format!(": a/{id}, runs: 1")) && !text.contains("not seen"), "{text}");
+            assert!(
+                text.contains(&format!(": a/{id}, runs: 1")) && !text.contains("not seen"),
+                "{text}"
+            );
             assert_eq!(exit_code(&whole(vec![run.clone()], &[(&format!("b/{entry}"), 10)])), 1);
         }
     }
@@ -133,8 +141,10 @@ fn only_a_checker_of_consistency_is_waived_as_a_whole_and_an_exit_code_never() {
 
 #[test]
 fn a_known_violation_does_not_excuse_an_unknown_check() {
-    let undecided =
-        vec![Violation { id: ViolationId::of_checker("recovery"), message: "n1 is down".to_owned() }];
+    let undecided = vec![Violation {
+        id: ViolationId::of_checker("recovery"),
+        message: "n1 is down".to_owned(),
+    }];
     let runs = || vec![RunResult { undecided: undecided.clone(), ..invalid(1, &["linearizable"]) }];
     let results = whole(runs(), &[("a/linearizable", 10)]);
     let summary = Summary::of(&results, Vec::new());
@@ -148,8 +158,10 @@ fn a_known_violation_does_not_excuse_an_unknown_check() {
 
 #[test]
 fn ci_output_has_one_suite_per_campaign_and_fails_only_new_violations() {
-    let results =
-        whole(vec![valid(1), invalid(2, &["linearizable", "replicas-agree"])], &[("a/linearizable", 10)]);
+    let results = whole(
+        vec![valid(1), invalid(2, &["linearizable", "replicas-agree"])],
+        &[("a/linearizable", 10)],
+    );
     let suites = Summary::of(&results, Vec::new()).suites();
     assert_eq!(suites.len(), 1);
     assert_eq!(suites[0].cases[0].reason, "Runs: 2, valid: 1, invalid: 1");
@@ -171,7 +183,10 @@ fn a_pipeline_does_not_show_a_known_violation_as_a_success() {
     assert!(junit.contains(&format!("<skipped message=\"{known}\">")), "{junit}");
     assert!(junit.contains("failures=\"0\" errors=\"0\""), "{junit}");
     let markdown = labrys_reports::ci::markdown(&suites);
-    assert!(markdown.starts_with("### ✓ NO NEW VIOLATION: a\n") && markdown.contains(known), "{markdown}");
+    assert!(
+        markdown.starts_with("### ✓ NO NEW VIOLATION: a\n") && markdown.contains(known),
+        "{markdown}"
+    );
     assert!(!markdown.contains("VALID"), "{markdown}");
 }
 
@@ -194,7 +209,8 @@ fn a_new_violation_names_the_report_of_its_first_run_and_a_known_one_does_not() 
 
 #[test]
 fn an_expired_waiver_counts_as_new_from_the_next_day_on() {
-    let on = |expires: u64| whole(vec![invalid(1, &["linearizable"])], &[("a/linearizable", expires)]);
+    let on =
+        |expires: u64| whole(vec![invalid(1, &["linearizable"])], &[("a/linearizable", expires)]);
     assert_eq!((exit_code(&on(10)), exit_code(&on(9))), (0, 1));
     let results = on(9);
     let text = Summary::of(&results, Vec::new()).text();
@@ -248,7 +264,8 @@ fn merged_shards_equal_the_whole_and_duplicates_count_once() {
 
 #[test]
 fn the_worse_of_two_results_counts() {
-    let results = [failed(1), valid(1), run_with(1, Validity::Unknown, &[]), invalid(1, &["linearizable"])];
+    let results =
+        [failed(1), valid(1), run_with(1, Validity::Unknown, &[]), invalid(1, &["linearizable"])];
     for (better, worse) in results.iter().zip(&results[1..]) {
         let mut expected = worse.clone();
         if better.is(Validity::Unknown) {
@@ -265,9 +282,11 @@ fn the_worse_of_two_results_counts() {
 #[test]
 fn a_waived_result_does_not_replace_a_new_violation_of_the_same_run() {
     let attempt = |checker| whole(vec![invalid(1, &[checker])], &[("a/linearizable", 20)]);
-    for (first, second, code) in
-        [("linearizable", "linearizable", 0), ("linearizable", "set", 1), ("set", "linearizable", 1)]
-    {
+    for (first, second, code) in [
+        ("linearizable", "linearizable", 0),
+        ("linearizable", "set", 1),
+        ("set", "linearizable", 1),
+    ] {
         let mut joined = attempt(first);
         joined.join(attempt(second)).expect("the same gate");
         assert_eq!(exit_code(&joined), code, "{first}, {second}");
@@ -278,7 +297,9 @@ fn a_waived_result_does_not_replace_a_new_violation_of_the_same_run() {
 fn a_waived_result_hides_no_more_of_another_attempt_than_a_valid_one() {
     let attempt = |run: &RunResult| whole(vec![run.clone()], &[("a/linearizable", 20)]);
     for passed in [valid(1), invalid(1, &["linearizable"])] {
-        for (other, code) in [(valid(1), 0), (failed(1), 0), (run_with(1, Validity::Unknown, &[]), 2)] {
+        for (other, code) in
+            [(valid(1), 0), (failed(1), 0), (run_with(1, Validity::Unknown, &[]), 2)]
+        {
             for (first, second) in [(&passed, &other), (&other, &passed)] {
                 let mut joined = attempt(first);
                 joined.join(attempt(second)).expect("the same gate");
@@ -292,7 +313,10 @@ fn a_waived_result_hides_no_more_of_another_attempt_than_a_valid_one() {
 fn no_waiver_excuses_an_attempt_that_could_not_be_checked() {
     let mut run = invalid(1, &["linearizable"]);
     run.add_checks_of(&failed(1));
-    assert_eq!(exit_code(&whole(vec![run], &[("a/linearizable", 20), ("a/another-attempt", 20)])), 2);
+    assert_eq!(
+        exit_code(&whole(vec![run], &[("a/linearizable", 20), ("a/another-attempt", 20)])),
+        2
+    );
 }
 
 #[test]

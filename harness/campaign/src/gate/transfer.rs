@@ -1,4 +1,5 @@
-//! Takes the directory of a run that is not valid from a worker to the submitter, through the object store of JetStream.
+//! Takes the directory of a run that is not valid from a worker to the submitter, through the
+//! object store of JetStream.
 
 use std::io::{Cursor, Read as _};
 use std::path::{Path, PathBuf};
@@ -31,9 +32,11 @@ pub async fn send(server: &jetstream::Context, gate: &str, directory: PathBuf) -
     let packed = tokio::task::spawn_blocking(move || pack(&directory)).await??;
     // The seed is not unique, because two workers may execute the same run.
     let number = SystemTime::UNIX_EPOCH.elapsed()?.as_nanos() as u64;
-    let config = object_store::Config { bucket: BUCKET.to_owned(), max_age: MAX_AGE, ..Default::default() };
+    let config =
+        object_store::Config { bucket: BUCKET.to_owned(), max_age: MAX_AGE, ..Default::default() };
     let store = server.create_object_store(config).await?;
-    timeout(TIMEOUT, store.put(format!("{gate}-{number}").as_str(), &mut packed.as_slice())).await??;
+    timeout(TIMEOUT, store.put(format!("{gate}-{number}").as_str(), &mut packed.as_slice()))
+        .await??;
     Ok(number)
 }
 
@@ -53,7 +56,8 @@ pub async fn fetch(server: &jetstream::Context, gate: &str, number: u64) -> Resu
 /// Returns a run as an archive, without the nodes' data: the directories below `nodes/NAME/`.
 fn pack(directory: &Path) -> Result<Vec<u8>> {
     let nodes = directory.join("nodes");
-    let is_wanted = |entry: &walkdir::DirEntry| entry.depth() <= 3 || !entry.path().starts_with(&nodes);
+    let is_wanted =
+        |entry: &walkdir::DirEntry| entry.depth() <= 3 || !entry.path().starts_with(&nodes);
     let mut packed = Cursor::new(vec![0; MAX_PACKED_BYTES].into_boxed_slice());
     let written = archive::write(directory, "", is_wanted, &mut packed);
     let length = packed.position() as usize;
@@ -62,7 +66,8 @@ fn pack(directory: &Path) -> Result<Vec<u8>> {
     Ok(packed.get_ref()[..length].to_vec())
 }
 
-/// Makes a run directory of `campaign` below `out` from an untrusted archive, and returns its path. An error leaves no files behind.
+/// Makes a run directory of `campaign` below `out` from an untrusted archive, and returns its path.
+/// An error leaves no files behind.
 pub fn unpack(packed: &[u8], out: &Path, campaign: &str, seed: u64) -> Result<PathBuf> {
     let mut bytes = Vec::new();
     GzDecoder::new(packed).take(MAX_UNPACKED_BYTES + 1).read_to_end(&mut bytes)?;
@@ -72,7 +77,8 @@ pub fn unpack(packed: &[u8], out: &Path, campaign: &str, seed: u64) -> Result<Pa
         .write_tar(&bytes)?;
 
     // A replay must not write to the worker's output directory.
-    let file = RunDirectory::open(temporary.path()).ok().context("the archive has no test.toml")?.config();
+    let file =
+        RunDirectory::open(temporary.path()).ok().context("the archive has no test.toml")?.config();
     let mut options: toml::Table = std::fs::read_to_string(&file)?.parse()?;
     options.remove("out");
     write_file(&file, options.to_string())?;
@@ -93,7 +99,8 @@ mod tests {
 
     /// Returns an archive of empty setuid entries. Links point to `../..`.
     fn hostile(entries: &[(&str, EntryType)]) -> Vec<u8> {
-        let mut archive = tar::Builder::new(GzEncoder::new(Vec::new(), flate2::Compression::fast()));
+        let mut archive =
+            tar::Builder::new(GzEncoder::new(Vec::new(), flate2::Compression::fast()));
         for (name, kind) in entries {
             let mut header = tar::Header::new_gnu();
             header.as_old_mut().name[..name.len()].copy_from_slice(name.as_bytes());
@@ -113,7 +120,9 @@ mod tests {
         let out = out.path();
         let config = ("test.toml", Regular);
         let whole = hostile(&[config, ("up", Symlink), ("hard", Link), ("up/file", Regular)]);
-        for refused in [&hostile(&[config, ("../file", Regular)]), &hostile(&[]), &whole[..whole.len() / 2]] {
+        for refused in
+            [&hostile(&[config, ("../file", Regular)]), &hostile(&[]), &whole[..whole.len() / 2]]
+        {
             assert!(unpack(refused, out, "a", 1).is_err());
             assert_eq!(out.read_dir().unwrap().count(), 0);
         }

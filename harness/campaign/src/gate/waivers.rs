@@ -24,7 +24,8 @@ pub struct Waiver {
     pub since: Day,
     /// Issue number or URL.
     pub ticket: String,
-    /// The last day on which the gate tolerates this violation. After that, the violation counts as new.
+    /// The last day on which the gate tolerates this violation. After that, the violation counts as
+    /// new.
     pub expires: Day,
 }
 
@@ -41,12 +42,16 @@ impl TryFrom<RawWaiver> for Waiver {
     type Error = String;
 
     fn try_from(RawWaiver { since, ticket, expires }: RawWaiver) -> Result<Waiver, String> {
-        let fields =
-            [("`since`", since.is_some()), ("`ticket`", ticket.is_some()), ("`expires`", expires.is_some())];
+        let fields = [
+            ("`since`", since.is_some()),
+            ("`ticket`", ticket.is_some()),
+            ("`expires`", expires.is_some()),
+        ];
         if let (Some(since), Some(ticket), Some(expires)) = (since, ticket, expires) {
             return Ok(Waiver { since, ticket, expires });
         }
-        let missing = fields.into_iter().filter(|(_, is_present)| !is_present).map(|(name, _)| name);
+        let missing =
+            fields.into_iter().filter(|(_, is_present)| !is_present).map(|(name, _)| name);
         Err(format!("missing: {}", missing.collect::<Vec<_>>().join(", ")))
     }
 }
@@ -56,8 +61,8 @@ pub fn signature(campaign: &str, violation: &ViolationId) -> String {
     format!("{campaign}/{violation}")
 }
 
-/// Returns the waiver that covers a campaign's violation, with its key. A waiver for the exact violation
-/// takes precedence over one for its checker.
+/// Returns the waiver that covers a campaign's violation, with its key. A waiver for the exact
+/// violation takes precedence over one for its checker.
 pub fn covering<'a>(
     waivers: &'a Waivers,
     campaign: &str,
@@ -70,8 +75,8 @@ pub fn covering<'a>(
     entry(violation).or_else(|| entry(&ViolationId::of_checker(violation.consistency_checker()?)))
 }
 
-/// Returns whether a violation, or an unknown check, is specific enough for a waiver. A bare exit code, for
-/// example, could stand for many different bugs.
+/// Returns whether a violation, or an unknown check, is specific enough for a waiver. A bare exit
+/// code, for example, could stand for many different bugs.
 pub fn can_be_known(violation: &ViolationId) -> bool {
     let is_too_general = violation.anomaly.is_none()
         && [COMMANDS_PASS.name(), COMMANDS_DECIDED.name(), SWEEP, ANOTHER_ATTEMPT]
@@ -82,8 +87,10 @@ pub fn can_be_known(violation: &ViolationId) -> bool {
 /// Reads a waivers file. A missing file counts as empty unless `is_required`.
 pub fn read(path: &Path, is_required: bool) -> Result<Waivers, ConfigError> {
     match std::fs::read_to_string(path) {
-        Ok(text) => toml::from_str(&text)
-            .map_err(|source| ConfigError::Malformed { path: path.to_owned(), source: Box::new(source) }),
+        Ok(text) => toml::from_str(&text).map_err(|source| ConfigError::Malformed {
+            path: path.to_owned(),
+            source: Box::new(source),
+        }),
         Err(error) if error.kind() == ErrorKind::NotFound && !is_required => Ok(Waivers::new()),
         Err(source) => Err(ConfigError::Unreadable { path: path.to_owned(), source }),
     }
@@ -159,8 +166,9 @@ mod tests {
     #[test]
     fn days_parse_from_dates_and_strings_and_round_trip_through_json() {
         let waiver = |expires: &str| {
-            let text =
-                format!("['etcd/linearizable']\nsince = 2026-11-21\nticket = '12'\nexpires = {expires}");
+            let text = format!(
+                "['etcd/linearizable']\nsince = 2026-11-21\nticket = '12'\nexpires = {expires}"
+            );
             read_text(&text).map(|waivers| waivers["etcd/linearizable"].clone())
         };
         let expected = waiver("2026-12-31").expect("a date");
@@ -171,7 +179,10 @@ mod tests {
         assert_eq!(serde_json::from_str::<Waiver>(&json).expect("read"), expected);
         for wrong in ["'soon'", "'2026-12-31T00:00:00Z'", "2026-12-31T00:00:00Z", "20261231"] {
             let error = waiver(wrong).expect_err(wrong);
-            assert!(error.contains("waivers.toml") && error.contains("a date, e.g. 2026-11-21"), "{error}");
+            assert!(
+                error.contains("waivers.toml") && error.contains("a date, e.g. 2026-11-21"),
+                "{error}"
+            );
         }
     }
 

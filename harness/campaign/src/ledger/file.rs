@@ -1,7 +1,9 @@
-//! The file of a ledger: JSON Lines in `OUT/.NAME.CHECKSUM.jsonl`, readable after a crash at any byte.
+//! The file of a ledger: JSON Lines in `OUT/.NAME.CHECKSUM.jsonl`, readable after a crash at any
+//! byte.
 //!
-//! The checksum covers the options and the files under test, so that no result of another system is resumed. A run is known by its name,
-//! because `OUT` may be restored on another machine. The file is not trusted.
+//! The checksum covers the options and the files under test, so that no result of another system is
+//! resumed. A run is known by its name, because `OUT` may be restored on another machine. The file
+//! is not trusted.
 
 use std::fs::{self, File, TryLockError};
 use std::io::Read as _;
@@ -31,8 +33,8 @@ pub(super) enum Entry {
         result: Box<RunResult>,
         spent: Duration,
     },
-    /// A run could not finish because machines were unavailable. This result stands until a resumed series
-    /// retries the seed.
+    /// A run could not finish because machines were unavailable. This result stands until a resumed
+    /// series retries the seed.
     Prevented {
         campaign: String,
         result: Box<RunResult>,
@@ -96,12 +98,19 @@ impl LedgerFile {
                 Some(file.read_to_end(&mut content).map(|_| file).with_context(named)?)
             }
         };
-        content.truncate(content.iter().rposition(|byte| *byte == b'\n').map_or(0, |last| last + 1));
-        let entries: Result<_> =
-            content.split_inclusive(|byte| *byte == b'\n').map(|line| parse(line, out, subject)).collect();
-        let entries = entries
-            .map_err(|error| usage(anyhow!("{}: {error}. Remove this file to start again", named())))?;
-        Ok((LedgerFile { path, file, end_bytes: content.len() as u64, unwritten: Vec::new() }, entries))
+        content
+            .truncate(content.iter().rposition(|byte| *byte == b'\n').map_or(0, |last| last + 1));
+        let entries: Result<_> = content
+            .split_inclusive(|byte| *byte == b'\n')
+            .map(|line| parse(line, out, subject))
+            .collect();
+        let entries = entries.map_err(|error| {
+            usage(anyhow!("{}: {error}. Remove this file to start again", named()))
+        })?;
+        Ok((
+            LedgerFile { path, file, end_bytes: content.len() as u64, unwritten: Vec::new() },
+            entries,
+        ))
     }
 
     /// Appends durably. After an error, the next call tries this entry again.
@@ -112,8 +121,9 @@ impl LedgerFile {
             *directory = directory.file_name().context("a run directory has a name")?.into();
         }
         self.unwritten.extend((serde_json::to_string(&entry)? + "\n").bytes());
-        let written =
-            file.set_len(self.end_bytes).and_then(|()| file.write_all_at(&self.unwritten, self.end_bytes));
+        let written = file
+            .set_len(self.end_bytes)
+            .and_then(|()| file.write_all_at(&self.unwritten, self.end_bytes));
         written.and_then(|()| file.sync_data()).with_context(|| self.path.display().to_string())?;
         self.end_bytes += std::mem::take(&mut self.unwritten).len() as u64;
         Ok(())
@@ -132,7 +142,8 @@ fn parse(line: &[u8], out: &Path, subject: &Subject<'_>) -> Result<Entry> {
     let Some((campaign, directory)) = entry.place() else { return Ok(entry) };
     ensure!(subject.campaigns.contains_key(campaign), "unknown campaign `{campaign}`");
     if let Some(directory) = directory {
-        labrys_sanitize::fs::check_name(&directory.to_string_lossy()).map_err(anyhow::Error::msg)?;
+        labrys_sanitize::fs::check_name(&directory.to_string_lossy())
+            .map_err(anyhow::Error::msg)?;
         *directory = out.join(campaign).join(&directory);
         ensure!(
             !directory.ancestors().take(2).any(Path::is_symlink),
@@ -146,11 +157,16 @@ fn parse(line: &[u8], out: &Path, subject: &Subject<'_>) -> Result<Entry> {
 fn refuse_other_series(out: &Path, prefix: &str) -> Result<()> {
     for entry in fs::read_dir(out).with_context(|| out.display().to_string())? {
         let entry = entry?;
-        if entry.file_name().to_str().is_some_and(|name| name.starts_with(prefix) && name.ends_with(".jsonl"))
+        if entry
+            .file_name()
+            .to_str()
+            .is_some_and(|name| name.starts_with(prefix) && name.ends_with(".jsonl"))
             && !is_finished(&entry.path())
         {
             bail!(usage(anyhow!(
-                "--resume: the interrupted command had other options, hosts or programs. Repeat it as it was. To start again, remove {}, and clean its hosts with `labrys heal RUN_DIR`",
+                "--resume: the interrupted command had other options, hosts or programs. Repeat \
+                 it as it was. To start again, remove {}, and clean its hosts with `labrys heal \
+                 RUN_DIR`",
                 entry.path().display()
             )));
         }
@@ -173,7 +189,8 @@ fn checksum(subject: &Subject<'_>) -> Result<u32> {
                 File::open(&file).with_context(|| file.display().to_string())?,
                 sum,
             );
-            std::io::copy(&mut reader, &mut std::io::sink()).with_context(|| file.display().to_string())?;
+            std::io::copy(&mut reader, &mut std::io::sink())
+                .with_context(|| file.display().to_string())?;
             sum = reader.crc32c();
         }
     }

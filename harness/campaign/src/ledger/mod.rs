@@ -1,9 +1,12 @@
-//! [`Ledger`]: a durable record of runs, which lets a series or a gate run unattended and be resumed.
+//! [`Ledger`]: a durable record of runs, which lets a series or a gate run unattended and be
+//! resumed.
 //!
-//! - The start and the end of each run are logged to a [file](mod@file). A resumed series goes through its
-//!   seeds again, and takes the finished results from there.
-//! - A run that was killed is still checked, and its files on remote machines are [fetched](salvage).
-//! - A run waits for an unavailable machine, and is repeated if it loses one. A violation counts in any case.
+//! - The start and the end of each run are logged to a [file](mod@file). A resumed series goes
+//!   through its seeds again, and takes the finished results from there.
+//! - A run that was killed is still checked, and its files on remote machines are
+//!   [fetched](salvage).
+//! - A run waits for an unavailable machine, and is repeated if it loses one. A violation counts in
+//!   any case.
 //! - Old runs are [trimmed](retention), so that the disk does not fill up.
 
 mod file;
@@ -31,11 +34,12 @@ use crate::{Message, RunRequest, RunResult, Runner};
 
 /// How long a series without a budget waits for a lost machine: long enough for a server to reboot.
 const WAIT_WITHOUT_BUDGET: Duration = Duration::from_secs(600);
-/// Pause between attempts to reach a machine. It trades wasted logins against noticing its return late.
+/// Pause between attempts to reach a machine. It trades wasted logins against noticing its return
+/// late.
 const RETRY_DELAY: Duration = Duration::from_secs(3);
 
-/// Maximum number of times that one seed may lose a machine. Beyond that, the system under test may itself be
-/// bringing the machine down.
+/// Maximum number of times that one seed may lose a machine. Beyond that, the system under test may
+/// itself be bringing the machine down.
 const MAX_LOSSES_PER_SEED: usize = 5;
 
 /// Free local disk space that is required to start a remote run. A history takes a few megabytes.
@@ -49,8 +53,8 @@ pub struct Subject<'a> {
     pub name: &'a str,
     /// The valid options of each campaign, by the name of its runs.
     pub campaigns: BTreeMap<String, TestOptions>,
-    /// Any other settings that select the runs, as text. Resuming requires the same text and the same
-    /// campaigns.
+    /// Any other settings that select the runs, as text. Resuming requires the same text and the
+    /// same campaigns.
     pub selection: String,
     /// The first seed. A resumed series keeps its original one instead.
     pub seed: u64,
@@ -96,7 +100,8 @@ impl Ledger {
     /// # Errors
     /// A usage error if the series to resume had other options or files.
     pub fn open(subject: Subject<'_>, log: fn(&str)) -> Result<Ledger> {
-        let out = output::create(subject.out, Content::Tests).and_then(|()| subject.out.canonicalize());
+        let out =
+            output::create(subject.out, Content::Tests).and_then(|()| subject.out.canonicalize());
         let out = out.with_context(|| subject.out.display().to_string())?;
         let (file, mut entries) = LedgerFile::open(&out, &subject)?;
         let state = State {
@@ -121,12 +126,11 @@ impl Ledger {
         };
         let is_over = matches!(entries.last(), None | Some(Entry::Finished));
         match (subject.resume, is_over) {
-            (true, true) => {
-                log("labrys: note: there is nothing to resume, so the runs start from the beginning")
-            }
-            (false, false) => log(
-                "labrys: note: an interrupted command had the same options. Without --resume, its runs do not count",
+            (true, true) => log(
+                "labrys: note: there is nothing to resume, so the runs start from the beginning",
             ),
+            (false, false) => log("labrys: note: an interrupted command had the same options. \
+                Without --resume, its runs do not count"),
             (true, false) => log("checking and cleaning up what the interrupted command has left"),
             (false, true) => {}
         }
@@ -139,7 +143,8 @@ impl Ledger {
     }
 
     fn restore(&mut self, entries: Vec<Entry>) {
-        let start = entries.iter().rposition(|entry| matches!(entry, Entry::Series { .. })).unwrap_or(0);
+        let start =
+            entries.iter().rposition(|entry| matches!(entry, Entry::Series { .. })).unwrap_or(0);
         let mut state = lock(&self.state);
         let mut unended: Vec<Attempt> = Vec::new();
         for (position, entry) in entries.into_iter().enumerate() {
@@ -156,7 +161,9 @@ impl Ledger {
                     state.prevented.insert((campaign, result.seed), *result);
                 }
                 Entry::Ended { campaign, result, spent } => {
-                    unended.retain(|attempt| Some(&attempt.directory) != result.run_directory.as_ref());
+                    unended.retain(|attempt| {
+                        Some(&attempt.directory) != result.run_directory.as_ref()
+                    });
                     state.count(&campaign, *result);
                     self.spent_before = spent;
                 }
@@ -165,8 +172,8 @@ impl Ledger {
         drop(state);
         for attempt in unended.into_iter().filter(Attempt::has_result) {
             match attempt.check(&self.campaigns[&attempt.campaign]) {
-                // A valid run is repeated, because it may have been only one step in showing that a violation
-                // is fixed.
+                // A valid run is repeated, because it may have been only one step in showing that a
+                // violation is fixed.
                 Ok(result)
                     if result.is(Validity::Invalid)
                         || result.is(Validity::Unknown) && attempt.was_undisturbed() =>
@@ -224,7 +231,8 @@ impl Ledger {
         results
     }
 
-    /// Calls `save`, unless saving would then take more than a tenth of the time. An error is a warning, because the next call may succeed.
+    /// Calls `save`, unless saving would then take more than a tenth of the time. An error is a
+    /// warning, because the next call may succeed.
     pub fn save(&self, save: impl FnOnce() -> Result<()>) {
         let mut next = lock(&self.next_save);
         let began = Instant::now();
@@ -240,7 +248,8 @@ impl Ledger {
         }
     }
 
-    /// Records a result. If a signal or an unavailable machine cut the run short, resuming repeats its seed.
+    /// Records a result. If a signal or an unavailable machine cut the run short, resuming repeats
+    /// its seed.
     pub(crate) fn add(&self, campaign: &str, result: &RunResult) {
         let mut state = lock(&self.state);
         state.count(campaign, result.clone());
@@ -260,8 +269,12 @@ impl Ledger {
 
     /// Returns the recorded result of a run if there is one, and otherwise performs the run.
     pub(crate) fn perform(&self, runner: &Runner, request: &RunRequest, seed: u64) -> RunResult {
-        let campaign =
-            request.options.name.as_ref().or(self.campaigns.keys().next()).expect("there is a campaign");
+        let campaign = request
+            .options
+            .name
+            .as_ref()
+            .or(self.campaigns.keys().next())
+            .expect("there is a campaign");
         if let Some(result) =
             lock(&self.state).unclaimed.get_mut(&(campaign.clone(), seed)).and_then(Vec::pop)
         {
@@ -285,8 +298,8 @@ impl Ledger {
                 waiting = None;
             }
             let waited = waiting.map_or(Duration::ZERO, |since| since.elapsed());
-            let repeats =
-                losses < MAX_LOSSES_PER_SEED && self.waits_after(&result, campaign, has_begun, waited);
+            let repeats = losses < MAX_LOSSES_PER_SEED
+                && self.waits_after(&result, campaign, has_begun, waited);
             if repeats && waiting.is_none() {
                 (self.log)(&format!(
                     "waiting, to try seed {seed} again: {}",
@@ -294,8 +307,8 @@ impl Ledger {
                 ));
                 waiting = Some(Instant::now());
             }
-            let repeats =
-                repeats && wait_for(RETRY_DELAY, || interrupt::check().map(|()| None::<()>)).is_ok();
+            let repeats = repeats
+                && wait_for(RETRY_DELAY, || interrupt::check().map(|()| None::<()>)).is_ok();
             if !repeats {
                 self.add(campaign, &result);
                 lock(&self.state).unsettled.extend(attempt);
@@ -337,10 +350,15 @@ impl Ledger {
         seed: u64,
     ) -> (RunResult, Option<Attempt>) {
         if self.has_machines(campaign) && self.is_disk_full() {
-            let message =
-                format!("{} has less than {MIN_FREE_MIB} MiB free. Free some space", self.out.display());
+            let message = format!(
+                "{} has less than {MIN_FREE_MIB} MiB free. Free some space",
+                self.out.display()
+            );
             return (
-                RunResult::failed(seed, &Unavailable { obstacle: Obstacle::Unready, message }.into()),
+                RunResult::failed(
+                    seed,
+                    &Unavailable { obstacle: Obstacle::Unready, message }.into(),
+                ),
                 None,
             );
         }
@@ -349,8 +367,13 @@ impl Ledger {
             let Message::Began(_, directory) = message else {
                 return runner.log_new_warning(request, message);
             };
-            let attempt =
-                Attempt { campaign: campaign.to_owned(), seed, directory, is_own: true, never_began: false };
+            let attempt = Attempt {
+                campaign: campaign.to_owned(),
+                seed,
+                directory,
+                is_own: true,
+                never_began: false,
+            };
             self.warn(lock(&self.state).file.append(&Entry::Began(attempt.clone())));
             *lock(&began) = Some(attempt);
         });
@@ -362,37 +385,50 @@ impl Ledger {
                 .iter()
                 .filter(|it| it.has_history())
                 .flat_map(|it| it.check(&self.campaigns[campaign]));
-            result = checked.into_iter().find(|checked| checked.is(Validity::Invalid)).unwrap_or(result);
+            result =
+                checked.into_iter().find(|checked| checked.is(Validity::Invalid)).unwrap_or(result);
         }
         (result, attempt)
     }
 
-    fn waits_after(&self, result: &RunResult, campaign: &str, has_begun: bool, waited: Duration) -> bool {
+    fn waits_after(
+        &self,
+        result: &RunResult,
+        campaign: &str,
+        has_begun: bool,
+        waited: Duration,
+    ) -> bool {
         let Some(obstacle) = result.obstacle else { return false };
         let state = lock(&self.state);
-        let has_verdict =
-            state.results.get(campaign).is_some_and(|all| all.iter().any(|it| it.validity.is_some()));
-        let has_worked = has_begun || has_verdict || state.cut_short.iter().any(|it| it.campaign == campaign);
+        let has_verdict = state
+            .results
+            .get(campaign)
+            .is_some_and(|all| all.iter().any(|it| it.validity.is_some()));
+        let has_worked =
+            has_begun || has_verdict || state.cut_short.iter().any(|it| it.campaign == campaign);
         // The other campaigns of a gate must get their turn.
         let share = self.budget.unwrap_or_default() / self.campaigns.len() as u32;
         let is_worthwhile = match self.budget_left() {
             Some(left) => {
-                !left.is_zero() && waited < share && (has_worked || obstacle == Obstacle::Unreachable)
+                !left.is_zero()
+                    && waited < share
+                    && (has_worked || obstacle == Obstacle::Unreachable)
             }
             None => has_worked && waited < WAIT_WITHOUT_BUDGET,
         };
         is_worthwhile && self.has_machines(campaign) && interrupt::received().is_none()
     }
 
-    /// Fetches, checks and reports incomplete runs as far as possible, and trims old runs. Returns the errors
-    /// of those that remain incomplete.
+    /// Fetches, checks and reports incomplete runs as far as possible, and trims old runs. Returns
+    /// the errors of those that remain incomplete.
     fn settle(&self) -> Vec<anyhow::Error> {
         let unsettled = std::mem::take(&mut lock(&self.state).unsettled);
         let mut errors = Vec::new();
         for attempt in unsettled {
             let on_violation = |result: &RunResult| {
                 let earlier = self.violations(&attempt.campaign, attempt.seed);
-                let known: Vec<_> = earlier.iter().flat_map(|run| &run.violates).map(|it| &it.id).collect();
+                let known: Vec<_> =
+                    earlier.iter().flat_map(|run| &run.violates).map(|it| &it.id).collect();
                 if attempt.is_own && result.violates.iter().any(|it| !known.contains(&&it.id)) {
                     self.add_salvaged(&attempt, result);
                 }
@@ -401,9 +437,10 @@ impl Ledger {
                 Ok(()) if attempt.is_own => self.retain(&attempt),
                 Ok(()) => {}
                 Err(error) => {
-                    errors.push(
-                        error.context(format!("try `labrys heal {}` later", from_here(&attempt.directory))),
-                    );
+                    errors.push(error.context(format!(
+                        "try `labrys heal {}` later",
+                        from_here(&attempt.directory)
+                    )));
                     lock(&self.state).unsettled.push(attempt);
                 }
             }
@@ -411,23 +448,28 @@ impl Ledger {
         errors
     }
 
-    /// Records the result of a run that was cut short, but whose files show that something went wrong.
+    /// Records the result of a run that was cut short, but whose files show that something went
+    /// wrong.
     fn add_salvaged(&self, attempt: &Attempt, result: &RunResult) {
         lock(&self.state).cut_short.retain(|it| it.directory != attempt.directory);
         self.add(&attempt.campaign, result);
         (self.log)(&format!("{}: a run that was cut short is {result}", attempt.campaign));
     }
 
-    /// Looks through a fully fetched run for signs of a violation, before the retention policy may delete its files.
+    /// Looks through a fully fetched run for signs of a violation, before the retention policy may
+    /// delete its files.
     fn retain(&self, attempt: &Attempt) {
-        let is_cut_short = lock(&self.state).cut_short.iter().any(|it| it.directory == attempt.directory);
-        let violation =
-            is_cut_short.then(|| attempt.violation_in_files(&self.campaigns[&attempt.campaign])).flatten();
+        let is_cut_short =
+            lock(&self.state).cut_short.iter().any(|it| it.directory == attempt.directory);
+        let violation = is_cut_short
+            .then(|| attempt.violation_in_files(&self.campaigns[&attempt.campaign]))
+            .flatten();
         violation.iter().for_each(|result| self.add_salvaged(attempt, result));
         self.warn(lock(&self.state).retention.add(attempt, is_cut_short && violation.is_none()));
     }
 
-    /// Cleans up after the last run. Returns lines for the user about what was repeated or deleted, and how to go on.
+    /// Cleans up after the last run. Returns lines for the user about what was repeated or deleted,
+    /// and how to go on.
     pub fn conclude(&self) -> String {
         self.settle().into_iter().for_each(|error| self.warn(Err(error)));
         let cut_short = lock(&self.state).cut_short.clone();
@@ -440,9 +482,8 @@ impl Ledger {
                     .iter()
                     .for_each(|result| self.add_salvaged(attempt, result)),
                 // It may hold a violation, so the series cannot be valid.
-                Err(error) => {
-                    lock(&self.state).count(&attempt.campaign, RunResult::failed(attempt.seed, &error))
-                }
+                Err(error) => lock(&self.state)
+                    .count(&attempt.campaign, RunResult::failed(attempt.seed, &error)),
             }
         }
         let state = lock(&self.state);
@@ -459,7 +500,8 @@ impl Ledger {
         lines
     }
 
-    /// Removes the file, unless there is something to resume or to clean. Call it once the results are written elsewhere.
+    /// Removes the file, unless there is something to resume or to clean. Call it once the results
+    /// are written elsewhere.
     pub fn close(&self) {
         let mut state = lock(&self.state);
         if !state.is_unfinished() {

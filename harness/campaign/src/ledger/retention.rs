@@ -1,7 +1,8 @@
 //! Bounds the disk space of a series.
 //!
-//! The first and the smallest run of each violation stay complete. The others are *spare*: they lose their nodes' data at once. When the rest
-//! of them exceeds an allowance, the oldest keep only their configuration, their faults and their verdict.
+//! The first and the smallest run of each violation stay complete. The others are *spare*: they
+//! lose their nodes' data at once. When the rest of them exceeds an allowance, the oldest keep only
+//! their configuration, their faults and their verdict.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -68,10 +69,13 @@ impl Retention {
             .collect();
         if summary.validity == Some(Validity::Invalid) {
             kinds.extend(
-                Violation::all(&directory.read_verdict()?).iter().map(|it| Kind::InGate(it.id.to_string())),
+                Violation::all(&directory.read_verdict()?)
+                    .iter()
+                    .map(|it| Kind::InGate(it.id.to_string())),
             );
         } else if is_cut_short {
-            // A run that was cut short must not displace a finished one as the example of a violation.
+            // A run that was cut short must not displace a finished one as the example of a
+            // violation.
             kinds = [Kind::Unexplained(None)].into();
         } else if summary.validity != Some(Validity::Valid) && kinds.is_empty() {
             kinds.insert(Kind::Unexplained(summary.validity));
@@ -92,9 +96,9 @@ impl Retention {
     fn examples(&self) -> BTreeSet<usize> {
         let mut by_kind: BTreeMap<_, Vec<(usize, &Run)>> = BTreeMap::new();
         for (position, run) in self.runs.iter().enumerate() {
-            run.kinds
-                .iter()
-                .for_each(|kind| by_kind.entry((&run.campaign, kind)).or_default().push((position, run)));
+            run.kinds.iter().for_each(|kind| {
+                by_kind.entry((&run.campaign, kind)).or_default().push((position, run))
+            });
         }
         let chosen = by_kind.values().flat_map(|runs| {
             [
@@ -110,15 +114,17 @@ impl Retention {
         for (position, run) in self.runs.iter_mut().enumerate() {
             if run.spare_bytes.is_none() && !examples.contains(&position) {
                 let before_bytes = disk_bytes(run.directory.path());
-                let nodes =
-                    WalkDir::new(run.directory.nodes()).follow_root_links(false).min_depth(1).max_depth(1);
+                let nodes = WalkDir::new(run.directory.nodes())
+                    .follow_root_links(false)
+                    .min_depth(1)
+                    .max_depth(1);
                 nodes
                     .into_iter()
                     .flatten()
                     .filter(|node| node.file_type().is_dir())
                     .for_each(|node| remove_data(node.path()));
-                let removed_bytes =
-                    before_bytes.saturating_sub(*run.spare_bytes.insert(disk_bytes(run.directory.path())));
+                let removed_bytes = before_bytes
+                    .saturating_sub(*run.spare_bytes.insert(disk_bytes(run.directory.path())));
                 self.without_data += usize::from(removed_bytes > 0);
                 self.removed_bytes += removed_bytes;
             }
@@ -139,14 +145,18 @@ impl Retention {
 
     /// Returns a line about what was deleted, if anything was.
     pub fn summary(&self) -> String {
-        let parts = [("the nodes' data", self.without_data), ("the history, logs and report", self.trimmed)];
+        let parts = [
+            ("the nodes' data", self.without_data),
+            ("the history, logs and report", self.trimmed),
+        ];
         let parts = parts.iter().filter(|(_, runs)| *runs > 0);
         let parts: Vec<_> = parts.map(|(what, runs)| format!("{what} of {runs}")).collect();
         if parts.is_empty() {
             return String::new();
         }
         format!(
-            "deleted {} of these runs ({} MiB). Kept: every verdict, and the first and the smallest run of each violation\n",
+            "deleted {} of these runs ({} MiB). Kept: every verdict, and the first and the \
+             smallest run of each violation\n",
             parts.join(", and "),
             self.removed_bytes.div_ceil(1 << 20)
         )
@@ -165,7 +175,9 @@ fn disk_bytes(directory: &Path) -> u64 {
 /// Deletes the large files of a run, but none that the user has added.
 fn trim(run: &RunDirectory) -> Result<()> {
     let kept = [run.path().join(SUMMARY), run.spec(), run.schedule(), run.suite(), run.recording()];
-    for part in [run.history(), run.nodes(), run.report(), run.internal()].iter().filter(|part| part.exists())
+    for part in [run.history(), run.nodes(), run.report(), run.internal()]
+        .iter()
+        .filter(|part| part.exists())
     {
         for entry in WalkDir::new(part).follow_root_links(false).contents_first(true) {
             let entry = entry?;
@@ -189,7 +201,8 @@ mod tests {
 
     #[test]
     fn the_first_and_the_smallest_run_of_each_violation_stay_complete_and_every_verdict_stays() {
-        const FILES: [&str; 4] = ["verdict.json", "notes.txt", "history.jsonl", "nodes/n1/data/wal"];
+        const FILES: [&str; 4] =
+            ["verdict.json", "notes.txt", "history.jsonl", "nodes/n1/data/wal"];
         let out = tempfile::tempdir().unwrap();
         let mut retention = Retention::default();
         let runs = [("a", 5), ("a", 3), ("", 1), ("a b", 9), ("a", 2), ("a", 4), ("a", 7)];
@@ -200,19 +213,26 @@ mod tests {
                 directory: RunDirectory::in_empty(path).unwrap(),
                 campaign: String::new(),
                 seed,
-                kinds: violations.split_whitespace().map(|name| Kind::InGate(name.to_owned())).collect(),
+                kinds: violations
+                    .split_whitespace()
+                    .map(|name| Kind::InGate(name.to_owned()))
+                    .collect(),
                 size: (faults, None),
                 spare_bytes: None,
             });
             retention.enforce(0).unwrap();
         }
-        let left =
-            |seed| FILES.iter().take_while(|file| out.path().join(format!("{seed}/{file}")).exists()).count();
+        let left = |seed| {
+            FILES
+                .iter()
+                .take_while(|file| out.path().join(format!("{seed}/{file}")).exists())
+                .count()
+        };
         assert_eq!(Vec::from_iter((0..runs.len()).map(left)), [4, 2, 2, 4, 4, 2, 3]);
         assert!(
-            retention
-                .summary()
-                .starts_with("deleted the nodes' data of 4, and the history, logs and report of 3 of")
+            retention.summary().starts_with(
+                "deleted the nodes' data of 4, and the history, logs and report of 3 of"
+            )
         );
     }
 }

@@ -13,7 +13,9 @@ use labrys_harness::heal::Leftovers;
 use labrys_harness::machines::local_files;
 use labrys_harness::run_directory::RunDirectory;
 use labrys_harness::runner::{Recorded, check_later};
-use labrys_harness::under_test::{CLIENT_ASSERTIONS, first_failed_assertion, first_reported_violation};
+use labrys_harness::under_test::{
+    CLIENT_ASSERTIONS, first_failed_assertion, first_reported_violation,
+};
 use labrys_seed::Seed;
 use labrys_testbed::agent::VANISHED;
 use labrys_testbed::{Healing, LocalHost, heal_machines, lifecycle};
@@ -44,26 +46,32 @@ impl Attempt {
             .is_ok_and(|run| run.history().metadata().is_ok_and(|it| it.len() > 0))
     }
 
-    /// Returns whether checking the history gives the seed's result. It does not for a sweep, whose first run
-    /// only lists the points.
+    /// Returns whether checking the history gives the seed's result. It does not for a sweep, whose
+    /// first run only lists the points.
     pub fn has_result(&self) -> bool {
-        self.has_history() && RunDirectory::open(&self.directory).is_ok_and(|run| !run.messages()[0].exists())
+        self.has_history()
+            && RunDirectory::open(&self.directory).is_ok_and(|run| !run.messages()[0].exists())
     }
 
     /// Returns whether the run has reached its end with all its machines.
     pub fn was_undisturbed(&self) -> bool {
-        let Ok(history) = RunDirectory::open(&self.directory).and_then(|run| run.read_history()) else {
+        let Ok(history) = RunDirectory::open(&self.directory).and_then(|run| run.read_history())
+        else {
             return false;
         };
         let seen: Vec<_> = observations(&history).map(|(_, seen)| seen).collect();
         seen.contains(&Observation::RunEnded)
             && !seen.iter().any(|it| {
-                matches!(it, Observation::HostLost { is_final: true, .. } | Observation::StoppedEarly { .. })
+                matches!(
+                    it,
+                    Observation::HostLost { is_final: true, .. } | Observation::StoppedEarly { .. }
+                )
             })
     }
 
-    /// Returns an unknown result if a node has logged a violation, or if the process of an attached node has exited while its machine was there.
-    /// Only the fetched files say so for a run that was cut short.
+    /// Returns an unknown result if a node has logged a violation, or if the process of an attached
+    /// node has exited while its machine was there. Only the fetched files say so for a run that
+    /// was cut short.
     pub fn violation_in_files(&self, options: &TestOptions) -> Option<RunResult> {
         let run = RunDirectory::open(&self.directory).ok()?;
         let history = run.read_history().ok()?;
@@ -74,10 +82,13 @@ impl Attempt {
         let of_nodes = config.node_names().iter().find_map(|node| {
             let files = run.nodes().join(node);
             if files.join(VANISHED).exists() && !was_lost(node) {
-                return Some(format!("the process of {node} exited, although no fault had killed it"));
+                return Some(format!(
+                    "the process of {node} exited, although no fault had killed it"
+                ));
             }
-            let recorded = observations(&history)
-                .filter(|(_, seen)| matches!(seen, Observation::Exit { node: it, .. } if it == node));
+            let recorded = observations(&history).filter(
+                |(_, seen)| matches!(seen, Observation::Exit { node: it, .. } if it == node),
+            );
             let crashes = logs_of_crashes(&files, recorded.count());
             // A node need not have written each file.
             let what = first_reported_violation(&system, node, crashes, |name| {
@@ -87,20 +98,26 @@ impl Attempt {
         });
         let mut of_clients =
             fs::read_dir(run.internal().join(CLIENT_ASSERTIONS)).into_iter().flatten().flatten();
-        let reason = of_nodes
-            .or_else(|| of_clients.find_map(|file| first_failed_assertion(&fs::read(file.path()).ok()?)))?;
-        Some(RunResult { reason, ..self.check(options).ok().filter(|it| it.is(Validity::Unknown))? })
+        let reason = of_nodes.or_else(|| {
+            of_clients.find_map(|file| first_failed_assertion(&fs::read(file.path()).ok()?))
+        })?;
+        Some(RunResult {
+            reason,
+            ..self.check(options).ok().filter(|it| it.is(Validity::Unknown))?
+        })
     }
 
-    /// Checks the history that the run recorded. Uses `options` rather than the run's untrusted `test.toml`,
-    /// which could name any program as the model.
+    /// Checks the history that the run recorded. Uses `options` rather than the run's untrusted
+    /// `test.toml`, which could name any program as the model.
     pub fn check(&self, options: &TestOptions) -> Result<RunResult> {
         let (config, system) = configure(options, Seed(self.seed))?;
         let run = RunDirectory::open(&self.directory)?;
         let verdict = run.read_verdict().or_else(|_| {
             run.mask_secrets(run.path())?;
             let checked = check_later(&config, &system, &run, Recorded::default());
-            checked.map(|outcome| outcome.verdict).or_else(|error| run.read_verdict().or(Err(error)))
+            checked
+                .map(|outcome| outcome.verdict)
+                .or_else(|error| run.read_verdict().or(Err(error)))
         });
         let verdict = verdict.with_context(|| format!("checking {}", self.directory.display()))?;
         let mut result = RunResult::of_verdict(&config, &verdict);
@@ -113,12 +130,14 @@ impl Attempt {
         Ok(RunResult { run_directory: Some(self.directory.clone()), ..result })
     }
 
-    /// Fetches what the run has left on other machines, and writes its verdict and its report if it lacks them.
+    /// Fetches what the run has left on other machines, and writes its verdict and its report if it
+    /// lacks them.
     pub fn settle(&self, options: &TestOptions, on_violation: impl Fn(&RunResult)) -> Result<()> {
         if let Ok(run) = RunDirectory::open(&self.directory) {
             let is_unfetched = run.unfetched().exists();
             let is_checkable = run.verdict().exists() || !options.capabilities().is_local;
-            let needs_report = self.has_result() && is_checkable && (is_unfetched || !run.suite().exists());
+            let needs_report =
+                self.has_result() && is_checkable && (is_unfetched || !run.suite().exists());
             if is_unfetched || needs_report {
                 let (config, _) = configure(options, Seed(self.seed))?;
                 let result = needs_report.then(|| self.check(options)).transpose();
@@ -133,14 +152,15 @@ impl Attempt {
             }
         }
         if self.never_began {
-            fs::remove_dir_all(&self.directory).with_context(|| self.directory.display().to_string())?;
+            fs::remove_dir_all(&self.directory)
+                .with_context(|| self.directory.display().to_string())?;
         }
         Ok(())
     }
 }
 
-/// Returns the byte ranges of a node's log that belong to crashes among its first `recorded_exits` exits.
-/// Those are in the history, so they have been checked already.
+/// Returns the byte ranges of a node's log that belong to crashes among its first `recorded_exits`
+/// exits. Those are in the history, so they have been checked already.
 fn logs_of_crashes(files: &Path, recorded_exits: usize) -> Vec<Range<u64>> {
     let exits = LocalHost::of_this_machine("this machine", Ipv4Addr::LOCALHOST.into(), files)
         .and_then(|host| lifecycle::exits(&host, files));
@@ -157,7 +177,11 @@ fn fetch(config: &TestConfig, run: &RunDirectory, with_data: bool) -> Result<()>
     let Leftovers::Remote { machines, .. } = Leftovers::of(run)? else {
         bail!("its journal names no machines")
     };
-    let own = machines.inventory.directory().join("runs").join(run.path().file_name().unwrap_or_default());
+    let own = machines
+        .inventory
+        .directory()
+        .join("runs")
+        .join(run.path().file_name().unwrap_or_default());
     let is_own = machines.inventory == config.hosts.first(config.nodes)
         && machines.nodes.iter().all(|node| node.directory.parent() == Some(&own));
     ensure!(is_own, "its journal names other machines, or another run");
@@ -228,7 +252,8 @@ mod tests {
 
     #[test]
     fn a_restored_replay_with_only_another_violation_leaves_the_fix_undecided() {
-        let campaign = "testbed = 'sim'\nviolation = { checker = 'linearizable', failed = 8, runs = 8 }";
+        let campaign =
+            "testbed = 'sim'\nviolation = { checker = 'linearizable', failed = 8, runs = 8 }";
         assert!(undecided(campaign, "linearizable").is_empty());
         assert_eq!(undecided(campaign, "no-crashes"), ["fixed"]);
     }
@@ -238,7 +263,8 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let system = directory.path().join("system.toml");
         let role = "{ port = 80, start = ['true'] }";
-        fs::write(&system, format!("summary = 'a service'\nroles.app = {role}\nroles.db = {role}")).unwrap();
+        fs::write(&system, format!("summary = 'a service'\nroles.app = {role}\nroles.db = {role}"))
+            .unwrap();
         let campaign = |points: &[&str]| {
             format!("testbed = 'sim'\ncommand = ['true']\nsystem = {system:?}\nsweep = {points:?}")
         };

@@ -1,4 +1,5 @@
-//! How one `labrys` process calls another: a request as JSON on standard input, and replies as JSON Lines on standard output.
+//! How one `labrys` process calls another: a request as JSON on standard input, and replies as JSON
+//! Lines on standard output.
 
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Seek as _, Write as _};
@@ -18,7 +19,8 @@ use labrys_testbed::namespaces::{self, Entered, TestNamespaces};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-/// The time between two reports of progress: often enough for a counter on a terminal to look alive.
+/// The time between two reports of progress: often enough for a counter on a terminal to look
+/// alive.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
 
 /// A message from a run in progress to the user.
@@ -47,7 +49,8 @@ enum Reply<T> {
     Done(Result<T, Error>),
 }
 
-/// Starts `program command`, which calls [`serve`], and returns its result. At `deadline`, the child is interrupted.
+/// Starts `program command`, which calls [`serve`], and returns its result. At `deadline`, the
+/// child is interrupted.
 pub(crate) fn call<T: DeserializeOwned>(
     program: &Path,
     command: &str,
@@ -72,7 +75,8 @@ pub(crate) fn call<T: DeserializeOwned>(
     Ok(result?)
 }
 
-/// Passes on the messages in a child's output, and returns its result, if it has one. Any other line, such as a panic, is a warning.
+/// Passes on the messages in a child's output, and returns its result, if it has one. Any other
+/// line, such as a panic, is a warning.
 pub(super) fn receive<T: DeserializeOwned>(
     output: impl BufRead,
     listener: Listener<'_>,
@@ -89,8 +93,8 @@ pub(super) fn receive<T: DeserializeOwned>(
     Ok(result)
 }
 
-/// Reads this process's request, and replies with the result of `work`. That is `None` if another process has replied: see
-/// [`in_namespaces`].
+/// Reads this process's request, and replies with the result of `work`. That is `None` if another
+/// process has replied: see [`in_namespaces`].
 pub(crate) fn serve<R: DeserializeOwned, T: Serialize>(
     work: impl FnOnce(R) -> Result<Option<T>>,
 ) -> Result<()> {
@@ -105,8 +109,9 @@ pub(crate) fn serve<R: DeserializeOwned, T: Serialize>(
     Ok(send(&Reply::Done(result.map_err(Error::from).map_err(masked)))?)
 }
 
-/// Calls `work` in new namespaces. Outside them, this fetches the system's images, starts this process again inside, and returns `None`
-/// once that has served the same request. This process must have one thread.
+/// Calls `work` in new namespaces. Outside them, this fetches the system's images, starts this
+/// process again inside, and returns `None` once that has served the same request. This process
+/// must have one thread.
 pub(crate) fn in_namespaces<T>(
     system: &System,
     work: impl FnOnce(TestNamespaces) -> Result<T>,
@@ -116,9 +121,12 @@ pub(crate) fn in_namespaces<T>(
     }
     match namespaces::enter(None)? {
         Entered::Inside(namespaces) => work(namespaces).map(Some),
-        Entered::Finished { was_asked_to_end: true, .. } | Entered::Finished { exit_code: 0, .. } => Ok(None),
+        Entered::Finished { was_asked_to_end: true, .. }
+        | Entered::Finished { exit_code: 0, .. } => Ok(None),
         Entered::Finished { message: Some(message), .. } => Err(anyhow!(message)),
-        Entered::Finished { exit_code, .. } => bail!("the harness ended with exit code {exit_code}"),
+        Entered::Finished { exit_code, .. } => {
+            bail!("the harness ended with exit code {exit_code}")
+        }
     }
 }
 
@@ -163,11 +171,17 @@ mod tests {
 
     #[test]
     fn an_error_arrives_whole_whatever_it_quotes_and_no_line_is_dropped() {
-        let error = Error { kind: ErrorKind::Usage, message: "Its log:\n{\"Done\":{\"Ok\":0}}\n".to_owned() };
-        let output =
-            format!("panicked\n{}\n", serde_json::to_string(&Reply::<u8>::Done(Err(error.clone()))).unwrap());
+        let error = Error {
+            kind: ErrorKind::Usage,
+            message: "Its log:\n{\"Done\":{\"Ok\":0}}\n".to_owned(),
+        };
+        let output = format!(
+            "panicked\n{}\n",
+            serde_json::to_string(&Reply::<u8>::Done(Err(error.clone()))).unwrap()
+        );
         let messages = Mutex::new(Vec::new());
-        let result = receive::<u8>(output.as_bytes(), &|message| messages.lock().unwrap().push(message));
+        let result =
+            receive::<u8>(output.as_bytes(), &|message| messages.lock().unwrap().push(message));
         assert_eq!(result.unwrap(), Some(Err(error)));
         assert_eq!(messages.into_inner().unwrap(), [Message::Warning("panicked".to_owned())]);
     }

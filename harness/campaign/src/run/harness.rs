@@ -44,7 +44,8 @@ pub(super) fn perform_with_output_hidden(
 
     let out = directory.path().ancestors().nth(2).context("a run lies in OUT/NAME")?;
     namespaces.bind(out, Path::new(MOVED_OUT))?;
-    let moved = RunDirectory::open(&Path::new(MOVED_OUT).join(directory.path().strip_prefix(out)?))?;
+    let moved =
+        RunDirectory::open(&Path::new(MOVED_OUT).join(directory.path().strip_prefix(out)?))?;
     let config = TestConfig { out: MOVED_OUT.into(), ..config.clone() };
     let ran = namespaces.while_covering(&hidden, || {
         perform(request, config, system.clone(), Some(namespaces.clone()), moved)
@@ -72,7 +73,8 @@ pub(super) fn perform(
     directory: RunDirectory,
 ) -> Result<Ran> {
     start_log(&directory)?;
-    // On virtual time, only one thread runs at a time, so further ones would only cost system calls.
+    // On virtual time, only one thread runs at a time, so further ones would only cost system
+    // calls.
     let has_virtual_time = config.capabilities().has_virtual_time;
     let mut builder = tokio::runtime::Builder::new_multi_thread();
     if has_virtual_time {
@@ -85,9 +87,18 @@ pub(super) fn perform(
     let runtime = builder.enable_all().build()?;
     let (sender, progress) = watch::channel(Progress::default());
     let online_checker = online_checker_of(request, &config, &directory);
-    // From the main thread, every handoff to another task would be a system call, which makes the interpreter five times slower.
+    // From the main thread, every handoff to another task would be a system call, which makes the
+    // interpreter five times slower.
     let run = runtime.spawn(async move {
-        runner::run(&config, &system, namespaces.as_ref(), &directory, online_checker.as_ref(), sender).await
+        runner::run(
+            &config,
+            &system,
+            namespaces.as_ref(),
+            &directory,
+            online_checker.as_ref(),
+            sender,
+        )
+        .await
     });
     let mut warned = 0;
     let mut report = || {
@@ -112,8 +123,8 @@ fn online_checker_of(
     config: &TestConfig,
     directory: &RunDirectory,
 ) -> Option<runner::OnlineCheckerFn> {
-    // A simulated run makes these requests even without `--fail-fast`, so that the flag does not change the
-    // schedule.
+    // A simulated run makes these requests even without `--fail-fast`, so that the flag does not
+    // change the schedule.
     if config.capabilities().has_virtual_time {
         return Some(Arc::new(|_| {
             control::request(&Request::AskOnlineChecker).is_ok_and(|answer| answer != 0)
@@ -140,8 +151,9 @@ fn start_log(directory: &RunDirectory) -> Result<()> {
     // Parse `RUST_LOG` as `Targets`, because `EnvFilter` would pull in a regex engine.
     let chosen = std::env::var("RUST_LOG").ok().and_then(|text| text.parse().ok());
     let targets: Targets = chosen.unwrap_or_else(|| Targets::new().with_default(LevelFilter::INFO));
-    let lines =
-        tracing_subscriber::fmt::layer().with_ansi(false).with_writer(Mutex::new(MaskingWriter(file)));
+    let lines = tracing_subscriber::fmt::layer()
+        .with_ansi(false)
+        .with_writer(Mutex::new(MaskingWriter(file)));
     let subscriber = tracing_subscriber::registry().with(lines).with(targets);
     Ok(subscriber.try_init()?)
 }

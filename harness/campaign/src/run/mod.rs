@@ -1,7 +1,7 @@
 //! One run, from its [`RunRequest`] to its [`RunResult`].
 //!
-//! Each run has a process of its own, because only a process with one thread can create namespaces. `ARCHITECTURE.md` draws the processes
-//! below it.
+//! Each run has a process of its own, because only a process with one thread can create namespaces.
+//! `ARCHITECTURE.md` draws the processes below it.
 
 pub(crate) mod child;
 mod harness;
@@ -23,7 +23,9 @@ use labrys_testbed::namespaces::TestNamespaces;
 
 use self::child::tell;
 pub use self::child::{Listener, Message};
-pub use self::request::{Continuation, Experiment, Original, Purpose, RunRequest, Until, configure};
+pub use self::request::{
+    Continuation, Experiment, Original, Purpose, RunRequest, Until, configure,
+};
 pub use self::simulated::{Recording, SUPERVISED, SUPERVISOR, serve_supervised, serve_supervisor};
 use crate::RunResult;
 use crate::runs::RecordedRun;
@@ -63,7 +65,8 @@ fn perform(
     if let Err(error) = labrys_catalog::bugs::known(&config.system) {
         tell(Message::Warning(format!("known bugs will not be recognized: {error}")));
     }
-    let directory = RunDirectory::create(&config.out, &config.name, SystemTime::now(), config.seed)?;
+    let directory =
+        RunDirectory::create(&config.out, &config.name, SystemTime::now(), config.seed)?;
     tell(Message::Began(config.seed.0, directory.path().to_owned()));
     directory.write_config(config)?;
     let mut violation = None;
@@ -73,13 +76,16 @@ fn perform(
             performed => performed.map(drop),
         }
     } else if request.is_sandboxed {
-        simulated::Execution::new(request, config, system, &directory, &tell)?.perform_on_real_nodes(&tell)
+        simulated::Execution::new(request, config, system, &directory, &tell)?
+            .perform_on_real_nodes(&tell)
     } else {
         let ran = match &namespaces {
             Some(namespaces) => {
                 harness::perform_with_output_hidden(request, config, system, namespaces, &directory)
             }
-            None => harness::perform(request, config.clone(), system.clone(), None, directory.clone()),
+            None => {
+                harness::perform(request, config.clone(), system.clone(), None, directory.clone())
+            }
         };
         ran.map(|ran| {
             if let Ran::Checked(outcome) = ran {
@@ -111,16 +117,29 @@ fn perform(
     }
 }
 
-fn report(request: &RunRequest, config: &TestConfig, directory: &RunDirectory) -> Result<RunResult> {
+fn report(
+    request: &RunRequest,
+    config: &TestConfig,
+    directory: &RunDirectory,
+) -> Result<RunResult> {
     let run = RecordedRun::read(config, directory)?;
     if request.experiment().is_none() {
-        unless_invalid(run.verdict.validity, run.write_report().context("the run has no report"), &tell)?;
+        unless_invalid(
+            run.verdict.validity,
+            run.write_report().context("the run has no report"),
+            &tell,
+        )?;
     }
     Ok(run.result())
 }
 
-/// Returns the `result` of some work after a verdict. An error must not hide a violation, so it is then only a warning.
-pub(crate) fn unless_invalid(validity: Validity, result: Result<()>, listener: Listener<'_>) -> Result<()> {
+/// Returns the `result` of some work after a verdict. An error must not hide a violation, so it is
+/// then only a warning.
+pub(crate) fn unless_invalid(
+    validity: Validity,
+    result: Result<()>,
+    listener: Listener<'_>,
+) -> Result<()> {
     match result {
         Err(error) if validity == Validity::Invalid => {
             listener(Message::Warning(format!("{error:#}")));

@@ -1,8 +1,9 @@
-//! [`OnlineChecker`]: checks the history of a run while it grows, and stops the run after a violation.
+//! [`OnlineChecker`]: checks the history of a run while it grows, and stops the run after a
+//! violation.
 //!
-//! It uses the same checkers as the verdict. They report a violation in an incomplete history only if no
-//! later event could explain it. For a simulated run it works outside the sandbox, while virtual time stands
-//! still, so the seed determines when the run stops.
+//! It uses the same checkers as the verdict. They report a violation in an incomplete history only
+//! if no later event could explain it. For a simulated run it works outside the sandbox, while
+//! virtual time stands still, so the seed determines when the run stops.
 
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -20,8 +21,9 @@ use labrys_harness::verdict::check_run_with;
 
 use super::{RunRequest, Until};
 
-/// Time limit of one check during a simulated run, which is paused meanwhile. Once a check reaches it, the
-/// run is only checked at its end. A higher limit would stop more runs early, but slow down valid ones.
+/// Time limit of one check during a simulated run, which is paused meanwhile. Once a check reaches
+/// it, the run is only checked at its end. A higher limit would stop more runs early, but slow down
+/// valid ones.
 const MAX_WAIT: Duration = Duration::from_secs(5);
 
 pub(crate) struct OnlineChecker {
@@ -34,7 +36,11 @@ pub(crate) struct OnlineChecker {
 }
 
 impl OnlineChecker {
-    pub fn new(request: &RunRequest, config: &TestConfig, directory: &RunDirectory) -> OnlineChecker {
+    pub fn new(
+        request: &RunRequest,
+        config: &TestConfig,
+        directory: &RunDirectory,
+    ) -> OnlineChecker {
         OnlineChecker {
             config: config.clone(),
             request: request.clone(),
@@ -77,18 +83,18 @@ impl OnlineChecker {
     }
 
     fn check(&self, is_cancelled: &AtomicBool) -> Result<Verdict> {
-        // A repetition gets the full time limit, because it must stop where the original did even on a busy
-        // machine.
-        let has_short_limit =
-            self.config.capabilities().has_virtual_time && self.request.until == Until::NewViolation;
+        // A repetition gets the full time limit, because it must stop where the original did even
+        // on a busy machine.
+        let has_short_limit = self.config.capabilities().has_virtual_time
+            && self.request.until == Until::NewViolation;
         let time_limit = if has_short_limit { MAX_WAIT } else { self.config.check_time_limit };
         let started = Instant::now();
         let clock = || started.elapsed();
         let budget = Budget { cancelled: Some(is_cancelled), ..Budget::unlimited() }
             .with_time_limit(&clock, time_limit)
             .with_memory_limit_bytes(memory_budget_bytes() / 2);
-        // A user's checker may rely on the final reads, which have not happened yet. Replace it with one that
-        // ignores operations.
+        // A user's checker may rely on the final reads, which have not happened yet. Replace it
+        // with one that ignores operations.
         let own: &[Arc<dyn Checker>] =
             if is_path(self.config.checked_by()) { &[Arc::new(RUN_COMPLETED)] } else { &[] };
         let verdict = check_run_with(&self.config, own, &self.directory.read_history()?, budget);
@@ -96,8 +102,8 @@ impl OnlineChecker {
         verdict
     }
 
-    /// Returns whether `violation` may be a known bug that the user's description lists. Those of built-in
-    /// systems do not count, because they are new to the user.
+    /// Returns whether `violation` may be a known bug that the user's description lists. Those of
+    /// built-in systems do not count, because they are new to the user.
     fn may_be_listed_bug(&self, violation: &Violation) -> bool {
         let system = &self.config.system;
         !labrys_catalog::is_built_in(system.split('@').next().unwrap_or(system))

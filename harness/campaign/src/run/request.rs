@@ -6,7 +6,9 @@ use std::sync::Arc;
 
 use clap::{Args as _, FromArgMatches as _};
 use labrys_checker::violation::ViolationId;
-use labrys_harness::config::{ConfigError, RecordedViolation, Sweep, TestConfig, TestOptions, invalid};
+use labrys_harness::config::{
+    ConfigError, RecordedViolation, Sweep, TestConfig, TestOptions, invalid,
+};
 use labrys_harness::under_test::System;
 use labrys_reports::ViolationSummary;
 use labrys_seed::Seed;
@@ -14,20 +16,23 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::Recording;
 
-/// The complete input of a run. A child process or a queue worker receives it as JSON, with placeholders for
-/// its secrets.
+/// The complete input of a run. A child process or a queue worker receives it as JSON, with
+/// placeholders for its secrets.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct RunRequest {
-    /// The options. With `swarm`, their seed chooses the unset ones. With `violation`, a run that passes is valid only if that is fixed.
+    /// The options. With `swarm`, their seed chooses the unset ones. With `violation`, a run that
+    /// passes is valid only if that is fixed.
     #[serde(serialize_with = "to_toml", deserialize_with = "from_toml")]
     pub options: TestOptions,
     /// Why the run is made.
     pub purpose: Purpose,
     /// An earlier simulated run, whose paths and variables this one gets if it is simulated too.
     pub recording: Option<Arc<Recording>>,
-    /// The violations that runs with lower seeds have shown. A simulated run is repeated, for its story, only if it has another one.
+    /// The violations that runs with lower seeds have shown. A simulated run is repeated, for its
+    /// story, only if it has another one.
     pub seen: Vec<ViolationSummary>,
-    /// The files that the command writes outside `--out`, such as that of `--junit`. Simulated commands do not see them.
+    /// The files that the command writes outside `--out`, such as that of `--junit`. Simulated
+    /// commands do not see them.
     pub results: Vec<PathBuf>,
     /// The violations and checkers for which the gate has waivers in this campaign.
     pub known: BTreeSet<String>,
@@ -35,8 +40,8 @@ pub struct RunRequest {
     pub until: Until,
     /// Whether real nodes get the sandbox of the simulator.
     pub is_sandboxed: bool,
-    /// Whether the run is part of a series. If so, a valid simulated run of a standalone command leaves no
-    /// files.
+    /// Whether the run is part of a series. If so, a valid simulated run of a standalone command
+    /// leaves no files.
     pub is_one_of_many: bool,
     /// Whether the user has already been told of its violation.
     pub is_repetition: bool,
@@ -73,7 +78,8 @@ pub enum Purpose {
     Replay(Box<Original>),
     /// To analyse another run, e.g. to shrink it. No report is written.
     Experiment(Experiment),
-    /// To find out whether the system replays at all. The run is repeated, and any difference is an error.
+    /// To find out whether the system replays at all. The run is repeated, and any difference is an
+    /// error.
     Determinism,
 }
 
@@ -87,14 +93,17 @@ pub struct Original {
     pub directory: Option<PathBuf>,
     /// Whether the command line changes at most the system. A weaker test would pass without a fix.
     pub is_same_test: bool,
-    /// Whether the system was not found here, and was taken from the original run's working directory.
+    /// Whether the system was not found here, and was taken from the original run's working
+    /// directory.
     pub is_elsewhere: bool,
 }
 
-/// Settings of a simulated run that analyses another one. Such a run is repeated only if `story` is set.
+/// Settings of a simulated run that analyses another one. Such a run is repeated only if `story` is
+/// set.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Experiment {
-    /// The archive in which an earlier run has kept its programs. They run in place of the present ones.
+    /// The archive in which an earlier run has kept its programs. They run in place of the present
+    /// ones.
     pub programs: Option<PathBuf>,
     /// The point at which the run diverges from the original.
     pub continuation: Option<Continuation>,
@@ -119,13 +128,14 @@ impl RunRequest {
         RunRequest { options, ..RunRequest::default() }
     }
 
-    /// Builds the request for a benchmark run from flags of `labrys test`. The run is never repeated, and has
-    /// no report.
+    /// Builds the request for a benchmark run from flags of `labrys test`. The run is never
+    /// repeated, and has no report.
     pub fn for_measuring<'a>(
         flags: impl IntoIterator<Item = &'a str>,
         out: &Path,
     ) -> Result<RunRequest, clap::Error> {
-        let parser = TestOptions::augment_args(clap::Command::new("labrys test").no_binary_name(true));
+        let parser =
+            TestOptions::augment_args(clap::Command::new("labrys test").no_binary_name(true));
         let given = TestOptions::from_arg_matches(&parser.try_get_matches_from(flags)?)?;
         let defaults = TestOptions {
             swarm: Some(true),
@@ -148,10 +158,12 @@ impl RunRequest {
     /// Returns whether this requests a whole sweep rather than one run.
     pub fn is_sweep(&self) -> bool {
         self.options.violation.is_none()
-            && configure(&self.options, Seed(0)).is_ok_and(|(config, _)| config.sweep == Sweep::WHOLE)
+            && configure(&self.options, Seed(0))
+                .is_ok_and(|(config, _)| config.sweep == Sweep::WHOLE)
     }
 
-    /// Returns the request for another run with the same paths and variables, which no other violation stops.
+    /// Returns the request for another run with the same paths and variables, which no other
+    /// violation stops.
     pub(crate) fn related(&self, config: &TestConfig, purpose: Purpose) -> RunRequest {
         let until = Until::as_before(self.recording.as_ref().and_then(|it| it.stopped_by.clone()));
         RunRequest {
@@ -164,13 +176,18 @@ impl RunRequest {
 
     /// Returns the configuration and the system of the run.
     pub fn configure(&self) -> Result<(TestConfig, System), ConfigError> {
-        let seed = self.options.seed.ok_or_else(|| invalid("--seed", "this run needs one".to_owned()))?;
+        let seed =
+            self.options.seed.ok_or_else(|| invalid("--seed", "this run needs one".to_owned()))?;
         configure(&self.options, seed)
     }
 
     /// Returns the result files, such as JUnit XML, of this command and of the recorded one.
     pub(super) fn all_results(&self) -> BTreeSet<PathBuf> {
-        self.results.iter().chain(self.recording.iter().flat_map(|it| &it.results)).cloned().collect()
+        self.results
+            .iter()
+            .chain(self.recording.iter().flat_map(|it| &it.results))
+            .cloned()
+            .collect()
     }
 
     pub(super) fn is_known(&self, violation: &ViolationId) -> bool {
@@ -190,7 +207,8 @@ impl RunRequest {
     }
 }
 
-/// Returns the configuration and the system of the run with this seed. With `swarm`, the seed also chooses the unset options.
+/// Returns the configuration and the system of the run with this seed. With `swarm`, the seed also
+/// chooses the unset options.
 pub fn configure(options: &TestOptions, seed: Seed) -> Result<(TestConfig, System), ConfigError> {
     labrys_catalog::resolve(TestOptions { seed: Some(seed), ..options.clone() }, seed)
 }

@@ -7,16 +7,17 @@ use labrys_harness::output;
 use labrys_harness::run_directory::RunDirectory;
 use labrys_harness::under_test::{System, find_programs};
 
-/// Returns the programs of the system. A built-in system's own exist only once the run has unpacked them, and the run reports any other
-/// that is missing.
+/// Returns the programs of the system. A built-in system's own exist only once the run has unpacked
+/// them, and the run reports any other that is missing.
 pub(super) fn programs(system: &System) -> Vec<PathBuf> {
     find_programs(system).unwrap_or_default()
 }
 
 /// Returns the directories of what the user has named, when working in `here`.
 pub(super) fn named(here: &Path, config: &TestConfig, system: &System) -> Vec<PathBuf> {
-    let files =
-        programs(system).into_iter().chain([&config.workload, &config.model].map(|file| here.join(file)));
+    let files = programs(system)
+        .into_iter()
+        .chain([&config.workload, &config.model].map(|file| here.join(file)));
     let mut visible: Vec<_> = files.filter_map(|file| Some(file.parent()?.to_owned())).collect();
     let words = config.command.iter().map(String::as_str).chain(config.finally.split_whitespace());
     let named = words.map(|word| here.join(word)).filter(|path| path.exists());

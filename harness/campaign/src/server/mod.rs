@@ -7,9 +7,10 @@
 //! | `/-/archive/RUN` | the run as a `.tar.gz` |
 //! | any other | that file |
 //!
-//! Nodes under test write into run directories, so their contents are untrusted. Every path is resolved, links included, and must stay below
-//! the root. Files are served with a content security policy that sandboxes them, so that their scripts cannot make requests. The
-//! `Host` header must name this machine, which defeats DNS rebinding.
+//! Nodes under test write into run directories, so their contents are untrusted. Every path is
+//! resolved, links included, and must stay below the root. Files are served with a content security
+//! policy that sandboxes them, so that their scripts cannot make requests. The `Host` header must
+//! name this machine, which defeats DNS rebinding.
 
 mod pages;
 mod response;
@@ -38,18 +39,27 @@ pub fn serve(listener: TcpListener, root: &Path) -> anyhow::Result<()> {
     };
     listener.set_nonblocking(true)?;
     tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
-        Ok(axum::serve(tokio::net::TcpListener::from_std(listener)?, Router::new().fallback(handler)).await?)
+        Ok(axum::serve(
+            tokio::net::TcpListener::from_std(listener)?,
+            Router::new().fallback(handler),
+        )
+        .await?)
     })
 }
 
 fn respond(root: &Root, request: &Request) -> Result<Response, HttpError> {
-    let host = request.headers().get(header::HOST).and_then(|host| host.to_str().ok()).unwrap_or_default();
-    // Ignore the port: behind `ssh -L`, the browser uses a different one than the server listens on.
+    let host =
+        request.headers().get(header::HOST).and_then(|host| host.to_str().ok()).unwrap_or_default();
+    // Ignore the port: behind `ssh -L`, the browser uses a different one than the server listens
+    // on.
     if !matches!(host.split(':').next(), Some("127.0.0.1" | "localhost")) {
         return Err(HttpError(StatusCode::FORBIDDEN, "use 127.0.0.1 or localhost".to_owned()));
     }
     if !matches!(*request.method(), Method::GET | Method::HEAD) {
-        return Err(HttpError(StatusCode::METHOD_NOT_ALLOWED, "this server is read-only".to_owned()));
+        return Err(HttpError(
+            StatusCode::METHOD_NOT_ALLOWED,
+            "this server is read-only".to_owned(),
+        ));
     }
     let path = request.uri().path().strip_prefix('/').ok_or_else(HttpError::not_found)?;
     match path.strip_prefix("-/").and_then(|rest| rest.split_once('/')) {
@@ -66,7 +76,8 @@ struct Root(PathBuf);
 impl Root {
     /// Returns the canonical path for a percent-encoded path below the root.
     fn resolve(&self, encoded: &str) -> Result<PathBuf, HttpError> {
-        let decoded = percent_decode_str(encoded).decode_utf8().map_err(|_| HttpError::not_found())?;
+        let decoded =
+            percent_decode_str(encoded).decode_utf8().map_err(|_| HttpError::not_found())?;
         let relative = Path::new(&*decoded);
         if relative.components().all(|part| matches!(part, Component::Normal(_))) {
             self.confine(&self.0.join(relative))
@@ -77,6 +88,9 @@ impl Root {
 
     /// Resolves the links in `path`, and refuses it unless it exists below the root.
     fn confine(&self, path: &Path) -> Result<PathBuf, HttpError> {
-        path.canonicalize().ok().filter(|path| path.starts_with(&self.0)).ok_or_else(HttpError::not_found)
+        path.canonicalize()
+            .ok()
+            .filter(|path| path.starts_with(&self.0))
+            .ok_or_else(HttpError::not_found)
     }
 }

@@ -17,8 +17,8 @@ use super::Root;
 use super::response::{self, HttpError};
 use crate::runs;
 
-/// Time limit for checking the history of an unfinished run. It is short, because each refresh of the live
-/// page waits for the check.
+/// Time limit for checking the history of an unfinished run. It is short, because each refresh of
+/// the live page waits for the check.
 const CHECK_TIME_LIMIT: Duration = Duration::from_secs(2);
 
 pub(super) fn index(root: &Root) -> Response {
@@ -35,19 +35,23 @@ pub(super) fn live(root: &Root, path: &str) -> Result<Response, HttpError> {
 
 pub(super) fn archive(root: &Root, path: &str) -> Result<Response, HttpError> {
     let directory = open(root, path)?;
-    let name = runs::title(directory.path()).replace(|c: char| !c.is_ascii_alphanumeric() && c != '-', "_");
-    let disposition = [(header::CONTENT_DISPOSITION, format!("attachment; filename=\"{name}.tar.gz\""))];
+    let name = runs::title(directory.path())
+        .replace(|c: char| !c.is_ascii_alphanumeric() && c != '-', "_");
+    let disposition =
+        [(header::CONTENT_DISPOSITION, format!("attachment; filename=\"{name}.tar.gz\""))];
     let body = response::stream("application/gzip", move |out| {
         labrys_harness::archive::write(directory.path(), &name, |_| true, out)
     });
     Ok((disposition, body).into_response())
 }
 
-/// Opens a run directory. Refuses it if its configuration, history or verdict exists but is not a regular file below the root.
+/// Opens a run directory. Refuses it if its configuration, history or verdict exists but is not a
+/// regular file below the root.
 fn open(root: &Root, path: &str) -> Result<RunDirectory, HttpError> {
     let directory = RunDirectory::open(&root.resolve(path)?).map_err(|_| HttpError::not_found())?;
-    for file in
-        [directory.config(), directory.history(), directory.verdict()].iter().filter(|file| file.exists())
+    for file in [directory.config(), directory.history(), directory.verdict()]
+        .iter()
+        .filter(|file| file.exists())
     {
         root.confine(file)?.is_file().then_some(()).ok_or_else(HttpError::not_found)?;
     }
@@ -74,6 +78,7 @@ fn render_live(directory: &RunDirectory) -> anyhow::Result<String> {
     } else {
         check_run(&config, &history, budget.with_memory_limit_bytes(memory_budget_bytes() / 4))?
     };
-    let inputs = Inputs { history: &history, verdict: &verdict, run: &runs::describe(&config, directory) };
+    let inputs =
+        Inputs { history: &history, verdict: &verdict, run: &runs::describe(&config, directory) };
     Ok(render::live(&inputs, runs::is_running(directory))?)
 }

@@ -10,9 +10,12 @@ use axum::response::{IntoResponse, Response};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
-/// The content security policy for files. The sandbox gives them an origin of their own, so they cannot read other responses.
-const FILE_POLICY: &str = "default-src 'none'; script-src 'unsafe-inline'; style-src 'unsafe-inline'; form-action 'none'; sandbox allow-scripts";
-/// The content security policy for generated pages. The rest of their policy is in a `meta` element.
+/// The content security policy for files. The sandbox gives them an origin of their own, so they
+/// cannot read other responses.
+const FILE_POLICY: &str = "default-src 'none'; script-src 'unsafe-inline'; style-src \
+    'unsafe-inline'; form-action 'none'; sandbox allow-scripts";
+/// The content security policy for generated pages. The rest of their policy is in a `meta`
+/// element.
 const PAGE_POLICY: &str = "frame-ancestors 'none'";
 const HTML: &str = "text/html; charset=utf-8";
 const TEXT: &str = "text/plain; charset=utf-8";

@@ -1,18 +1,18 @@
-//! Finds the [`Cause`] of a violation in the simulator, using *continuations*: runs that replay the invalid
-//! one up to some time, and continue with another seed.
+//! Finds the [`Cause`] of a violation in the simulator, using *continuations*: runs that replay the
+//! invalid one up to some time, and continue with another seed.
 //!
-//! - The **moment** is found by bisection. It is the earliest time at which stopping all faults no longer
-//!   reliably prevents the violation. If fewer than half of the continuations from there show it, the moment
-//!   is instead the time from which all do. Both searches rely on what a single run can prove: that the
-//!   violation is possible, or that it is avoidable. Searching for a majority would end at an arbitrary time
-//!   if the rate stayed at, say, 70 %.
-//! - A fault is **needed** if continuations from just before it show the violation with it, and never without
-//!   it. Later faults that make no difference are removed on both sides, because one of them could cause the
-//!   same violation instead. A single continuation with the original seed rules out most faults, so that is
-//!   tried first.
+//! - The **moment** is found by bisection. It is the earliest time at which stopping all faults no
+//!   longer reliably prevents the violation. If fewer than half of the continuations from there
+//!   show it, the moment is instead the time from which all do. Both searches rely on what a single
+//!   run can prove: that the violation is possible, or that it is avoidable. Searching for a
+//!   majority would end at an arbitrary time if the rate stayed at, say, 70 %.
+//! - A fault is **needed** if continuations from just before it show the violation with it, and
+//!   never without it. Later faults that make no difference are removed on both sides, because one
+//!   of them could cause the same violation instead. A single continuation with the original seed
+//!   rules out most faults, so that is tried first.
 //!
-//! A continuation shares the whole past of the invalid run, so this works even for a violation that no other
-//! seed shows.
+//! A continuation shares the whole past of the invalid run, so this works even for a violation that
+//! no other seed shows.
 
 use std::collections::BTreeMap;
 
@@ -21,22 +21,31 @@ use labrys_reports::cause::{Cause, Rate, Suspect};
 use crate::run::Continuation;
 
 const MILLISECOND_NS: u64 = 1_000_000;
-/// The bisection stops at this width, because a run takes this long to notice that its faults must end.
+/// The bisection stops at this width, because a run takes this long to notice that its faults must
+/// end.
 const RESOLUTION_NS: u64 = 10 * MILLISECOND_NS;
-/// Up to this many faults are removed one at a time. With more, most are likely to be irrelevant, so removing
-/// half at once saves runs.
+/// Up to this many faults are removed one at a time. With more, most are likely to be irrelevant,
+/// so removing half at once saves runs.
 const FEW_FAULTS: usize = 8;
 /// Number of continuations per estimate. A fault counts as needed after five invalid ones (see
 /// `Suspect::is_needed`), so this leaves one to spare.
 const SEEDS: u64 = 6;
 
-/// Performs continuations. Returns whether each fails in the same way, or `None` if it could not be performed, e.g. for lack of time.
+/// Performs continuations. Returns whether each fails in the same way, or `None` if it could not be
+/// performed, e.g. for lack of time.
 pub(super) type Perform<'a> = &'a dyn Fn(&[Continuation]) -> Vec<Option<bool>>;
 
-/// Tests whether the violation survives the removal of each fault, using the original seed. `ids` are the IDs
-/// of `faults`. If there are many, tries removing half at once. Calls `tell` with each result.
-pub(super) fn screen(faults: &mut [Suspect], ids: &[u64], perform: Perform<'_>, tell: &dyn Fn(&Suspect)) {
-    let first_count = |untested: usize| if ids.len() > FEW_FAULTS { untested.div_ceil(2) } else { 1 };
+/// Tests whether the violation survives the removal of each fault, using the original seed. `ids`
+/// are the IDs of `faults`. If there are many, tries removing half at once. Calls `tell` with each
+/// result.
+pub(super) fn screen(
+    faults: &mut [Suspect],
+    ids: &[u64],
+    perform: Perform<'_>,
+    tell: &dyn Fn(&Suspect),
+) {
+    let first_count =
+        |untested: usize| if ids.len() > FEW_FAULTS { untested.div_ceil(2) } else { 1 };
     // The latest first: if time runs out, the untested ones are the least suspect.
     let mut end = faults.len();
     let mut count = first_count(faults.len());
@@ -44,21 +53,34 @@ pub(super) fn screen(faults: &mut [Suspect], ids: &[u64], perform: Perform<'_>, 
         let start = end - count;
         let mut kept = others(faults, ids, end - 1);
         kept.drain(start..end - 1);
-        let fails = perform(&[Continuation { at_ns: just_before(&faults[start]), number: None, kept }])[0];
+        let fails =
+            perform(&[Continuation { at_ns: just_before(&faults[start]), number: None, kept }])[0];
         if fails == Some(false) && count > 1 {
             count /= 2;
             continue;
         }
         faults[start..end].iter_mut().for_each(|fault| fault.fails_without = fails);
-        let what = if count > 1 { format!("a series of {count} faults") } else { faults[start].what.clone() };
+        let what = if count > 1 {
+            format!("a series of {count} faults")
+        } else {
+            faults[start].what.clone()
+        };
         tell(&Suspect { what, ..faults[start].clone() });
-        (end, count) =
-            (start, if fails == Some(true) { count.min(first_count(start)) } else { first_count(start) });
+        (end, count) = (
+            start,
+            if fails == Some(true) { count.min(first_count(start)) } else { first_count(start) },
+        );
     }
 }
 
-/// Tries other seeds for the faults that [`screen`] has not ruled out. Calls `tell` with each new result.
-pub(super) fn confirm(faults: &mut [Suspect], ids: &[u64], perform: Perform<'_>, tell: &dyn Fn(&Suspect)) {
+/// Tries other seeds for the faults that [`screen`] has not ruled out. Calls `tell` with each new
+/// result.
+pub(super) fn confirm(
+    faults: &mut [Suspect],
+    ids: &[u64],
+    perform: Perform<'_>,
+    tell: &dyn Fn(&Suspect),
+) {
     for position in (0..faults.len()).rev() {
         let without = others(faults, ids, position);
         let fault = &mut faults[position];
@@ -71,9 +93,11 @@ pub(super) fn confirm(faults: &mut [Suspect], ids: &[u64], perform: Perform<'_>,
     }
 }
 
-/// Returns the IDs of the faults before `position`, and of those after it that the run cannot do without.
+/// Returns the IDs of the faults before `position`, and of those after it that the run cannot do
+/// without.
 fn others(faults: &[Suspect], ids: &[u64], position: usize) -> Vec<u64> {
-    let later = (position + 1..faults.len()).filter(|later| faults[*later].fails_without != Some(true));
+    let later =
+        (position + 1..faults.len()).filter(|later| faults[*later].fails_without != Some(true));
     (0..position).chain(later).map(|other| ids[other]).collect()
 }
 
@@ -104,7 +128,8 @@ fn extend(rate: &mut Rate, runs: u64, (at_ns, kept): (u64, &[u64]), perform: Per
     }
 }
 
-/// Compares continuations that keep the faults `with`, which include `fault`, and those that keep the faults `without`.
+/// Compares continuations that keep the faults `with`, which include `fault`, and those that keep
+/// the faults `without`.
 fn examine(fault: &mut Suspect, with: &[u64], without: &[u64], perform: Perform<'_>) {
     let at_ns = just_before(fault);
     extend(&mut fault.without, 2, (at_ns, without), perform);
@@ -122,13 +147,13 @@ fn examine(fault: &mut Suspect, with: &[u64], without: &[u64], perform: Perform<
 
 /// Adds points to the curve of `cause` until two close ones enclose its moment, or time runs out.
 ///
-/// One run can prove that a time lies on one side of the moment, but the other side can only be *presumed*.
-/// Two runs suffice for that as long as no point has had mixed outcomes. The two enclosing points get more
-/// runs, and if either changes sides, the bisection continues from there.
+/// One run can prove that a time lies on one side of the moment, but the other side can only be
+/// *presumed*. Two runs suffice for that as long as no point has had mixed outcomes. The two
+/// enclosing points get more runs, and if either changes sides, the bisection continues from there.
 fn bisect(cause: &mut Cause, perform: Perform<'_>) {
     loop {
-        // The ends need no measurement: the original run shows the violation, and a run without faults is
-        // usually valid.
+        // The ends need no measurement: the original run shows the violation, and a run without
+        // faults is usually valid.
         let (before, after) = cause.curve.split_at(cause.points_before_the_moment());
         let from_ns = before.last().map_or(0, |point| point.0);
         let to_ns = after.first().map_or(cause.shown_ns, |point| point.0);
@@ -150,8 +175,8 @@ fn bisect(cause: &mut Cause, perform: Perform<'_>) {
     }
 }
 
-/// Runs continuations from `at_ns` until that point of `curve` has `runs` of them. Returns whether any was
-/// added.
+/// Runs continuations from `at_ns` until that point of `curve` has `runs` of them. Returns whether
+/// any was added.
 fn measure(curve: &mut Vec<(u64, Rate)>, at_ns: u64, runs: u64, perform: Perform<'_>) -> bool {
     let mut rates: BTreeMap<u64, Rate> = curve.iter().copied().collect();
     let rate = rates.entry(at_ns).or_default();
@@ -172,13 +197,18 @@ mod tests {
 
     const SECOND_NS: u64 = 1_000 * MILLISECOND_NS;
 
-    /// Investigates a run of 30 s with a fault at each of the seconds 1, 2 and 3. Returns the cause and the number of continuations.
+    /// Investigates a run of 30 s with a fault at each of the seconds 1, 2 and 3. Returns the cause
+    /// and the number of continuations.
     fn investigated(budget: u64, fails: impl Fn(&Continuation) -> bool) -> (Cause, u64) {
         let fault = |id| Suspect { from_ns: id * SECOND_NS, ..Suspect::default() };
-        let mut cause =
-            Cause { shown_ns: 30 * SECOND_NS, faults: [1, 2, 3].map(fault).into(), ..Cause::default() };
+        let mut cause = Cause {
+            shown_ns: 30 * SECOND_NS,
+            faults: [1, 2, 3].map(fault).into(),
+            ..Cause::default()
+        };
         let runs = Cell::new(0);
-        let perform = |it: &Continuation| (runs.replace(runs.get() + 1) < budget).then(|| fails(it));
+        let perform =
+            |it: &Continuation| (runs.replace(runs.get() + 1) < budget).then(|| fails(it));
         let perform: Perform<'_> = &|batch| batch.iter().map(perform).collect();
         screen(&mut cause.faults, &[1, 2, 3], perform, &|_| ());
         confirm(&mut cause.faults, &[1, 2, 3], perform, &|_| ());
@@ -201,7 +231,10 @@ mod tests {
                 (from_ns + 1..=to_ns).contains(&moment_ns) && to_ns - from_ns <= RESOLUTION_NS,
                 "{cause:?}"
             );
-            assert_eq!([before.failed, before.runs, after.failed, after.runs], [0, SEEDS, SEEDS, SEEDS]);
+            assert_eq!(
+                [before.failed, before.runs, after.failed, after.runs],
+                [0, SEEDS, SEEDS, SEEDS]
+            );
             assert_eq!(needed(&cause), [Some(false), Some(true), Some(false)]);
             assert!(runs <= 56, "{runs}");
         }
@@ -217,10 +250,11 @@ mod tests {
                     .0
                     .is_multiple_of(5)
             };
-            let (cause, _) = investigated(u64::MAX, |it| it.at_ns >= 17 * SECOND_NS || is_chance(it));
-            cause
-                .moment()
-                .is_some_and(|[(from_ns, _), (to_ns, _)]| (from_ns..=to_ns).contains(&(17 * SECOND_NS)))
+            let (cause, _) =
+                investigated(u64::MAX, |it| it.at_ns >= 17 * SECOND_NS || is_chance(it));
+            cause.moment().is_some_and(|[(from_ns, _), (to_ns, _)]| {
+                (from_ns..=to_ns).contains(&(17 * SECOND_NS))
+            })
         };
         let found = (0..200).filter(is_found).count();
         assert!(found >= 180, "{found}");
@@ -239,7 +273,8 @@ mod tests {
         for percent in [30, 50, 70, 90] {
             let is_found = |trial: &u64| {
                 let roll = |it: &Continuation| {
-                    Seed(*trial).fork_index(it.at_ns).fork_index(it.number.unwrap_or(u64::MAX)).0 % 100
+                    Seed(*trial).fork_index(it.at_ns).fork_index(it.number.unwrap_or(u64::MAX)).0
+                        % 100
                 };
                 let (cause, _) = investigated(u64::MAX, |it| {
                     it.at_ns >= 17 * SECOND_NS || (it.at_ns >= 5 * SECOND_NS && roll(it) < percent)
@@ -263,9 +298,13 @@ mod tests {
 
     #[test]
     fn a_violation_that_seldom_comes_back_gets_more_runs() {
-        let (cause, _) =
-            investigated(u64::MAX, |it| it.kept.len() == 3 && it.number.unwrap_or(u64::MAX) % 4 == 0);
-        assert_eq!((cause.faults[0].with, cause.faults[0].without.runs), (Rate { failed: 5, runs: 18 }, 18));
+        let (cause, _) = investigated(u64::MAX, |it| {
+            it.kept.len() == 3 && it.number.unwrap_or(u64::MAX) % 4 == 0
+        });
+        assert_eq!(
+            (cause.faults[0].with, cause.faults[0].without.runs),
+            (Rate { failed: 5, runs: 18 }, 18)
+        );
         assert_eq!(needed(&cause), [Some(true); 3]);
     }
 
@@ -273,9 +312,13 @@ mod tests {
     fn a_fault_that_makes_no_difference_is_seldom_called_needed() {
         let is_blamed = |trial: &u64| {
             let roll = |it: &Continuation| {
-                Seed(*trial).fork_index(it.kept.len() as u64).fork_index(it.number.unwrap_or(u64::MAX)).0
+                Seed(*trial)
+                    .fork_index(it.kept.len() as u64)
+                    .fork_index(it.number.unwrap_or(u64::MAX))
+                    .0
             };
-            let (cause, _) = investigated(u64::MAX, |it| !it.kept.is_empty() && roll(it).is_multiple_of(4));
+            let (cause, _) =
+                investigated(u64::MAX, |it| !it.kept.is_empty() && roll(it).is_multiple_of(4));
             needed(&cause)[2] == Some(true)
         };
         let blamed = (0..1_000).filter(is_blamed).count();
@@ -286,7 +329,10 @@ mod tests {
     fn a_violation_without_faults_has_no_moment() {
         let (cause, runs) = investigated(u64::MAX, |_| true);
         assert_eq!((cause.moment(), needed(&cause)), (None, vec![Some(false); 3]));
-        assert!(cause.describe_moment().contains("It needs no fault") && runs < 30, "{runs}: {cause:?}");
+        assert!(
+            cause.describe_moment().contains("It needs no fault") && runs < 30,
+            "{runs}: {cause:?}"
+        );
     }
 
     #[test]
@@ -307,7 +353,11 @@ mod tests {
                 vec![Some(batch[0].kept.contains(culprit))]
             };
             screen(&mut faults, &ids, perform, &|_| ());
-            assert!(ids.iter().zip(&faults).all(|(id, fault)| fault.fails_without == Some(id != culprit)));
+            assert!(
+                ids.iter()
+                    .zip(&faults)
+                    .all(|(id, fault)| fault.fails_without == Some(id != culprit))
+            );
             assert!(runs.get() <= 20, "{culprit}: {runs:?}");
         }
     }

@@ -15,8 +15,8 @@ pub(super) fn schedule(directory: &RunDirectory) -> anyhow::Result<Vec<InjectedF
     Ok(if path.exists() { read_schedule(&path)? } else { Vec::new() })
 }
 
-/// Returns the plan of `config` as an explicit list. A plan may name a standard command that the system lacks, but a list may not, so such
-/// a command is replaced by one that the system has.
+/// Returns the plan of `config` as an explicit list. A plan may name a standard command that the
+/// system lacks, but a list may not, so such a command is replaced by one that the system has.
 pub(super) fn planned(config: &TestConfig) -> anyhow::Result<Vec<TimedFault>> {
     let defined = crate::configure(&config.to_options(), config.seed)?.1.standard_commands(config);
     let runnable = |mut planned: Scheduled| {
@@ -28,15 +28,22 @@ pub(super) fn planned(config: &TestConfig) -> anyhow::Result<Vec<TimedFault>> {
         }
         Some(TimedFault::from(planned))
     };
-    Ok(labrys_harness::faults::planned(config)?.schedule.faults.into_iter().filter_map(runnable).collect())
+    Ok(labrys_harness::faults::planned(config)?
+        .schedule
+        .faults
+        .into_iter()
+        .filter_map(runnable)
+        .collect())
 }
 
-/// Returns `config` with an explicit list of the faults in `schedule`. Random targets become the nodes that were hit. Targets such as
-/// `leader` stay, because another node may lead in the next run.
+/// Returns `config` with an explicit list of the faults in `schedule`. Random targets become the
+/// nodes that were hit. Targets such as `leader` stay, because another node may lead in the next
+/// run.
 pub(super) fn explicit(config: &TestConfig, schedule: Vec<InjectedFault>) -> TestConfig {
     let faults = schedule.into_iter().filter_map(|fault| {
         let mut planned = fault.planned?;
-        // Keep the command that ran. The plan may have `any-command` or `any-failpoint`, or a command that the system lacks.
+        // Keep the command that ran. The plan may have `any-command` or `any-failpoint`, or a
+        // command that the system lacks.
         if let (Fault::Application { command, .. }, Fault::Application { command: ran, .. }) =
             (&mut planned.fault, &fault.resolved)
         {
@@ -52,8 +59,12 @@ pub(super) fn explicit(config: &TestConfig, schedule: Vec<InjectedFault>) -> Tes
     with_faults(config, faults.into_iter().map(TimedFault::from).collect())
 }
 
-/// Returns `config` with faults that no longer depend on its seed: those that it lists, or else those of `run`.
-pub(crate) fn with_faults_of(config: &TestConfig, run: &RunDirectory) -> anyhow::Result<TestConfig> {
+/// Returns `config` with faults that no longer depend on its seed: those that it lists, or else
+/// those of `run`.
+pub(crate) fn with_faults_of(
+    config: &TestConfig,
+    run: &RunDirectory,
+) -> anyhow::Result<TestConfig> {
     Ok(if config.faults.0.is_empty() { explicit(config, schedule(run)?) } else { config.clone() })
 }
 
@@ -86,9 +97,13 @@ mod tests {
     fn a_plan_becomes_a_list_with_only_the_commands_that_the_system_has() {
         let directory = tempfile::tempdir().expect("a directory");
         let file = directory.path().join("system.toml");
-        let description = "summary = 'a'\nstart = ['db']\nport = 1\nclient = ['db-client']\ncommands.by-name.defrag = ['db-ctl']";
+        let description = "summary = 'a'\nstart = ['db']\nport = 1\nclient = ['db-client']\n\
+            commands.by-name.defrag = ['db-ctl']";
         fs::write(&file, description).expect("written");
-        let toml = format!("system = '{}'\nnemesis = ['application=1s']\ntime-limit = '1m'", file.display());
+        let toml = format!(
+            "system = '{}'\nnemesis = ['application=1s']\ntime-limit = '1m'",
+            file.display()
+        );
         let options = TestOptions::parse(&toml, Path::new("test.toml")).expect("options");
         let (config, system) = crate::configure(&options, Seed(1)).expect("a configuration");
         let faults = planned(&config).expect("a list");
@@ -97,6 +112,8 @@ mod tests {
             labrys_harness::faults::planned(&config).expect("a plan").schedule.faults.len()
         );
         assert!(faults.len() > 10, "{faults:?}");
-        system.check(&with_faults(&config, faults)).expect("the system has every command in the list");
+        system
+            .check(&with_faults(&config, faults))
+            .expect("the system has every command in the list");
     }
 }

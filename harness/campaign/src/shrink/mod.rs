@@ -1,14 +1,16 @@
 //! Shrinking: finds a small run that fails in the same way as a given one.
 //!
-//! First the faults' targets are replaced by the nodes that they actually hit, except that real runs keep
-//! targets such as `leader`. Then reductions are applied until none helps or the run limit is reached: an
-//! earlier end and start; fewer faults, by delta debugging ([`labrys_checker::delta`]; Zeller and
-//! Hildebrandt, *Simplifying and Isolating Failure-Inducing Input*, TSE 2002); fewer targets; shorter faults;
-//! default settings; and fewer nodes, clients, keys and operations. Each reduction yields a *candidate*, a
-//! smaller configuration, which is kept only if it still has the same violation.
+//! First the faults' targets are replaced by the nodes that they actually hit, except that real
+//! runs keep targets such as `leader`. Then reductions are applied until none helps or the run
+//! limit is reached: an earlier end and start; fewer faults, by delta debugging
+//! ([`labrys_checker::delta`]; Zeller and Hildebrandt, *Simplifying and Isolating Failure-Inducing
+//! Input*, TSE 2002); fewer targets; shorter faults; default settings; and fewer nodes, clients,
+//! keys and operations. Each reduction yields a *candidate*, a smaller configuration, which is kept
+//! only if it still has the same violation.
 //!
-//! A candidate that still has the bug may pass a run by chance, so each candidate is run several times. The
-//! [`Search`] reaches the testbed only through the trait [`Trials`], which [`Shrinker`] implements.
+//! A candidate that still has the bug may pass a run by chance, so each candidate is run several
+//! times. The [`Search`] reaches the testbed only through the trait [`Trials`], which [`Shrinker`]
+//! implements.
 
 mod cause;
 mod fault_lists;
@@ -55,13 +57,18 @@ pub struct Size {
 }
 
 impl Size {
-    /// Measures a run. `injected` is the number of injected faults, which is used only if `config` does not list its faults.
+    /// Measures a run. `injected` is the number of injected faults, which is used only if `config`
+    /// does not list its faults.
     pub fn of(config: &TestConfig, injected: usize, history: &History, duration: Duration) -> Size {
         Size {
             faults: if config.faults.0.is_empty() { injected } else { config.faults.0.len() },
             nodes: config.nodes,
             clients: config.threads(),
-            operations: history.events().iter().filter(|event| event.kind == EventKind::Invoke).count(),
+            operations: history
+                .events()
+                .iter()
+                .filter(|event| event.kind == EventKind::Invoke)
+                .count(),
             duration,
         }
     }
@@ -108,28 +115,37 @@ pub struct Shrunk {
 }
 
 impl Shrunk {
-    /// Returns a campaign file that reproduces the shrunk run, which fails at this rate. That of a simulated run is a regression test.
+    /// Returns a campaign file that reproduces the shrunk run, which fails at this rate. That of a
+    /// simulated run is a regression test.
     pub fn to_toml(&self, Rate { failed, runs }: Rate) -> String {
-        let campaign = self
-            .config
-            .to_campaign(&self.comment(), |options, seed| Ok(labrys_catalog::resolve(options, seed)?.0));
+        let campaign = self.config.to_campaign(&self.comment(), |options, seed| {
+            Ok(labrys_catalog::resolve(options, seed)?.0)
+        });
         if !self.config.capabilities().replays {
             return campaign;
         }
-        RecordedViolation { failed, runs, ..RecordedViolation::of(&self.violation.id) }.added_to(&campaign)
+        RecordedViolation { failed, runs, ..RecordedViolation::of(&self.violation.id) }
+            .added_to(&campaign)
     }
 
     /// Describes the violation, and how much smaller its run has become.
     pub fn comment(&self) -> String {
-        format!("{}\nShrunk from {} to {}.", self.violation, self.before.describe(), self.after.describe())
+        format!(
+            "{}\nShrunk from {} to {}.",
+            self.violation,
+            self.before.describe(),
+            self.after.describe()
+        )
     }
 }
 
-/// Returns `config` with exactly these faults. Options that only affect fault planning or the run directory are reset.
+/// Returns `config` with exactly these faults. Options that only affect fault planning or the run
+/// directory are reset.
 pub fn with_faults(config: &TestConfig, faults: Vec<TimedFault>) -> TestConfig {
     let unset = TestConfig::defaults();
     TestConfig {
-        // An empty fault list means that the planner generates the faults, so a run without faults needs the nemesis `none`.
+        // An empty fault list means that the planner generates the faults, so a run without faults
+        // needs the nemesis `none`.
         nemesis: if faults.is_empty() { vec!["none".to_owned()] } else { unset.nemesis },
         nemesis_interval: unset.nemesis_interval,
         outage_budget: unset.outage_budget,
@@ -142,8 +158,8 @@ pub fn with_faults(config: &TestConfig, faults: Vec<TimedFault>) -> TestConfig {
     }
 }
 
-/// Returns `config` unchanged for attempt 0, and with a new seed for each later attempt. New seeds have 16 bits, so that they are easy
-/// to type.
+/// Returns `config` unchanged for attempt 0, and with a new seed for each later attempt. New seeds
+/// have 16 bits, so that they are easy to type.
 pub fn reseeded(config: &TestConfig, purpose: &str, attempt: u64) -> TestConfig {
     let other = Seed(config.seed.fork(purpose).fork_index(attempt).0 >> 48);
     TestConfig { seed: if attempt == 0 { config.seed } else { other }, ..config.clone() }
@@ -156,13 +172,15 @@ pub struct Failed {
     pub violation: Violation,
     /// Its size.
     pub size: Size,
-    /// Time into the run, in milliseconds, after which nothing is needed to reproduce the violation.
+    /// Time into the run, in milliseconds, after which nothing is needed to reproduce the
+    /// violation.
     pub last_ms: u64,
 }
 
 /// The result of one run of a candidate.
 pub enum Trial {
-    /// The run failed in the same way as the original. Holds the configuration that ran, whose seed may differ from the candidate's.
+    /// The run failed in the same way as the original. Holds the configuration that ran, whose seed
+    /// may differ from the candidate's.
     Failed(Box<TestConfig>, Failed),
     /// The run was valid or unknown, or failed in another way.
     Passed,
@@ -178,14 +196,15 @@ pub trait Trials {
     /// Runs `candidate`. `attempt` counts its earlier runs.
     fn run(&mut self, candidate: &TestConfig, attempt: u64) -> Result<Trial, OutOfRuns>;
 
-    /// Returns whether a run takes milliseconds and needs no time to warm up. The search then tries many more times and durations.
+    /// Returns whether a run takes milliseconds and needs no time to warm up. The search then tries
+    /// many more times and durations.
     fn are_instant(&self) -> bool {
         false
     }
 }
 
-/// Whether a candidate failed in the same way as the original run, and so became the new best: the smallest
-/// invalid run so far.
+/// Whether a candidate failed in the same way as the original run, and so became the new best: the
+/// smallest invalid run so far.
 pub type Tried = Result<bool, OutOfRuns>;
 
 /// The search for a smaller run.
@@ -248,14 +267,15 @@ mod tests {
 
     use super::*;
 
-    /// A fake testbed. A candidate that contains the 777 ms fault fails in every `period`th run. Any other candidate fails only in its
-    /// first run.
+    /// A fake testbed. A candidate that contains the 777 ms fault fails in every `period`th run.
+    /// Any other candidate fails only in its first run.
     struct Flaky {
         period: u64,
     }
 
     fn failed(config: &TestConfig) -> Failed {
-        let violation = Violation { id: ViolationId::of_checker("linearizable"), message: String::new() };
+        let violation =
+            Violation { id: ViolationId::of_checker("linearizable"), message: String::new() };
         Failed {
             violation,
             size: Size::of(config, 0, &History::default(), config.time_limit),
@@ -266,7 +286,8 @@ mod tests {
     impl Trials for Flaky {
         fn run(&mut self, candidate: &TestConfig, attempt: u64) -> Result<Trial, OutOfRuns> {
             let has_cause = candidate.faults.0.iter().any(|fault| fault.duration_ms == 777);
-            let fails = if has_cause { (attempt + 1).is_multiple_of(self.period) } else { attempt == 0 };
+            let fails =
+                if has_cause { (attempt + 1).is_multiple_of(self.period) } else { attempt == 0 };
             Ok(if fails {
                 Trial::Failed(Box::new(candidate.clone()), failed(candidate))
             } else {
@@ -292,12 +313,18 @@ mod tests {
     #[test]
     fn the_mildest_form_of_a_power_cut_is_kept() {
         let cut = |loss| Fault::PowerCut { target: Target::Leader, loss };
-        let forms =
-            [cut(PowerLoss::Torn), cut(PowerLoss::Everything), Fault::Kill { target: Target::Leader }];
+        let forms = [
+            cut(PowerLoss::Torn),
+            cut(PowerLoss::Everything),
+            Fault::Kill { target: Target::Leader },
+        ];
         for (mildest, words) in
             ["data survives", "needs no torn write", "needs no loss"].into_iter().enumerate()
         {
-            let best = with_faults(&TestConfig::defaults(), vec![TimedFault::at(100, 100, forms[0].clone())]);
+            let best = with_faults(
+                &TestConfig::defaults(),
+                vec![TimedFault::at(100, 100, forms[0].clone())],
+            );
             let mut search = Search {
                 failed: failed(&best),
                 best,
@@ -307,7 +334,10 @@ mod tests {
                 trials: &mut FailsWith(&forms[..=mildest]),
                 report: &mut |_, _| (),
             };
-            assert!(matches!(search.soften(), Ok(Some(sentence)) if sentence.contains(words)), "{words}");
+            assert!(
+                matches!(search.soften(), Ok(Some(sentence)) if sentence.contains(words)),
+                "{words}"
+            );
             assert_eq!(search.best.faults.0[0].fault, forms[mildest]);
         }
     }
@@ -316,7 +346,11 @@ mod tests {
     fn a_rare_violation_is_kept_and_a_single_chance_violation_is_not() {
         let cut = |number: u64| {
             let duration_ms = if number == 5 { 777 } else { 500 };
-            TimedFault::at(number * 1_000, duration_ms, Fault::partition(PartitionShape::Links(Vec::new())))
+            TimedFault::at(
+                number * 1_000,
+                duration_ms,
+                Fault::partition(PartitionShape::Links(Vec::new())),
+            )
         };
         let best = with_faults(&TestConfig::defaults(), (1..=8).map(cut).collect());
         let mut search = Search {

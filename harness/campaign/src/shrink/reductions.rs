@@ -9,10 +9,11 @@ use labrys_nemesis::{Fault, PartitionShape, PointAction, PowerLoss, Target, Time
 
 use super::{OutOfRuns, Search, Tried, with_faults};
 
-/// Maximum number of passes over all reductions. One reduction can enable another, but each pass costs runs.
+/// Maximum number of passes over all reductions. One reduction can enable another, but each pass
+/// costs runs.
 const MAX_ROUNDS: usize = 4;
-/// End times and fault durations are rounded to multiples of this. Finer steps would mean more candidates for
-/// little gain.
+/// End times and fault durations are rounded to multiples of this. Finer steps would mean more
+/// candidates for little gain.
 const GRANULARITY_MS: u64 = 10;
 /// Clients need about this long to warm up before the first fault.
 const LEAD_MS: u64 = 1_000;
@@ -44,8 +45,8 @@ impl<'a> Search<'a> {
         Ok(())
     }
 
-    /// Replaces the power cuts by the mildest form that still causes the violation. If the run has power
-    /// cuts, returns a sentence that says which disk behaviour the violation depends on.
+    /// Replaces the power cuts by the mildest form that still causes the violation. If the run has
+    /// power cuts, returns a sentence that says which disk behaviour the violation depends on.
     pub(super) fn soften(&mut self) -> Result<Option<String>, OutOfRuns> {
         let best = self.best.clone();
         let with = |change: fn(Fault) -> Fault| {
@@ -56,19 +57,23 @@ impl<'a> Search<'a> {
         let sentence = if killed.faults == best.faults {
             return Ok(None);
         } else if self.accept(killed)? {
-            "It also fails with a kill in place of the power cut, so it needs no loss of unsynced data."
+            "It also fails with a kill in place of the power cut, so it needs no loss of unsynced \
+             data."
         } else if clean.faults == best.faults {
-            "It assumes that unsynced data is lost: it did not reproduce with a kill in place of the power cut."
+            "It assumes that unsynced data is lost: it did not reproduce with a kill in place of \
+             the power cut."
         } else if self.accept(clean)? {
-            "It also fails with a clean loss of all unsynced data, so it needs no torn write. It did not reproduce with a kill."
+            "It also fails with a clean loss of all unsynced data, so it needs no torn write. It \
+             did not reproduce with a kill."
         } else {
-            "It assumes that a part of the unsynced data survives: it reproduced neither with a clean loss nor with a kill."
+            "It assumes that a part of the unsynced data survives: it reproduced neither with a \
+             clean loss nor with a kill."
         };
         Ok(Some(sentence.to_owned()))
     }
 
-    /// Makes the first candidate that reproduces the violation the new best. Skips candidates that equal the
-    /// current best.
+    /// Makes the first candidate that reproduces the violation the new best. Skips candidates that
+    /// equal the current best.
     fn first_of(&mut self, candidates: impl IntoIterator<Item = TestConfig>) -> Tried {
         for candidate in candidates {
             if candidate != self.best && self.accept(candidate)? {
@@ -84,14 +89,20 @@ impl<'a> Search<'a> {
         let ends = if self.trials.are_instant() {
             vec![limit_ms / 8, limit_ms / 4, limit_ms / 2, limit_ms * 3 / 4, seen_ms]
         } else {
-            // Try many end times only if runs are cheap. A violation may show only in the final reads, long
-            // after the last fault.
-            let ends_ms =
-                self.best.faults.0.iter().map(|fault| fault.at_ms.saturating_add(fault.duration_ms));
+            // Try many end times only if runs are cheap. A violation may show only in the final
+            // reads, long after the last fault.
+            let ends_ms = self
+                .best
+                .faults
+                .0
+                .iter()
+                .map(|fault| fault.at_ms.saturating_add(fault.duration_ms));
             let last_ms = ends_ms.max().unwrap_or(0).saturating_add(LEAD_MS);
             if last_ms < seen_ms { vec![last_ms, seen_ms] } else { vec![seen_ms] }
         };
-        let ends = ends.into_iter().map(|end_ms| end_ms.next_multiple_of(GRANULARITY_MS).max(GRANULARITY_MS));
+        let ends = ends
+            .into_iter()
+            .map(|end_ms| end_ms.next_multiple_of(GRANULARITY_MS).max(GRANULARITY_MS));
         let best = self.best.clone();
         let earlier = ends.filter(|end_ms| *end_ms < limit_ms);
         self.first_of(earlier.map(|end_ms| ending(&best, end_ms)))
@@ -126,7 +137,9 @@ impl<'a> Search<'a> {
     fn reduce_targets(&mut self) -> Tried {
         self.change_faults(|fault| match fault.fault.target() {
             Some(Target::Named(names)) if names.len() > 1 => {
-                let spared = |spared: &String| names.iter().filter(|name| *name != spared).cloned().collect();
+                let spared = |spared: &String| {
+                    names.iter().filter(|name| *name != spared).cloned().collect()
+                };
                 names.iter().map(|name| with_target(fault, Target::Named(spared(name)))).collect()
             }
             _ => Vec::new(),
@@ -138,12 +151,14 @@ impl<'a> Search<'a> {
         self.change_faults(|fault| {
             let lengths = [fault.duration_ms / 8, fault.duration_ms / 2];
             let lengths = lengths.map(|ms| ms.next_multiple_of(GRANULARITY_MS).max(GRANULARITY_MS));
-            let shorter = lengths.into_iter().filter(|ms| (shortest_ms..fault.duration_ms).contains(ms));
+            let shorter =
+                lengths.into_iter().filter(|ms| (shortest_ms..fault.duration_ms).contains(ms));
             shorter.map(|duration_ms| TimedFault { duration_ms, ..fault.clone() }).collect()
         })
     }
 
-    /// Replaces each fault in turn with the first of its `smaller` variants for which the run still fails.
+    /// Replaces each fault in turn with the first of its `smaller` variants for which the run still
+    /// fails.
     fn change_faults(&mut self, smaller: impl Fn(&TimedFault) -> Vec<TimedFault>) -> Tried {
         let mut helped = false;
         for position in 0..self.best.faults.0.len() {
@@ -232,11 +247,16 @@ fn ending(config: &TestConfig, end_ms: u64) -> TestConfig {
 fn earlier_by(config: &TestConfig, by_ms: u64) -> TestConfig {
     let time_limit = config.time_limit.saturating_sub(Duration::from_millis(by_ms));
     let config = TestConfig { time_limit, ..config.clone() };
-    with_each_fault(&config, |fault| Some(TimedFault { at_ms: fault.at_ms.saturating_sub(by_ms), ..fault }))
+    with_each_fault(&config, |fault| {
+        Some(TimedFault { at_ms: fault.at_ms.saturating_sub(by_ms), ..fault })
+    })
 }
 
 /// Maps or removes each listed fault. Does nothing if the faults are planned rather than listed.
-fn with_each_fault(config: &TestConfig, change: impl Fn(TimedFault) -> Option<TimedFault>) -> TestConfig {
+fn with_each_fault(
+    config: &TestConfig,
+    change: impl Fn(TimedFault) -> Option<TimedFault>,
+) -> TestConfig {
     if config.faults.0.is_empty() {
         return config.clone();
     }

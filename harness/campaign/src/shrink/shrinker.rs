@@ -1,10 +1,10 @@
 //! Shrinking on real nodes or in the simulator, where a run takes seconds.
 //!
-//! In the simulator, each attempt has another seed, and a candidate keeps the seed with which it has failed.
-//! On real nodes, a candidate must fail twice, so that the search does not drift towards runs that hardly
-//! ever fail. If the repetitions of the original run produced only one violation, a candidate also needs only
-//! one. Every outcome is appended to a journal. The search depends only on these outcomes, so an interrupted
-//! search is resumed by replaying the journal.
+//! In the simulator, each attempt has another seed, and a candidate keeps the seed with which it
+//! has failed. On real nodes, a candidate must fail twice, so that the search does not drift
+//! towards runs that hardly ever fail. If the repetitions of the original run produced only one
+//! violation, a candidate also needs only one. Every outcome is appended to a journal. The search
+//! depends only on these outcomes, so an interrupted search is resumed by replaying the journal.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fs::{self, File};
@@ -28,28 +28,32 @@ use tempfile::TempDir;
 
 use super::cause;
 use super::fault_lists::{explicit, planned, schedule};
-use super::{Failed, Limits, OutOfRuns, Search, Shrunk, Size, Trial, Trials, reseeded, with_faults};
+use super::{
+    Failed, Limits, OutOfRuns, Search, Shrunk, Size, Trial, Trials, reseeded, with_faults,
+};
 use crate::files::write_file;
 use crate::result::{completed_ns, violations};
 use crate::run::{Continuation, Experiment, Purpose, RunRequest, Until};
 use crate::{Runner, in_parallel, job_count, runs};
 
-/// How often a candidate must show the violation on real nodes. Once could be luck, and each further time
-/// costs more runs.
+/// How often a candidate must show the violation on real nodes. Once could be luck, and each
+/// further time costs more runs.
 const REQUIRED_VIOLATIONS: usize = 2;
-/// How long a shortened run continues past the time of the last observed violation, because the violation may come later next time.
+/// How long a shortened run continues past the time of the last observed violation, because the
+/// violation may come later next time.
 const SLACK_MS: u64 = 1_500;
-/// The share of the remaining time that the search may use. The rest is for measuring how often the shrunk run fails.
+/// The share of the remaining time that the search may use. The rest is for measuring how often the
+/// shrunk run fails.
 const SEARCH_SHARE: f64 = 0.75;
-/// The share of the remaining time for each phase before the search: confirming the faults, making them
-/// milder, and finding the moment. It is below half, so that each phase leaves most of the time to the later
-/// ones.
+/// The share of the remaining time for each phase before the search: confirming the faults, making
+/// them milder, and finding the moment. It is below half, so that each phase leaves most of the
+/// time to the later ones.
 const STEP_SHARE: f64 = 0.4;
-/// Maximum number of parallel attempts at one candidate. They are speculative: once one reproduces the
-/// violation, the rest are wasted.
+/// Maximum number of parallel attempts at one candidate. They are speculative: once one reproduces
+/// the violation, the rest are wasted.
 const MAX_JOBS: u64 = 6;
-/// Number of seeds with which the simulator tries to reproduce a violation from real nodes. Each miss takes
-/// time from shrinking on real nodes.
+/// Number of seeds with which the simulator tries to reproduce a violation from real nodes. Each
+/// miss takes time from shrinking on real nodes.
 const SIMULATED_ATTEMPTS: u64 = 4;
 /// Maximum operations per second in those attempts. Each simulated operation costs CPU time.
 const SIMULATED_RATE: f64 = 100.0;
@@ -107,7 +111,8 @@ pub struct Shrinker<'a> {
 }
 
 impl<'a> Shrinker<'a> {
-    /// Opens or creates the journal. `violates` names the checker or anomaly to preserve, and defaults to the first one violated.
+    /// Opens or creates the journal. `violates` names the checker or anomaly to preserve, and
+    /// defaults to the first one violated.
     pub fn open(
         runner: &'a Runner,
         request: &'a RunRequest,
@@ -116,21 +121,33 @@ impl<'a> Shrinker<'a> {
         violates: Option<String>,
     ) -> anyhow::Result<Shrinker<'a>> {
         let named = || journal.display().to_string();
-        ensure!(!journal.is_symlink(), "{} is a symbolic link, which no run creates. Remove it", named());
-        let mut file =
-            File::options().create(true).read(true).append(true).open(journal).with_context(named)?;
+        ensure!(
+            !journal.is_symlink(),
+            "{} is a symbolic link, which no run creates. Remove it",
+            named()
+        );
+        let mut file = File::options()
+            .create(true)
+            .read(true)
+            .append(true)
+            .open(journal)
+            .with_context(named)?;
         let mut text = String::new();
         file.read_to_string(&mut text).with_context(named)?;
         if !text.is_empty() && !text.ends_with('\n') {
             writeln!(file).with_context(named)?;
         }
         let mut recorded: BTreeMap<String, VecDeque<_>> = BTreeMap::new();
-        // Skip lines that do not parse, e.g. because a crash cut them short. Their runs are executed again.
+        // Skip lines that do not parse, e.g. because a crash cut them short. Their runs are
+        // executed again.
         for entry in text.lines().filter_map(|line| serde_json::from_str::<Entry>(line).ok()) {
             recorded.entry(entry.config).or_default().push_back(entry.violations);
         }
-        // Put the run directories next to the journal, because the system's temporary directory is often too small for a cluster's data.
-        let out = tempfile::Builder::new().prefix(".shrinking-").tempdir_in(journal.with_file_name("."))?;
+        // Put the run directories next to the journal, because the system's temporary directory is
+        // often too small for a cluster's data.
+        let out = tempfile::Builder::new()
+            .prefix(".shrinking-")
+            .tempdir_in(journal.with_file_name("."))?;
         Ok(Shrinker {
             runner,
             request,
@@ -147,13 +164,14 @@ impl<'a> Shrinker<'a> {
         })
     }
 
-    /// Makes `config` fail again. `directory`, if given, holds an invalid run of `config`, whose story is
-    /// logged at once, and whose faults are the starting point. Returns `None` if the violation cannot be
-    /// reproduced in `repeats` runs. With `prefers_simulator`, a violation on real nodes is first tried in
-    /// the simulator.
+    /// Makes `config` fail again. `directory`, if given, holds an invalid run of `config`, whose
+    /// story is logged at once, and whose faults are the starting point. Returns `None` if the
+    /// violation cannot be reproduced in `repeats` runs. With `prefers_simulator`, a violation on
+    /// real nodes is first tried in the simulator.
     ///
     /// # Errors
-    /// Returns an error if the run in `directory` is unreadable or has no violation, or if `config` cannot run.
+    /// Returns an error if the run in `directory` is unreadable or has no violation, or if `config`
+    /// cannot run.
     pub fn reproduce(
         &mut self,
         config: &TestConfig,
@@ -187,9 +205,11 @@ impl<'a> Shrinker<'a> {
             }
             if config.fail_fast && !config.capabilities().replays {
                 // The run has stopped at its violation, perhaps hours before its time limit.
-                let ends_ms = best.faults.0.iter().map(|fault| fault.at_ms.saturating_add(fault.duration_ms));
-                best.time_limit =
-                    best.time_limit.min(Duration::from_millis(ends_ms.fold(failed.last_ms, u64::max)) * 2);
+                let ends_ms =
+                    best.faults.0.iter().map(|fault| fault.at_ms.saturating_add(fault.duration_ms));
+                best.time_limit = best
+                    .time_limit
+                    .min(Duration::from_millis(ends_ms.fold(failed.last_ms, u64::max)) * 2);
             }
         } else if config.faults.0.is_empty() {
             best = with_faults(config, planned(config)?);
@@ -201,12 +221,13 @@ impl<'a> Shrinker<'a> {
         let repeats = if seen.is_empty() { repeats } else { 0 };
         let mut attempts: Vec<_> = (0..repeats).map(|attempt| (best.clone(), attempt)).collect();
         if config.capabilities().replays {
-            // If a story was shown, try the original run first, so that the cause refers to the same
-            // execution.
+            // If a story was shown, try the original run first, so that the cause refers to the
+            // same execution.
             attempts.insert(if told.is_some() { 0 } else { attempts.len() }, (config.clone(), 0));
         }
         let mut runs = self.repeat(&attempts, &mut seen)?;
-        // Which anomaly a bug causes depends on what the clients happen to do, and the original may have been a rare one.
+        // Which anomaly a bug causes depends on what the clients happen to do, and the original may
+        // have been a rare one.
         if let (Some(preserved), None) = (&self.preserved, &self.violates)
             && seen.is_empty()
             && self.has_seen_alike
@@ -228,7 +249,8 @@ impl<'a> Shrinker<'a> {
         Ok(Some(Reproduced { config, failed, before, is_original, rate }))
     }
 
-    /// Performs `attempts` until enough of them have failed, and adds those to `seen`. Returns the number of runs.
+    /// Performs `attempts` until enough of them have failed, and adds those to `seen`. Returns the
+    /// number of runs.
     fn repeat(
         &mut self,
         attempts: &[(TestConfig, u64)],
@@ -239,11 +261,14 @@ impl<'a> Shrinker<'a> {
             match self.run(candidate, *attempt) {
                 Ok(Trial::Failed(config, failed)) => seen.push((*config, failed)),
                 Ok(Trial::Passed) => {}
-                Ok(Trial::Rejected) => return Err(anyhow!(self.last_error.take().unwrap_or_default())),
+                Ok(Trial::Rejected) => {
+                    return Err(anyhow!(self.last_error.take().unwrap_or_default()));
+                }
                 Err(OutOfRuns) => break,
             }
             runs += 1;
-            if seen.len() >= if candidate.capabilities().replays { 1 } else { REQUIRED_VIOLATIONS } {
+            if seen.len() >= if candidate.capabilities().replays { 1 } else { REQUIRED_VIOLATIONS }
+            {
                 break;
             }
         }
@@ -328,7 +353,8 @@ impl<'a> Shrinker<'a> {
     /// Logs the story of `violation`. Returns whether `run` has it.
     fn tell_story(&self, run: &RunDirectory, violation: &Violation) -> bool {
         let story = runs::read_json::<Story>(&run.story());
-        let Some(story) = story.filter(|story| story.violation.as_ref().is_none_or(|id| *id == violation.id))
+        let Some(story) =
+            story.filter(|story| story.violation.as_ref().is_none_or(|id| *id == violation.id))
         else {
             return false;
         };
@@ -336,9 +362,10 @@ impl<'a> Shrinker<'a> {
         true
     }
 
-    /// Finds the cause of a simulated run's violation, and logs each result as soon as it is known, the
-    /// cheapest first. Unless `start` is the `original` run, it is saved in `kept`. The cause is added to the
-    /// reports of both. Afterwards `start` has fewer and milder faults, if those still cause the violation.
+    /// Finds the cause of a simulated run's violation, and logs each result as soon as it is known,
+    /// the cheapest first. Unless `start` is the `original` run, it is saved in `kept`. The cause
+    /// is added to the reports of both. Afterwards `start` has fewer and milder faults, if those
+    /// still cause the violation.
     ///
     /// # Errors
     /// Fails if the violation does not recur, or files cannot be written.
@@ -355,7 +382,8 @@ impl<'a> Shrinker<'a> {
         let run = match &original {
             Some(original) if start.is_original => original.clone(),
             Some(_) | None => {
-                let experiment = Experiment { story: Some(violation.id.clone()), ..Experiment::default() };
+                let experiment =
+                    Experiment { story: Some(violation.id.clone()), ..Experiment::default() };
                 let run = keep(&self.start(&config, Some(&experiment))?, kept, &config)?;
                 self.tell_story(&run, &violation);
                 run
@@ -381,7 +409,11 @@ impl<'a> Shrinker<'a> {
 
         self.allow(STEP_SHARE);
         let is_suspect = |id| {
-            cause.faults.iter().zip(&ids).any(|(it, its_id)| *its_id == id && it.fails_without != Some(true))
+            cause
+                .faults
+                .iter()
+                .zip(&ids)
+                .any(|(it, its_id)| *its_id == id && it.fails_without != Some(true))
         };
         let fewer = all.iter().filter(|fault| is_suspect(fault.id)).cloned().collect();
         cause.assumption = self.simplify(start, [explicit(&config, fewer), explicit(&config, all)]);
@@ -404,8 +436,8 @@ impl<'a> Shrinker<'a> {
         Ok(Explained { cause, run })
     }
 
-    /// Replaces `start` by the first of `candidates` that reproduces the violation, and makes its power cuts
-    /// milder. Returns the disk behaviour that the violation depends on.
+    /// Replaces `start` by the first of `candidates` that reproduces the violation, and makes its
+    /// power cuts milder. Returns the disk behaviour that the violation depends on.
     fn simplify(&mut self, start: &mut Reproduced, candidates: [TestConfig; 2]) -> Option<String> {
         let report = &mut |_: &Size, _| ();
         let mut search = self.search(start, Limits::default(), report);
@@ -419,7 +451,8 @@ impl<'a> Shrinker<'a> {
         assumption.ok()?
     }
 
-    /// Performs continuations of `config`, as [`cause::Perform`] describes. Each also keeps the `pins`.
+    /// Performs continuations of `config`, as [`cause::Perform`] describes. Each also keeps the
+    /// `pins`.
     fn continued(
         &self,
         config: &TestConfig,
@@ -433,7 +466,8 @@ impl<'a> Shrinker<'a> {
             }
             let mut continuation = continuation.clone();
             continuation.kept.extend(pins);
-            let experiment = Experiment { continuation: Some(continuation), ..Experiment::default() };
+            let experiment =
+                Experiment { continuation: Some(continuation), ..Experiment::default() };
             let outcome = self.outcome(config, Some(&experiment));
             if self.is_stopped() {
                 return None;
@@ -444,9 +478,9 @@ impl<'a> Shrinker<'a> {
         })
     }
 
-    /// Runs `config` up to `repeats` times in the rest of the budget, and returns the numbers of violations
-    /// and of runs. Outcomes from the journal are not reused: the search accepted `config` because those runs
-    /// failed, so they would bias the violation rate upwards.
+    /// Runs `config` up to `repeats` times in the rest of the budget, and returns the numbers of
+    /// violations and of runs. Outcomes from the journal are not reused: the search accepted
+    /// `config` because those runs failed, so they would bias the violation rate upwards.
     pub fn measure(&mut self, config: &TestConfig, repeats: u64) -> Rate {
         let mut failed = 0;
         let mut runs = 0;
@@ -454,18 +488,20 @@ impl<'a> Shrinker<'a> {
             let violations = self.execute(&attempted(config, "reproduction", runs + 1));
             if !self.is_stopped() {
                 runs += 1;
-                failed += u64::from(violations.is_ok_and(|violations| self.choose(violations).is_some()));
+                failed +=
+                    u64::from(violations.is_ok_and(|violations| self.choose(violations).is_some()));
             }
         }
         Rate { failed, runs }
     }
 
-    /// Returns the violation to preserve, if it is among `violations`. The first one that matches `violates` is
-    /// preserved from then on. If the user named only a checker, the anomaly may change, but different
-    /// crashes never match.
+    /// Returns the violation to preserve, if it is among `violations`. The first one that matches
+    /// `violates` is preserved from then on. If the user named only a checker, the anomaly may
+    /// change, but different crashes never match.
     fn choose(&mut self, violations: Vec<Failed>) -> Option<Failed> {
         if let Some(preserved) = &self.preserved {
-            self.has_seen_alike |= violations.iter().any(|failed| failed.violation.id.is_alike(preserved));
+            self.has_seen_alike |=
+                violations.iter().any(|failed| failed.violation.id.is_alike(preserved));
         }
         let is_wanted = |id: &ViolationId| match (&self.preserved, &self.violates) {
             (None, None) => true,
@@ -479,20 +515,29 @@ impl<'a> Shrinker<'a> {
     }
 
     /// Performs a run, and returns its directory.
-    fn start(&self, config: &TestConfig, experiment: Option<&Experiment>) -> anyhow::Result<RunDirectory> {
+    fn start(
+        &self,
+        config: &TestConfig,
+        experiment: Option<&Experiment>,
+    ) -> anyhow::Result<RunDirectory> {
         let config = TestConfig { out: self.out.path().to_owned(), ..config.clone() };
-        let mut request =
-            self.request.related(&config, experiment.cloned().map_or(Purpose::Test, Purpose::Experiment));
+        let mut request = self
+            .request
+            .related(&config, experiment.cloned().map_or(Purpose::Test, Purpose::Experiment));
         if !config.capabilities().replays {
             request.until = Until::as_before(self.preserved.clone());
         }
-        let result = self.runner.run_until(&request, self.started.checked_add(self.budget), &|message| {
-            // The many experiments on one run would only repeat its warnings.
-            if experiment.is_none() {
-                self.runner.log_new_warning(&request, message);
-            }
-        });
-        ensure!(!self.is_stopped(), "the run was stopped by an interrupt, or at the end of --budget");
+        let result =
+            self.runner.run_until(&request, self.started.checked_add(self.budget), &|message| {
+                // The many experiments on one run would only repeat its warnings.
+                if experiment.is_none() {
+                    self.runner.log_new_warning(&request, message);
+                }
+            });
+        ensure!(
+            !self.is_stopped(),
+            "the run was stopped by an interrupt, or at the end of --budget"
+        );
         result.directory()
     }
 
@@ -503,8 +548,9 @@ impl<'a> Shrinker<'a> {
         experiment: Option<&Experiment>,
     ) -> anyhow::Result<(Validity, Vec<Failed>)> {
         let run = self.start(config, experiment)?;
-        let result =
-            run.read_verdict().and_then(|verdict| Ok((verdict.validity, violations_of_run(config, &run)?)));
+        let result = run
+            .read_verdict()
+            .and_then(|verdict| Ok((verdict.validity, violations_of_run(config, &run)?)));
         fs::remove_dir_all(run.path()).with_context(|| run.path().display().to_string())?;
         result
     }
@@ -512,19 +558,22 @@ impl<'a> Shrinker<'a> {
     fn execute(&self, config: &TestConfig) -> anyhow::Result<Vec<Failed>> {
         let experiment = config.capabilities().replays.then(Experiment::default);
         let result = self.outcome(config, experiment.as_ref());
-        let verdict =
-            result.as_ref().map_or("cannot run".to_owned(), |it| format!("{:?}", it.0).to_lowercase());
+        let verdict = result
+            .as_ref()
+            .map_or("cannot run".to_owned(), |it| format!("{:?}", it.0).to_lowercase());
         let faults = config.faults.0.len();
         let length_s = config.time_limit.as_secs_f64();
-        // Do not log simulated runs: there are so many that they would push the results off the screen.
+        // Do not log simulated runs: there are so many that they would push the results off the
+        // screen.
         if !config.capabilities().replays && !self.is_stopped() {
             (self.runner.log)(&format!("  faults: {faults}, length: {length_s:.1} s: {verdict}"));
         }
         result.map(|(_, violations)| violations)
     }
 
-    /// Returns the next outcome of an attempt from the journal. If none is left, performs it and appends its
-    /// outcome to the journal. In the simulator, idle cores meanwhile perform the following attempts.
+    /// Returns the next outcome of an attempt from the journal. If none is left, performs it and
+    /// appends its outcome to the journal. In the simulator, idle cores meanwhile perform the
+    /// following attempts.
     fn replay_or_execute(
         &mut self,
         candidate: &TestConfig,
@@ -534,14 +583,18 @@ impl<'a> Shrinker<'a> {
         if let Some(violations) = self.recorded.get_mut(&text).and_then(VecDeque::pop_front) {
             return Ok(Ok(violations));
         }
-        // The first attempt keeps its seed and usually reproduces the violation, so parallel attempts would
-        // be wasted.
-        let jobs =
-            if candidate.capabilities().replays && attempt > 0 { job_count(None, MAX_JOBS) } else { 1 };
+        // The first attempt keeps its seed and usually reproduces the violation, so parallel
+        // attempts would be wasted.
+        let jobs = if candidate.capabilities().replays && attempt > 0 {
+            job_count(None, MAX_JOBS)
+        } else {
+            1
+        };
         if !self.may_start() {
             return Err(OutOfRuns);
         }
-        let configs = (attempt..attempt + jobs).map(|attempt| attempted(candidate, "shrink", attempt));
+        let configs =
+            (attempt..attempt + jobs).map(|attempt| attempted(candidate, "shrink", attempt));
         let outcomes = in_parallel(configs, jobs, |config| {
             Ok(Entry { violations: self.execute(&config)?, config: config.to_toml() })
         });
@@ -556,23 +609,30 @@ impl<'a> Shrinker<'a> {
         }
         let mut outcomes = outcomes.into_iter();
         let first = outcomes.next().expect("there is at least one job");
-        outcomes
-            .flatten()
-            .for_each(|entry| self.recorded.entry(entry.config).or_default().push_back(entry.violations));
+        outcomes.flatten().for_each(|entry| {
+            self.recorded.entry(entry.config).or_default().push_back(entry.violations)
+        });
         Ok(first.map(|entry| entry.violations))
     }
 }
 
 impl Trials for Shrinker<'_> {
     fn run(&mut self, candidate: &TestConfig, attempt: u64) -> Result<Trial, OutOfRuns> {
-        Ok(match self.replay_or_execute(candidate, attempt)?.map(|violations| self.choose(violations)) {
-            Ok(Some(failed)) => Trial::Failed(Box::new(attempted(candidate, "shrink", attempt)), failed),
-            Ok(None) => Trial::Passed,
-            Err(error) => {
-                self.last_error = Some(format!("{error:#}"));
-                Trial::Rejected
-            }
-        })
+        Ok(
+            match self
+                .replay_or_execute(candidate, attempt)?
+                .map(|violations| self.choose(violations))
+            {
+                Ok(Some(failed)) => {
+                    Trial::Failed(Box::new(attempted(candidate, "shrink", attempt)), failed)
+                }
+                Ok(None) => Trial::Passed,
+                Err(error) => {
+                    self.last_error = Some(format!("{error:#}"));
+                    Trial::Rejected
+                }
+            },
+        )
     }
 }
 
@@ -582,31 +642,42 @@ fn suspects(id: &ViolationId, run: &RunDirectory) -> anyhow::Result<(Cause, Vec<
     let verdict = run.read_verdict()?;
     let schedule = schedule(run)?;
     let violation = Violation::all(&verdict).into_iter().find(|it| it.id == *id);
-    let violation = violation.context("the run does not replay: the violation did not reproduce")?;
+    let violation =
+        violation.context("the run does not replay: the violation did not reproduce")?;
     let end_ns = history.events().last().map_or(0, |event| event.time_ns);
     let shown_ns = detected_ns(&violation, &history, &verdict).unwrap_or(end_ns);
     let suspect = |applied: AppliedFault| {
-        let fault =
-            schedule.iter().find(|fault| Some(fault.id) == applied.id && applied.began_ns <= shown_ns)?;
+        let fault = schedule
+            .iter()
+            .find(|fault| Some(fault.id) == applied.id && applied.began_ns <= shown_ns)?;
         let from_ns = applied.began_ns;
         let to_ns = applied.undo_ns.unwrap_or(end_ns);
-        Some((Suspect { what: fault.resolved.to_string(), from_ns, to_ns, ..Suspect::default() }, fault.id))
+        Some((
+            Suspect { what: fault.resolved.to_string(), from_ns, to_ns, ..Suspect::default() },
+            fault.id,
+        ))
     };
     let (faults, ids) = applied_faults(&history).into_iter().filter_map(suspect).unzip();
     Ok((Cause { violation: violation.message, shown_ns, faults, ..Cause::default() }, ids))
 }
 
-/// Moves a run of `config` to `kept`, where it replaces an earlier run that was explained, but nothing else.
+/// Moves a run of `config` to `kept`, where it replaces an earlier run that was explained, but
+/// nothing else.
 fn keep(run: &RunDirectory, kept: &Path, config: &TestConfig) -> anyhow::Result<RunDirectory> {
     let named = || kept.display().to_string();
-    if RunDirectory::open(kept).is_ok_and(|earlier| earlier.cause().is_file() || earlier.story().is_file()) {
+    if RunDirectory::open(kept)
+        .is_ok_and(|earlier| earlier.cause().is_file() || earlier.story().is_file())
+    {
         fs::remove_dir_all(kept).with_context(named)?;
     }
     fs::rename(run.path(), kept).with_context(named)?;
     labrys_harness::output::mark_run(kept).with_context(named)?;
     let run = RunDirectory::open(kept)?;
     // Its own output directory was a temporary one.
-    write_file(&run.config(), TestConfig { out: config.out.clone(), ..run.read_config()? }.to_toml())?;
+    write_file(
+        &run.config(),
+        TestConfig { out: config.out.clone(), ..run.read_config()? }.to_toml(),
+    )?;
     Ok(run)
 }
 
@@ -621,8 +692,8 @@ fn detected_ns(violation: &Violation, history: &History, verdict: &Verdict) -> O
     alike.filter_map(|(_, evidence)| completed_ns(evidence, history)).min()
 }
 
-/// Returns the configuration for an attempt. Real nodes need no new seed, because every execution differs
-/// anyway.
+/// Returns the configuration for an attempt. Real nodes need no new seed, because every execution
+/// differs anyway.
 fn attempted(config: &TestConfig, purpose: &str, attempt: u64) -> TestConfig {
     reseeded(config, purpose, if config.capabilities().replays { attempt } else { 0 })
 }
@@ -634,8 +705,10 @@ fn violations_of_run(config: &TestConfig, directory: &RunDirectory) -> anyhow::R
     let size = Size::of(config, schedule(directory)?.len(), &history, config.time_limit);
     let limit_ms = u64::try_from(config.time_limit.as_millis()).unwrap_or(u64::MAX);
     let failed = |violation: Violation| {
-        let detected_ms = detected_ns(&violation, &history, &verdict).map(|time_ns| time_ns / 1_000_000);
-        // Round up to whole seconds, so that a violation that comes slightly earlier by chance does not count as progress.
+        let detected_ms =
+            detected_ns(&violation, &history, &verdict).map(|time_ns| time_ns / 1_000_000);
+        // Round up to whole seconds, so that a violation that comes slightly earlier by chance does
+        // not count as progress.
         let last_ms = detected_ms.map_or(limit_ms, |ms| (ms + SLACK_MS).next_multiple_of(1_000));
         Failed { violation, size, last_ms }
     };

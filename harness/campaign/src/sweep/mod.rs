@@ -1,10 +1,10 @@
-//! A *sweep* gives each execution of a command one fault, at one message. See Filibuster (Meiklejohn et al.,
-//! SoCC 2021) and Rainmaker (Chen et al., NSDI 2023).
+//! A *sweep* gives each execution of a command one fault, at one message. See Filibuster
+//! (Meiklejohn et al., SoCC 2021) and Rainmaker (Chen et al., NSDI 2023).
 //!
-//! A first run has no faults, and its messages give the [`points`]. Further runs try them in *batches*, which
-//! share one start of the system. A batch ends at its first violation. Its last points are then tried alone,
-//! so that the run which is reported has a single fault, and the rest go to another batch. Only the first run
-//! and those that are reported are kept.
+//! A first run has no faults, and its messages give the [`points`]. Further runs try them in
+//! *batches*, which share one start of the system. A batch ends at its first violation. Its last
+//! points are then tried alone, so that the run which is reported has a single fault, and the rest
+//! go to another batch. Only the first run and those that are reported are kept.
 
 mod points;
 
@@ -32,15 +32,16 @@ use crate::result::{SWEEP, SweepProgress, completed_ns, verdict_awaiting, violat
 use crate::run::{Experiment, Listener, Message, Perform, Purpose, RunRequest, unless_invalid};
 use crate::{RunResult, Shard, in_parallel, job_count, runs};
 
-/// Number of points in the first batches. Starting a service costs as much as three or four points, which
-/// favours large batches. But most bugs show at the first points, and the other jobs' batches are then
-/// wasted.
+/// Number of points in the first batches. Starting a service costs as much as three or four points,
+/// which favours large batches. But most bugs show at the first points, and the other jobs' batches
+/// are then wasted.
 const FIRST_BATCH: usize = 8;
-/// Maximum number of points in a batch. At this size, the start is already a small part of the cost.
+/// Maximum number of points in a batch. At this size, the start is already a small part of the
+/// cost.
 const MAX_BATCH: usize = 24;
 
-/// Number of points at the end of an invalid batch that are retried alone, before the whole batch is
-/// reported. A violation may show a few points after the fault that caused it.
+/// Number of points at the end of an invalid batch that are retried alone, before the whole batch
+/// is reported. A violation may show a few points after the fault that caused it.
 const MAX_SUSPECTS: usize = 3;
 
 /// Which part of a sweep is performed, and how.
@@ -113,7 +114,10 @@ impl State {
     fn swept(&self) -> SweepProgress {
         let mut excused_errors = Vec::new();
         for coverage in self.verdicts.iter().filter_map(|it| it.coverage.as_ref()) {
-            coverage.excused_errors.iter().for_each(|error| error.clone().add_to(&mut excused_errors));
+            coverage
+                .excused_errors
+                .iter()
+                .for_each(|error| error.clone().add_to(&mut excused_errors));
         }
         SweepProgress {
             excused_errors,
@@ -135,8 +139,12 @@ impl Sweeper<'_> {
             state.undecided.clone_from(&first.undecided);
             state.reported.push(first.clone());
             if !self.goes_on(&state) || first.violates.iter().any(|it| it.id.is_bare_exit_code()) {
-                let unswept =
-                    CheckVerdict::new(SWEEP, Validity::Unknown, "no point was tried".to_owned(), Vec::new());
+                let unswept = CheckVerdict::new(
+                    SWEEP,
+                    Validity::Unknown,
+                    "no point was tried".to_owned(),
+                    Vec::new(),
+                );
                 state.undecided.push(Violation::from(&unswept));
                 return Ok(RunResult {
                     undecided: state.undecided,
@@ -147,21 +155,33 @@ impl Sweeper<'_> {
         }
         let swept = self.try_all(&directory, &mut state);
         state.has_error = swept.is_err();
-        let validity = state.reported.iter().filter_map(|run| run.validity).max().unwrap_or(Validity::Valid);
+        let validity =
+            state.reported.iter().filter_map(|run| run.validity).max().unwrap_or(Validity::Valid);
         unless_invalid(validity, swept, self.listener)?;
         self.conclude(&directory, passed, &state)
     }
 
-    /// Completes the verdict of the `first` run if that has `passed`, and returns the result of the sweep.
-    fn conclude(&self, first: &RunDirectory, passed: Option<Verdict>, state: &State) -> Result<RunResult> {
+    /// Completes the verdict of the `first` run if that has `passed`, and returns the result of the
+    /// sweep.
+    fn conclude(
+        &self,
+        first: &RunDirectory,
+        passed: Option<Verdict>,
+        state: &State,
+    ) -> Result<RunResult> {
         let check = self.check(state);
-        let concluded = passed
-            .map(|passed| runs::conclude(self.config, first, self.summed_up(passed, state), check.clone()));
-        let mut result =
-            match state.reported.iter().rev().max_by_key(|run| (run.validity, self.is_final(run))) {
-                Some(worst) => worst.clone(),
-                None => concluded.context("a first run that has not passed is reported")??,
-            };
+        let concluded = passed.map(|passed| {
+            runs::conclude(self.config, first, self.summed_up(passed, state), check.clone())
+        });
+        let mut result = match state
+            .reported
+            .iter()
+            .rev()
+            .max_by_key(|run| (run.validity, self.is_final(run)))
+        {
+            Some(worst) => worst.clone(),
+            None => concluded.context("a first run that has not passed is reported")??,
+        };
         for violation in state.violations() {
             if result.violates.iter().all(|other| other.id != violation.id) {
                 result.violates.push(violation.clone());
@@ -199,11 +219,13 @@ impl Sweeper<'_> {
         let [earlier, later] = first.messages().map(read_messages);
         let all = points::points(&earlier?, &later?);
         state.has_points = !all.is_empty();
-        // Assign points to shards by name rather than by position, because two machines' lists may differ
-        // slightly.
+        // Assign points to shards by name rather than by position, because two machines' lists may
+        // differ slightly.
         let Shard { number, count } = self.limits.shard;
         state.pending.extend(
-            all.iter().filter(|point| Seed(0).fork(&point.to_string()).0 % count == number - 1).cloned(),
+            all.iter()
+                .filter(|point| Seed(0).fork(&point.to_string()).0 % count == number - 1)
+                .cloned(),
         );
         fs::write(
             first.path().join("points.txt"),
@@ -211,8 +233,8 @@ impl Sweeper<'_> {
         )?;
         let out = tempfile::tempdir_in(first.internal())?;
         self.try_pending(FIRST_BATCH..=MAX_BATCH, out.path(), state)?;
-        // Retry missed points alone, on a fresh system. Earlier points can prevent a message, e.g. by filling
-        // a cache.
+        // Retry missed points alone, on a fresh system. Earlier points can prevent a message, e.g.
+        // by filling a cache.
         if state.pending.is_empty()
             && state.missed.len() as u64 <= state.tried
             && self.goes_on(state)
@@ -225,16 +247,22 @@ impl Sweeper<'_> {
     }
 
     /// Tries the pending points, in batches that grow through these `sizes`.
-    fn try_pending(&self, sizes: RangeInclusive<usize>, out: &Path, state: &mut State) -> Result<()> {
+    fn try_pending(
+        &self,
+        sizes: RangeInclusive<usize>,
+        out: &Path,
+        state: &mut State,
+    ) -> Result<()> {
         let mut size = *sizes.start();
         while !state.pending.is_empty() && self.goes_on(state) {
             let jobs =
-                job_count(self.limits.jobs, state.pending.len().div_ceil(*sizes.start()) as u64) as usize;
+                job_count(self.limits.jobs, state.pending.len().div_ceil(*sizes.start()) as u64)
+                    as usize;
             let next: Vec<_> = state.pending.iter().take(size * jobs).cloned().collect();
             let batches: Vec<_> = next.chunks(next.len().div_ceil(jobs)).collect();
             for (batch, result) in batches.iter().zip(self.perform_batches(&batches, out, state)) {
-                // An interrupted batch may have ended before it was judged, so count it only if it is
-                // invalid.
+                // An interrupted batch may have ended before it was judged, so count it only if it
+                // is invalid.
                 if self.goes_on(state) || result.is(Validity::Invalid) {
                     self.account_for(batch, &result, state)?;
                 }
@@ -259,7 +287,12 @@ impl Sweeper<'_> {
     }
 
     /// Performs all `batches` at once, and tells their progress.
-    fn perform_batches(&self, batches: &[&[SweepPoint]], out: &Path, state: &State) -> Vec<RunResult> {
+    fn perform_batches(
+        &self,
+        batches: &[&[SweepPoint]],
+        out: &Path,
+        state: &State,
+    ) -> Vec<RunResult> {
         let running = Mutex::new(Vec::new());
         let listener = |message| match message {
             Message::Began(_, directory) => lock(&running).push(directory),
@@ -290,7 +323,12 @@ impl Sweeper<'_> {
     }
 
     /// Counts the points that a batch has tried, and reports what is new in its `result`.
-    fn account_for(&self, batch: &[SweepPoint], result: &RunResult, state: &mut State) -> Result<()> {
+    fn account_for(
+        &self,
+        batch: &[SweepPoint],
+        result: &RunResult,
+        state: &mut State,
+    ) -> Result<()> {
         let run = result.directory()?;
         let history = run.read_history()?;
         let verdict = run.read_verdict()?;
@@ -320,7 +358,13 @@ impl Sweeper<'_> {
                     .filter(|(other, _)| other == id)
                     .filter_map(|(_, it)| completed_ns(it, &history));
                 let shows = |other: &RunResult| other.violates.iter().any(|it| it.id == *id);
-                self.report(&before(times_ns.min().unwrap_or(u64::MAX)), batch, result, &shows, state)?;
+                self.report(
+                    &before(times_ns.min().unwrap_or(u64::MAX)),
+                    batch,
+                    result,
+                    &shows,
+                    state,
+                )?;
             }
         }
         if result.is(Validity::Unknown) && !result.has_missed_operations {
@@ -333,9 +377,9 @@ impl Sweeper<'_> {
             )?;
         }
         // What a batch has not covered is left to the next one.
-        state
-            .undecided
-            .extend(result.undecided.iter().filter(|check| check.id.checker != coverage::NAME).cloned());
+        state.undecided.extend(
+            result.undecided.iter().filter(|check| check.id.checker != coverage::NAME).cloned(),
+        );
         state.verdicts.push(verdict);
         anyhow::ensure!(
             !faults.is_empty() || !self.goes_on(state),
@@ -347,8 +391,8 @@ impl Sweeper<'_> {
         Ok(())
     }
 
-    /// Saves a run that reproduces a batch's `result`, as decided by `shows`: preferably a run of just one of
-    /// the `suspects`, otherwise the whole batch.
+    /// Saves a run that reproduces a batch's `result`, as decided by `shows`: preferably a run of
+    /// just one of the `suspects`, otherwise the whole batch.
     fn report(
         &self,
         suspects: &[&SweepPoint],
@@ -373,10 +417,12 @@ impl Sweeper<'_> {
                     (self.listener)(message)
                 }
             };
-            let again =
-                (self.perform)(&self.request_for(points, self.config.out.clone(), Purpose::Test), &listener);
-            // Accept a different violation if it also ends the sweep. An error's text often depends on data
-            // that earlier points left behind.
+            let again = (self.perform)(
+                &self.request_for(points, self.config.out.clone(), Purpose::Test),
+                &listener,
+            );
+            // Accept a different violation if it also ends the sweep. An error's text often depends
+            // on data that earlier points left behind.
             if shows(&again) || self.is_final(&again) {
                 state.reported[position] = again;
                 return Ok(());
@@ -395,11 +441,14 @@ impl Sweeper<'_> {
             Some("it was interrupted")
         } else if !state.has_points {
             Some(
-                "the roles have sent no messages over TCP at which to inject a fault. Choose other faults with --nemesis",
+                "the roles have sent no messages over TCP at which to inject a fault. Choose \
+                 other faults with --nemesis",
             )
         } else if state.missed.len() as u64 > state.tried {
             Some(
-                "most messages of the first run were not sent again, so their faults did not fire. Make the tests do the same each time, or choose other faults with --nemesis",
+                "most messages of the first run were not sent again, so their faults did not \
+                 fire. Make the tests do the same each time, or choose other faults with \
+                 --nemesis",
             )
         } else if !state.pending.is_empty() && self.is_out_of_time() {
             Some("the budget is spent. Raise it, or add jobs or shards")
@@ -424,7 +473,9 @@ impl Sweeper<'_> {
             ),
             (None, Some(why)) if state.has_points => (Validity::Unknown, format!("{swept}; {why}")),
             (None, Some(why)) => (Validity::Unknown, why.to_owned()),
-            (None, None) if count > 1 => (Validity::Valid, format!("shard {number}/{count}: {swept}")),
+            (None, None) if count > 1 => {
+                (Validity::Valid, format!("shard {number}/{count}: {swept}"))
+            }
             (None, None) => (Validity::Valid, swept.to_string()),
         };
         CheckVerdict::new(SWEEP, validity, reason, Vec::new())
@@ -432,7 +483,8 @@ impl Sweeper<'_> {
 
     /// Adds what the batches have covered, excused and assumed to the `verdict` of the first run.
     fn summed_up(&self, mut verdict: Verdict, state: &State) -> Verdict {
-        let Coverage { faults, excused_errors, gaps, .. } = verdict.coverage.get_or_insert_default();
+        let Coverage { faults, excused_errors, gaps, .. } =
+            verdict.coverage.get_or_insert_default();
         for coverage in state.verdicts.iter().filter_map(|it| it.coverage.clone()) {
             coverage.excused_errors.into_iter().for_each(|error| error.add_to(excused_errors));
             for (family, more) in coverage.faults {

@@ -1,8 +1,9 @@
-//! Lists the points of a sweep, from the messages of two executions without faults. A *point* is one fault,
-//! before or after one message.
+//! Lists the points of a sweep, from the messages of two executions without faults. A *point* is
+//! one fault, before or after one message.
 //!
-//! Equivalent points are left out. For example, losing a reply is the same as cutting the connection after
-//! its request, and killing a sender at a read is the same as killing it before its next write.
+//! Equivalent points are left out. For example, losing a reply is the same as cutting the
+//! connection after its request, and killing a sender at a read is the same as killing it before
+//! its next write.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,15 +12,16 @@ use labrys_nemesis::SweepAction::{Cut, Delay, Kill, Stall};
 use labrys_nemesis::{MessagePoint, SweepAction, SweepPoint};
 use labrys_simulator::message::{ANY_WORDS, Intent, Message, matches};
 
-/// Up to this size, a request without words is taken for a length, a greeting, a heartbeat or a goodbye. AMQP's heartbeat has eight bytes.
+/// Up to this size, a request without words is taken for a length, a greeting, a heartbeat or a
+/// goodbye. AMQP's heartbeat has eight bytes.
 const MAX_FRAMING_BYTES: usize = 8;
 
-/// A message within this time of a reply counts as its second part, such as the body after a header. A longer
-/// time would merge separate messages.
+/// A message within this time of a reply counts as its second part, such as the body after a
+/// header. A longer time would merge separate messages.
 const SAME_REPLY_NS: i64 = 1_000_000;
 
-/// A write that is sent more often than this is assumed to be in a loop, whose further iterations would only
-/// lengthen the sweep.
+/// A write that is sent more often than this is assumed to be in a loop, whose further iterations
+/// would only lengthen the sweep.
 const MAX_REPEATS: u32 = 20;
 
 /// The purpose of a message.
@@ -40,8 +42,8 @@ enum Same {
     Link,
     /// They have the same name.
     Name,
-    /// They have the same name and, if that is generic, follow the same write. `COMMIT` after `INSERT orders`
-    /// differs from `COMMIT` after `UPDATE accounts`.
+    /// They have the same name and, if that is generic, follow the same write. `COMMIT` after
+    /// `INSERT orders` differs from `COMMIT` after `UPDATE accounts`.
     Step,
     /// They have the same name and follow the same two writes of their sender.
     Path,
@@ -57,12 +59,13 @@ struct Rule {
     same: Same,
 }
 
-/// The rules, in the order in which they are tried. Each comment names the bugs that the rules below it look
-/// for.
+/// The rules, in the order in which they are tried. Each comment names the bugs that the rules
+/// below it look for.
 const RULES: [Rule; 13] = [
     // Work that is half done.
     Rule { part: Part::Write, action: Kill, is_after: true, same: Same::Step },
-    // A write that is based on a stale read. This needs a concurrent writer, started by some earlier request.
+    // A write that is based on a stale read. This needs a concurrent writer, started by some
+    // earlier request.
     Rule { part: Part::Write, action: Delay, is_after: false, same: Same::Path },
     // A job that was taken, but not begun.
     Rule { part: Part::Write, action: Kill, is_after: false, same: Same::Name },
@@ -72,7 +75,8 @@ const RULES: [Rule; 13] = [
     // An acknowledgement that is lost, or comes too early.
     Rule { part: Part::Acknowledgement, action: Cut, is_after: false, same: Same::Step },
     Rule { part: Part::Acknowledgement, action: Kill, is_after: true, same: Same::Step },
-    // Half-done work at a repeated statement, which may be harmless in a deposit but half of a transfer.
+    // Half-done work at a repeated statement, which may be harmless in a deposit but half of a
+    // transfer.
     Rule { part: Part::Write, action: Kill, is_after: true, same: Same::Never },
     Rule { part: Part::Write, action: Cut, is_after: true, same: Same::Path },
     // A lease that expires under its holder, and a caller that gives up.
@@ -83,8 +87,8 @@ const RULES: [Rule; 13] = [
     Rule { part: Part::Result, action: Kill, is_after: false, same: Same::Link },
 ];
 
-/// Number of leading rules that are first applied to the writes that several roles make, because those have
-/// more ways to go wrong.
+/// Number of leading rules that are first applied to the writes that several roles make, because
+/// those have more ways to go wrong.
 const PRIORITY_RULES: usize = 2;
 
 /// A message at which faults are worth trying.
@@ -115,8 +119,8 @@ impl Site<'_> {
     }
 }
 
-/// Returns the points of the `second` execution, the most promising first. The `first` shows which words are only data, and has set up
-/// the connections. O(messages × kinds).
+/// Returns the points of the `second` execution, the most promising first. The `first` shows which
+/// words are only data, and has set up the connections. O(messages × kinds).
 pub(super) fn points(first: &[Message], second: &[Message]) -> Vec<SweepPoint> {
     let sites = sites(first, second);
     let mut senders: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
@@ -134,15 +138,21 @@ pub(super) fn points(first: &[Message], second: &[Message]) -> Vec<SweepPoint> {
                 matches!(same, Same::Never) && site.skipped < MAX_REPEATS && !is_poll(site.message);
             if !is_tried_at_request && (seen.insert(site.identity(same)) || is_distinct) {
                 let kind = &*site.message.kind;
-                let is_urgent = rank < PRIORITY_RULES && kind.contains(' ') && senders[kind].len() > 1;
-                let at = MessagePoint { is_after, message: site.name.clone(), skipped: site.skipped };
+                let is_urgent =
+                    rank < PRIORITY_RULES && kind.contains(' ') && senders[kind].len() > 1;
+                let at =
+                    MessagePoint { is_after, message: site.name.clone(), skipped: site.skipped };
                 points.push(((!is_urgent, rank, site.intent), SweepPoint { action, at }));
             }
         }
     }
     points.sort_by_key(|(order, _)| *order);
     let mut listed = BTreeSet::new();
-    points.into_iter().map(|(_, point)| point).filter(|point| listed.insert(point.to_string())).collect()
+    points
+        .into_iter()
+        .map(|(_, point)| point)
+        .filter(|point| listed.insert(point.to_string()))
+        .collect()
 }
 
 fn sites<'a>(first: &'a [Message], second: &'a [Message]) -> Vec<Site<'a>> {
@@ -150,16 +160,19 @@ fn sites<'a>(first: &'a [Message], second: &'a [Message]) -> Vec<Site<'a>> {
     let wordy_links: BTreeSet<_> =
         second.iter().filter(|it| !is_framing(it)).map(|it| (&it.sender, &it.receiver)).collect();
     let intent_of = |message: &Message| {
-        let is_framing = is_framing(message) && wordy_links.contains(&(&message.sender, &message.receiver));
+        let is_framing =
+            is_framing(message) && wordy_links.contains(&(&message.sender, &message.receiver));
         if is_framing { Intent::Housekeeping } else { Intent::of(&message.kind) }
     };
-    let mut last_on: BTreeMap<_, _> = first.iter().map(|message| (message.connection, message)).collect();
+    let mut last_on: BTreeMap<_, _> =
+        first.iter().map(|message| (message.connection, message)).collect();
     let mut writes_of: BTreeMap<&str, [String; 2]> = BTreeMap::new();
     let mut counts: BTreeMap<String, u32> = BTreeMap::new();
     let mut sites = Vec::new();
     for message in second {
         let name = names[&message.name()].clone();
-        let skipped = counts.iter().filter(|(other, _)| matches(&name, other)).map(|(_, count)| count).sum();
+        let skipped =
+            counts.iter().filter(|(other, _)| matches(&name, other)).map(|(_, count)| count).sum();
         *counts.entry(message.name()).or_default() += 1;
         let previous = last_on.get(&message.connection).copied();
         let is_second_part = previous.is_some_and(|it| {
@@ -198,15 +211,20 @@ fn sites<'a>(first: &'a [Message], second: &'a [Message]) -> Vec<Site<'a>> {
 
 fn is_poll(message: &Message) -> bool {
     const VERBS: [&str; 6] = ["BRPOP", "BLPOP", "BLMOVE", "BRPOPLPUSH", "BZPOPMIN", "XREADGROUP"];
-    message.kind.split(' ').take(1).any(|word| VERBS.iter().any(|verb| verb.eq_ignore_ascii_case(word)))
+    message
+        .kind
+        .split(' ')
+        .take(1)
+        .any(|word| VERBS.iter().any(|verb| verb.eq_ignore_ascii_case(word)))
 }
 
 fn is_framing(message: &Message) -> bool {
     message.bytes <= MAX_FRAMING_BYTES && message.kind.starts_with(char::is_numeric)
 }
 
-/// Maps each message name in the `second` execution to the text that a fault should match. Words that differ
-/// from a similar name in the `first` are data, such as a random ID, and will not recur.
+/// Maps each message name in the `second` execution to the text that a fault should match. Words
+/// that differ from a similar name in the `first` are data, such as a random ID, and will not
+/// recur.
 fn stable_names(first: &[Message], second: &[Message]) -> BTreeMap<String, String> {
     /// Number of words in the prefix `app to db:`.
     const WORDS_OF_ROLES: usize = 3;
@@ -214,8 +232,9 @@ fn stable_names(first: &[Message], second: &[Message]) -> BTreeMap<String, Strin
         [first, second].map(|messages| messages.iter().map(Message::name).collect::<BTreeSet<_>>());
     let gone: Vec<_> = before.difference(&now).collect();
     let stable = |name: &String| {
-        let shared_words =
-            |other: &&String| name.split(' ').zip(other.split(' ')).take_while(|(a, b)| a == b).count();
+        let shared_words = |other: &&String| {
+            name.split(' ').zip(other.split(' ')).take_while(|(a, b)| a == b).count()
+        };
         match gone.iter().map(shared_words).max() {
             Some(words) if words > WORDS_OF_ROLES && !before.contains(name) => {
                 name.split(' ').take(words).collect::<Vec<_>>().join(" ") + ANY_WORDS
@@ -230,11 +249,13 @@ fn stable_names(first: &[Message], second: &[Message]) -> BTreeMap<String, Strin
 mod tests {
     use super::*;
 
-    /// Returns messages between `app` and `db`, a second apart. A kind that begins with `<` is a reply.
+    /// Returns messages between `app` and `db`, a second apart. A kind that begins with `<` is a
+    /// reply.
     fn conversation(kinds: &[&str]) -> Vec<Message> {
         let message = |(second, kind): (i64, &&str)| {
             let is_request = !kind.starts_with('<');
-            let [sender, receiver] = if is_request { ["app", "db"] } else { ["db", "app"] }.map(String::from);
+            let [sender, receiver] =
+                if is_request { ["app", "db"] } else { ["db", "app"] }.map(String::from);
             let connection = ["10.0.0.1:1".parse().unwrap(); 2];
             Message {
                 sender,
@@ -284,7 +305,14 @@ mod tests {
         let kinds = ["INSERT orders", "COMMIT", "UPDATE stock", "COMMIT", "UPDATE stock", "COMMIT"];
         assert_eq!(
             kills_after(&kinds, &kinds),
-            ["INSERT orders", "COMMIT", "UPDATE stock", "COMMIT #2", "UPDATE stock #2", "COMMIT #3"]
+            [
+                "INSERT orders",
+                "COMMIT",
+                "UPDATE stock",
+                "COMMIT #2",
+                "UPDATE stock #2",
+                "COMMIT #3"
+            ]
         );
     }
 

@@ -19,7 +19,9 @@ impl Dockerfile {
             Some(stages.iter().find(|(name, _)| name == wanted)?.1.clone())
         };
         for line in text.replace("\r\n", "\n").replace("\\\n", " ").lines() {
-            let Some((instruction, rest)) = line.trim().split_once(char::is_whitespace) else { continue };
+            let Some((instruction, rest)) = line.trim().split_once(char::is_whitespace) else {
+                continue;
+            };
             if instruction.eq_ignore_ascii_case("FROM") {
                 // `FROM [--platform=…] BASE [AS NAME]`
                 let mut words = rest.split_whitespace().filter(|word| !word.starts_with("--"));
@@ -29,28 +31,39 @@ impl Dockerfile {
                 stage.apply(&instruction.to_uppercase(), rest.trim());
             }
         }
-        target.and_then(|name| find(&stages, name)).or(stages.pop().map(|(_, last)| last)).unwrap_or_default()
+        target
+            .and_then(|name| find(&stages, name))
+            .or(stages.pop().map(|(_, last)| last))
+            .unwrap_or_default()
     }
 
     fn apply(&mut self, instruction: &str, rest: &str) {
-        let command =
-            || serde_json::from_str(rest).unwrap_or_else(|_| ["sh", "-c", rest].map(String::from).to_vec());
+        let command = || {
+            serde_json::from_str(rest)
+                .unwrap_or_else(|_| ["sh", "-c", rest].map(String::from).to_vec())
+        };
         match instruction {
             "CMD" => self.command = command(),
             "ENTRYPOINT" => self.entrypoint = command(),
             "WORKDIR" => self.working_directory = Some(rest.trim_end_matches('/').to_owned()),
-            "EXPOSE" => self.port = self.port.or_else(|| rest.split([' ', '/']).next()?.parse().ok()),
+            "EXPOSE" => {
+                self.port = self.port.or_else(|| rest.split([' ', '/']).next()?.parse().ok())
+            }
             "ENV" => {
                 let pairs = match &shlex::split(rest).unwrap_or_default()[..] {
-                    [name, value @ ..] if !name.contains('=') => vec![format!("{name}={}", value.join(" "))],
+                    [name, value @ ..] if !name.contains('=') => {
+                        vec![format!("{name}={}", value.join(" "))]
+                    }
                     pairs => pairs.to_vec(),
                 };
-                // `PATH`, and values that refer to other variables, make sense only inside the image.
+                // `PATH`, and values that refer to other variables, make sense only inside the
+                // image.
                 let own = pairs
                     .iter()
                     .filter_map(|pair| pair.split_once('='))
                     .filter(|(name, value)| *name != "PATH" && !value.contains('$'));
-                self.environment.extend(own.map(|(name, value)| (name.to_owned(), value.to_owned())));
+                self.environment
+                    .extend(own.map(|(name, value)| (name.to_owned(), value.to_owned())));
             }
             _ => {}
         }

@@ -1,5 +1,5 @@
-//! Replaces images by installed programs, for a team that has no images: a service with `build` by its command, and a well-known image by
-//! a shipped role.
+//! Replaces images by installed programs, for a team that has no images: a service with `build` by
+//! its command, and a well-known image by a shipped role.
 
 use serde_yaml_ng::Value as Yaml;
 use toml::{Table, Value};
@@ -19,8 +19,9 @@ const SHIPPED: [(&str, &str); 8] = [
     ("etcd", "etcd"),
 ];
 
-/// Replaces images by installed programs if some service is built from source, or if all are plain databases
-/// and queues. Returns whether it did. In any other case, the images themselves are under test.
+/// Replaces images by installed programs if some service is built from source, or if all are plain
+/// databases and queues. Returns whether it did. In any other case, the images themselves are under
+/// test.
 pub(super) fn replace_images(
     services: &mut [Service],
     definitions: &Yaml,
@@ -38,11 +39,15 @@ pub(super) fn replace_images(
             && let Some(program) = run_from_source(service, &definition["build"], context)
         {
             has_source = true;
-            notes.push(format!("{name}: runs the `{program}` of this machine, so install or build that. For its image, give the service an `image`"));
+            notes.push(format!(
+                "{name}: runs the `{program}` of this machine, so install or build that. For its \
+                 image, give the service an `image`"
+            ));
         } else {
             let image = service.fields["image"].as_str().unwrap_or_default();
             notes.push(format!(
-                "{name}: Labrys does not build images. Run `docker compose build`, which creates `{image}`"
+                "{name}: Labrys does not build images. Run `docker compose build`, which creates \
+                 `{image}`"
             ));
         }
     }
@@ -70,7 +75,8 @@ fn is_unique(system: &Option<&str>, all: &[Option<&str>]) -> bool {
 }
 
 fn shipped_role(service: &Service) -> Option<&'static str> {
-    let name = service.fields.get("image")?.as_str()?.rsplit('/').next()?.split([':', '@']).next()?;
+    let name =
+        service.fields.get("image")?.as_str()?.rsplit('/').next()?.split([':', '@']).next()?;
     let (_, system) = SHIPPED.iter().find(|(image, _)| *image == name)?;
     (service.replicas == 1 && !service.is_job).then_some(system)
 }
@@ -97,11 +103,13 @@ fn use_shipped_role(service: &mut Service, system: &str) -> String {
     note
 }
 
-/// Makes a service run its command in the directory of its sources. Returns the program, or `None` if there is no command.
+/// Makes a service run its command in the directory of its sources. Returns the program, or `None`
+/// if there is no command.
 fn run_from_source(service: &mut Service, build: &Yaml, context: &Context<'_>) -> Option<String> {
     let sources = context.project.join(build.as_str().or(build["context"].as_str()).unwrap_or("."));
-    let text = std::fs::read_to_string(sources.join(build["dockerfile"].as_str().unwrap_or("Dockerfile")))
-        .unwrap_or_default();
+    let text =
+        std::fs::read_to_string(sources.join(build["dockerfile"].as_str().unwrap_or("Dockerfile")))
+            .unwrap_or_default();
     let dockerfile = Dockerfile::parse(&text, build["target"].as_str());
     let fields = &mut service.fields;
     let words = |value: Option<&Value>| value?.clone().try_into::<Vec<String>>().ok();
@@ -135,7 +143,8 @@ fn run_from_source(service: &mut Service, build: &Yaml, context: &Context<'_>) -
     let mut environment = Table::from_iter(
         dockerfile.environment.iter().map(|(name, value)| (name.clone(), moved(value).into())),
     );
-    environment.extend(fields.get("environment").and_then(Value::as_table).cloned().unwrap_or_default());
+    environment
+        .extend(fields.get("environment").and_then(Value::as_table).cloned().unwrap_or_default());
     if !environment.is_empty() {
         fields.insert("environment".to_owned(), environment.into());
     }

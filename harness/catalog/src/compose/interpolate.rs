@@ -1,4 +1,5 @@
-//! Compose's variables: `$NAME`, `${NAME}`, `${NAME:-default}`, `${NAME:+replacement}`, and `$$` for a dollar sign.
+//! Compose's variables: `$NAME`, `${NAME}`, `${NAME:-default}`, `${NAME:+replacement}`, and `$$`
+//! for a dollar sign.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,29 +8,41 @@ use serde_yaml_ng::Value as Yaml;
 /// A function that looks up the value of an environment variable.
 pub type Lookup<'a> = &'a dyn Fn(&str) -> Option<String>;
 
-/// Maximum nesting of variables, as in `${A:-${B}}`. Variables that are nested more deeply are not expanded.
-/// The limit only bounds the recursion.
+/// Maximum nesting of variables, as in `${A:-${B}}`. Variables that are nested more deeply are not
+/// expanded. The limit only bounds the recursion.
 const MAX_DEPTH: usize = 16;
 
-/// Expands the variables in every string value of `value`. Adds the names of variables that have neither a value nor a default to `unset`.
+/// Expands the variables in every string value of `value`. Adds the names of variables that have
+/// neither a value nor a default to `unset`.
 pub(super) fn interpolate_all(value: &mut Yaml, lookup: Lookup<'_>, unset: &mut BTreeSet<String>) {
     match value {
         Yaml::String(text) => *text = interpolate(text, lookup, unset, 0),
-        Yaml::Sequence(items) => items.iter_mut().for_each(|item| interpolate_all(item, lookup, unset)),
-        Yaml::Mapping(fields) => fields.values_mut().for_each(|field| interpolate_all(field, lookup, unset)),
+        Yaml::Sequence(items) => {
+            items.iter_mut().for_each(|item| interpolate_all(item, lookup, unset))
+        }
+        Yaml::Mapping(fields) => {
+            fields.values_mut().for_each(|field| interpolate_all(field, lookup, unset))
+        }
         _ => {}
     }
 }
 
-fn interpolate(mut text: &str, lookup: Lookup<'_>, unset: &mut BTreeSet<String>, depth: usize) -> String {
-    let name_length =
-        |text: &str| text.find(|c: char| !c.is_ascii_alphanumeric() && c != '_').unwrap_or(text.len());
+fn interpolate(
+    mut text: &str,
+    lookup: Lookup<'_>,
+    unset: &mut BTreeSet<String>,
+    depth: usize,
+) -> String {
+    let name_length = |text: &str| {
+        text.find(|c: char| !c.is_ascii_alphanumeric() && c != '_').unwrap_or(text.len())
+    };
     let mut result = String::new();
     while let Some((before, after)) = text.split_once('$')
         && depth < MAX_DEPTH
     {
         result.push_str(before);
-        let (expression, rest) = braced(after).unwrap_or_else(|| after.split_at(name_length(after)));
+        let (expression, rest) =
+            braced(after).unwrap_or_else(|| after.split_at(name_length(after)));
         let (name, modifier) = expression.split_at(name_length(expression));
         if name.is_empty() {
             result.push('$');
@@ -65,7 +78,8 @@ fn braced(text: &str) -> Option<(&str, &str)> {
 /// Parses lines of `NAME=VALUE`, with optional quotes and comments.
 pub(super) fn parse_env_file(text: &str) -> BTreeMap<String, String> {
     let variable = |line: &str| {
-        let (name, value) = line.trim().split_once('=').filter(|(name, _)| !name.starts_with('#'))?;
+        let (name, value) =
+            line.trim().split_once('=').filter(|(name, _)| !name.starts_with('#'))?;
         let quoted = ['"', '\'']
             .iter()
             .find_map(|quote| Some(value.trim().strip_prefix(*quote)?.rsplit_once(*quote)?.0));
@@ -88,7 +102,10 @@ mod tests {
             ("${B:-${A}0} ${EMPTY:-x} ${EMPTY-x}.", "10 x ."),
             ("${A:+yes}${B:+no} ${C:?needed}é$é", "yes é$é"),
         ] {
-            assert_eq!(interpolate(text, &|name| values.get(name).cloned(), &mut unset, 0), expected);
+            assert_eq!(
+                interpolate(text, &|name| values.get(name).cloned(), &mut unset, 0),
+                expected
+            );
         }
         assert_eq!(unset, BTreeSet::from(["C".to_owned()]));
     }

@@ -1,7 +1,8 @@
 //! Merges numbered services, such as `db1` and `db2`, into one role.
 //!
-//! If the services' strings differ only in a number that equals the service's position, counted from 1, `{member}` replaces that number.
-//! Strings that differ in any other way become a variable of the role, with one value for each member.
+//! If the services' strings differ only in a number that equals the service's position, counted
+//! from 1, `{member}` replaces that number. Strings that differ in any other way become a variable
+//! of the role, with one value for each member.
 
 use toml::{Table, Value};
 
@@ -10,8 +11,9 @@ use super::service::Service;
 /// Returns the fields of a role with one member for each service.
 ///
 /// # Errors
-/// The name of a field that prevents the merge: it is `image` and differs, or it differs in more than the content of its strings.
-/// The name is `replicas` if one of several services has more than one replica.
+/// The name of a field that prevents the merge: it is `image` and differs, or it differs in more
+/// than the content of its strings. The name is `replicas` if one of several services has more than
+/// one replica.
 pub(super) fn merge(services: &[Service]) -> Result<Table, String> {
     if let [only] = services {
         return Ok(only.fields.clone());
@@ -34,7 +36,10 @@ fn merge_tables(tables: &[&Table], variables: &mut Table) -> Result<Table, Strin
     for field in tables.iter().flat_map(|table| table.keys()) {
         if !merged.contains_key(field) {
             let values: Option<Vec<&Value>> = tables.iter().map(|table| table.get(field)).collect();
-            merged.insert(field.clone(), merge_values(field, &values.ok_or(field.as_str())?, variables)?);
+            merged.insert(
+                field.clone(),
+                merge_values(field, &values.ok_or(field.as_str())?, variables)?,
+            );
         }
     }
     Ok(merged)
@@ -54,7 +59,11 @@ fn merge_values(field: &str, values: &[&Value], variables: &mut Table) -> Result
         all(values, Value::as_array).filter(|all| all.iter().all(|one| one.len() == all[0].len()))
     {
         let item = |index| {
-            merge_values(field, &arrays.iter().map(|array| &array[index]).collect::<Vec<_>>(), variables)
+            merge_values(
+                field,
+                &arrays.iter().map(|array| &array[index]).collect::<Vec<_>>(),
+                variables,
+            )
         };
         return (0..arrays[0].len()).map(item).collect::<Result<_, _>>().map(Value::Array);
     }
@@ -70,8 +79,8 @@ fn merge_values(field: &str, values: &[&Value], variables: &mut Table) -> Result
     })))
 }
 
-/// Returns a template that yields each of `texts` when `{member}` is replaced by that text's position, counted from 1. Returns `None` if
-/// the texts differ in any other way.
+/// Returns a template that yields each of `texts` when `{member}` is replaced by that text's
+/// position, counted from 1. Returns `None` if the texts differ in any other way.
 fn with_member(texts: &[&str]) -> Option<String> {
     let runs = |text: &str| -> Vec<Vec<u8>> {
         text.as_bytes()
@@ -90,6 +99,7 @@ fn with_member(texts: &[&str]) -> Option<String> {
         }
     });
     let template: String = parts.collect();
-    let fits = |(member, text): (usize, &&str)| template.replace("{member}", &member.to_string()) == *text;
+    let fits =
+        |(member, text): (usize, &&str)| template.replace("{member}", &member.to_string()) == *text;
     (1..).zip(texts).all(fits).then_some(template)
 }

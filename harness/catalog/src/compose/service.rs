@@ -9,9 +9,11 @@ use toml::{Table, Value};
 use super::PROTOCOL_PORTS;
 use super::interpolate::{Lookup, parse_env_file};
 
-/// Fields that are translated, or that make no difference to a test. Any other field is reported as ignored.
-const HANDLED: &str = "image build entrypoint command environment env_file user working_dir ports expose volumes depends_on healthcheck \
-    deploy scale hostname container_name networks labels logging tty stdin_open init pull_policy restart";
+/// Fields that are translated, or that make no difference to a test. Any other field is reported as
+/// ignored.
+const HANDLED: &str = "image build entrypoint command environment env_file user working_dir ports \
+    expose volumes depends_on healthcheck deploy scale hostname container_name networks labels \
+    logging tty stdin_open init pull_policy restart";
 
 /// The inputs of a translation other than the content of the Compose file.
 pub(super) struct Context<'a> {
@@ -33,12 +35,14 @@ pub(super) struct Service {
     pub is_published: bool,
     /// The built-in client that one of its ports suggests.
     pub protocol: Option<&'static str>,
-    /// Whether it seems to run once and exit: it waits for other services, has no port or health check, and sets `restart: "no"`.
+    /// Whether it seems to run once and exit: it waits for other services, has no port or health
+    /// check, and sets `restart: "no"`.
     pub is_job: bool,
     pub dependencies: Vec<String>,
     /// The dependencies that must exit before this service starts.
     pub awaited_jobs: Vec<String>,
-    /// The named volumes and directories that the service writes to, each with its path in the container.
+    /// The named volumes and directories that the service writes to, each with its path in the
+    /// container.
     pub volume_sources: Vec<(String, String)>,
 }
 
@@ -50,8 +54,14 @@ struct Translator<'a> {
 }
 
 impl Service {
-    /// Translates a service. Returns `None`, with a note, if `docker compose up` would not start it or it has no image.
-    pub fn new(name: &str, yaml: &Yaml, context: &Context<'_>, notes: &mut Vec<String>) -> Option<Service> {
+    /// Translates a service. Returns `None`, with a note, if `docker compose up` would not start it
+    /// or it has no image.
+    pub fn new(
+        name: &str,
+        yaml: &Yaml,
+        context: &Context<'_>,
+        notes: &mut Vec<String>,
+    ) -> Option<Service> {
         let replicas = [&yaml["deploy"]["replicas"], &yaml["scale"]]
             .iter()
             .find_map(|count| text(count).parse::<u16>().ok());
@@ -85,7 +95,8 @@ impl Service {
         if let Some(Value::Array(volumes)) = container.get_mut("volumes")
             && !shared.is_empty()
         {
-            volumes.retain(|volume| volume.as_str().is_none_or(|volume| !shared.contains_key(volume)));
+            volumes
+                .retain(|volume| volume.as_str().is_none_or(|volume| !shared.contains_key(volume)));
             container.insert("shared".to_owned(), shared.into());
         }
     }
@@ -101,7 +112,8 @@ impl Translator<'_> {
     }
 
     fn set_container(&mut self, field: &str, value: impl Into<Value>) {
-        if let Value::Table(container) = self.service.fields.entry("container").or_insert(Table::new().into())
+        if let Value::Table(container) =
+            self.service.fields.entry("container").or_insert(Table::new().into())
         {
             container.insert(field.to_owned(), value.into());
         }
@@ -109,17 +121,22 @@ impl Translator<'_> {
 
     fn image(&mut self) -> Option<()> {
         let is_built = !self.yaml["build"].is_null();
-        let built = is_built.then(|| format!("{}-{}", self.context.name, self.service.name).to_lowercase());
+        let built =
+            is_built.then(|| format!("{}-{}", self.context.name, self.service.name).to_lowercase());
         let Some(image) = self.yaml["image"].as_str().map(str::to_owned).or(built) else {
             self.note("left out, because it has no `image`");
             return None;
         };
         // Compose resolves an archive's path relative to its own file, but Labrys relative to the
         // description.
-        let (format, file) = image.split_at(image.find("-archive:").map_or(0, |at| at + "-archive:".len()));
+        let (format, file) =
+            image.split_at(image.find("-archive:").map_or(0, |at| at + "-archive:".len()));
         let path = self.context.project.join(file);
         if Path::new(file).is_relative() && path.is_file() {
-            self.set("image", format!("{format}{}", relative(&path, self.context.description).display()))
+            self.set(
+                "image",
+                format!("{format}{}", relative(&path, self.context.description).display()),
+            )
         } else {
             self.set("image", image.as_str())
         }
@@ -164,7 +181,8 @@ impl Translator<'_> {
         }
     }
 
-    /// Returns the words of the command in `field`. Compose accepts a list of words, or a string with shell quoting.
+    /// Returns the words of the command in `field`. Compose accepts a list of words, or a string
+    /// with shell quoting.
     fn words(&mut self, field: &str) -> Option<Vec<String>> {
         match &self.yaml[field] {
             Yaml::Null => None,
@@ -195,7 +213,9 @@ impl Translator<'_> {
         let Some(port) = known.as_ref().map(|(port, _)| port).or(ports.first()) else { return };
         self.set("port", *port);
         if known.is_none() && ports.iter().any(|other| other != port) {
-            self.note(&format!("`port` is {port}, the first of several. The others stay reachable"));
+            self.note(&format!(
+                "`port` is {port}, the first of several. The others stay reachable"
+            ));
         }
     }
 
@@ -206,7 +226,8 @@ impl Translator<'_> {
             names.push(format!("{name}-{{member}}"));
         }
         names.extend([name.clone(), text(&self.yaml["container_name"])]);
-        let networks = self.yaml["networks"].as_mapping().into_iter().flat_map(|networks| networks.values());
+        let networks =
+            self.yaml["networks"].as_mapping().into_iter().flat_map(|networks| networks.values());
         let mut has_address = false;
         for network in networks {
             names.extend(items(&network["aliases"]).map(text));
@@ -220,7 +241,9 @@ impl Translator<'_> {
         }
         self.set("host-names", distinct);
         if has_address {
-            self.note("`ipv4_address` is ignored. Replace the address by a host name, or by `{address}`");
+            self.note(
+                "`ipv4_address` is ignored. Replace the address by a host name, or by `{address}`",
+            );
         }
     }
 
@@ -229,7 +252,9 @@ impl Translator<'_> {
         let mut mounts = BTreeMap::new();
         for entry in items(&self.yaml["volumes"]).filter(|entry| entry["type"] != "tmpfs") {
             let (source, target, is_read_only) = volume(entry);
-            let home = || Some(Path::new(&(self.context.lookup)("HOME")?).join(source.strip_prefix("~/")?));
+            let home = || {
+                Some(Path::new(&(self.context.lookup)("HOME")?).join(source.strip_prefix("~/")?))
+            };
             let path = home().unwrap_or_else(|| self.context.project.join(&source));
             let is_bind = source.starts_with(['.', '/', '~']) || entry["type"] == "bind";
             let is_empty =
@@ -240,9 +265,13 @@ impl Translator<'_> {
                     self.service.volume_sources.push((source, target));
                 }
             } else if path.is_dir() || path.is_file() {
-                // No note for a service with `build`: the directory probably holds its sources, not data.
+                // No note for a service with `build`: the directory probably holds its sources, not
+                // data.
                 if !is_read_only && path.is_dir() && self.yaml["build"].is_null() {
-                    self.note(&format!("{source} is mounted read-only. If it is for data, move {target} to `container.volumes`"));
+                    self.note(&format!(
+                        "{source} is mounted read-only. If it is for data, move {target} to \
+                         `container.volumes`"
+                    ));
                 }
                 let path = if source.starts_with(['/', '~']) {
                     path
@@ -251,7 +280,9 @@ impl Translator<'_> {
                 };
                 mounts.insert(target, path.to_string_lossy().into_owned());
             } else {
-                self.note(&format!("{source} is not mounted, because it is not a file or a directory"));
+                self.note(&format!(
+                    "{source} is not mounted, because it is not a file or a directory"
+                ));
             }
         }
         if !volumes.is_empty() {
@@ -265,9 +296,11 @@ impl Translator<'_> {
     fn start_order(&mut self) {
         let depends_on = &self.yaml["depends_on"];
         self.service.dependencies = pairs(depends_on).into_iter().map(|(name, _)| name).collect();
-        let is_job =
-            |name: &&String| depends_on[name.as_str()]["condition"] == "service_completed_successfully";
-        self.service.awaited_jobs = self.service.dependencies.iter().filter(is_job).cloned().collect();
+        let is_job = |name: &&String| {
+            depends_on[name.as_str()]["condition"] == "service_completed_successfully"
+        };
+        self.service.awaited_jobs =
+            self.service.dependencies.iter().filter(is_job).cloned().collect();
         let check = &self.yaml["healthcheck"];
         let is_server = self.service.fields.contains_key("port") || !check.is_null();
         self.service.is_job = !is_server && !depends_on.is_null() && self.yaml["restart"] == "no";
@@ -282,9 +315,11 @@ impl Translator<'_> {
     }
 
     fn report_the_rest(&mut self) {
-        let fields =
-            |yaml| pairs(yaml).into_iter().map(|(field, _)| field).filter(|field| !field.starts_with("x-"));
-        let own = fields(self.yaml).filter(|field| HANDLED.split_whitespace().all(|known| known != field));
+        let fields = |yaml| {
+            pairs(yaml).into_iter().map(|(field, _)| field).filter(|field| !field.starts_with("x-"))
+        };
+        let own = fields(self.yaml)
+            .filter(|field| HANDLED.split_whitespace().all(|known| known != field));
         let of_deploy = fields(&self.yaml["deploy"])
             .filter(|field| field != "replicas" && field != "restart_policy")
             .map(|field| format!("deploy.{field}"));
@@ -305,7 +340,8 @@ pub(super) fn text(value: &Yaml) -> String {
     }
 }
 
-/// Returns the items of a list. Null counts as an empty list, and any other value as a list of one item.
+/// Returns the items of a list. Null counts as an empty list, and any other value as a list of one
+/// item.
 fn items(value: &Yaml) -> impl Iterator<Item = &Yaml> {
     let single = if value.is_null() { &[] } else { std::slice::from_ref(value) };
     value.as_sequence().map_or(single, Vec::as_slice).iter()
@@ -326,8 +362,8 @@ fn pairs(value: &Yaml) -> Vec<(String, Option<String>)> {
     }
 }
 
-/// Returns the container port of an entry, or `None` for a UDP port. The entry is `[[ADDRESS:]PUBLISHED:]PORT[-LAST][/PROTOCOL]`, or a
-/// mapping in Compose's long syntax.
+/// Returns the container port of an entry, or `None` for a UDP port. The entry is
+/// `[[ADDRESS:]PUBLISHED:]PORT[-LAST][/PROTOCOL]`, or a mapping in Compose's long syntax.
 fn tcp_port(entry: &Yaml) -> Option<i64> {
     let written = text(entry.get("target").unwrap_or(entry));
     let port = written.rsplit(':').next()?.split(['-', '/']).next()?.parse::<u16>().ok()?;
@@ -342,12 +378,14 @@ fn published_port(entry: &Yaml) -> Option<i64> {
     }
 }
 
-/// Returns the source, the target and the read-only flag of `[SOURCE:]TARGET[:FLAGS]`, or of a mapping in Compose's long syntax.
+/// Returns the source, the target and the read-only flag of `[SOURCE:]TARGET[:FLAGS]`, or of a
+/// mapping in Compose's long syntax.
 fn volume(entry: &Yaml) -> (String, String, bool) {
     match entry.as_str().map(|short| short.split(':').collect::<Vec<_>>()).as_deref() {
         Some([target]) => (String::new(), (*target).to_owned(), false),
         Some([source, target, flags @ ..]) => {
-            let is_read_only = flags.iter().flat_map(|flags| flags.split(',')).any(|flag| flag == "ro");
+            let is_read_only =
+                flags.iter().flat_map(|flags| flags.split(',')).any(|flag| flag == "ro");
             ((*source).to_owned(), (*target).to_owned(), is_read_only)
         }
         _ => (text(&entry["source"]), text(&entry["target"]), entry["read_only"] == true),
@@ -357,9 +395,9 @@ fn volume(entry: &Yaml) -> (String, String, bool) {
 /// Returns `path` relative to `directory`. Both are absolute, and `directory` need not exist yet.
 pub(super) fn relative(path: &Path, directory: &Path) -> PathBuf {
     let real = |path: &Path| {
-        let resolved = path
-            .ancestors()
-            .find_map(|existing| Some(existing.canonicalize().ok()?.join(path.strip_prefix(existing).ok()?)));
+        let resolved = path.ancestors().find_map(|existing| {
+            Some(existing.canonicalize().ok()?.join(path.strip_prefix(existing).ok()?))
+        });
         resolved.unwrap_or_else(|| path.to_owned())
     };
     let path = real(path);

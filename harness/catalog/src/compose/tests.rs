@@ -10,7 +10,8 @@ fn translated(compose: &str) -> Result<Translation, String> {
 }
 
 fn roles(translation: &Translation) -> Value {
-    Description::parse(&translation.description, Path::new("system.toml")).expect("a valid description");
+    Description::parse(&translation.description, Path::new("system.toml"))
+        .expect("a valid description");
     translation.description.parse::<Table>().expect("TOML")["roles"].clone()
 }
 
@@ -76,7 +77,8 @@ services:
 "#,
     )
     .expect("translated");
-    let names: Vec<String> = roles(&translation).as_table().expect("roles").keys().cloned().collect();
+    let names: Vec<String> =
+        roles(&translation).as_table().expect("roles").keys().cloned().collect();
     assert_eq!(names, ["leader-node", "redis1", "redis2"]);
     assert!(translation.description.contains("\nclient = \"redis\"\n"));
     let redis = &roles(&translation)["redis1"];
@@ -90,7 +92,8 @@ services:
         "redis1: ignored: `cap_add`",
         "debug: left out",
         "the volume `files` is shared",
-        "leader: Labrys does not build images. Run `docker compose build`, which creates `shop-leader`",
+        "leader: Labrys does not build images. Run `docker compose build`, which creates \
+         `shop-leader`",
         "redis1, redis2: separate roles, because `restart` differs",
         "clients connect to `redis2`",
     ];
@@ -110,9 +113,14 @@ services:
 "#,
     )
     .expect("translated");
-    let description = "gateway = { image = 'oci-archive:../app.conf', clients = true, port = 23790, host-names = ['gateway'] }";
+    let description = "gateway = { image = 'oci-archive:../app.conf', clients = true, port = \
+        23790, host-names = ['gateway'] }";
     assert_eq!(roles(&translation), expected(description));
-    assert!(translation.description.contains("\nclient = \"etcd\"\n"), "{}", translation.description);
+    assert!(
+        translation.description.contains("\nclient = \"etcd\"\n"),
+        "{}",
+        translation.description
+    );
     assert!(translation.description.contains("[jobs.seed]\nimage = \"tools\"\norder = 1\n"));
 }
 
@@ -121,16 +129,21 @@ fn malformed_files_are_refused_or_reported() {
     for compose in ["", "[", "services: []", "services: { a: 1 }", "services: { a: { <<: 1 } }"] {
         assert!(translated(compose).is_err(), "{compose}");
     }
-    let odd = "services: { '1': { image: a, ports: {}, volumes: [[], 7], depends_on: ['1'], command: \"'\" }, é: { image: b } }";
+    let odd = "services: { '1': { image: a, ports: {}, volumes: [[], 7], depends_on: ['1'], \
+               command: \"'\" }, é: { image: b } }";
     let notes = translated(odd).expect("translated").notes;
     assert!(notes.iter().any(|note| note.contains("its quotes do not match")), "{notes:#?}");
 }
 
 #[test]
 fn a_stage_of_a_dockerfile_inherits_only_from_its_base() {
-    let text = "FROM node AS base\nENV A=1 \\\n B=\"x y\" PATH=/bin\nFROM base AS dev\nCMD npm run dev\nEXPOSE 1\nFROM base\nENV C 3\nCMD [\"node\", \"a.js\"]";
+    let text = "FROM node AS base\nENV A=1 \\\n B=\"x y\" PATH=/bin\nFROM base AS dev\n\
+                CMD npm run dev\nEXPOSE 1\nFROM base\nENV C 3\nCMD [\"node\", \"a.js\"]";
     let last = dockerfile::Dockerfile::parse(text, None);
     assert_eq!((last.command.join(" "), last.port), ("node a.js".to_owned(), None));
     assert_eq!(Vec::from_iter(last.environment.into_values()), ["1", "x y", "3"]);
-    assert_eq!(dockerfile::Dockerfile::parse(text, Some("dev")).command, ["sh", "-c", "npm run dev"]);
+    assert_eq!(
+        dockerfile::Dockerfile::parse(text, Some("dev")).command,
+        ["sh", "-c", "npm run dev"]
+    );
 }

@@ -1,8 +1,8 @@
 //! A minimal gRPC client for etcd.
 //!
-//! The messages are written by hand, because a `.proto` compiler takes longer to build than this crate. Tags follow etcd's
-//! `api/etcdserverpb/rpc.proto` and `api/mvccpb/kv.proto`. Unused fields are omitted: they take their defaults in requests and
-//! are skipped in responses.
+//! The messages are written by hand, because a `.proto` compiler takes longer to build than this
+//! crate. Tags follow etcd's `api/etcdserverpb/rpc.proto` and `api/mvccpb/kv.proto`. Unused fields
+//! are omitted: they take their defaults in requests and are skipped in responses.
 
 use bytes::Bytes;
 use hyper::http::uri::PathAndQuery;
@@ -23,7 +23,8 @@ impl Client {
         Client(Grpc::new(channel))
     }
 
-    /// Returns the value of `key`, or `None` if it does not exist. A serializable read is served locally and may be stale.
+    /// Returns the value of `key`, or `None` if it does not exist. A serializable read is served
+    /// locally and may be stale.
     pub async fn get(&mut self, key: Bytes, serializable: bool) -> Result<Option<Bytes>, Status> {
         let request = RangeRequest { key, serializable };
         let response: RangeResponse = self.call("/etcdserverpb.KV/Range", request).await?;
@@ -35,7 +36,8 @@ impl Client {
         self.call("/etcdserverpb.KV/Put", PutRequest { key, value }).await
     }
 
-    /// Sets `key` to `new` if its value is `expected`, where `None` means absent. Returns whether the comparison succeeded.
+    /// Sets `key` to `new` if its value is `expected`, where `None` means absent. Returns whether
+    /// the comparison succeeded.
     pub(super) async fn compare_and_set(
         &mut self,
         key: Bytes,
@@ -63,7 +65,8 @@ impl Client {
     {
         self.0.ready().await.map_err(|error| Status::unknown(with_cause(&error)))?;
         let codec = ProstCodec::<Q, A>::default();
-        let response = self.0.unary(Request::new(request), PathAndQuery::from_static(method), codec).await;
+        let response =
+            self.0.unary(Request::new(request), PathAndQuery::from_static(method), codec).await;
         response.map(Response::into_inner)
     }
 }
@@ -183,7 +186,8 @@ mod tests {
     #[test]
     fn messages_have_the_tags_of_etcd() {
         let cas = |expected| {
-            TxnRequest::compare_and_set(Bytes::from("k"), expected, Bytes::from("7")).encode_to_vec()
+            TxnRequest::compare_and_set(Bytes::from("k"), expected, Bytes::from("7"))
+                .encode_to_vec()
         };
         assert_eq!(
             cas(Some(Bytes::from("5"))),
@@ -201,6 +205,9 @@ mod tests {
         let response: &[u8] = b"\n\x08\x08\x01\x10\x02\x18\x03 \x04\x12\x013 \x050\x068\x07";
         let status = StatusResponse::decode(response).unwrap();
         let header = status.header.unwrap();
-        assert_eq!((header.member_id, header.revision, status.leader, status.raft_term), (2, 3, 5, 6));
+        assert_eq!(
+            (header.member_id, header.revision, status.leader, status.raft_term),
+            (2, 3, 5, 6)
+        );
     }
 }

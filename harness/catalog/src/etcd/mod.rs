@@ -32,7 +32,8 @@ pub const NAME: &str = "etcd";
 
 /// Opens a channel to the node at `address`, optionally from the local address `from`.
 pub async fn connect(address: &str, from: Option<IpAddr>) -> Result<Channel, String> {
-    let endpoint = Endpoint::from_shared(format!("http://{address}")).map_err(|error| error.to_string())?;
+    let endpoint =
+        Endpoint::from_shared(format!("http://{address}")).map_err(|error| error.to_string())?;
     let endpoint = endpoint.tcp_nodelay(true).connect_timeout(CONNECT_TIMEOUT).local_address(from);
     endpoint.connect().await.map_err(|error| format!("{address}: {}", with_cause(&error)))
 }
@@ -70,7 +71,12 @@ impl RegisterProtocol for Etcd {
         connect(address, None).await.map(Client::new)
     }
 
-    async fn perform(&self, client: &mut Client, key: &str, op: &RegisterOp) -> Result<Response, String> {
+    async fn perform(
+        &self,
+        client: &mut Client,
+        key: &str,
+        op: &RegisterOp,
+    ) -> Result<Response, String> {
         self.request(client, Bytes::copy_from_slice(key.as_bytes()), op).await.or_else(|status| {
             let detail = format!("{:?}: {}", status.code(), status.message());
             if is_definite(&status) { Ok(Response::Refused(detail)) } else { Err(detail) }
@@ -82,24 +88,32 @@ impl RegisterProtocol for Etcd {
     }
 }
 
-/// Returns whether `status` is an error that etcd reports only before it proposes the request to Raft (see `api/v3rpc/rpctypes/error.go`
-/// and `server/v3_server.go`). After any other error a write may still take effect.
+/// Returns whether `status` is an error that etcd reports only before it proposes the request to
+/// Raft (see `api/v3rpc/rpctypes/error.go` and `server/v3_server.go`). After any other error a
+/// write may still take effect.
 fn is_definite(status: &Status) -> bool {
     match status.code() {
         Code::InvalidArgument => true,
-        // "Database space exceeded" has the same code, and can follow an applied write. etcd's own client also tells the two errors
-        // apart by the exact message.
+        // "Database space exceeded" has the same code, and can follow an applied write. etcd's own
+        // client also tells the two errors apart by the exact message.
         Code::ResourceExhausted => status.message() == "etcdserver: too many requests",
         _ => false,
     }
 }
 
 impl Etcd {
-    async fn request(&self, client: &mut Client, key: Bytes, op: &RegisterOp) -> Result<Response, Status> {
+    async fn request(
+        &self,
+        client: &mut Client,
+        key: Bytes,
+        op: &RegisterOp,
+    ) -> Result<Response, Status> {
         Ok(match op {
             RegisterOp::Read => {
                 let found = client.get(key, self.reads == Reads::Serializable).await?;
-                Response::Done(found.map_or(Value::Nil, |value| decode(&String::from_utf8_lossy(&value))))
+                Response::Done(
+                    found.map_or(Value::Nil, |value| decode(&String::from_utf8_lossy(&value))),
+                )
             }
             RegisterOp::Write(value) => {
                 client.put(key, encode(value)).await?;
@@ -118,7 +132,8 @@ fn encode(value: &Value) -> Bytes {
     Bytes::from(value.to_string())
 }
 
-/// Polls a node's status. It reports etcd's store revisions in place of log indexes; a revision means the same on all nodes.
+/// Polls a node's status. It reports etcd's store revisions in place of log indexes; a revision
+/// means the same on all nodes.
 struct Source {
     address: String,
     from: Option<IpAddr>,
@@ -127,7 +142,11 @@ struct Source {
 
 #[async_trait]
 impl StatusSource for Source {
-    async fn status(&mut self, digest_at: Option<u64>, timeout: Duration) -> Result<NodeStatus, String> {
+    async fn status(
+        &mut self,
+        digest_at: Option<u64>,
+        timeout: Duration,
+    ) -> Result<NodeStatus, String> {
         let timed = tokio::time::timeout(timeout, self.request(digest_at)).await;
         let result = timed.unwrap_or_else(|_| Err(format!("{} did not respond", self.address)));
         if result.is_err() {
@@ -151,16 +170,19 @@ impl Source {
             // An error means that the node has not reached this revision.
             Some(Ok(revision)) => {
                 let hashed = client.hash(revision).await.ok();
-                // Hashes are not comparable between nodes that compacted at different revisions, so report one only if this node has
-                // never compacted.
-                hashed.filter(|found| found.compact_revision <= 0).map(|found| format!("{:08x}", found.hash))
+                // Hashes are not comparable between nodes that compacted at different revisions, so
+                // report one only if this node has never compacted.
+                hashed
+                    .filter(|found| found.compact_revision <= 0)
+                    .map(|found| format!("{:08x}", found.hash))
             }
             _ => None,
         };
         let leader = (status.leader != 0).then_some(status.leader);
         Ok(NodeStatus {
             member: header.member_id,
-            // The node's term is that of its last applied entry and lags behind the leader's, so it is not comparable.
+            // The node's term is that of its last applied entry and lags behind the leader's, so it
+            // is not comparable.
             term: 0,
             leader,
             newest_term_led: leader.map_or(0, |_| status.raft_term),
@@ -182,7 +204,9 @@ mod tests {
         assert!(is_definite(&Status::resource_exhausted("etcdserver: too many requests")));
         assert!(!is_definite(&Status::unavailable("etcdserver: request timed out")));
         assert!(!is_definite(&Status::unavailable("etcdserver: leader changed")));
-        assert!(!is_definite(&Status::resource_exhausted("etcdserver: mvcc: database space exceeded")));
+        assert!(!is_definite(&Status::resource_exhausted(
+            "etcdserver: mvcc: database space exceeded"
+        )));
         assert!(!is_definite(&Status::unknown("etcdserver: too many requests")));
         assert!(!is_definite(&Status::deadline_exceeded("no answer")));
     }

@@ -1,4 +1,5 @@
-//! Client for the reference store, built on the store's client library. Each process of the history has its own session.
+//! Client for the reference store, built on the store's client library. Each process of the history
+//! has its own session.
 //!
 //! | f | call | `ok` with | `fail :precondition-failed` if |
 //! | --- | --- | --- | --- |
@@ -13,18 +14,21 @@
 //! | `keep-alive` | renew a lease | the argument | the lease has expired, was revoked, or never existed |
 //! | `revoke` | revoke a lease | the argument | the lease has expired, was revoked, or never existed |
 //!
-//! `add` and `enqueue` append to a list, `increment` adds to a number, and `generate` adds 1 and returns the result. Each of these
-//! is atomic. `dequeue` reads the list and then removes its first element with a compare-and-set. It is `fail :conflict` if the list
-//! changed between the two requests.
+//! `add` and `enqueue` append to a list, `increment` adds to a number, and `generate` adds 1 and
+//! returns the result. Each of these is atomic. `dequeue` reads the list and then removes its first
+//! element with a compare-and-set. It is `fail :conflict` if the list changed between the two
+//! requests.
 //!
-//! Transactions (`txn`), bank operations, row insertions, locks and watches may take several requests: see
-//! [`super::transactions`], [`super::accounts`], [`super::rows`], [`super::locks`] and [`super::watches`].
+//! Transactions (`txn`), bank operations, row insertions, locks and watches may take several
+//! requests: see [`super::transactions`], [`super::accounts`], [`super::rows`], [`super::locks`]
+//! and [`super::watches`].
 //!
-//! Any other error is `[:name "detail"]`, named as in the client library, and is `fail` only if the library reports it as
-//! definite. `systems/labrys-store/client-errors.md` has the full table, which a test checks row by row.
+//! Any other error is `[:name "detail"]`, named as in the client library, and is `fail` only if the
+//! library reports it as definite. `systems/labrys-store/client-errors.md` has the full table,
+//! which a test checks row by row.
 //!
-//! Keys are stored as EDN text, and values as decimal integers or, for the watch workload's `send`, as raw strings. Each element of a
-//! list is followed by a space.
+//! Keys are stored as EDN text, and values as decimal integers or, for the watch workload's `send`,
+//! as raw strings. Each element of a list is followed by a space.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -61,9 +65,10 @@ use crate::registers;
 
 /// Opens sessions with the store.
 ///
-/// Session IDs derive from the run's seed, and a process gets a new ID each time its client is opened. IDs are unique within a
-/// cluster only because every run has its own cluster. Two runs with the same seed against one cluster would share sessions, and
-/// the second run's writes would be deduplicated against the first's.
+/// Session IDs derive from the run's seed, and a process gets a new ID each time its client is
+/// opened. IDs are unique within a cluster only because every run has its own cluster. Two runs
+/// with the same seed against one cluster would share sessions, and the second run's writes would
+/// be deduplicated against the first's.
 pub(super) struct Sessions {
     endpoints: Endpoints,
     options: ClientOptions,
@@ -85,14 +90,16 @@ impl Sessions {
     fn next_session(&self, process: u64) -> u128 {
         let mut openings = self.openings.lock().unwrap_or_else(PoisonError::into_inner);
         let opening = openings.entry(process).or_insert(0);
-        let session = session_of(self.endpoints.seed.fork("labrys-store-sessions"), process, *opening);
+        let session =
+            session_of(self.endpoints.seed.fork("labrys-store-sessions"), process, *opening);
         *opening += 1;
         session
     }
 }
 
-/// Returns the session ID for a client of `process`, where `opening` is the number of clients opened for that process before. The upper
-/// half of the ID is a bijection of `process`, and the lower half a bijection of `opening` ([`Seed::fork_index`]), so IDs never collide.
+/// Returns the session ID for a client of `process`, where `opening` is the number of clients
+/// opened for that process before. The upper half of the ID is a bijection of `process`, and the
+/// lower half a bijection of `opening` ([`Seed::fork_index`]), so IDs never collide.
 pub fn session_of(sessions: Seed, process: u64, opening: u64) -> u128 {
     let of_process = sessions.fork("process").fork_index(process);
     let of_opening = sessions.fork("opening").fork_index(opening);
@@ -103,12 +110,11 @@ pub fn session_of(sessions: Seed, process: u64, opening: u64) -> u128 {
 impl ClientFactory for Sessions {
     /// The library connects lazily, so a connection error becomes a `fail` of the first operation.
     async fn open(&self, process: u64, node: usize) -> Result<Box<dyn Client>, OpenError> {
-        let options = ClientOptions { session: Some(self.next_session(process)), ..self.options.clone() };
+        let options =
+            ClientOptions { session: Some(self.next_session(process)), ..self.options.clone() };
         let nodes = self.endpoints.addresses.clone();
-        let session = StoreClient::connect(nodes.clone(), node, options).map_err(|error| OpenError {
-            process,
-            address: error.address.clone(),
-            detail: error.to_string(),
+        let session = StoreClient::connect(nodes.clone(), node, options).map_err(|error| {
+            OpenError { process, address: error.address.clone(), detail: error.to_string() }
         })?;
         Ok(Box::new(LabrysStoreClient {
             session,
@@ -150,7 +156,8 @@ impl Client for LabrysStoreClient {
                     self.is_watching = false;
                     let before = self.session.retried_writes();
                     next = execution.on_reply(self.session.perform(request, left).await);
-                    self.retried_writes.fetch_add(self.session.retried_writes() - before, Ordering::Relaxed);
+                    self.retried_writes
+                        .fetch_add(self.session.retried_writes() - before, Ordering::Relaxed);
                 }
                 Next::Watch(watching) => {
                     self.is_watching = true;
@@ -176,8 +183,8 @@ pub enum Next {
     Done(Outcome),
 }
 
-/// An in-flight operation as a sequence of requests. Real and simulated clients share it, and differ only in how they send the
-/// requests.
+/// An in-flight operation as a sequence of requests. Real and simulated clients share it, and
+/// differ only in how they send the requests.
 #[derive(Clone, Debug)]
 pub struct Execution {
     op: Op,
@@ -200,8 +207,8 @@ impl Execution {
                 self.replies.push(success);
                 self.next_step()
             }
-            // Only this request decides the outcome. The operation's earlier requests have no visible effect: at most they leave an
-            // unused lease.
+            // Only this request decides the outcome. The operation's earlier requests have no
+            // visible effect: at most they leave an unused lease.
             Err(error) => Next::Done(error_outcome(&error)),
         }
     }
@@ -272,7 +279,9 @@ fn request_of(op: &Op) -> Result<Request, Outcome> {
 fn dequeue(op: &Op, replies: &[Success]) -> Next {
     let list = match replies {
         [] => return Next::Send(Request::Read(Query::Get { key: key_of(op), revision: None })),
-        [Success::Read(Reading { found: Found::Value(Some(record)), .. }), ..] => record.value.clone(),
+        [Success::Read(Reading { found: Found::Value(Some(record)), .. }), ..] => {
+            record.value.clone()
+        }
         _ => return Next::Done(Outcome::Ok(Value::Nil)),
     };
     let Some(end) = list.iter().position(|byte| *byte == b' ') else {
@@ -281,10 +290,12 @@ fn dequeue(op: &Op, replies: &[Success]) -> Next {
     let first = decode(&list.slice(..end));
     let rest = list.slice(end + 1..);
     match replies.get(1) {
-        None => Next::Send(Request::Write(Operation::compare_and_set(key_of(op), Some(list), rest))),
-        Some(Success::Written(Written { done: Done::Step(StepResult::NotSwapped { .. }), .. })) => {
-            Next::Done(Outcome::Fail { error: Value::keyword("conflict") })
+        None => {
+            Next::Send(Request::Write(Operation::compare_and_set(key_of(op), Some(list), rest)))
         }
+        Some(Success::Written(Written {
+            done: Done::Step(StepResult::NotSwapped { .. }), ..
+        })) => Next::Done(Outcome::Fail { error: Value::keyword("conflict") }),
         Some(_) => Next::Done(Outcome::Ok(first)),
     }
 }
@@ -313,7 +324,8 @@ pub(super) fn outcome_of(op: &Op, success: &Success) -> Outcome {
             Done::Step(StepResult::NotSwapped { .. }) => {
                 Outcome::Fail { error: Value::keyword(PRECONDITION_FAILED) }
             }
-            // Both `generate` and `increment` get this reply. Only `generate` has a nil argument, and only it returns the new value.
+            // Both `generate` and `increment` get this reply. Only `generate` has a nil argument,
+            // and only it returns the new value.
             Done::Step(StepResult::Incremented { value }) if op.value.is_nil() => {
                 Outcome::Ok(Value::Int(*value))
             }
@@ -325,7 +337,9 @@ pub(super) fn outcome_of(op: &Op, success: &Success) -> Outcome {
             Done::LeaseUnknown | Done::Step(StepResult::Problem(StepProblem::LeaseUnknown)) => {
                 Outcome::Fail { error: Value::keyword(LEASE_UNKNOWN) }
             }
-            Done::Step(StepResult::Problem(problem)) => unsent("unsupported-value", format!("{problem:?}")),
+            Done::Step(StepResult::Problem(problem)) => {
+                unsent("unsupported-value", format!("{problem:?}"))
+            }
             _ => Outcome::Ok(op.value.clone()),
         },
         other => unreachable!("no operation changes the cluster: {other:?}"),
@@ -348,11 +362,12 @@ pub(super) fn encode_element(value: &Value) -> Result<Bytes, Outcome> {
     encode(value).map(|bytes| Bytes::from([&bytes[..], b" "].concat()))
 }
 
-/// Decodes a stored value. Non-integers are kept as strings: they were either written by `send` or are corrupt, which the checker
-/// must see.
+/// Decodes a stored value. Non-integers are kept as strings: they were either written by `send` or
+/// are corrupt, which the checker must see.
 pub(super) fn decode(bytes: &Bytes) -> Value {
     let text = String::from_utf8_lossy(bytes);
-    // Decode a list as a list even if its tail is corrupt: the list checker refuses to check a history in which a read returns a non-list.
+    // Decode a list as a list even if its tail is corrupt: the list checker refuses to check a
+    // history in which a read returns a non-list.
     if text.contains(' ') {
         Value::vector(text.split_terminator(' ').map(registers::decode).collect::<Vec<Value>>())
     } else {
@@ -370,8 +385,8 @@ fn unsent(name: &str, detail: String) -> Outcome {
     Outcome::Fail { error: error(name, &detail) }
 }
 
-/// Converts a client library error into an outcome. Only the library knows about all attempts, so it decides whether the error is
-/// definite.
+/// Converts a client library error into an outcome. Only the library knows about all attempts, so
+/// it decides whether the error is definite.
 fn error_outcome(failed: &ClientError) -> Outcome {
     let error = error(failed.error.name(), &failed.detail);
     if failed.definite { Outcome::Fail { error } } else { Outcome::Info { error } }

@@ -14,7 +14,8 @@ const TABLE: &str = include_str!("../../../../systems/labrys-store/client-errors
 
 /// Returns each error in the table, and whether it is definite.
 fn rows() -> Vec<(String, bool)> {
-    let section = TABLE.split("## ").find(|section| section.starts_with("labrys-store")).expect("a section");
+    let section =
+        TABLE.split("## ").find(|section| section.starts_with("labrys-store")).expect("a section");
     let rows = section.lines().filter(|line| line.starts_with("| `"));
     rows.map(|row| {
         let cells: Vec<&str> = row.split('|').map(str::trim).collect();
@@ -60,13 +61,18 @@ fn library_errors_map_to_the_documented_outcomes() {
         ":unsupported-operation",
         ":unsupported-value",
     ];
-    assert_eq!(rows.len(), AttemptError::ALL.len() + client_errors.len(), "the table has an extra row");
+    assert_eq!(
+        rows.len(),
+        AttemptError::ALL.len() + client_errors.len(),
+        "the table has an extra row"
+    );
     assert!(client_errors.iter().all(|name| rows.contains(&((*name).to_owned(), true))));
 }
 
 #[test]
 fn a_definite_last_error_after_an_indefinite_one_is_info() {
-    let refused_at_last = ClientError { definite: false, attempts: 2, ..failed(AttemptError::NotLeader) };
+    let refused_at_last =
+        ClientError { definite: false, attempts: 2, ..failed(AttemptError::NotLeader) };
     assert!(matches!(error_outcome(&refused_at_last), Outcome::Info { .. }));
 }
 
@@ -76,7 +82,8 @@ fn integers_round_trip_and_other_values_decode_as_text() {
         assert_eq!(decode(&encode(&Value::Int(number)).expect("an integer")), Value::Int(number));
     }
     assert_eq!(decode(&Bytes::from_static(b"\xff4")), Value::from("\u{fffd}4"));
-    let list = [1, -2].map(|number| encode_element(&Value::Int(number)).expect("an integer")).concat();
+    let list =
+        [1, -2].map(|number| encode_element(&Value::Int(number)).expect("an integer")).concat();
     assert_eq!(decode(&Bytes::from(list)), Value::vector(vec![Value::Int(1), Value::Int(-2)]));
     assert_eq!(
         decode(&Bytes::from_static(b"1 \0\0")),
@@ -136,10 +143,12 @@ fn session_ids_are_deterministic_and_unique() {
     assert_eq!(all.len(), 2 * of_many.len());
 }
 
-/// The fake server never replies, and reads until it has seen the expected session ID, encoded as a little-endian varint.
+/// The fake server never replies, and reads until it has seen the expected session ID, encoded as a
+/// little-endian varint.
 #[tokio::test]
 async fn the_seeded_session_id_is_sent() {
-    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("the loopback has free ports");
+    let listener =
+        tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("the loopback has free ports");
     let address = listener.local_addr().expect("it is bound").to_string();
     let session = sessions_of(&address, 7).next_session(3);
     let expected = [0, 7, 14, 21, 28, 35, 42, 49].map(|place| (session >> place) as u8 | 0x80);
@@ -148,10 +157,15 @@ async fn the_seeded_session_id_is_sent() {
         let mut bytes = Vec::new();
         while !bytes.windows(expected.len()).any(|window| window == expected) {
             let count = connection.read_buf(&mut bytes).await.expect("a successful read");
-            assert!(count > 0, "the client has hung up after {} bytes without the session", bytes.len());
+            assert!(
+                count > 0,
+                "the client has hung up after {} bytes without the session",
+                bytes.len()
+            );
         }
     });
-    let mut client = sessions_of(&address, 7).open(3, 0).await.expect("opening connects to nothing");
+    let mut client =
+        sessions_of(&address, 7).open(3, 0).await.expect("opening connects to nothing");
     let write = Op::new("write", Value::Int(1));
     tokio::select! {
         outcome = client.invoke(&write, Duration::from_secs(30)) => panic!("{outcome:?}"),
@@ -189,7 +203,8 @@ async fn an_invalid_address_is_an_open_error() {
 #[tokio::test]
 async fn a_write_to_a_node_that_does_not_reply_is_info_and_a_read_is_fail() {
     let silent = node(Vec::new()).await;
-    for (op, expected) in [(Op::new("write", Value::Int(1)), "info "), (Op::new("read", Value::Nil), "fail ")]
+    for (op, expected) in
+        [(Op::new("write", Value::Int(1)), "info "), (Op::new("read", Value::Nil), "fail ")]
     {
         let end = outcome_at(&silent, &op).await;
         assert!(end.starts_with(expected), "{end}");

@@ -1,4 +1,5 @@
-//! Locks with fencing tokens. Each acquisition of a lock has its own lease, and a write is a transaction conditional on holding the lock.
+//! Locks with fencing tokens. Each acquisition of a lock has its own lease, and a write is a
+//! transaction conditional on holding the lock.
 
 use labrys_history::Value;
 use labrys_store::client::Success;
@@ -34,13 +35,20 @@ pub(super) fn next(op: &Op, lock_op: LockOp, replies: &[Success]) -> Next {
         (LockOp::Acquire { .. }, _) => fail("too-many-leases"),
         (LockOp::Write { token, value }, []) => match encode(&value) {
             Ok(value) => {
-                let conditions = vec![Condition::LockHeld { name: name.clone(), token: LockToken(token) }];
+                let conditions =
+                    vec![Condition::LockHeld { name: name.clone(), token: LockToken(token) }];
                 let then = vec![Step::Put { key: name, value, lease: None }];
-                send(Operation::Transaction(Transaction { conditions, then, otherwise: Vec::new() }))
+                send(Operation::Transaction(Transaction {
+                    conditions,
+                    then,
+                    otherwise: Vec::new(),
+                }))
             }
             Err(unsent) => Next::Done(unsent),
         },
-        (LockOp::Release { token }, []) => send(Operation::ReleaseLock { name, token: LockToken(token) }),
+        (LockOp::Release { token }, []) => {
+            send(Operation::ReleaseLock { name, token: LockToken(token) })
+        }
         (_, [Done::Transaction { held: true, .. } | Done::LockReleased]) => {
             Next::Done(Outcome::Ok(op.value.clone()))
         }

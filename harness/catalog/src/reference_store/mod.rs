@@ -18,7 +18,8 @@ use async_trait::async_trait;
 use clap::Parser as _;
 use labrys_harness::config::{ConfigError, TestConfig, invalid};
 use labrys_harness::under_test::{
-    ClusterSettings, Endpoints, Exits, NodeClock, NodeStatus, Observation, Protocol, StatusSource, Variables,
+    ClusterSettings, Endpoints, Exits, NodeClock, NodeStatus, Observation, Protocol, StatusSource,
+    Variables,
 };
 use labrys_host::{Failpoint, NodeCommandName};
 use labrys_nemesis::Fault;
@@ -47,13 +48,24 @@ const ATTEMPT_TIMEOUT: &str = "attempt-timeout-ms";
 const CLIENT_OPTIONS: [&str; 3] = [READ_MODE, CLIENTS, ATTEMPT_TIMEOUT];
 
 /// Node flags that the harness sets.
-const HARNESS_FLAGS: [&str; 10] =
-    ["id", "listen", "peers", "join", "data-dir", "seed", "defect", "clock-file", "wall-clock", "failpoints"];
+const HARNESS_FLAGS: [&str; 10] = [
+    "id",
+    "listen",
+    "peers",
+    "join",
+    "data-dir",
+    "seed",
+    "defect",
+    "clock-file",
+    "wall-clock",
+    "failpoints",
+];
 
 /// Returns the node flags of a test, as `--NAME=VALUE`.
 pub fn node_flags(config: &TestConfig) -> Vec<String> {
-    let is_node_option =
-        |option: &&String| option.split_once('=').is_none_or(|(name, _)| !CLIENT_OPTIONS.contains(&name));
+    let is_node_option = |option: &&String| {
+        option.split_once('=').is_none_or(|(name, _)| !CLIENT_OPTIONS.contains(&name))
+    };
     config.option.iter().filter(is_node_option).map(|option| format!("--{option}")).collect()
 }
 
@@ -62,32 +74,43 @@ pub fn client_options(config: &TestConfig) -> Result<ClientOptions, ConfigError>
     client_options_of(|name| config.system_option(name))
 }
 
-fn client_options_of<'a>(value: impl Fn(&str) -> Option<&'a str>) -> Result<ClientOptions, ConfigError> {
+fn client_options_of<'a>(
+    value: impl Fn(&str) -> Option<&'a str>,
+) -> Result<ClientOptions, ConfigError> {
     let begins_at_preferred = value(CLIENTS) == Some("own-node");
     let mut options = ClientOptions { begins_at_preferred, ..ClientOptions::default() };
     if let Some(text) = value(READ_MODE) {
         let mode = text.parse::<ReadMode>();
-        options.read_mode = mode.map_err(|error| invalid("--option", format!("{READ_MODE}: {error}")))?;
+        options.read_mode =
+            mode.map_err(|error| invalid("--option", format!("{READ_MODE}: {error}")))?;
     }
     if let Some(text) = value(ATTEMPT_TIMEOUT) {
-        options.attempt_timeout_ms = text.parse::<u64>().ok().filter(|ms| *ms > 0).ok_or_else(|| {
-            invalid("--option", format!("{ATTEMPT_TIMEOUT}: `{text}` is not a number of milliseconds"))
-        })?;
+        options.attempt_timeout_ms =
+            text.parse::<u64>().ok().filter(|ms| *ms > 0).ok_or_else(|| {
+                invalid(
+                    "--option",
+                    format!("{ATTEMPT_TIMEOUT}: `{text}` is not a number of milliseconds"),
+                )
+            })?;
     }
     Ok(options)
 }
 
-/// Returns the defects that a test of a single Raft group enables. Refuses defects of the sharded store, which would have no effect.
+/// Returns the defects that a test of a single Raft group enables. Refuses defects of the sharded
+/// store, which would have no effect.
 pub fn defects(config: &TestConfig) -> Result<Defects, ConfigError> {
     let defects = all_defects(config)?;
-    let Some(defect) = defects.iter().find(|defect| defect.is_sharded()) else { return Ok(defects) };
+    let Some(defect) = defects.iter().find(|defect| defect.is_sharded()) else {
+        return Ok(defects);
+    };
     let fix = format!("Use labrys test --system {}", sharded::NAME);
     Err(invalid("--defect", format!("`{defect}` is a defect of the sharded store. {fix}")))
 }
 
 fn all_defects(config: &TestConfig) -> Result<Defects, ConfigError> {
-    let parse =
-        |name: &String| name.parse::<Defect>().map_err(|error| invalid("--defect", error.to_string()));
+    let parse = |name: &String| {
+        name.parse::<Defect>().map_err(|error| invalid("--defect", error.to_string()))
+    };
     config.defect.iter().map(parse).collect()
 }
 
@@ -101,7 +124,8 @@ fn check_flags(flags: &[String]) -> Result<(), ConfigError> {
     if let Some(name) = { names }.find(|name| HARNESS_FLAGS.contains(name)) {
         return Err(invalid("--option", format!("`{name}` is set by labrys test itself")));
     }
-    // A call to the parser costs the same for one flag as for all. Parse them together first, and one by one only to locate an error.
+    // A call to the parser costs the same for one flag as for all. Parse them together first, and
+    // one by one only to locate an error.
     let all = std::iter::once(NAME).chain(flags.iter().map(String::as_str));
     if Arguments::try_parse_from(all).is_ok() {
         return Ok(());
@@ -121,19 +145,27 @@ fn check_flag(flag: &str) -> Result<(), ConfigError> {
 /// Rejects scheduled failpoints whose name or action the store does not know.
 fn check_failpoints(config: &TestConfig) -> Result<(), ConfigError> {
     for timed in &config.faults.0 {
-        let Fault::Application { command: NodeCommandName::Failpoint(Failpoint { at, action }), .. } =
-            &timed.fault
+        let Fault::Application {
+            command: NodeCommandName::Failpoint(Failpoint { at, action }),
+            ..
+        } = &timed.fault
         else {
             continue;
         };
         at.parse::<Point>().map_err(|unknown| invalid("--faults", format!("at: {unknown}")))?;
-        action.parse::<Action>().map_err(|unknown| invalid("--faults", format!("action: {unknown}")))?;
+        action
+            .parse::<Action>()
+            .map_err(|unknown| invalid("--faults", format!("action: {unknown}")))?;
     }
     Ok(())
 }
 
-/// Builds the protocol for a description. It is configured through system options and accepts no settings.
-pub fn protocol(settings: &toml::Value, _variables: &Variables) -> Result<Arc<dyn Protocol>, String> {
+/// Builds the protocol for a description. It is configured through system options and accepts no
+/// settings.
+pub fn protocol(
+    settings: &toml::Value,
+    _variables: &Variables,
+) -> Result<Arc<dyn Protocol>, String> {
     if settings.as_table().is_some_and(toml::Table::is_empty) {
         Ok(Arc::new(ReferenceStore))
     } else {
@@ -196,11 +228,18 @@ struct Status(StatusClient);
 
 #[async_trait]
 impl StatusSource for Status {
-    async fn status(&mut self, digest_at: Option<u64>, timeout: Duration) -> Result<NodeStatus, String> {
+    async fn status(
+        &mut self,
+        digest_at: Option<u64>,
+        timeout: Duration,
+    ) -> Result<NodeStatus, String> {
         let status = self.0.status(digest_at, timeout).await.map_err(|error| error.to_string())?;
         let own = status.leader_changes.iter().filter(|change| change.leader == Some(status.node));
-        let known =
-            status.leader_changes.iter().filter(|change| change.leader.is_some()).map(|change| change.term);
+        let known = status
+            .leader_changes
+            .iter()
+            .filter(|change| change.leader.is_some())
+            .map(|change| change.term);
         let leader = if status.role == Role::Leader { Some(status.node) } else { status.leader };
         Ok(NodeStatus {
             member: status.node,
@@ -225,11 +264,14 @@ enum Line {
     InvariantBroken { what: String },
 }
 
-/// Extracts leadership and invariant-violation events from the log of `node`, in order. O(length of the log).
+/// Extracts leadership and invariant-violation events from the log of `node`, in order. O(length of
+/// the log).
 fn scan_log(node: &str, log: &[u8]) -> Vec<Observation> {
     let lines = log.split(|byte| *byte == b'\n');
-    let is_relevant = |line: &&[u8]| contains(line, b"\"leader\"") || contains(line, b"\"invariant_broken\"");
-    let parsed = lines.filter(is_relevant).filter_map(|line| serde_json::from_slice::<Line>(line).ok());
+    let is_relevant =
+        |line: &&[u8]| contains(line, b"\"leader\"") || contains(line, b"\"invariant_broken\"");
+    let parsed =
+        lines.filter(is_relevant).filter_map(|line| serde_json::from_slice::<Line>(line).ok());
     let node = || node.to_owned();
     let observation = |line| match line {
         Line::Leader { term } => Observation::Leader { node: node(), term },
@@ -240,7 +282,8 @@ fn scan_log(node: &str, log: &[u8]) -> Vec<Observation> {
     parsed.map(observation).collect()
 }
 
-/// Returns whether `line` contains `part`. Used as a cheap filter, so that most lines need not be parsed as JSON.
+/// Returns whether `line` contains `part`. Used as a cheap filter, so that most lines need not be
+/// parsed as JSON.
 fn contains(line: &[u8], part: &[u8]) -> bool {
     line.windows(part.len()).any(|window| window == part)
 }
@@ -257,10 +300,12 @@ mod tests {
 
     #[test]
     fn scan_log_skips_other_lines_and_garbage() {
-        let log = "{\"time\":\"…\",\"level\":\"INFO\",\"node\":2,\"event\":\"leader\",\"term\":7,\"message\":\"became leader\"}\n\
+        let log = "{\"time\":\"…\",\"level\":\"INFO\",\"node\":2,\"event\":\"leader\",\"term\":7,\
+                   \"message\":\"became leader\"}\n\
                    {\"event\":\"role\",\"term\":8,\"role\":\"follower\",\"leader\":3}\n\
                    thread 'main' panicked at \"leader\"\n\
-                   {\"event\":\"invariant_broken\",\"node\":2,\"what\":\"two \\\"leaders\\\"\",\"fatal\":false}\n\
+                   {\"event\":\"invariant_broken\",\"node\":2,\"what\":\"two \
+                   \\\"leaders\\\"\",\"fatal\":false}\n\
                    {\"event\":\"leader\",\"te";
         let found = scan_log("n2", log.as_bytes());
         let node = || "n2".to_owned();
@@ -282,11 +327,14 @@ mod tests {
     #[test]
     fn the_description_knows_the_exit_codes_of_the_store() {
         use Exit::{
-            Corrupt, DataDir, DiskFailed, DiskFull, Failpoint, InvariantBroken, Listen, Other, Panicked,
+            Corrupt, DataDir, DiskFailed, DiskFull, Failpoint, InvariantBroken, Listen, Other,
+            Panicked,
         };
         let mut exits = description().exits;
         ReferenceStore.restrict_exits(&mut exits);
-        for exit in [Exit::Success, Exit::Usage, Listen, DataDir, DiskFull, DiskFailed, Exit::System] {
+        for exit in
+            [Exit::Success, Exit::Usage, Listen, DataDir, DiskFull, DiskFailed, Exit::System]
+        {
             assert!(exits.environment_cause(exit as i32).is_some(), "{exit:?}");
         }
         for exit in [Other, Corrupt, InvariantBroken, Panicked] {

@@ -3,7 +3,8 @@
 use labrys_store::client::Success;
 use labrys_store::client::logic::Request;
 use labrys_store::machine::{
-    Body, ChangeBatch, Command, Machine, MachineOptions, Outcome as Applied, SessionId, Stamped, WriteId,
+    Body, ChangeBatch, Command, Machine, MachineOptions, Outcome as Applied, SessionId, Stamped,
+    WriteId,
 };
 use labrys_store::raft::{Defects, Entry, Payload, Term};
 use labrys_workloads::{Op, Outcome};
@@ -30,7 +31,8 @@ impl Store {
             other => panic!("unsupported request: {other:?}"),
         };
         let index = self.machine.applied().next();
-        let write_id = WriteId { session: SessionId(u128::from(index.0)), sequence: 1, established: false };
+        let write_id =
+            WriteId { session: SessionId(u128::from(index.0)), sequence: 1, established: false };
         let body = Body::Client(Command { write_id, operation });
         let command = Stamped { time_ms: 0, body }.encode().expect("a command");
         let entry = Entry { index, term: Term(1), payload: Payload::Command(command) };
@@ -47,8 +49,12 @@ impl Store {
                 Next::Done(_) => return next,
                 Next::Send(request) => execution.on_reply(Ok(self.serve(request))),
                 Next::Watch(mut watching) => {
-                    let changes =
-                        self.machine.changes(watching.from, &watching.range, usize::MAX, usize::MAX);
+                    let changes = self.machine.changes(
+                        watching.from,
+                        &watching.range,
+                        usize::MAX,
+                        usize::MAX,
+                    );
                     let ChangeBatch { revisions, through } = changes.expect("nothing is compacted");
                     Next::Done(
                         watching

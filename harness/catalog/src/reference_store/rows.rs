@@ -1,5 +1,6 @@
-//! Conditional row insertion: reads the range of rows that belongs to the key, and writes a row only if that range is empty. The commit
-//! lists the range in its read set, so under serializability a concurrent insertion is a conflict. Snapshot isolation allows both.
+//! Conditional row insertion: reads the range of rows that belongs to the key, and writes a row
+//! only if that range is empty. The commit lists the range in its read set, so under
+//! serializability a concurrent insertion is a conflict. Snapshot isolation allows both.
 
 use bytes::Bytes;
 use labrys_history::Value;
@@ -14,8 +15,8 @@ use labrys_workloads::{Op, Outcome};
 use super::client::{Next, key_of};
 use super::transactions::TransactionMode;
 
-/// Returns the next step of inserting `row`, given the store's replies so far. The store has no single command for this, so every
-/// client uses an interactive transaction.
+/// Returns the next step of inserting `row`, given the store's replies so far. The store has no
+/// single command for this, so every client uses an interactive transaction.
 pub(super) fn next(op: &Op, row: i64, transactions: TransactionMode, replies: &[Success]) -> Next {
     let fail = |error: &str| Next::Done(Outcome::Fail { error: Value::keyword(error) });
     let key = String::from_utf8_lossy(&key_of(op)).into_owned();
@@ -27,7 +28,9 @@ pub(super) fn next(op: &Op, row: i64, transactions: TransactionMode, replies: &[
     };
     match replies {
         [] => Next::Send(Request::Read(Query::Range { range, revision: None })),
-        [Success::Read(Reading { revision, found: Found::Range(rows), .. })] if rows.items.is_empty() => {
+        [Success::Read(Reading { revision, found: Found::Range(rows), .. })]
+            if rows.items.is_empty() =>
+        {
             let isolation = match transactions {
                 TransactionMode::OneShot => Isolation::Serializable,
                 TransactionMode::Interactive(isolation) => isolation,
@@ -78,7 +81,10 @@ mod tests {
         // The range of key 1 must not cover the rows of key 10.
         for key in [1, 10] {
             let first = insertion(key, 1);
-            assert_eq!(store.run(first.clone(), TransactionMode::OneShot), Outcome::Ok(first.value));
+            assert_eq!(
+                store.run(first.clone(), TransactionMode::OneShot),
+                Outcome::Ok(first.value)
+            );
             assert_eq!(store.run(insertion(key, 2), TransactionMode::OneShot), not_empty);
         }
     }

@@ -6,7 +6,8 @@
 //! | `read` of a bank | a snapshot, and one read of a range that spans both shards |
 //! | `generate` | a timestamp |
 //!
-//! Values are encoded as in the client of the unsharded store. The error `unknown` is `info`, and every other error is `fail`.
+//! Values are encoded as in the client of the unsharded store. The error `unknown` is `info`, and
+//! every other error is `fail`.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -38,7 +39,10 @@ use super::{ReferenceStore, all_defects};
 pub const NAME: &str = "labrys-sharded";
 
 /// Builds the protocol for a description. It accepts no settings.
-pub fn protocol(settings: &toml::Value, _variables: &Variables) -> Result<Arc<dyn Protocol>, String> {
+pub fn protocol(
+    settings: &toml::Value,
+    _variables: &Variables,
+) -> Result<Arc<dyn Protocol>, String> {
     if settings.as_table().is_some_and(toml::Table::is_empty) {
         Ok(Arc::new(ShardedStore))
     } else {
@@ -89,9 +93,10 @@ impl ClientFactory for Gateways {
     async fn open(&self, process: u64, node: usize) -> Result<Box<dyn Client>, OpenError> {
         let mut addresses = self.0.clone();
         addresses.rotate_left(node % self.0.len().max(1));
-        let gateway = GatewayClient::connect(&addresses, &Security::default()).map_err(|error| {
-            OpenError { process, address: error.address.clone(), detail: error.to_string() }
-        })?;
+        let gateway =
+            GatewayClient::connect(&addresses, &Security::default()).map_err(|error| {
+                OpenError { process, address: error.address.clone(), detail: error.to_string() }
+            })?;
         Ok(Box::new(ShardedClient(gateway)))
     }
 }
@@ -116,19 +121,26 @@ impl ShardedClient {
             let access = |step: &TransactionStep| {
                 Some(Access { key: place(&step.key, &step.key), ..Access::of(step).ok()? })
             };
-            let accesses = steps.iter().map(access).collect::<Option<_>>().ok_or_else(unsupported)?;
+            let accesses =
+                steps.iter().map(access).collect::<Option<_>>().ok_or_else(unsupported)?;
             return Ok(completed(steps, self.transact(accesses, deadline).await?));
         }
         let account = |name: &Value| place(op.key.as_ref().unwrap_or(&Value::Nil), name);
         match BankOp::parse(op) {
             Some(BankOp::Transfer { from, to, amount }) => {
-                let add = |name, amount| Access { key: account(name), change: Some(Change::Add(amount)) };
-                self.transact(vec![add(&from, amount.saturating_neg()), add(&to, amount)], deadline).await?;
+                let add =
+                    |name, amount| Access { key: account(name), change: Some(Change::Add(amount)) };
+                self.transact(
+                    vec![add(&from, amount.saturating_neg()), add(&to, amount)],
+                    deadline,
+                )
+                .await?;
                 Ok(op.value.clone())
             }
             Some(BankOp::Read(initial)) => {
                 let keys: Vec<Bytes> = initial.iter().map(|(name, _)| account(name)).collect();
-                let (first, last) = keys.iter().min().zip(keys.iter().max()).ok_or_else(unsupported)?;
+                let (first, last) =
+                    keys.iter().min().zip(keys.iter().max()).ok_or_else(unsupported)?;
                 let snapshot = self.0.begin(deadline).await?;
                 let rows: BTreeMap<_, _> = self
                     .0
@@ -149,7 +161,11 @@ impl ShardedClient {
     }
 
     /// Runs a transaction, and returns the values of its reads.
-    async fn transact(&mut self, accesses: Vec<Access>, deadline: Instant) -> Result<Vec<Value>, Error> {
+    async fn transact(
+        &mut self,
+        accesses: Vec<Access>,
+        deadline: Instant,
+    ) -> Result<Vec<Value>, Error> {
         let snapshot = self.0.begin(deadline).await?;
         let mut seen = Vec::new();
         let mut writes = BTreeMap::<Bytes, Option<Bytes>>::new();
@@ -170,16 +186,21 @@ impl ShardedClient {
     }
 }
 
-/// Returns the stored key of the row `name` under a workload's `key`. The shards are split at the stored key `m`, and the last
-/// letter or digit of `name` decides which shard gets the row.
+/// Returns the stored key of the row `name` under a workload's `key`. The shards are split at the
+/// stored key `m`, and the last letter or digit of `name` decides which shard gets the row.
 ///
-/// On both sides, rows of a higher `key` sort closer to the split. In the bank workload, each key is one bank and newer banks have higher
-/// keys, so the range that spans one bank's accounts includes no older bank.
+/// On both sides, rows of a higher `key` sort closer to the split. In the bank workload, each key
+/// is one bank and newer banks have higher keys, so the range that spans one bank's accounts
+/// includes no older bank.
 fn place(key: &Value, name: &Value) -> Bytes {
     let number = key.as_int().unwrap_or(0).cast_unsigned();
     let name = name.to_string();
     let is_low = name.bytes().rfind(u8::is_ascii_alphanumeric).is_some_and(|last| last % 2 == 0);
-    Bytes::from(if is_low { format!("l/{number:016x}/{name}") } else { format!("m/{:016x}/{name}", !number) })
+    Bytes::from(if is_low {
+        format!("l/{number:016x}/{name}")
+    } else {
+        format!("m/{:016x}/{name}", !number)
+    })
 }
 
 fn failure(failed: Error) -> Outcome {

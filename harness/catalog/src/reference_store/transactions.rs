@@ -1,8 +1,9 @@
-//! The store's two kinds of transactions: one-shot, with all steps in one command, and interactive. Every second client is
-//! interactive, so a run exercises both.
+//! The store's two kinds of transactions: one-shot, with all steps in one command, and interactive.
+//! Every second client is interactive, so a run exercises both.
 //!
-//! An interactive transaction gets the latest revision, reads keys one by one at that revision, and commits its writes. A
-//! read-only one needs no commit. `store/server/README.md` states the guarantees.
+//! An interactive transaction gets the latest revision, reads keys one by one at that revision, and
+//! commits its writes. A read-only one needs no commit. `store/server/README.md` states the
+//! guarantees.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
@@ -12,8 +13,8 @@ use labrys_history::Value;
 use labrys_store::client::logic::Request;
 use labrys_store::client::{Success, Written};
 use labrys_store::machine::{
-    Commit, Done, Found, Isolation, Operation, Query, ReadItem, Reading, Step as StoreStep, StepResult,
-    Transaction,
+    Commit, Done, Found, Isolation, Operation, Query, ReadItem, Reading, Step as StoreStep,
+    StepResult, Transaction,
 };
 use labrys_workloads::Outcome;
 use labrys_workloads::transactions::{Action, TransactionStep, completed};
@@ -64,7 +65,9 @@ impl Change {
     /// Returns the value after this change.
     pub fn applied_to(self, before: Option<Bytes>) -> Bytes {
         match self {
-            Change::Append(suffix) => Bytes::from([&before.unwrap_or_default()[..], &suffix[..]].concat()),
+            Change::Append(suffix) => {
+                Bytes::from([&before.unwrap_or_default()[..], &suffix[..]].concat())
+            }
             Change::Put(value) => value,
             Change::Add(by) => {
                 let number = before.as_ref().and_then(|value| decode(value).as_int()).unwrap_or(0);
@@ -96,7 +99,11 @@ impl Access {
 }
 
 /// Returns the next step of a transaction, given the store's replies so far.
-pub(super) fn next(steps: Vec<TransactionStep>, transactions: TransactionMode, replies: &[Success]) -> Next {
+pub(super) fn next(
+    steps: Vec<TransactionStep>,
+    transactions: TransactionMode,
+    replies: &[Success],
+) -> Next {
     let accesses = match steps.iter().map(Access::of).collect::<Result<Vec<Access>, Outcome>>() {
         Ok(accesses) => accesses,
         Err(unsent) => return Next::Done(unsent),
@@ -107,7 +114,8 @@ pub(super) fn next(steps: Vec<TransactionStep>, transactions: TransactionMode, r
     }
 }
 
-/// Returns `Continue` with the values read if the transaction has succeeded, or else `Break` with the next step.
+/// Returns `Continue` with the values read if the transaction has succeeded, or else `Break` with
+/// the next step.
 pub(super) fn run(
     accesses: Vec<Access>,
     transactions: TransactionMode,
@@ -131,7 +139,10 @@ fn refused<T>(reason: &str) -> ControlFlow<Next, T> {
 fn one_shot(accesses: Vec<Access>, replies: &[Success]) -> ControlFlow<Next, Vec<Value>> {
     let Some(reply) = replies.first() else {
         let then = accesses.into_iter().map(Access::into_step).collect();
-        return send(Request::Write(Operation::Transaction(Transaction { then, ..Transaction::default() })));
+        return send(Request::Write(Operation::Transaction(Transaction {
+            then,
+            ..Transaction::default()
+        })));
     };
     let Success::Written(Written { done: Done::Transaction { results, .. }, .. }) = reply else {
         return refused("aborted");
@@ -184,9 +195,16 @@ fn interactive(
             let (writes, reads): (Vec<_>, Vec<_>) =
                 values.into_iter().partition(|(key, _)| changed.contains(key));
             let reads = reads.into_iter().map(|(key, _)| ReadItem::Key(key)).collect();
-            send(Request::Write(Operation::Commit(Commit { snapshot: *snapshot, isolation, reads, writes })))
+            send(Request::Write(Operation::Commit(Commit {
+                snapshot: *snapshot,
+                isolation,
+                reads,
+                writes,
+            })))
         }
-        Some(Success::Written(Written { done: Done::Committed, .. })) => ControlFlow::Continue(seen),
+        Some(Success::Written(Written { done: Done::Committed, .. })) => {
+            ControlFlow::Continue(seen)
+        }
         Some(_) => refused("conflict"),
     }
 }

@@ -41,7 +41,10 @@ fn both_modes_agree_and_see_each_others_writes() {
     }
     let write = TransactionStep { action: Action::Write, key: Value::Int(3), value: Value::Int(7) };
     for transactions in [TransactionMode::OneShot, INTERACTIVE] {
-        assert_eq!(seen(run(&mut store, &[write.clone(), read(3), read(4)], transactions)), ["7", "nil"]);
+        assert_eq!(
+            seen(run(&mut store, &[write.clone(), read(3), read(4)], transactions)),
+            ["7", "nil"]
+        );
     }
 }
 
@@ -50,7 +53,8 @@ fn an_interactive_transaction_that_only_reads_sees_one_state_and_needs_no_commit
     let mut store = Store::new(Defects::NONE);
     run(&mut store, &[append(1, 1), append(2, 1)], TransactionMode::OneShot);
     store.requests = 0;
-    let (mut execution, next) = Execution::begin(transaction(&[read(1), read(2), read(1)]), INTERACTIVE);
+    let (mut execution, next) =
+        Execution::begin(transaction(&[read(1), read(2), read(1)]), INTERACTIVE);
     let next = store.drive(&mut execution, next, 2);
     run(&mut store, &[append(1, 2), append(2, 2)], TransactionMode::OneShot);
     let Next::Done(outcome) = store.drive(&mut execution, next, 100) else {
@@ -65,9 +69,14 @@ fn with_concurrent(steps: &[TransactionStep], isolation: Isolation) -> Outcome {
     with_concurrent_and_defects(Defects::NONE, steps, isolation)
 }
 
-fn with_concurrent_and_defects(defects: Defects, steps: &[TransactionStep], isolation: Isolation) -> Outcome {
+fn with_concurrent_and_defects(
+    defects: Defects,
+    steps: &[TransactionStep],
+    isolation: Isolation,
+) -> Outcome {
     let mut store = Store::new(defects);
-    let (mut execution, next) = Execution::begin(transaction(steps), TransactionMode::Interactive(isolation));
+    let (mut execution, next) =
+        Execution::begin(transaction(steps), TransactionMode::Interactive(isolation));
     let next = store.drive(&mut execution, next, 1);
     run(&mut store, &[append(1, 9)], TransactionMode::OneShot);
     match store.drive(&mut execution, next, 100) {
@@ -91,7 +100,11 @@ fn concurrent_writes_conflict_according_to_the_level() {
 #[test]
 fn each_defect_permits_an_anomaly() {
     let with = |defect: Defect, steps: &[TransactionStep]| {
-        seen(with_concurrent_and_defects(Defects::from_iter([defect]), steps, Isolation::Serializable))
+        seen(with_concurrent_and_defects(
+            Defects::from_iter([defect]),
+            steps,
+            Isolation::Serializable,
+        ))
     };
     assert_eq!(with(Defect::TxnCommitSkipsWriteCheck, &[append(1, 1)]), Vec::<String>::new());
     assert_eq!(with(Defect::TxnCommitSkipsReadCheck, &[read(1), append(2, 1)]), ["nil"]);
@@ -101,7 +114,10 @@ fn each_defect_permits_an_anomaly() {
 #[test]
 fn every_second_client_is_interactive_at_the_requested_level() {
     let snapshot = TransactionMode::Interactive(Isolation::Snapshot);
-    assert_eq!(TransactionMode::for_client(4, "strong-snapshot-isolation"), TransactionMode::OneShot);
+    assert_eq!(
+        TransactionMode::for_client(4, "strong-snapshot-isolation"),
+        TransactionMode::OneShot
+    );
     assert_eq!(TransactionMode::for_client(5, "strong-snapshot-isolation"), snapshot);
     assert_eq!(TransactionMode::for_client(5, "strict-serializable"), INTERACTIVE);
 }

@@ -1,5 +1,5 @@
-//! Resumable watches. A poll reads the key to learn its latest revision, and then watches from the last known change up to that
-//! revision.
+//! Resumable watches. A poll reads the key to learn its latest revision, and then watches from the
+//! last known change up to that revision.
 
 use std::time::{Duration, Instant};
 
@@ -30,7 +30,8 @@ pub struct PendingWatch {
 }
 
 impl PendingWatch {
-    /// Watches `key` for changes after `position`. Earlier polls have delivered `known` changes, the last of them at `position`.
+    /// Watches `key` for changes after `position`. Earlier polls have delivered `known` changes,
+    /// the last of them at `position`.
     fn new(key: Bytes, record: &Record, known: u64, position: &Value) -> PendingWatch {
         let revision_after = |position: i64| Revision(position.cast_unsigned()).next();
         let from = position.as_int().map_or(record.created, revision_after);
@@ -39,9 +40,14 @@ impl PendingWatch {
         PendingWatch { range, from, until: record.modified, known, changes: Vec::new() }
     }
 
-    /// Records changes from a node. The node has now sent every change up to revision `through`. Returns the poll's outcome once `through`
-    /// reaches the key's latest revision as of the start of the poll, and `None` until then.
-    pub fn receive(&mut self, revisions: Vec<RevisionChanges>, through: Revision) -> Option<Outcome> {
+    /// Records changes from a node. The node has now sent every change up to revision `through`.
+    /// Returns the poll's outcome once `through` reaches the key's latest revision as of the start
+    /// of the poll, and `None` until then.
+    pub fn receive(
+        &mut self,
+        revisions: Vec<RevisionChanges>,
+        through: Revision,
+    ) -> Option<Outcome> {
         for RevisionChanges { revision, changes } in revisions {
             let position = Value::Int(revision.0.cast_signed());
             let values = changes.iter().map(|change| decode_record(change.record.as_ref()));
@@ -67,7 +73,9 @@ pub(super) fn next(op: &Op, watch_op: WatchOp, replies: &[Success]) -> Next {
             Err(unsent) => Next::Done(unsent),
         },
         (WatchOp::Send(_), Some(reply)) => Next::Done(outcome_of(op, reply)),
-        (WatchOp::Poll { .. }, None) => Next::Send(Request::Read(Query::Get { key, revision: None })),
+        (WatchOp::Poll { .. }, None) => {
+            Next::Send(Request::Read(Query::Get { key, revision: None }))
+        }
         (WatchOp::Poll { known, position }, Some(reply)) => {
             if let Success::Read(Reading { found: Found::Value(Some(record)), .. }) = reply {
                 let watching = PendingWatch::new(key, record, known, &position);
@@ -168,7 +176,9 @@ mod tests {
         let mut store = Store::new(Defects::NONE);
         run(&mut store, "send", Value::from("#1"));
         let (mut execution, next) = Execution::begin(op("poll", Value::Nil), TRANSACTIONS);
-        let Next::Watch(mut watching) = store.drive(&mut execution, next, 1) else { panic!("a watch") };
+        let Next::Watch(mut watching) = store.drive(&mut execution, next, 1) else {
+            panic!("a watch")
+        };
         assert_eq!((watching.from, watching.until), (Revision(2), Revision(2)));
         assert_eq!(watching.receive(Vec::new(), Revision(1)), None);
         let nothing = Outcome::Ok(Value::vector(Vec::<Value>::new()));

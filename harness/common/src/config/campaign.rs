@@ -17,7 +17,8 @@ type Resolve = fn(TestOptions, Seed) -> Result<TestConfig, ConfigError>;
 impl TestConfig {
     /// Returns a campaign file that starts with `comment` and gives exactly this configuration.
     ///
-    /// An option is omitted only if `resolve`, which applies the defaults as the reader of the file will, restores it.
+    /// An option is omitted only if `resolve`, which applies the defaults as the reader of the file
+    /// will, restores it.
     pub fn to_campaign(&self, comment: &str, resolve: Resolve) -> String {
         let mut options = self.essential_options(resolve);
         options.remove("faults");
@@ -40,8 +41,11 @@ impl TestConfig {
     fn essential_options(&self, resolve: Resolve) -> toml::Table {
         let mut options: toml::Table = self.to_toml().parse().unwrap_or_default();
         // Always keep a date that is set, because its default changes every day.
-        let names: Vec<String> =
-            options.keys().filter(|name| *name != "date" || self.date.is_empty()).cloned().collect();
+        let names: Vec<String> = options
+            .keys()
+            .filter(|name| *name != "date" || self.date.is_empty())
+            .cloned()
+            .collect();
         for name in names {
             if let Some(value) = options.remove(&name)
                 && !self.is_resolved_from(&options, resolve)

@@ -23,21 +23,31 @@ pub(super) const MAX_TOML_SEED: u64 = i64::MAX as u64;
 impl TestConfig {
     /// Returns the time at which a simulated run starts, if it is set.
     pub fn date(&self) -> Option<std::time::SystemTime> {
-        // Clocks are 64-bit counts of nanoseconds. Leave room for faults to move them in both directions.
+        // Clocks are 64-bit counts of nanoseconds. Leave room for faults to move them in both
+        // directions.
         let after = |years: u64| std::time::UNIX_EPOCH + Duration::from_secs(years * 31_556_952);
-        humantime::parse_rfc3339(&self.date).ok().filter(|date| (after(1)..after(230)).contains(date))
+        humantime::parse_rfc3339(&self.date)
+            .ok()
+            .filter(|date| (after(1)..after(230)).contains(date))
     }
 
     pub(super) fn validate(&self) -> Result<(), ConfigError> {
-        labrys_sanitize::fs::check_name(&self.name).map_err(|problem| invalid("--name", problem))?;
+        labrys_sanitize::fs::check_name(&self.name)
+            .map_err(|problem| invalid("--name", problem))?;
         check((1..=MAX_NODES).contains(&self.nodes), "--nodes", || {
             format!("{} is not between 1 and {MAX_NODES}", self.nodes)
         })?;
         check(self.seed.0 <= MAX_TOML_SEED, "--seed", || {
-            format!("{} is too large. Use at most {MAX_TOML_SEED}, the largest TOML integer", self.seed)
+            format!(
+                "{} is too large. Use at most {MAX_TOML_SEED}, the largest TOML integer",
+                self.seed
+            )
         })?;
         check(self.date.is_empty() || self.date().is_some(), "date", || {
-            format!("`{}` is not a time between 1971 and 2200, such as 2027-01-01T00:00:00Z", self.date)
+            format!(
+                "`{}` is not a time between 1971 and 2200, such as 2027-01-01T00:00:00Z",
+                self.date
+            )
         })?;
         self.check_clients()?;
         self.check_durations()?;
@@ -62,7 +72,8 @@ impl TestConfig {
     }
 
     fn check_clients(&self) -> Result<(), ConfigError> {
-        let workloads: Vec<&str> = WORKLOADS.iter().map(|entry| entry.name).chain([NO_WORKLOAD]).collect();
+        let workloads: Vec<&str> =
+            WORKLOADS.iter().map(|entry| entry.name).chain([NO_WORKLOAD]).collect();
         if !is_path(&self.workload) {
             one_of("--workload", &self.workload, &workloads)?;
         }
@@ -74,12 +85,21 @@ impl TestConfig {
         })?;
         self.check_model()?;
         check(is_valid_consistency(&self.workload, &self.consistency), "--consistency", || {
-            let kind = if self.workload == sessions::NAME { "session guarantee" } else { "isolation level" };
+            let kind = if self.workload == sessions::NAME {
+                "session guarantee"
+            } else {
+                "isolation level"
+            };
             format!("unknown {kind} `{}`. See docs/transactions.md", self.consistency)
         })?;
-        check(self.threads() > 0, "--concurrency", || "at least one client thread is needed".to_owned())?;
+        check(self.threads() > 0, "--concurrency", || {
+            "at least one client thread is needed".to_owned()
+        })?;
         check(self.rate.is_finite() && self.rate >= 0.0, "--rate", || {
-            format!("{} is not a rate. Use a number of operations per second, or 0 for no limit", self.rate)
+            format!(
+                "{} is not a rate. Use a number of operations per second, or 0 for no limit",
+                self.rate
+            )
         })?;
         check(self.key_count > 0, "--key-count", || "at least one key is needed".to_owned())?;
         check(self.key_count <= self.threads(), "--key-count", || {
@@ -89,7 +109,9 @@ impl TestConfig {
                 self.threads()
             )
         })?;
-        check(self.ops_per_key > 0, "--ops-per-key", || "a key needs at least one operation".to_owned())
+        check(self.ops_per_key > 0, "--ops-per-key", || {
+            "a key needs at least one operation".to_owned()
+        })
     }
 
     fn check_model(&self) -> Result<(), ConfigError> {
@@ -112,7 +134,9 @@ impl TestConfig {
         ] {
             check(duration >= MIN_DURATION, option, || "must be at least 1ms".to_owned())?;
         }
-        for (key, latency) in [("link-latency", self.link_latency), ("sync-latency", self.sync_latency)] {
+        for (key, latency) in
+            [("link-latency", self.link_latency), ("sync-latency", self.sync_latency)]
+        {
             check(latency <= Duration::from_secs(1), key, || "must be at most 1s".to_owned())?;
         }
         if !self.nemesis_interval.is_zero() {
@@ -127,11 +151,13 @@ impl TestConfig {
         })?;
         let is_hidden = std::path::absolute(&self.out).is_ok_and(|out| out.starts_with("/dev/shm"));
         check(self.testbed != TestbedKind::Netns || !is_hidden, "--out", || {
-            "a run has its own /dev/shm, which is deleted when it ends. Use another directory".to_owned()
+            "a run has its own /dev/shm, which is deleted when it ends. Use another directory"
+                .to_owned()
         })
     }
 
-    /// Checks `--hosts`, the list of machines. The `ssh` and `attached` testbeds require it, and the others reject it.
+    /// Checks `--hosts`, the list of machines. The `ssh` and `attached` testbeds require it, and
+    /// the others reject it.
     fn check_hosts(&self) -> Result<(), ConfigError> {
         let count = self.hosts.machines.len();
         check(count == 0 || self.has_machines(), "--hosts", || {
@@ -144,12 +170,18 @@ impl TestConfig {
         check(with_port.is_none() || self.testbed == TestbedKind::Attached, "--hosts", || {
             let address = with_port.map_or("", |machine| machine.address.as_str());
             format!(
-                "`{address}`: remove the port. Nodes that Labrys starts use the port of their description"
+                "`{address}`: remove the port. Nodes that Labrys starts use the port of their \
+                 description"
             )
         })?;
-        check(self.hosts.process.is_none() || self.testbed == TestbedKind::Attached, "--hosts", || {
-            "`process` describes a cluster that is running. Remove it, or use --attach".to_owned()
-        })?;
+        check(
+            self.hosts.process.is_none() || self.testbed == TestbedKind::Attached,
+            "--hosts",
+            || {
+                "`process` describes a cluster that is running. Remove it, or use --attach"
+                    .to_owned()
+            },
+        )?;
         self.hosts.check().map_err(|problem| invalid("--hosts", problem))?;
         check(count == 0 || count >= self.nodes, "--nodes", || {
             format!("{} nodes need as many machines, but --hosts has {count}", self.nodes)
@@ -158,5 +190,7 @@ impl TestConfig {
 }
 
 fn one_of(option: &'static str, name: &str, known: &[&str]) -> Result<(), ConfigError> {
-    check(known.contains(&name), option, || super::unknown_name(option.trim_start_matches("--"), name, known))
+    check(known.contains(&name), option, || {
+        super::unknown_name(option.trim_start_matches("--"), name, known)
+    })
 }

@@ -9,17 +9,19 @@ use serde::{Deserialize, Serialize};
 
 use super::{ConfigError, TestConfig, check};
 
-/// The user's commands for application faults, by name. They run on a node, with all variables of the
-/// system description.
+/// The user's commands for application faults, by name. They run on a node, with all variables of
+/// the system description.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(transparent)]
 pub struct UserCommands(pub BTreeMap<String, NodeCommand>);
 
 impl UserCommands {
-    /// Returns the names of the custom commands: the commands that do not override a standard command such as `snapshot`.
+    /// Returns the names of the custom commands: the commands that do not override a standard
+    /// command such as `snapshot`.
     pub fn custom_names(&self) -> Vec<String> {
-        let is_custom =
-            |name: &&String| NodeCommandName::STANDARD.iter().all(|command| command.key() != name.as_str());
+        let is_custom = |name: &&String| {
+            NodeCommandName::STANDARD.iter().all(|command| command.key() != name.as_str())
+        };
         self.0.keys().filter(is_custom).cloned().collect()
     }
 }
@@ -39,12 +41,14 @@ impl TestConfig {
             })?;
         }
         let custom = self.commands.custom_names();
-        let runs_any =
-            |fault: &Fault| matches!(fault, Fault::Application { command: NodeCommandName::AnyCommand, .. });
+        let runs_any = |fault: &Fault| {
+            matches!(fault, Fault::Application { command: NodeCommandName::AnyCommand, .. })
+        };
         let needs_custom = kinds.iter().any(|kind| kind.name() == "application-command")
             || self.faults.0.iter().any(|timed| runs_any(&timed.fault));
         check(!needs_custom || !custom.is_empty(), "commands", || {
-            "application-command needs a command. Add the table [commands] to the campaign file".to_owned()
+            "application-command needs a command. Add the table [commands] to the campaign file"
+                .to_owned()
         })?;
         let named = self.faults.0.iter().filter_map(|timed| match &timed.fault {
             Fault::Application { command: NodeCommandName::Command(name), .. } => Some(name),
@@ -52,7 +56,10 @@ impl TestConfig {
         });
         let unknown = named.into_iter().find(|name| !self.commands.0.contains_key(*name));
         check(unknown.is_none(), "--faults", || {
-            format!("unknown command `{}`. Add it to [commands]", unknown.map_or("", String::as_str))
+            format!(
+                "unknown command `{}`. Add it to [commands]",
+                unknown.map_or("", String::as_str)
+            )
         })
     }
 }

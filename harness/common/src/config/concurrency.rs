@@ -8,7 +8,8 @@ use serde::{Deserialize, Serialize};
 /// Half of a key's threads only read, so it takes this many for two writes to be concurrent.
 pub const MIN_THREADS_FOR_TWO_WRITERS: usize = 4;
 
-/// The number of client threads. As in Jepsen, `10` means ten in total, and `2n` means two per node.
+/// The number of client threads. As in Jepsen, `10` means ten in total, and `2n` means two per
+/// node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "toml::Value", into = "String")]
 pub enum Concurrency {
@@ -57,10 +58,11 @@ impl FromStr for Concurrency {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let (digits, per_node) = text.strip_suffix('n').map_or((text, false), |digits| (digits, true));
-        let number: usize = digits
-            .parse()
-            .map_err(|_| format!("`{text}` is not a number of threads (e.g. 10, or 2n for two per node)"))?;
+        let (digits, per_node) =
+            text.strip_suffix('n').map_or((text, false), |digits| (digits, true));
+        let number: usize = digits.parse().map_err(|_| {
+            format!("`{text}` is not a number of threads (e.g. 10, or 2n for two per node)")
+        })?;
         Ok(if per_node { Concurrency::PerNode(number) } else { Concurrency::Threads(number) })
     }
 }

@@ -1,6 +1,7 @@
 //! Validates the option `disk`.
 //!
-//! A real file system (`disk = "ext4"`) supports only one storage fault: a power cut that loses all unsynced data.
+//! A real file system (`disk = "ext4"`) supports only one storage fault: a power cut that loses all
+//! unsynced data.
 
 use labrys_faults::plan::FaultKind;
 use labrys_faults::types::{DiskKind, Family, Fault, PowerLoss};
@@ -11,19 +12,23 @@ use super::{ClockControl, ConfigError, TestConfig, TestbedKind, check, invalid};
 const PLAIN_POWER_CUT: &str = "power-cut-plain";
 
 impl TestConfig {
-    /// Returns the fault kind that `--nemesis all` uses for `family`, or `None` if the run's file system supports no kind in that family.
-    /// Under libfaketime, `resource` means only CPU limits. The library opens a file at each clock read, and the other resource limits can
-    /// make that fail.
+    /// Returns the fault kind that `--nemesis all` uses for `family`, or `None` if the run's file
+    /// system supports no kind in that family. Under libfaketime, `resource` means only CPU limits.
+    /// The library opens a file at each clock read, and the other resource limits can make that
+    /// fail.
     pub(super) fn kind_for_all(&self, family: &'static str) -> Option<&'static str> {
         match (self.disk, family) {
             (DiskKind::Ext4, "power-cut") => Some(PLAIN_POWER_CUT),
             (DiskKind::Ext4, "disk") => None,
-            (_, "resource") if self.clock_by == ClockControl::Libfaketime => Some("resource-processor"),
+            (_, "resource") if self.clock_by == ClockControl::Libfaketime => {
+                Some("resource-processor")
+            }
             _ => Some(family),
         }
     }
 
-    /// Checks that ext4 is used only for local nodes, and with no storage fault other than [`PLAIN_POWER_CUT`].
+    /// Checks that ext4 is used only for local nodes, and with no storage fault other than
+    /// [`PLAIN_POWER_CUT`].
     pub(super) fn check_disk(&self) -> Result<(), ConfigError> {
         if self.disk != DiskKind::Ext4 {
             return Ok(());
@@ -37,7 +42,8 @@ impl TestConfig {
             format!("`{}` works only with --testbed netns: {why}. Remove `disk`", self.disk)
         })?;
         let is_supported = |kind: &FaultKind| {
-            kind.name() == PLAIN_POWER_CUT || !matches!(kind.family(), Some(Family::Disk | Family::PowerCut))
+            kind.name() == PLAIN_POWER_CUT
+                || !matches!(kind.family(), Some(Family::Disk | Family::PowerCut))
         };
         // Explicit faults replace the planned faults.
         let planned = if self.faults.0.is_empty() { self.fault_kinds()? } else { Vec::new() };
@@ -55,7 +61,8 @@ impl TestConfig {
         });
         check(unsupported.is_none(), "disk", || {
             format!(
-                "`{}` does not support fault {} of the list. Remove `disk`, or use `power-cut` with `loss = \"everything\"`",
+                "`{}` does not support fault {} of the list. Remove `disk`, or use `power-cut` \
+                 with `loss = \"everything\"`",
                 self.disk,
                 unsupported.unwrap_or_default() + 1
             )

@@ -1,6 +1,6 @@
-//! Parses and validates the fault options: `--nemesis`, `--require-effect` and `--faults`. Faults are either planned from the seed, using
-//! the kinds in `--nemesis`, or listed explicitly with `--faults`. Each kind, such as `partition-halves`, belongs to a family, such as
-//! `partition`.
+//! Parses and validates the fault options: `--nemesis`, `--require-effect` and `--faults`. Faults
+//! are either planned from the seed, using the kinds in `--nemesis`, or listed explicitly with
+//! `--faults`. Each kind, such as `partition-halves`, belongs to a family, such as `partition`.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -26,7 +26,8 @@ const ONLY_SIMULATED: &str = "only the simulator can inject faults at messages. 
 /// Maximum sync delay. A process cannot be killed while it waits for a sync.
 const MAX_SYNC_DELAY_MS: u64 = 3_000;
 
-/// Returns the fault families that a correct system must tolerate. `--nemesis all` selects each one that the testbed supports.
+/// Returns the fault families that a correct system must tolerate. `--nemesis all` selects each one
+/// that the testbed supports.
 pub fn tolerated_families() -> impl Iterator<Item = &'static str> {
     Family::ALL
         .into_iter()
@@ -35,16 +36,21 @@ pub fn tolerated_families() -> impl Iterator<Item = &'static str> {
 }
 
 /// The mechanism for clock faults.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, clap::ValueEnum, JsonSchema)]
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, clap::ValueEnum, JsonSchema,
+)]
 #[serde(rename_all = "kebab-case")]
 pub enum ClockControl {
-    /// Use the clock control of the system under test. With `real-clock` in hosts.toml, set the machines' clocks instead
+    /// Use the clock control of the system under test. With `real-clock` in hosts.toml, set the
+    /// machines' clocks instead
     Own,
-    /// Change the wall clock of the node's process with libfaketime. The program must be dynamically linked, and not written in Go
+    /// Change the wall clock of the node's process with libfaketime. The program must be
+    /// dynamically linked, and not written in Go
     Libfaketime,
 }
 
-/// Reads the `--faults` file. Rejects an empty list, because the run would then silently plan its own faults instead of having none.
+/// Reads the `--faults` file. Rejects an empty list, because the run would then silently plan its
+/// own faults instead of having none.
 pub(super) fn read_faults(path: &str) -> Result<FaultList, String> {
     let faults = FaultList::read(Path::new(path)).map_err(|error| error.to_string())?;
     if faults.0.is_empty() {
@@ -58,33 +64,41 @@ pub(super) fn read_faults(path: &str) -> Result<FaultList, String> {
 /// Kinds that can prevent a process from opening files.
 const KINDS_THAT_BLOCK_OPEN: [&str; 2] = ["resource", "resource-memory"];
 
-/// Maximum drift under libfaketime. A larger drift could overflow the library's 64-bit product of the elapsed time and the rate.
+/// Maximum drift under libfaketime. A larger drift could overflow the library's 64-bit product of
+/// the elapsed time and the rate.
 const MAX_LIBFAKETIME_DRIFT_PERCENT: i32 = 1_000;
 
 /// Rejects an interval that is too short for the planner.
 pub(super) fn check_interval(option: &'static str, interval: Duration) -> Result<(), ConfigError> {
     check(interval >= Duration::from_millis(MINIMUM_INTERVAL_MS), option, || {
-        format!("{} is too short. Use at least {MINIMUM_INTERVAL_MS}ms", humantime::format_duration(interval))
+        format!(
+            "{} is too short. Use at least {MINIMUM_INTERVAL_MS}ms",
+            humantime::format_duration(interval)
+        )
     })
 }
 
 /// The node that can send but not receive during the liveness check at the end of a run.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, clap::ValueEnum, JsonSchema)]
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, clap::ValueEnum, JsonSchema,
+)]
 #[serde(rename_all = "kebab-case")]
 pub enum InboundCut {
     /// No such check
     None,
-    /// The leader. Its heartbeats still suppress elections, but the other nodes must elect a new leader
+    /// The leader. Its heartbeats still suppress elections, but the other nodes must elect a new
+    /// leader
     Leader,
     /// A follower. It starts elections repeatedly, but the other nodes must keep their leader
     Follower,
-    /// A follower that is then removed from the cluster and never learns of its removal. The other nodes must keep their leader
+    /// A follower that is then removed from the cluster and never learns of its removal. The other
+    /// nodes must keep their leader
     Removed,
 }
 
 impl InboundCut {
-    /// How long a node must stay the leader to count as stable, as a multiple of the failover time. It spans
-    /// several elections, so that a node that disrupts the leader has time to do so.
+    /// How long a node must stay the leader to count as stable, as a multiple of the failover time.
+    /// It spans several elections, so that a node that disrupts the leader has time to do so.
     pub const STABLE_FAILOVER_TIMES: u32 = 10;
 
     /// The fault kind that [`InboundCut::Removed`] needs.
@@ -121,17 +135,23 @@ impl TestConfig {
         Ok(!self.faults.0.is_empty() || !self.fault_kinds()?.is_empty())
     }
 
-    /// Returns the distinct fault kinds to plan, with `all` expanded to the families that the testbed supports.
+    /// Returns the distinct fault kinds to plan, with `all` expanded to the families that the
+    /// testbed supports.
     pub fn fault_kinds(&self) -> Result<Vec<FaultKind>, ConfigError> {
-        let names =
-            self.nemesis.iter().map(|entry| entry.split_once('=').map_or(entry.as_str(), |(name, _)| name));
+        let names = self
+            .nemesis
+            .iter()
+            .map(|entry| entry.split_once('=').map_or(entry.as_str(), |(name, _)| name));
         let mut kinds: Vec<FaultKind> = Vec::new();
         for name in names.filter(|name| *name != "none") {
             let names = match name {
-                "all" => tolerated_families().filter_map(|family| self.kind_for_all(family)).collect(),
+                "all" => {
+                    tolerated_families().filter_map(|family| self.kind_for_all(family)).collect()
+                }
                 name => vec![name],
             };
-            // `all` skips unsupported kinds. But on an attached cluster that forbids all faults, `all` is an error.
+            // `all` skips unsupported kinds. But on an attached cluster that forbids all faults,
+            // `all` is an error.
             let skips_unsupported =
                 name == "all" && (self.testbed != TestbedKind::Attached || self.hosts.faults);
             for name in names {
@@ -160,17 +180,21 @@ impl TestConfig {
                 self.testbed
             ));
         }
-        if let Some(reason) = kind.family().and_then(|family| self.why_unsupported_when_attached(family)) {
+        if let Some(reason) =
+            kind.family().and_then(|family| self.why_unsupported_when_attached(family))
+        {
             return Some(format!("`{kind}`: {reason}"));
         }
         (self.hosts.real_clock && !kind.is_supported_by_machine_clocks()).then(|| {
             format!(
-                "`{kind}` does not work with the real clocks of machines (`real-clock` in hosts.toml). Use {MACHINE_CLOCK_FAULTS}"
+                "`{kind}` does not work with the real clocks of machines (`real-clock` in \
+                 hosts.toml). Use {MACHINE_CLOCK_FAULTS}"
             )
         })
     }
 
-    /// If Labrys is attached to a running cluster and cannot inject faults of `family` there, returns the reason.
+    /// If Labrys is attached to a running cluster and cannot inject faults of `family` there,
+    /// returns the reason.
     fn why_unsupported_when_attached(&self, family: Family) -> Option<&'static str> {
         if self.testbed != TestbedKind::Attached {
             return None;
@@ -178,16 +202,27 @@ impl TestConfig {
         let process = self.hosts.process.as_ref();
         match family {
             _ if !self.hosts.faults => Some(
-                "Labrys injects faults into a running cluster only if hosts.toml allows it with `faults = true` (docs/ssh.md)",
+                "Labrys injects faults into a running cluster only if hosts.toml allows it with \
+                 `faults = true` (docs/ssh.md)",
             ),
-            Family::Pause if process.is_none() => {
-                Some("hosts.toml must say how to find the processes: `process = { pid = … }` (docs/ssh.md)")
+            Family::Pause if process.is_none() => Some(
+                "hosts.toml must say how to find the processes: `process = { pid = … }` \
+                 (docs/ssh.md)",
+            ),
+            Family::Kill | Family::Reboot
+                if process.is_none_or(|process| process.restart.is_none()) =>
+            {
+                Some(
+                    "hosts.toml must say how to find and start the processes: `process = { pid = \
+                     …, restart = … }` (docs/ssh.md)",
+                )
             }
-            Family::Kill | Family::Reboot if process.is_none_or(|process| process.restart.is_none()) => Some(
-                "hosts.toml must say how to find and start the processes: `process = { pid = …, restart = … }` (docs/ssh.md)",
-            ),
-            Family::Partition | Family::Network | Family::Pause | Family::Kill | Family::Reboot => None,
-            _ => Some("an attached cluster supports only partition, network, pause, kill and reboot"),
+            Family::Partition | Family::Network | Family::Pause | Family::Kill | Family::Reboot => {
+                None
+            }
+            _ => {
+                Some("an attached cluster supports only partition, network, pause, kill and reboot")
+            }
         }
     }
 
@@ -196,11 +231,15 @@ impl TestConfig {
         let mut intervals = Vec::new();
         for (name, text) in self.nemesis.iter().filter_map(|entry| entry.split_once('=')) {
             let interval = humantime::parse_duration(text).map_err(|error| {
-                invalid("--nemesis", format!("`{name}={text}`: {error}. Use a duration, e.g. kill=3s"))
+                invalid(
+                    "--nemesis",
+                    format!("`{name}={text}`: {error}. Use a duration, e.g. kill=3s"),
+                )
             })?;
             check_interval("--nemesis", interval)?;
             let only_this_kind = TestConfig { nemesis: vec![name.to_owned()], ..self.clone() };
-            intervals.extend(only_this_kind.fault_kinds()?.into_iter().map(|kind| (kind, interval)));
+            intervals
+                .extend(only_this_kind.fault_kinds()?.into_iter().map(|kind| (kind, interval)));
         }
         Ok(intervals)
     }
@@ -211,11 +250,17 @@ impl TestConfig {
         let requested: BTreeSet<Family> =
             if self.faults.0.is_empty() { planned.collect() } else { self.faults.families() };
         let mut required = BTreeSet::new();
-        for name in self.require_effect.iter().filter(|name| !["all", "none"].contains(&name.as_str())) {
-            let kind: FaultKind = name.parse().map_err(|error| invalid("--require-effect", error))?;
+        for name in
+            self.require_effect.iter().filter(|name| !["all", "none"].contains(&name.as_str()))
+        {
+            let kind: FaultKind =
+                name.parse().map_err(|error| invalid("--require-effect", error))?;
             let family = kind.family().filter(|family| requested.contains(family));
             required.insert(family.ok_or_else(|| {
-                invalid("--require-effect", format!("this run has no `{name}` faults. Add them to --nemesis"))
+                invalid(
+                    "--require-effect",
+                    format!("this run has no `{name}` faults. Add them to --nemesis"),
+                )
             })?);
         }
         Ok(required.into_iter().collect())
@@ -223,13 +268,17 @@ impl TestConfig {
 
     /// Checks that libfaketime is used only for local nodes, and only with faults that it supports.
     pub(super) fn check_clock_by(&self) -> Result<(), ConfigError> {
-        check(self.clock_by == ClockControl::Own || self.testbed == TestbedKind::Netns, "clock-by", || {
-            format!(
-                "`libfaketime` works only with --testbed netns. Remove `clock-by` for --testbed {}; for other machines see \
-                 `real-clock` in docs/ssh.md",
-                self.testbed
-            )
-        })?;
+        check(
+            self.clock_by == ClockControl::Own || self.testbed == TestbedKind::Netns,
+            "clock-by",
+            || {
+                format!(
+                    "`libfaketime` works only with --testbed netns. Remove `clock-by` for \
+                     --testbed {}; for other machines see `real-clock` in docs/ssh.md",
+                    self.testbed
+                )
+            },
+        )?;
         let planned = if self.faults.0.is_empty() { self.fault_kinds()? } else { Vec::new() };
         let limits_files = planned.iter().any(|kind| KINDS_THAT_BLOCK_OPEN.contains(&kind.name()))
             || self.faults.0.iter().any(|timed| match &timed.fault {
@@ -238,15 +287,23 @@ impl TestConfig {
             });
         check(self.clock_by == ClockControl::Own || !limits_files, "clock-by", || {
             format!(
-                "`libfaketime` does not work with {}: it opens a file at each read of the clock. Remove these faults, or `clock-by`",
+                "`libfaketime` does not work with {}: it opens a file at each read of the clock. \
+                 Remove these faults, or `clock-by`",
                 KINDS_THAT_BLOCK_OPEN.join(", ")
             )
         })?;
         let sets_back = planned.iter().any(FaultKind::needs_libfaketime)
-            || self.faults.0.iter().any(|timed| timed.fault.clock_step_ms().is_some_and(i64::is_negative));
-        let can_set_back = self.clock_by == ClockControl::Libfaketime || self.capabilities().has_virtual_time;
+            || self
+                .faults
+                .0
+                .iter()
+                .any(|timed| timed.fault.clock_step_ms().is_some_and(i64::is_negative));
+        let can_set_back =
+            self.clock_by == ClockControl::Libfaketime || self.capabilities().has_virtual_time;
         check(can_set_back || !sets_back, "clock-by", || {
-            "only libfaketime can set a clock back. Remove that fault, or set clock-by = 'libfaketime' for local nodes".to_owned()
+            "only libfaketime can set a clock back. Remove that fault, or set clock-by = \
+             'libfaketime' for local nodes"
+                .to_owned()
         })?;
         let is_too_fast = self.faults.0.iter().any(|timed| match &timed.fault {
             Fault::Clock { change: ClockChange::DriftPercent(percent), .. } => {
@@ -256,7 +313,8 @@ impl TestConfig {
         });
         check(self.clock_by == ClockControl::Own || !is_too_fast, "--faults", || {
             format!(
-                "`drift-percent` is at most {MAX_LIBFAKETIME_DRIFT_PERCENT} with clock-by = 'libfaketime'"
+                "`drift-percent` is at most {MAX_LIBFAKETIME_DRIFT_PERCENT} with clock-by = \
+                 'libfaketime'"
             )
         })
     }
@@ -275,9 +333,16 @@ impl TestConfig {
             "--inbound-cut",
             || "not supported on an attached cluster. Remove --inbound-cut or --attach".to_owned(),
         )?;
-        check(self.inbound_cut != InboundCut::Removed || !self.has_machines(), "--inbound-cut", || {
-            format!("`removed` does not work with --testbed {}: {AGENT_LIMITATION}", self.testbed)
-        })?;
+        check(
+            self.inbound_cut != InboundCut::Removed || !self.has_machines(),
+            "--inbound-cut",
+            || {
+                format!(
+                    "`removed` does not work with --testbed {}: {AGENT_LIMITATION}",
+                    self.testbed
+                )
+            },
+        )?;
         self.check_explicit_faults_are_supported()?;
         self.check_faults_on_machines()?;
         self.check_reboots()?;
@@ -286,15 +351,19 @@ impl TestConfig {
         self.faults.first_out_of_range().map_or(Ok(()), |problem| Err(invalid("--faults", problem)))
     }
 
-    /// In a simulated run, checks that the simulator supports the explicit faults. On every testbed, also checks that no fault delays a
-    /// sync for longer than [`MAX_SYNC_DELAY_MS`].
+    /// In a simulated run, checks that the simulator supports the explicit faults. On every
+    /// testbed, also checks that no fault delays a sync for longer than [`MAX_SYNC_DELAY_MS`].
     fn check_explicit_faults_are_supported(&self) -> Result<(), ConfigError> {
         for family in self.faults.families() {
-            check(self.capabilities().sees_messages || family != Family::Message, "--faults", || {
-                ONLY_SIMULATED.to_owned()
-            })?;
+            check(
+                self.capabilities().sees_messages || family != Family::Message,
+                "--faults",
+                || ONLY_SIMULATED.to_owned(),
+            )?;
             let is_supported = !self.capabilities().has_virtual_time || family.can_be_simulated();
-            check(is_supported, "--faults", || format!("the simulator does not support `{family}`"))?;
+            check(is_supported, "--faults", || {
+                format!("the simulator does not support `{family}`")
+            })?;
         }
         for timed in &self.faults.0 {
             let Fault::Disk { fault, .. } = &timed.fault else { continue };
@@ -317,21 +386,33 @@ impl TestConfig {
             return Ok(());
         }
         check(self.hosts.reboot, option, || {
-            "`reboot` needs other machines, and `reboot = true` in their hosts.toml (docs/ssh.md)".to_owned()
+            "`reboot` needs other machines, and `reboot = true` in their hosts.toml (docs/ssh.md)"
+                .to_owned()
         })?;
-        check(families.is_disjoint(&[Family::Disk, Family::PowerCut, Family::Clock].into()), option, || {
-            "the disks and clocks of `disk`, `power-cut` and `clock` faults do not survive a `reboot`. Test them in another run".to_owned()
-        })
+        check(
+            families.is_disjoint(&[Family::Disk, Family::PowerCut, Family::Clock].into()),
+            option,
+            || {
+                "the disks and clocks of `disk`, `power-cut` and `clock` faults do not survive a \
+                 `reboot`. Test them in another run"
+                    .to_owned()
+            },
+        )
     }
 
     fn check_faults_on_machines(&self) -> Result<(), ConfigError> {
         let not_for_agents = self.faults.families().contains(&Family::Membership);
         check(!self.has_machines() || !not_for_agents, "--faults", || {
-            format!("`membership` does not work with --testbed {}: {AGENT_LIMITATION}", self.testbed)
+            format!(
+                "`membership` does not work with --testbed {}: {AGENT_LIMITATION}",
+                self.testbed
+            )
         })?;
         for family in self.faults.families() {
             let reason = self.why_unsupported_when_attached(family);
-            check(reason.is_none(), "--faults", || format!("`{family}`: {}", reason.unwrap_or_default()))?;
+            check(reason.is_none(), "--faults", || {
+                format!("`{family}`: {}", reason.unwrap_or_default())
+            })?;
         }
         let reason = self.faults.0.iter().find_map(|timed| {
             let Fault::Clock { change, .. } = timed.fault else { return None };
@@ -342,24 +423,30 @@ impl TestConfig {
         })
     }
 
-    /// Checks that the last explicit fault ends within `--recovery-timeout` after the time limit. A run lasts until its last fault is
-    /// undone, so a later fault would keep the run going far beyond the limit.
+    /// Checks that the last explicit fault ends within `--recovery-timeout` after the time limit. A
+    /// run lasts until its last fault is undone, so a later fault would keep the run going far
+    /// beyond the limit.
     fn check_end_of_faults(&self) -> Result<(), ConfigError> {
         let latest = self.time_limit.saturating_add(self.recovery_timeout);
         let ends = self.faults.0.iter().map(|timed| timed.at_ms.saturating_add(timed.duration_ms));
         let end_ms = ends.max().unwrap_or(0);
         check(u128::from(end_ms) <= latest.as_millis(), "--faults", || {
             format!(
-                "the last fault ends after {end_ms} ms, long after --time-limit ({}). Use a longer --time-limit",
+                "the last fault ends after {end_ms} ms, long after --time-limit ({}). Use a \
+                 longer --time-limit",
                 humantime::format_duration(self.time_limit)
             )
         })
     }
 
-    /// Returns whether some fault may restart a node with a different version of the system's program.
+    /// Returns whether some fault may restart a node with a different version of the system's
+    /// program.
     pub fn has_upgrades(&self) -> Result<bool, ConfigError> {
         let is_upgrade = |fault: &Fault| {
-            matches!(fault, Fault::Restart { data: labrys_faults::types::RestartData::OtherVersion, .. })
+            matches!(
+                fault,
+                Fault::Restart { data: labrys_faults::types::RestartData::OtherVersion, .. }
+            )
         };
         Ok(self.fault_kinds()?.iter().any(|kind| kind.name().starts_with("upgrade"))
             || self.faults.0.iter().any(|timed| is_upgrade(&timed.fault)))
@@ -374,15 +461,27 @@ impl TestConfig {
             || self.faults.0.iter().any(|timed| is_stale(&timed.fault)))
     }
 
-    /// Checks that each name in a fault's target is the name of a node, of a replication group (`shard-2`), or of a role
-    /// (`shard`), which stands for all of its groups.
-    pub fn check_target_names(&self, groups: &[labrys_faults::types::Group]) -> Result<(), ConfigError> {
+    /// Checks that each name in a fault's target is the name of a node, of a replication group
+    /// (`shard-2`), or of a role (`shard`), which stands for all of its groups.
+    pub fn check_target_names(
+        &self,
+        groups: &[labrys_faults::types::Group],
+    ) -> Result<(), ConfigError> {
         let of_groups = groups.iter().flat_map(|group| [group.role.clone(), group.name.clone()]);
-        let known: Vec<_> =
-            self.node_names().into_iter().chain(of_groups).collect::<BTreeSet<_>>().into_iter().collect();
+        let known: Vec<_> = self
+            .node_names()
+            .into_iter()
+            .chain(of_groups)
+            .collect::<BTreeSet<_>>()
+            .into_iter()
+            .collect();
         let is_unknown = |name: &&str| !known.iter().any(|node| node == name);
-        let hint =
-            || format!("Use one of {}, or a target such as `leader` (docs/faults.md)", known.join(", "));
+        let hint = || {
+            format!(
+                "Use one of {}, or a target such as `leader` (docs/faults.md)",
+                known.join(", ")
+            )
+        };
         let unknown = self.faults.named_nodes().into_iter().find(is_unknown);
         check(unknown.is_none(), "--faults", || {
             format!("unknown node `{}`. {}", unknown.unwrap_or_default(), hint())
@@ -397,7 +496,8 @@ impl TestConfig {
         Ok(())
     }
 
-    /// Checks the node numbers in targets. Names are checked later, by `check_target_names`, because the system defines the roles.
+    /// Checks the node numbers in targets. Names are checked later, by `check_target_names`,
+    /// because the system defines the roles.
     fn check_targets(&self) -> Result<(), ConfigError> {
         let largest = self.faults.largest_number();
         check(largest <= self.nodes, "--faults", || {

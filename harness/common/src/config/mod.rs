@@ -1,10 +1,12 @@
 //! The configuration of a test.
 //!
-//! [`TestOptions`] declares each option once, for both flags and TOML files. Flags override the file, and the file
-//! overrides the defaults. Unset options can also be randomized from the seed, which is called swarm testing (module `swarm`).
+//! [`TestOptions`] declares each option once, for both flags and TOML files. Flags override the
+//! file, and the file overrides the defaults. Unset options can also be randomized from the seed,
+//! which is called swarm testing (module `swarm`).
 //!
-//! [`TestConfig`] is the resolved configuration. A run records it as `test.toml`, which is itself a valid campaign
-//! file (a TOML file of test options): `labrys test RUN_DIR/test.toml` repeats the test.
+//! [`TestConfig`] is the resolved configuration. A run records it as `test.toml`, which is itself a
+//! valid campaign file (a TOML file of test options): `labrys test RUN_DIR/test.toml` repeats the
+//! test.
 
 mod campaign;
 mod checks;
@@ -75,7 +77,8 @@ pub enum Checks {
 /// - `TestConfig`, in which every option has a value;
 /// - the methods that merge options and apply defaults.
 ///
-/// An option starts with the clap attributes of its flag in brackets, or with `@skip` if only campaign files can set it.
+/// An option starts with the clap attributes of its flag in brackets, or with `@skip` if only
+/// campaign files can set it.
 macro_rules! options {
     ($(
         $(#[doc = $doc:literal])+
@@ -95,11 +98,13 @@ macro_rules! options {
             )+
             /// Randomize the options that you leave unset (swarm testing)
             ///
-            /// The chosen values are printed. With false, unset options keep fixed defaults [default: true; false with a campaign file]
+            /// The chosen values are printed. With false, unset options keep fixed defaults
+            /// [default: true; false with a campaign file]
             #[arg(long, value_name = "BOOL")]
             pub swarm: Option<bool>,
-            /// The violation that this simulated run once showed, as `labrys shrink` records it. If the run is now valid, its faults are
-            /// tried with enough other seeds to show that the bug is fixed. A gate runs such a campaign once, with its own seed
+            /// The violation that this simulated run once showed, as `labrys shrink` records it. If
+            /// the run is now valid, its faults are tried with enough other seeds to show that the
+            /// bug is fixed. A gate runs such a campaign once, with its own seed
             #[arg(skip)]
             #[serde(alias = "failure")]
             pub violation: Option<RecordedViolation>,
@@ -114,7 +119,8 @@ macro_rules! options {
                 $(#[serde(with = $with)])?
                 pub $field: $type,
             )+
-            /// The replication groups. They come from the system's description, and are empty until the description has been loaded.
+            /// The replication groups. They come from the system's description, and are empty until
+            /// the description has been loaded.
             #[serde(skip)]
             pub groups: Vec<labrys_faults::types::Group>,
         }
@@ -129,8 +135,8 @@ macro_rules! options {
         impl TestOptions {
             /// Returns these options, with each unset option taken from `other`.
             pub fn or(self, mut other: TestOptions) -> TestOptions {
-                // `unavailable` refers to the `nemesis` of the same options, so it is overridden along with
-                // it.
+                // `unavailable` refers to the `nemesis` of the same options, so it is overridden
+                // along with it.
                 if self.nemesis.is_some() && other.nemesis.is_some() {
                     other.unavailable = None;
                 }
@@ -141,15 +147,16 @@ macro_rules! options {
                 TestOptions { option, secret, swarm, violation: self.violation.or(other.violation), ..rest }
             }
 
-            /// Applies the defaults and validates the result. `fresh_seed` is used if no seed was given. To
-            /// randomize options, call `swarm::randomize` first.
+            /// Applies the defaults and validates the result. `fresh_seed` is used if no seed was
+            /// given. To randomize options, call `swarm::randomize` first.
             pub fn resolve(self, fresh_seed: Seed) -> Result<TestConfig, ConfigError> {
                 let config = self.with_defaults(fresh_seed);
                 config.validate()?;
                 Ok(config)
             }
 
-            /// Fills in the defaults without validating the result. Validation depends on the environment, e.g. on the working directory.
+            /// Fills in the defaults without validating the result. Validation depends on the
+            /// environment, e.g. on the working directory.
             fn with_defaults(self, fresh_seed: Seed) -> TestConfig {
                 let key_count_was_given = self.key_count.is_some();
                 let nodes_was_given = self.nodes.is_some();
@@ -193,8 +200,8 @@ options! {
     [value_name = "N"] nodes: usize = |_| 5;
     /// How long to run clients and faults, e.g. 30s or 2m
     ///
-    /// When this option is randomized, a run lasts 30 times --failover-time, but at least 30s and at most 3m. A run without faults then
-    /// lasts 30s
+    /// When this option is randomized, a run lasts 30 times --failover-time, but at least 30s and
+    /// at most 3m. A run without faults then lasts 30s
     [value_name = "DURATION", value_parser = humantime::parse_duration]
     time_limit: Duration [serde "humantime_serde" / "humantime_serde::option"] = |_| DEFAULT_TIME_LIMIT;
     /// Number of clients: 10, or 2n for two per node
@@ -205,44 +212,47 @@ options! {
     ///
     /// It can also be a file such as inventory.py, or none for faults without clients
     [value_name = "NAME|FILE"] workload: String = |_| "register".to_owned();
-    /// A command that is the workload, such as a test suite, or a directory of commands in the convention of Antithesis. On the command
-    /// line it follows `--`. See docs/services.md
+    /// A command that is the workload, such as a test suite, or a directory of commands in the
+    /// convention of Antithesis. On the command line it follows `--`. See docs/services.md
     @skip command: Vec<String> = |_| Vec::new();
     /// Shell command that checks your data after the recovery
     ///
-    /// The tests may then fail under faults. It must print `examined N`, where N counts the records that it has looked at, and grows when
-    /// the tests run. See docs/services.md
+    /// The tests may then fail under faults. It must print `examined N`, where N counts the records
+    /// that it has looked at, and grows when the tests run. See docs/services.md
     [value_name = "COMMAND"]
     finally: String = |_| String::new();
     /// Whether to try one fault at a time at each kind of message, or which such points to try
     ///
-    /// Defaults to true for a simulated command against a system with roles, unless you choose the faults. In a series, only the first
-    /// run is a sweep, and the others have random faults
+    /// Defaults to true for a simulated command against a system with roles, unless you choose the
+    /// faults. In a series, only the first run is a sweep, and the others have random faults
     @skip
     sweep: Sweep = |_| Sweep::OFF;
     /// Built-in model, or a file with your own model or checker
     ///
-    /// For example, total-queue suits a queue that delivers at least once. By default, Labrys uses the model that the system's description
-    /// lists for the workload under `models`. If the description lists none, Labrys uses the workload's own model. See docs/workloads.md
+    /// For example, total-queue suits a queue that delivers at least once. By default, Labrys uses
+    /// the model that the system's description lists for the workload under `models`. If the
+    /// description lists none, Labrys uses the workload's own model. See docs/workloads.md
     [value_name = "NAME|FILE"] model: String = |_| String::new();
     /// Isolation level to request and check, e.g. serializable
     ///
-    /// The sessions workload takes a session guarantee instead, such as read-your-writes, and defaults to causal. See docs/transactions.md
+    /// The sessions workload takes a session guarantee instead, such as read-your-writes, and
+    /// defaults to causal. See docs/transactions.md
     [value_name = "LEVEL"] consistency: String = |_| Level::default().to_string();
     /// Faults to inject, e.g. partition,kill:leader; or none, or all
     ///
-    /// Each entry is a fault kind; `labrys help test` describes the kinds. Related kinds form a family: for example,
-    /// partition-halves belongs to the family partition.
+    /// Each entry is a fault kind; `labrys help test` describes the kinds. Related kinds form a
+    /// family: for example, partition-halves belongs to the family partition.
     ///
-    /// `all` selects every family that the system and the testbed support, except restart, reboot and message.
+    /// `all` selects every family that the system and the testbed support, except restart, reboot
+    /// and message.
     ///
     /// To give one kind its own --nemesis-interval, append a duration, as in `kill=3s`
     [value_name = "KIND[:TARGET]", value_delimiter = ',']
     nemesis: Vec<String> = |_| ["partition", "pause", "kill"].map(String::from).to_vec();
     /// Mean duration of a fault, and of the gap after it
     ///
-    /// The gap is the time between two faults of the same kind. The minimum is 20ms. The special value 0s makes each of these times
-    /// random, between 0.1 and 10 times --failover-time
+    /// The gap is the time between two faults of the same kind. The minimum is 20ms. The special
+    /// value 0s makes each of these times random, between 0.1 and 10 times --failover-time
     [value_name = "DURATION", value_parser = humantime::parse_duration]
     nemesis_interval: Duration [serde "humantime_serde" / "humantime_serde::option"] = |_| Duration::from_secs(5);
     /// Roughly how long the system takes to elect a leader
@@ -250,45 +260,52 @@ options! {
     /// Random fault durations and lease lengths scale with it
     [value_name = "DURATION", value_parser = humantime::parse_duration]
     failover_time: Duration [serde "humantime_serde" / "humantime_serde::option"] = |_| Duration::from_secs(1);
-    /// Length of each fault-free period, in which the cluster can recover; 0s disables these periods
+    /// Length of each fault-free period, in which the cluster can recover; 0s disables these
+    /// periods
     ///
-    /// Defaults to --nemesis-interval. If --nemesis-interval is 0s, defaults to ten times --failover-time. The time between two
-    /// periods is six times that default
+    /// Defaults to --nemesis-interval. If --nemesis-interval is 0s, defaults to ten times
+    /// --failover-time. The time between two periods is six times that default
     @skip fault_free: Duration [serde "humantime_serde" / "humantime_serde::option"]
         = |_| Duration::from_secs(5);
-    /// Maximum percentage of the run in which planned faults may leave the cluster without a majority or a leader; 100 means unlimited
+    /// Maximum percentage of the run in which planned faults may leave the cluster without a
+    /// majority or a leader; 100 means unlimited
     ///
-    /// The planner shortens or drops faults to stay within this budget. Some fault kinds consist of several coordinated faults, called a
-    /// sequence; a sequence is planned whole or not at all.
+    /// The planner shortens or drops faults to stay within this budget. Some fault kinds consist of
+    /// several coordinated faults, called a sequence; a sequence is planned whole or not at all.
     ///
-    /// On real nodes, Labrys also measures the percentage of seconds in which no operation succeeded, and holds back new faults while that
-    /// percentage exceeds the budget
+    /// On real nodes, Labrys also measures the percentage of seconds in which no operation
+    /// succeeded, and holds back new faults while that percentage exceeds the budget
     @skip outage_budget: u8 = |_| 100;
     /// Faults that must take effect, or the verdict is unknown
     ///
-    /// Name fault kinds or families, each of which must take effect at least once; or all, or none. By default, each kind that you name
-    /// in --nemesis must, and each fault that --faults lists
+    /// Name fault kinds or families, each of which must take effect at least once; or all, or none.
+    /// By default, each kind that you name in --nemesis must, and each fault that --faults lists
     [value_name = "KIND", value_delimiter = ',']
     require_effect: Vec<String> = |_| Vec::new();
     /// Seed of all random choices; printed by every run
     ///
-    /// Defaults to a random seed. The default is 1 when the simulator makes several runs, and with --shard
+    /// Defaults to a random seed. The default is 1 when the simulator makes several runs, and with
+    /// --shard
     [value_name = "U64"] seed: Seed = |fresh: Seed| fresh;
     /// What the clocks of a simulated run show at its start, such as 2027-01-01T00:00:00Z
     ///
-    /// Defaults to the next midnight in UTC, so that a certificate which is valid today works. A run's test.toml records it
+    /// Defaults to the next midnight in UTC, so that a certificate which is valid today works. A
+    /// run's test.toml records it
     @skip date: String = |_| String::new();
-    /// Mean time that the simulator adds to each message between two nodes while the clients run. It is randomized with `swarm`
+    /// Mean time that the simulator adds to each message between two nodes while the clients run.
+    /// It is randomized with `swarm`
     @skip
     link_latency: Duration [serde "humantime_serde" / "humantime_serde::option"] = |_| Duration::ZERO;
-    /// Mean time that the simulator adds to each sync while the clients run. It is randomized with `swarm`
+    /// Mean time that the simulator adds to each sync while the clients run. It is randomized with
+    /// `swarm`
     @skip
     sync_latency: Duration [serde "humantime_serde" / "humantime_serde::option"] = |_| Duration::ZERO;
-    /// Fault families that are planned, but then left out. A randomized run lists those that its machine cannot inject
+    /// Fault families that are planned, but then left out. A randomized run lists those that its
+    /// machine cannot inject
     @skip
     unavailable: Vec<Family> = |_| Vec::new();
-    /// Any number but 0 gives the clients other operations. The faults, and the places where the simulator delays a node, stay those of
-    /// the seed
+    /// Any number but 0 gives the clients other operations. The faults, and the places where the
+    /// simulator delays a node, stay those of the seed
     @skip variation: u32 = |_| 0;
     /// Number of keys in use at a time; at most one per client
     [value_name = "N"] key_count: usize = |_| 5;
@@ -303,8 +320,10 @@ options! {
     /// File system that holds the nodes' data in runs with power cuts or disk faults
     ///
     /// - `fuse`: a new file is durable only once its directory is synced.
-    /// - `journaled`: behaves like ext4 and XFS. This is the default for all systems but the reference store.
-    /// - `ext4`: a real ext4 file system. It needs root, and its only storage fault is power-cut-plain.
+    /// - `journaled`: behaves like ext4 and XFS. This is the default for all systems but the
+    ///   reference store.
+    /// - `ext4`: a real ext4 file system. It needs root, and its only storage fault is
+    ///   power-cut-plain.
     @skip disk: DiskKind = |_| DiskKind::Fuse;
     /// System under test: a name from `labrys system list`, or a path
     ///
@@ -332,8 +351,9 @@ options! {
     recovery_timeout: Duration [serde "humantime_serde" / "humantime_serde::option"] = |_| Duration::from_secs(30);
     /// Check liveness while one node can send but not receive
     ///
-    /// The check comes at the end of the run, and the value selects the node. The other nodes must have a leader in spite of the cut.
-    /// The check needs at least three nodes, and the nodes must report their leader
+    /// The check comes at the end of the run, and the value selects the node. The other nodes must
+    /// have a leader in spite of the cut. The check needs at least three nodes, and the nodes must
+    /// report their leader
     [value_name = "ROLE", value_enum] inbound_cut: InboundCut = |_| InboundCut::None;
     /// Which clock the clock faults change
     ///
@@ -368,12 +388,14 @@ options! {
     min_success_percent: u8 = |_| 0;
     /// Stop a run soon after its first new violation
     ///
-    /// A violation with a waiver stops nothing, and your own models and checkers judge only at the end. --keep-going turns this off
+    /// A violation with a waiver stops nothing, and your own models and checkers judge only at the
+    /// end. --keep-going turns this off
     [value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true"]
     fail_fast: bool = |_| true;
     /// Enable a deliberate bug of the reference store; repeatable
     ///
-    /// The reference store is Labrys's own Raft store, and the default system. `labrys-store defects` lists its defects
+    /// The reference store is Labrys's own Raft store, and the default system.
+    /// `labrys-store defects` lists its defects
     [value_name = "NAME"] defect: Vec<String> = |_| Vec::new();
     /// The machines for --testbed ssh, in node order; see docs/ssh.md
     ///
@@ -394,7 +416,8 @@ impl TestOptions {
         self.testbed.unwrap_or_default().capabilities()
     }
 
-    /// Returns only the options that say how a system is tested, and not which one, or where the results go.
+    /// Returns only the options that say how a system is tested, and not which one, or where the
+    /// results go.
     pub fn without_system(self) -> TestOptions {
         TestOptions {
             system: None,
@@ -413,7 +436,8 @@ impl TestOptions {
         [&mut self.system, &mut self.workload, &mut self.model].into_iter().flatten()
     }
 
-    /// Names the files below `directory` by relative paths, so that the options also work in another checkout.
+    /// Names the files below `directory` by relative paths, so that the options also work in
+    /// another checkout.
     pub fn make_relative_to(&mut self, directory: &Path) {
         for name in self.file_names() {
             if let Ok(rest) = Path::new(name).strip_prefix(directory) {
@@ -469,8 +493,13 @@ pub const NO_SYSTEM: &str = "none";
 const DEFAULT_SYSTEM: &str = "labrys-store";
 
 /// Merges two lists of `NAME=VALUE` options by name. `first` takes precedence.
-pub fn merge_options(first: Option<Vec<String>>, second: Option<Vec<String>>) -> Option<Vec<String>> {
-    let (Some(mut first), Some(second)) = (first.clone(), second.clone()) else { return first.or(second) };
+pub fn merge_options(
+    first: Option<Vec<String>>,
+    second: Option<Vec<String>>,
+) -> Option<Vec<String>> {
+    let (Some(mut first), Some(second)) = (first.clone(), second.clone()) else {
+        return first.or(second);
+    };
     let name = |option: &String| option.split('=').next().unwrap_or_default().to_owned();
     let given: Vec<String> = first.iter().map(name).collect();
     first.extend(second.into_iter().filter(|option| !given.contains(&name(option))));
@@ -484,8 +513,8 @@ impl TestConfig {
         TestOptions::default().with_defaults(Seed(0))
     }
 
-    /// Returns the time between two fault-free periods. A longer one lets more faults overlap, but gives the
-    /// cluster fewer chances to recover.
+    /// Returns the time between two fault-free periods. A longer one lets more faults overlap, but
+    /// gives the cluster fewer chances to recover.
     pub fn fault_period(&self) -> Duration {
         self.longest_interval().saturating_mul(6)
     }
@@ -529,7 +558,8 @@ impl TestConfig {
 
     pub fn workload_options(&self) -> WorkloadOptions {
         let defaults = WorkloadOptions::default();
-        let milliseconds = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
+        let milliseconds =
+            |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
         WorkloadOptions {
             concurrency: self.threads(),
             rate_per_second: (self.rate > 0.0).then_some(self.rate),
@@ -546,12 +576,15 @@ impl TestConfig {
         }
     }
 
-    /// Returns the name of the model that checks the history, or the path of a file that defines or names the model.
+    /// Returns the name of the model that checks the history, or the path of a file that defines or
+    /// names the model.
     pub fn checked_by(&self) -> &str {
         let of_workload = || {
-            labrys_workloads::entry(&self.workload).map_or(&*self.workload, |entry| entry.checked_by.name())
+            labrys_workloads::entry(&self.workload)
+                .map_or(&*self.workload, |entry| entry.checked_by.name())
         };
-        // With a command, `--model` applies to the histories that the command records, not to the run's own.
+        // With a command, `--model` applies to the histories that the command records, not to the
+        // run's own.
         if self.model.is_empty() || self.has_command() { of_workload() } else { &self.model }
     }
 
@@ -568,7 +601,12 @@ impl TestConfig {
 
     pub fn node_names(&self) -> Vec<String> {
         if self.has_machines() {
-            self.hosts.machines.iter().take(self.nodes).map(|machine| machine.name.clone()).collect()
+            self.hosts
+                .machines
+                .iter()
+                .take(self.nodes)
+                .map(|machine| machine.name.clone())
+                .collect()
         } else if self.groups.is_empty() {
             labrys_inventory::numbered_names(self.nodes)
         } else {
@@ -577,8 +615,8 @@ impl TestConfig {
     }
 }
 
-/// Returns whether `consistency` applies to `workload`: a session guarantee for `sessions`, otherwise an isolation
-/// level.
+/// Returns whether `consistency` applies to `workload`: a session guarantee for `sessions`,
+/// otherwise an isolation level.
 pub fn is_valid_consistency(workload: &str, consistency: &str) -> bool {
     match workload {
         sessions::NAME => Guarantee::named(consistency).is_some(),
@@ -591,8 +629,8 @@ pub fn invalid(option: &'static str, problem: String) -> ConfigError {
     ConfigError::Invalid { option, problem }
 }
 
-/// Returns the error message for an unknown `name`. `kind` is the expected sort of name, such as `workload`. The message suggests a
-/// close match, or else lists the `known` names.
+/// Returns the error message for an unknown `name`. `kind` is the expected sort of name, such as
+/// `workload`. The message suggests a close match, or else lists the `known` names.
 pub fn unknown_name(kind: &str, name: &str, known: &[&str]) -> String {
     match (closest(name, known), known) {
         (Some(close), _) if strsim::jaro_winkler(name, close) > 0.85 => {
@@ -612,13 +650,14 @@ fn closest<'a>(name: &str, known: &[&'a str]) -> Option<&'a str> {
         .max_by(|a, b| strsim::jaro_winkler(name, a).total_cmp(&strsim::jaro_winkler(name, b)))
 }
 
-/// If `error` points at an unknown top-level key of a campaign file, returns a message with the closest option. Serde's own message would
-/// list every option.
+/// If `error` points at an unknown top-level key of a campaign file, returns a message with the
+/// closest option. Serde's own message would list every option.
 fn unknown_key(text: &str, error: &toml::de::Error) -> Option<String> {
     let span = error.span()?;
     let key = text.get(span.clone())?;
     let defaults = toml::Table::try_from(TestConfig::defaults()).ok()?;
-    let known: Vec<&str> = defaults.keys().map(String::as_str).chain(["swarm", "violation"]).collect();
+    let known: Vec<&str> =
+        defaults.keys().map(String::as_str).chain(["swarm", "violation"]).collect();
     if known.contains(&key) || !text.parse::<toml::Table>().ok()?.contains_key(key) {
         return None;
     }
@@ -626,7 +665,11 @@ fn unknown_key(text: &str, error: &toml::de::Error) -> Option<String> {
     Some(format!("line {line}: unknown option `{key}`. The closest is `{}`", closest(key, &known)?))
 }
 
-fn check(condition: bool, option: &'static str, problem: impl FnOnce() -> String) -> Result<(), ConfigError> {
+fn check(
+    condition: bool,
+    option: &'static str,
+    problem: impl FnOnce() -> String,
+) -> Result<(), ConfigError> {
     if condition { Ok(()) } else { Err(invalid(option, problem())) }
 }
 

@@ -1,5 +1,5 @@
-//! Secrets in a configuration. In memory, a configuration holds the real values; its TOML form has placeholders (see
-//! [`labrys_sanitize::secrets`]).
+//! Secrets in a configuration. In memory, a configuration holds the real values; its TOML form has
+//! placeholders (see [`labrys_sanitize::secrets`]).
 
 use labrys_sanitize::secrets;
 use serde::Serialize;
@@ -12,7 +12,8 @@ impl TestOptions {
     /// # Errors
     /// A placeholder names a variable that is not set.
     pub fn with_secrets_revealed(self) -> Result<TestOptions, ConfigError> {
-        // If TOML cannot represent the options, leave them unchanged: `resolve` will report the error.
+        // If TOML cannot represent the options, leave them unchanged: `resolve` will report the
+        // error.
         let Ok(original) = toml::Value::try_from(&self) else { return Ok(self) };
         let mut revealed = original.clone();
         for text in strings(&mut revealed) {
@@ -33,7 +34,8 @@ pub(super) fn to_concealed_toml(config: &impl Serialize) -> Result<String, toml:
         secrets::register_url_passwords(text);
         *text = secrets::conceal(text);
     }
-    // Serialize `config` itself if it has no secrets, because a `toml::Value` does not keep the order of the fields.
+    // Serialize `config` itself if it has no secrets, because a `toml::Value` does not keep the
+    // order of the fields.
     if concealed == original { toml::to_string(config) } else { toml::to_string(&concealed) }
 }
 
@@ -41,7 +43,9 @@ fn strings(value: &mut toml::Value) -> Vec<&mut String> {
     match value {
         toml::Value::String(text) => vec![text],
         toml::Value::Array(items) => items.iter_mut().flat_map(strings).collect(),
-        toml::Value::Table(fields) => fields.iter_mut().flat_map(|(_, field)| strings(field)).collect(),
+        toml::Value::Table(fields) => {
+            fields.iter_mut().flat_map(|(_, field)| strings(field)).collect()
+        }
         _ => Vec::new(),
     }
 }

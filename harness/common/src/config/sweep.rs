@@ -8,7 +8,10 @@ use super::{ConfigError, NO_SYSTEM, TestConfig, TestOptions, check};
 
 /// Where a command meets its faults, one in each execution.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(untagged, expecting = "expected true, false, or points such as [\"kill after app to db: COMMIT\"]")]
+#[serde(
+    untagged,
+    expecting = "expected true, false, or points such as [\"kill after app to db: COMMIT\"]"
+)]
 pub enum Sweep {
     /// Whether to try all points. The run lists them, and further runs try them.
     All(bool),
@@ -46,7 +49,8 @@ impl TestConfig {
 
     pub(super) fn check_sweep(&self) -> Result<(), ConfigError> {
         check(!self.has_finally() || self.has_command(), "--finally", || {
-            "it checks what a test command has done, but there is none. Add the command after `--`".to_owned()
+            "it checks what a test command has done, but there is none. Add the command after `--`"
+                .to_owned()
         })?;
         check(!self.has_finally() || self.system != NO_SYSTEM, "--finally", || {
             "it checks the data of a system, but there is none. Add --system".to_owned()
@@ -55,7 +59,8 @@ impl TestConfig {
             "the list is empty. Use true or false".to_owned()
         })?;
         check(self.sweep == Sweep::OFF || !self.has_faults()?, "sweep", || {
-            "a sweep has no other faults. Remove this key from the file, or leave out --nemesis and --faults"
+            "a sweep has no other faults. Remove this key from the file, or leave out --nemesis \
+             and --faults"
                 .to_owned()
         })
     }

@@ -6,7 +6,9 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// Where the nodes of a run are.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, clap::ValueEnum, JsonSchema)]
+#[derive(
+    Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, clap::ValueEnum, JsonSchema,
+)]
 #[serde(rename_all = "kebab-case")]
 pub enum TestbedKind {
     /// In network namespaces on this machine
@@ -23,10 +25,11 @@ pub enum TestbedKind {
 /// What a testbed can do. Other code should test these rather than the testbed's name.
 #[derive(Clone, Copy, Debug)]
 pub struct Capabilities {
-    /// Whether the seed determines the whole execution, so that repeating a seed replays the run exactly.
+    /// Whether the seed determines the whole execution, so that repeating a seed replays the run
+    /// exactly.
     pub replays: bool,
-    /// Whether time is virtual. If so, any clock can be set and the machine's load has no effect, but limits
-    /// on real time and resources do not apply, and operations cost more CPU time.
+    /// Whether time is virtual. If so, any clock can be set and the machine's load has no effect,
+    /// but limits on real time and resources do not apply, and operations cost more CPU time.
     pub has_virtual_time: bool,
     /// Whether the testbed sees each message that a node sends, and can inject a fault at one.
     pub sees_messages: bool,
@@ -37,14 +40,21 @@ pub struct Capabilities {
 impl TestbedKind {
     /// Returns what this testbed can do.
     pub fn capabilities(self) -> Capabilities {
-        let real =
-            Capabilities { replays: false, has_virtual_time: false, sees_messages: false, is_local: false };
+        let real = Capabilities {
+            replays: false,
+            has_virtual_time: false,
+            sees_messages: false,
+            is_local: false,
+        };
         match self {
             TestbedKind::Netns => Capabilities { is_local: true, ..real },
             TestbedKind::Ssh | TestbedKind::Attached => real,
-            TestbedKind::Sim => {
-                Capabilities { replays: true, has_virtual_time: true, sees_messages: true, is_local: true }
-            }
+            TestbedKind::Sim => Capabilities {
+                replays: true,
+                has_virtual_time: true,
+                sees_messages: true,
+                is_local: true,
+            },
         }
     }
 

@@ -55,7 +55,8 @@ fn system_options_are_merged_by_name() {
 
 #[test]
 fn options_round_trip_through_toml() {
-    let text = "nodes = 3\nswarm = true\ntime-limit = '1m 30s'\nfaults = []\nrate = 0.1\nconcurrency = '2n'\n\
+    let text = "nodes = 3\nswarm = true\ntime-limit = '1m 30s'\nfaults = []\nrate = 0.1\n\
+                concurrency = '2n'\n\
                 [commands]\nflush = ['sync']";
     for text in ["", text, TWO_MACHINES] {
         let written = options(text).to_toml();
@@ -65,7 +66,8 @@ fn options_round_trip_through_toml() {
 
 #[test]
 fn availability_is_checked_only_with_a_limit() {
-    let limits = |text: &str| crate::verdict::spec_of(&config(text)).expect("a specification").availability;
+    let limits =
+        |text: &str| crate::verdict::spec_of(&config(text)).expect("a specification").availability;
     assert_eq!(limits(""), Default::default());
     let limits = limits("max-recovery = '5s'\nmin-success-percent = 95");
     assert_eq!((limits.max_recovery_ms, limits.min_success_percent), (Some(5_000), Some(95)));
@@ -76,8 +78,10 @@ fn availability_is_checked_only_with_a_limit() {
 fn to_campaign_omits_default_options() {
     let text = "testbed = 'sim'\nrate = 5.0\nconcurrency = 12\n\
                 faults = [{ kind = 'kill', target = 'leader', at-ms = 1, duration-ms = 2 }]";
-    let campaign =
-        options(text).resolve(Seed(7)).expect("valid").to_campaign("What.\n\nWhy.", TestOptions::resolve);
+    let campaign = options(text)
+        .resolve(Seed(7))
+        .expect("valid")
+        .to_campaign("What.\n\nWhy.", TestOptions::resolve);
     let expected = r#"# What.
 #
 # Why.
@@ -102,7 +106,8 @@ fn to_campaign_round_trips_when_defaults_depend_on_other_options() {
         "nemesis-interval = '2s'",
         "nemesis-interval = '2s'\nfault-free = '5s'",
         "nemesis = ['none']\noption = ['a=1']\n[commands]\nflush = ['sync']",
-        "faults = [{ at-ms = 9, duration-ms = 2, after = 'new leader elected', kind = 'partition', shape = 'leader' }]",
+        "faults = [{ at-ms = 9, duration-ms = 2, after = 'new leader elected', kind = \
+         'partition', shape = 'leader' }]",
         TWO_MACHINES,
     ] {
         let config = config(text);
@@ -180,7 +185,10 @@ fn every_invalid_value_is_refused_with_its_option() {
         ("commands = { any-command = ['x'] }", "commands: `any-command` is reserved"),
         ("commands = { x = [] }", "commands: `x`: the command is empty"),
         ("testbed = 'ssh'", "add --hosts hosts.toml"),
-        ("finally = 'true'", "--finally: it checks what a test command has done, but there is none"),
+        (
+            "finally = 'true'",
+            "--finally: it checks what a test command has done, but there is none",
+        ),
         (
             "finally = 'true'\ncommand = ['true']\nworkload = 'none'\nsystem = 'none'",
             "--finally: it checks the data of a system, but there is none",
@@ -188,7 +196,8 @@ fn every_invalid_value_is_refused_with_its_option() {
     ];
     assert_rejected("", &cases);
     config("out = '/dev/shm/runs'\ntestbed = 'sim'");
-    let unsupported = [("nemesis = ['resource']", "--nemesis: the simulator does not support `resource`")];
+    let unsupported =
+        [("nemesis = ['resource']", "--nemesis: the simulator does not support `resource`")];
     assert_rejected("testbed = 'sim'", &unsupported);
 }
 
@@ -221,7 +230,9 @@ fn explicit_faults_that_cannot_be_injected_are_refused_with_their_field() {
     }
 }
 
-const TWO_MACHINES: &str = "testbed = 'ssh'\nhosts = { hosts = [{ name = 'a', address = '10.0.0.1' }, { name = 'b', address = '10.0.0.2' }] }\n";
+const TWO_MACHINES: &str = "testbed = 'ssh'\n\
+    hosts = { hosts = [{ name = 'a', address = '10.0.0.1' }, { name = 'b', address = '10.0.0.2' \
+    }] }\n";
 
 #[test]
 fn libfaketime_requires_the_local_testbed() {
@@ -235,7 +246,10 @@ fn libfaketime_requires_the_local_testbed() {
         ("nemesis = ['resource']", "opens a file at each read of the clock"),
         ("nemesis = ['resource']", "opens a file at each read of the clock"),
         ("nemesis = ['resource-memory']", "opens a file at each read of the clock"),
-        (&explicit_fault("kind = 'resource', target = 'one', fault = 'descriptors'"), "opens a file"),
+        (
+            &explicit_fault("kind = 'resource', target = 'one', fault = 'descriptors'"),
+            "opens a file",
+        ),
         (
             &explicit_fault("kind = 'clock', target = 'one', change = { drift-percent = 1001 }"),
             "at most 1000",
@@ -256,7 +270,8 @@ fn any_fault_can_be_given_explicitly_and_the_simulator_refuses_those_it_does_not
         ("kind = 'disk', target = 'one', fault = 'reads-fail'", true),
     ] {
         config(&explicit_fault(fault));
-        let simulated = options(&format!("testbed = 'sim'\n{}", explicit_fault(fault))).resolve(Seed(1));
+        let simulated =
+            options(&format!("testbed = 'sim'\n{}", explicit_fault(fault))).resolve(Seed(1));
         assert_eq!(simulated.is_ok(), is_simulated, "{fault}");
         let error = simulated.err().map(|error| error.to_string()).unwrap_or_default();
         assert!(is_simulated || error.contains("the simulator does not support"), "{error}");
@@ -286,7 +301,11 @@ fn a_running_cluster_has_only_the_faults_that_its_file_allows() {
     let with_process = "faults = true, process = { pid = 'cat pid' }, ";
     let with_restart = "faults = true, process = { pid = 'cat pid', restart = 'x' }, ";
     for (more, nemesis, expected) in [
-        ("", "partition", "--nemesis: `partition`: Labrys injects faults into a running cluster only if"),
+        (
+            "",
+            "partition",
+            "--nemesis: `partition`: Labrys injects faults into a running cluster only if",
+        ),
         ("", "all", "only if hosts.toml allows it with `faults = true`"),
         ("faults = true, ", "pause", "must say how to find the processes"),
         (with_process, "kill:leader", "must say how to find and start the processes"),
@@ -304,7 +323,10 @@ fn a_running_cluster_has_only_the_faults_that_its_file_allows() {
     let pause = explicit_fault("kind = 'pause', target = 'one'");
     assert_rejected(&attached("", "none"), &[(&pause, "--faults: `pause`: Labrys injects faults")]);
     let with_port = "hosts = { hosts = { n1 = '10.0.0.1:2379' } }";
-    assert_rejected("testbed = 'ssh'", &[(with_port, "--hosts: `10.0.0.1:2379`: remove the port.")]);
+    assert_rejected(
+        "testbed = 'ssh'",
+        &[(with_port, "--hosts: `10.0.0.1:2379`: remove the port.")],
+    );
 }
 
 #[test]
@@ -312,10 +334,15 @@ fn real_clock_faults_are_opt_in_and_limited() {
     let real = TWO_MACHINES.replace("hosts = { ", "hosts = { real-clock = true, ");
     assert!(config(&format!("nemesis = ['clock', 'clock-jump']\n{real}")).hosts.real_clock);
     assert!(!config(TWO_MACHINES).hosts.real_clock);
-    let fault = |change: &str| explicit_fault(&format!("kind = 'clock', target = 'one', change = {change}"));
+    let fault = |change: &str| {
+        explicit_fault(&format!("kind = 'clock', target = 'one', change = {change}"))
+    };
     let cases: [(&str, &str); 4] = [
         ("nemesis = ['clock-skew']", "`clock-skew` does not work with the real clocks of machines"),
-        ("nemesis = ['clock-partitioned']", "--nemesis: `clock-partitioned` does not work with the"),
+        (
+            "nemesis = ['clock-partitioned']",
+            "--nemesis: `clock-partitioned` does not work with the",
+        ),
         (&fault("'freeze'"), "--faults: a machine's own clock cannot be frozen"),
         (
             &fault("{ drift-percent = 11 }"),
@@ -336,26 +363,38 @@ fn parse_errors_name_the_file_and_line() {
         ("nodes = 3\nnemisis = []", ["line 2", "nemisis"]),
         ("disk = 'ext3'", ["line 1", "one of `fuse`, `journaled`, `ext4`"]),
     ] {
-        let error = TestOptions::parse(text, Path::new("c.toml")).expect_err("a mistake").to_string();
-        assert!(error.contains("c.toml") && expected.iter().all(|part| error.contains(part)), "{error}");
+        let error =
+            TestOptions::parse(text, Path::new("c.toml")).expect_err("a mistake").to_string();
+        assert!(
+            error.contains("c.toml") && expected.iter().all(|part| error.contains(part)),
+            "{error}"
+        );
     }
 }
 
 #[test]
 fn ext4_supports_power_cuts_and_no_other_disk_fault() {
-    assert_eq!(config("disk = 'ext4'\nnemesis = ['power-cut-plain=3s', 'kill']").disk, DiskKind::Ext4);
+    assert_eq!(
+        config("disk = 'ext4'\nnemesis = ['power-cut-plain=3s', 'kill']").disk,
+        DiskKind::Ext4
+    );
     let names = kinds(&config("disk = 'ext4'\nnemesis = ['all']"));
     assert!(names.contains(&"power-cut-plain"), "{names:?}");
     assert!(!names.contains(&"power-cut") && !names.contains(&"disk"), "{names:?}");
-    let cut = "{ at-ms = 1, duration-ms = 1, kind = 'power-cut', target = 'all', loss = 'everything' }";
+    let cut =
+        "{ at-ms = 1, duration-ms = 1, kind = 'power-cut', target = 'all', loss = 'everything' }";
     // Explicit faults replace planned ones.
     config(&format!("disk = 'ext4'\nnemesis = ['disk']\nfaults = [{cut}]"));
 
-    let slow = "{ at-ms = 1, duration-ms = 1, kind = 'disk', target = 'all', fault = { slow-sync-ms = 3 } }";
+    let slow = "{ at-ms = 1, duration-ms = 1, kind = 'disk', target = 'all', fault = { \
+                slow-sync-ms = 3 } }";
     let cases: [(&str, &str); 6] = [
         ("nemesis = ['power-cut-loop']", "disk: `ext4` does not support `power-cut-loop`."),
         ("nemesis = ['partition', 'disk-full=2s']", "disk: `ext4` does not support `disk-full`."),
-        (&format!("faults = [{cut}, {slow}]"), "disk: `ext4` does not support fault 2 of the list."),
+        (
+            &format!("faults = [{cut}, {slow}]"),
+            "disk: `ext4` does not support fault 2 of the list.",
+        ),
         (&format!("faults = [{}]", cut.replace("everything", "torn")), "fault 1 of the list."),
         ("testbed = 'sim'", "the simulator has its own disks. Remove `disk`"),
         (TWO_MACHINES, "disk: `ext4` works only with --testbed netns"),

@@ -26,7 +26,10 @@ impl RecordedViolation {
 
     /// Returns whether `id` is [alike](ViolationId::is_alike).
     pub fn is_alike(&self, id: &ViolationId) -> bool {
-        id.is_alike(&ViolationId { name: self.name.clone(), ..ViolationId::of_checker(&self.checker) })
+        id.is_alike(&ViolationId {
+            name: self.name.clone(),
+            ..ViolationId::of_checker(&self.checker)
+        })
     }
 
     /// Returns the text of a `campaign` file with this violation as its first line.

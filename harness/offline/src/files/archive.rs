@@ -17,12 +17,16 @@ pub fn is_archive(path: &Path) -> bool {
     has_extension(path, &["tar", "tgz", "tzst", "zip"]) && path.is_file()
 }
 
-/// Returns a temporary directory with the files of `archive`. Fails if they take more than `limit_bytes`.
+/// Returns a temporary directory with the files of `archive`. Fails if they take more than
+/// `limit_bytes`.
 pub fn extract(archive: &File, limit_bytes: usize) -> anyhow::Result<TempDir> {
     let bytes = read_start(archive, limit_bytes)?;
     let directory = tempfile::tempdir()?;
-    let mut target =
-        Extractor { directory: directory.path(), left_bytes: limit_bytes as u64, too_large: TOO_LARGE };
+    let mut target = Extractor {
+        directory: directory.path(),
+        left_bytes: limit_bytes as u64,
+        too_large: TOO_LARGE,
+    };
     ensure!(bytes.len() <= limit_bytes, TOO_LARGE);
     if bytes.starts_with(b"PK") && has_extension(&archive.path, &["zip"]) {
         write_zip(&mut target, &bytes)?;
@@ -30,7 +34,8 @@ pub fn extract(archive: &File, limit_bytes: usize) -> anyhow::Result<TempDir> {
         target.write_tar(&bytes)?;
     } else {
         bail!(
-            "expected a zip archive, or a tar archive that may be compressed with gzip or zstd. Unpack it first"
+            "expected a zip archive, or a tar archive that may be compressed with gzip or zstd. \
+             Unpack it first"
         );
     }
     Ok(directory)

@@ -38,12 +38,13 @@ const MARKS: [&str; 9] = [
     "net-journal",
 ];
 
-/// How much to read of the log and of the results. The log can be huge, but has the options at its start. The
-/// results must be parsed whole, so they get more.
+/// How much to read of the log and of the results. The log can be huge, but has the options at its
+/// start. The results must be parsed whole, so they get more.
 const LOG_START_BYTES: usize = 1 << 20;
 const RESULTS_BYTES: usize = 16 << 20;
 
-/// A checker of Jepsen that asks for less than linearizability, although its operations are those of a linearizable object.
+/// A checker of Jepsen that asks for less than linearizability, although its operations are those
+/// of a linearizable object.
 struct WeakerChecker {
     model: ModelId,
     /// The workloads of Maelstrom that use it.
@@ -106,7 +107,10 @@ impl JepsenRun {
     pub(super) fn of(directory: &File, entries: &[File]) -> Option<JepsenRun> {
         let has = |name: &str| entries.iter().any(|entry| plain_name(&entry.path) == name);
         let file = |name: &str| {
-            entries.iter().find(|entry| plain_name(&entry.path) == name && entry.path.is_file()).cloned()
+            entries
+                .iter()
+                .find(|entry| plain_name(&entry.path) == name && entry.path.is_file())
+                .cloned()
         };
         let is_run = MARKS.into_iter().any(has)
             || HISTORIES.into_iter().all(has)
@@ -119,14 +123,17 @@ impl JepsenRun {
         })
     }
 
-    /// Returns the log if it may have operations. A run that was interrupted leaves no other history.
+    /// Returns the log if it may have operations. A run that was interrupted leaves no other
+    /// history.
     pub(super) fn log_with_operations(&self, limit_bytes: usize) -> Option<&File> {
         let log = self.log.as_ref()?;
         let Ok(bytes) = read_start(log, limit_bytes) else { return Some(log) };
-        (bytes.len() > limit_bytes || String::from_utf8_lossy(&bytes).contains(":invoke")).then_some(log)
+        (bytes.len() > limit_bytes || String::from_utf8_lossy(&bytes).contains(":invoke"))
+            .then_some(log)
     }
 
-    /// Sets the model, the level and the total that the run was checked with, unless `spec` has its own.
+    /// Sets the model, the level and the total that the run was checked with, unless `spec` has its
+    /// own.
     pub fn complete(&self, spec: &mut CheckSpec, history: &History) -> FromRun {
         let clients = || history.events().iter().filter(|event| event.process.is_client());
         let log = text(self.log.as_ref(), LOG_START_BYTES);
@@ -136,8 +143,8 @@ impl JepsenRun {
             return FromRun::default();
         }
         if clients().all(|event| &*event.f == "txn") {
-            let named =
-                option(&log, ":consistency-models").or_else(|| option(&log, ":expected-consistency-model"));
+            let named = option(&log, ":consistency-models")
+                .or_else(|| option(&log, ":expected-consistency-model"));
             if let Some(named) = named
                 && !named.is_nil()
                 && spec.consistency.is_none()
@@ -171,8 +178,9 @@ impl JepsenRun {
             && spec.initial.is_none()
             && let Some(rules) = bank_rules(&log)
         {
-            assumptions
-                .push(format!("the bank has the rules {rules}, as {LOG} says (change with --initial)"));
+            assumptions.push(format!(
+                "the bank has the rules {rules}, as {LOG} says (change with --initial)"
+            ));
             spec.initial = Some(rules);
         }
         let finished = match (&self.results, self.has_history) {
@@ -194,14 +202,15 @@ impl JepsenRun {
         {
             return Some((checker.model, LOG));
         }
-        // The results do not show a checker's options, which can make it stricter than ours. So they count only if they are valid, and
-        // have no part from Knossos.
+        // The results do not show a checker's options, which can make it stricter than ours. So
+        // they count only if they are valid, and have no part from Knossos.
         let results = text(self.results.as_ref(), RESULTS_BYTES);
         if validity(&results) != Some(Validity::Valid) || results.contains(":configs") {
             return None;
         }
-        let checker =
-            WEAKER_CHECKERS.iter().find(|checker| checker.results.iter().all(|key| results.contains(key)))?;
+        let checker = WEAKER_CHECKERS
+            .iter()
+            .find(|checker| checker.results.iter().all(|key| results.contains(key)))?;
         Some((checker.model, RESULTS))
     }
 
@@ -209,24 +218,27 @@ impl JepsenRun {
     pub fn disagreement(&self, ours: Validity) -> Option<String> {
         match (ours, validity(&text(self.results.as_ref(), RESULTS_BYTES))?) {
             (Validity::Invalid, Validity::Valid) => Some(format!(
-                "{RESULTS} says valid. If the test asks for less than was assumed here, choose that with --model, --consistency or --initial. \
-                 Knossos also lets a read of nil match any value, as --nil-read any does"
+                "{RESULTS} says valid. If the test asks for less than was assumed here, choose \
+                 that with --model, --consistency or --initial. Knossos also lets a read of nil \
+                 match any value, as --nil-read any does"
             )),
             (Validity::Valid | Validity::Unknown, Validity::Invalid) => Some(format!(
-                "{RESULTS} says invalid. Look there for the check that failed: a test can also fail for its errors, or for a property of its own"
+                "{RESULTS} says invalid. Look there for the check that failed: a test can also \
+                 fail for its errors, or for a property of its own"
             )),
             (Validity::Valid | Validity::Invalid | Validity::Unknown, _) => None,
         }
     }
 }
 
-/// Returns the best file with the history among a run's entries. A run that is stopped while it writes them can leave some empty.
+/// Returns the best file with the history among a run's entries. A run that is stopped while it
+/// writes them can leave some empty.
 pub(super) fn history(entries: &[File]) -> Option<&File> {
     let has_content =
         |entry: &&File| entry.path.metadata().is_ok_and(|file| file.is_file() && file.len() > 0);
-    HISTORIES
-        .iter()
-        .find_map(|name| entries.iter().filter(has_content).find(|entry| plain_name(&entry.path) == *name))
+    HISTORIES.iter().find_map(|name| {
+        entries.iter().filter(has_content).find(|entry| plain_name(&entry.path) == *name)
+    })
 }
 
 /// Returns whether `path` has the name of a file with a run's history.
@@ -238,10 +250,13 @@ pub(super) fn is_own_file(path: &Path) -> bool {
     is_history(path) || MARKS.contains(&plain_name(path))
 }
 
-/// Recognizes the name of a run directory, such as `20161213T153259.000Z` or `20240919T134641.076+0530`.
+/// Recognizes the name of a run directory, such as `20161213T153259.000Z` or
+/// `20240919T134641.076+0530`.
 fn is_start_time(name: &str) -> bool {
     let pattern = name.replace(|c: char| c.is_ascii_digit(), "0");
-    ["Z", "+0000", "-0000"].iter().any(|zone| pattern.strip_prefix("00000000T000000.000") == Some(zone))
+    ["Z", "+0000", "-0000"]
+        .iter()
+        .any(|zone| pattern.strip_prefix("00000000T000000.000") == Some(zone))
 }
 
 /// Returns the start of a file; nothing if it is missing or cannot be read.
@@ -258,7 +273,8 @@ fn validity(results: &str) -> Option<Validity> {
     })
 }
 
-/// Returns an option of the test. The log has them as a pretty-printed map, which is not valid EDN as a whole.
+/// Returns an option of the test. The log has them as a pretty-printed map, which is not valid EDN
+/// as a whole.
 fn option(log: &str, name: &str) -> Option<Value> {
     let (_, test) = log.split_once("Running test:")?;
     let (_, rest) = ["\n ", "\n{"].iter().find_map(|start| {
@@ -283,13 +299,18 @@ fn bank_rules(log: &str) -> Option<String> {
     (!rules.is_empty()).then(|| format!("{{{}}}", rules.join(", ")))
 }
 
-/// Returns the isolation level that the test asked for. If it names several, that is the one which includes the others.
+/// Returns the isolation level that the test asked for. If it names several, that is the one which
+/// includes the others.
 fn level(named: &Value) -> Option<Level> {
     let names: &[Value] = if let Value::Set(names) = named {
         names
     } else {
         named.as_sequence().unwrap_or(std::slice::from_ref(named))
     };
-    let levels: Vec<Level> = names.iter().map(|name| Level::named(name.as_text()?)).collect::<Option<_>>()?;
-    levels.iter().copied().find(|level| levels.iter().all(|other| level.included().contains(*other)))
+    let levels: Vec<Level> =
+        names.iter().map(|name| Level::named(name.as_text()?)).collect::<Option<_>>()?;
+    levels
+        .iter()
+        .copied()
+        .find(|level| levels.iter().all(|other| level.included().contains(*other)))
 }

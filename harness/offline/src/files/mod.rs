@@ -1,7 +1,8 @@
 //! Finds the histories in the named files, directories and archives.
 //!
-//! Every file in a directory is checked as a history, unless it is known to be something else. The directories that Labrys, Jepsen and
-//! etcd's robustness tests write are recognized, and each is one history.
+//! Every file in a directory is checked as a history, unless it is known to be something else. The
+//! directories that Labrys, Jepsen and etcd's robustness tests write are recognized, and each is
+//! one history.
 
 mod archive;
 mod extent;
@@ -33,7 +34,8 @@ const DATA: [&str; 5] = ["edn", "json", "jsonl", "ndjson", "csv"];
 /// One history.
 #[derive(Clone)]
 pub struct Found {
-    /// The paths that name it on the command line. There are several only for files that were joined.
+    /// The paths that name it on the command line. There are several only for files that were
+    /// joined.
     pub names: Vec<PathBuf>,
     /// Its parts. A run that ended before it wrote a history has none.
     pub files: Vec<File>,
@@ -64,15 +66,19 @@ impl Found {
         }
     }
 
-    /// Returns what the user should know about the other files of the run, given the history's verdict.
+    /// Returns what the user should know about the other files of the run, given the history's
+    /// verdict.
     pub fn note(&self, validity: Validity) -> Option<String> {
         let name = text::line(self.names[0].display());
         match &self.origin {
             Origin::Jepsen(_) if self.files.is_empty() => Some(format!(
-                "{name} has no operations in history.edn, history.txt or jepsen.log. The run probably ended before its first operation"
+                "{name} has no operations in history.edn, history.txt or jepsen.log. The run \
+                 probably ended before its first operation"
             )),
             Origin::Jepsen(run) => Some(format!("{name}: {}", run.disagreement(validity)?)),
-            Origin::EtcdReport => Some(format!("{name}: the watches and the servers' data are not checked")),
+            Origin::EtcdReport => {
+                Some(format!("{name}: the watches and the servers' data are not checked"))
+            }
             Origin::Unknown | Origin::Labrys(_) => None,
         }
     }
@@ -101,7 +107,8 @@ pub struct Histories {
     has_jepsen_run: bool,
 }
 
-/// Returns the named files, and the histories in the named directories and archives. A path may lead into an archive.
+/// Returns the named files, and the histories in the named directories and archives. A path may
+/// lead into an archive.
 pub fn find(paths: &[PathBuf], limit_bytes: usize) -> anyhow::Result<Histories> {
     let mut histories = Histories { limit_bytes, ..Histories::default() };
     for path in paths {
@@ -166,7 +173,11 @@ impl Histories {
             };
             found.retain(|found| !is_log(found) || self.has_operations(&found.files[0]));
         }
-        ensure!(!found.is_empty(), "{}: there is no history in this directory", directory.name.display());
+        ensure!(
+            !found.is_empty(),
+            "{}: there is no history in this directory",
+            directory.name.display()
+        );
         self.found.append(&mut found);
         Ok(())
     }
@@ -219,11 +230,18 @@ impl Histories {
         Ok(())
     }
 
-    /// Adds the history of a run. Tests put all kinds of files beside it, so another file counts only if it has operations.
-    fn add_jepsen_run(&mut self, directory: &File, entries: &[File], run: &JepsenRun) -> anyhow::Result<()> {
+    /// Adds the history of a run. Tests put all kinds of files beside it, so another file counts
+    /// only if it has operations.
+    fn add_jepsen_run(
+        &mut self,
+        directory: &File,
+        entries: &[File],
+        run: &JepsenRun,
+    ) -> anyhow::Result<()> {
         let before = self.found.len();
-        let by_key =
-            entries.iter().find(|entry| entry.path.ends_with(jepsen::INDEPENDENT) && entry.path.is_dir());
+        let by_key = entries
+            .iter()
+            .find(|entry| entry.path.ends_with(jepsen::INDEPENDENT) && entry.path.is_dir());
         if let Some(history) = jepsen::history(entries) {
             self.found.push(Found::single(history.clone(), Origin::Jepsen(run.clone())));
         } else if let Some(by_key) = by_key {
@@ -255,8 +273,8 @@ impl Histories {
         Ok(())
     }
 
-    /// Adds the runs below a directory that probably has the files of a node. It may instead be Jepsen's
-    /// `store` directory, beside a stray `jepsen.log`.
+    /// Adds the runs below a directory that probably has the files of a node. It may instead be
+    /// Jepsen's `store` directory, beside a stray `jepsen.log`.
     fn search_for_runs(&mut self, directory: &File) -> anyhow::Result<()> {
         // The files of a node can have any permissions, and link anywhere.
         let Ok(entries) = entries(directory) else { return Ok(()) };
@@ -268,34 +286,46 @@ impl Histories {
         {
             return self.search(directory);
         }
-        entries.iter().filter(|entry| entry.path.is_dir()).try_for_each(|entry| self.search_for_runs(entry))
+        entries
+            .iter()
+            .filter(|entry| entry.path.is_dir())
+            .try_for_each(|entry| self.search_for_runs(entry))
     }
 
-    /// If `directory` is a report of etcd's robustness tests, adds the operations of its clients as one history, and removes the report's
-    /// files from `others`.
+    /// If `directory` is a report of etcd's robustness tests, adds the operations of its clients as
+    /// one history, and removes the report's files from `others`.
     fn take_etcd_report(&mut self, directory: &File, others: &mut Vec<File>) -> anyhow::Result<()> {
-        let is_client = |entry: &File| plain_name(&entry.path).starts_with("client-") && entry.path.is_dir();
+        let is_client =
+            |entry: &File| plain_name(&entry.path).starts_with("client-") && entry.path.is_dir();
         let mut files = Vec::new();
         for client in others.iter().filter(|entry| is_client(entry)) {
             files.extend(entries(client)?);
         }
         files.retain(|file| plain_name(&file.path) != "watch.json" && !is_not_history(&file.path));
         if files.is_empty()
-            || !files.iter().all(|file| plain_name(&file.path) == "operations.json" && file.path.is_file())
+            || !files
+                .iter()
+                .all(|file| plain_name(&file.path) == "operations.json" && file.path.is_file())
         {
             return Ok(());
         }
-        let is_server = |entry: &File| plain_name(&entry.path).starts_with("server-") && entry.path.is_dir();
+        let is_server =
+            |entry: &File| plain_name(&entry.path).starts_with("server-") && entry.path.is_dir();
         others.retain(|entry| {
             !is_client(entry) && !is_server(entry) && plain_name(&entry.path) != "traffic.json"
         });
-        self.found.push(Found { names: vec![directory.name.clone()], files, origin: Origin::EtcdReport });
+        self.found.push(Found {
+            names: vec![directory.name.clone()],
+            files,
+            origin: Origin::EtcdReport,
+        });
         Ok(())
     }
 
     /// Returns whether a file that could be anything is a history.
     fn has_operations(&self, file: &File) -> bool {
-        let options = ReadOptions { memory_limit_bytes: Some(self.limit_bytes), ..ReadOptions::default() };
+        let options =
+            ReadOptions { memory_limit_bytes: Some(self.limit_bytes), ..ReadOptions::default() };
         if plain_name(&file.path).starts_with("history") {
             return true;
         }
@@ -306,7 +336,8 @@ impl Histories {
             Ok(read) => read.history.events().iter().any(|event| event.process.is_client()),
             Err(ReadError::Inconsistent { .. }) => true,
             Err(ReadError::Record { .. } | ReadError::UnknownFields { .. }) => {
-                crate::outline::Outline::of(input.text()).is_none_or(|it| it.words().any(is_function))
+                crate::outline::Outline::of(input.text())
+                    .is_none_or(|it| it.words().any(is_function))
             }
             Err(
                 ReadError::Io { .. }
@@ -322,8 +353,8 @@ fn child(directory: &File, name: impl AsRef<Path>) -> File {
     File { name: directory.name.join(&name), path: directory.path.join(&name) }
 }
 
-/// Returns the entries of a directory, sorted by name. Symbolic links such as `latest` come last, so that a run is reported under its own
-/// name rather than the link's.
+/// Returns the entries of a directory, sorted by name. Symbolic links such as `latest` come last,
+/// so that a run is reported under its own name rather than the link's.
 fn entries(directory: &File) -> anyhow::Result<Vec<File>> {
     let context = || format!("looking for histories in {}", directory.name.display());
     let mut entries = Vec::new();
@@ -334,16 +365,21 @@ fn entries(directory: &File) -> anyhow::Result<Vec<File>> {
     Ok(entries)
 }
 
-/// Returns a file's name without the extension of its compression. Compressions that cannot be read count too, so that a history in one of
-/// them gets an error.
+/// Returns a file's name without the extension of its compression. Compressions that cannot be read
+/// count too, so that a history in one of them gets an error.
 fn plain_name(path: &Path) -> &str {
     let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
-    [".gz", ".zst", ".xz", ".bz2"].iter().find_map(|extension| name.strip_suffix(extension)).unwrap_or(name)
+    [".gz", ".zst", ".xz", ".bz2"]
+        .iter()
+        .find_map(|extension| name.strip_suffix(extension))
+        .unwrap_or(name)
 }
 
 fn has_extension(path: &Path, extensions: &[&str]) -> bool {
     let extension = plain_name(path).rsplit_once('.').map(|(_, extension)| extension);
-    extension.is_some_and(|extension| extensions.iter().any(|known| extension.eq_ignore_ascii_case(known)))
+    extension.is_some_and(|extension| {
+        extensions.iter().any(|known| extension.eq_ignore_ascii_case(known))
+    })
 }
 
 fn is_not_history(path: &Path) -> bool {
@@ -352,11 +388,12 @@ fn is_not_history(path: &Path) -> bool {
     [".git", ".gitignore", ".gitkeep", ".DS_Store", "__MACOSX", ".io-points.jsonl", ".reached.jsonl"].contains(&name)
         // The attributes of files in an archive from macOS.
         || name.starts_with("._")
-        // In a copy of Jepsen's `store` directory, the link to the newest run often leads nowhere, or has
-        // become a file with the run's path.
+        // In a copy of Jepsen's `store` directory, the link to the newest run often leads nowhere,
+        // or has become a file with the run's path.
         || ["latest", "current"].contains(&name) && !path.is_dir() && is_path_or_nothing(path)
-        // `runs.json` lists the runs that have no run directory and so cannot be checked. Skip it if it is empty. Otherwise let it fail
-        // as an unreadable history, so that the user learns of those runs.
+        // `runs.json` lists the runs that have no run directory and so cannot be checked. Skip it
+        // if it is empty. Otherwise let it fail as an unreadable history, so that the user learns
+        // of those runs.
         || name == "runs.json" && has_at_most("[]\n".len())
         || !path.is_dir() && has_extension(path, &NOT_HISTORIES)
 }

@@ -1,19 +1,20 @@
-//! [`OutageBudget`]: tracks how much of `outage-budget` a run on real nodes has used. That option limits the share of the run in which
-//! the cluster may be unavailable.
+//! [`OutageBudget`]: tracks how much of `outage-budget` a run on real nodes has used. That option
+//! limits the share of the run in which the cluster may be unavailable.
 //!
-//! The planner assumes that an election takes `--failover-time`. Real systems are often slower: they start slowly, hold
-//! several elections, or wait for TCP retransmissions. So a run also counts the seconds in which no operation
-//! succeeded.
+//! The planner assumes that an election takes `--failover-time`. Real systems are often slower:
+//! they start slowly, hold several elections, or wait for TCP retransmissions. So a run also counts
+//! the seconds in which no operation succeeded.
 
 use crate::config::{NO_WORKLOAD, TestConfig};
 
 const NANOSECONDS_PER_SECOND: u64 = 1_000_000_000;
 
-/// The budget grows with the elapsed time, but has a head start: it is computed as if at least this many seconds had elapsed. Otherwise
-/// the first fault would end before a slow system reacts.
+/// The budget grows with the elapsed time, but has a head start: it is computed as if at least this
+/// many seconds had elapsed. Otherwise the first fault would end before a slow system reacts.
 const MIN_HEAD_START_S: u64 = 20;
 
-/// For slower systems, the head start of `MIN_HEAD_START_S` grows to this many times the failover time, if that is longer.
+/// For slower systems, the head start of `MIN_HEAD_START_S` grows to this many times the failover
+/// time, if that is longer.
 const HEAD_START_FAILOVERS: u32 = 10;
 
 /// Below this many operations per second, a second without a success may occur by chance.
@@ -31,14 +32,19 @@ pub(crate) struct OutageBudget {
 }
 
 impl OutageBudget {
-    /// Returns the budget of a run, or `None` if none applies: the option sets no limit; no fault may be skipped, because of `--faults`
-    /// or `--require-effect`; or there are too few operations to detect an outage.
+    /// Returns the budget of a run, or `None` if none applies: the option sets no limit; no fault
+    /// may be skipped, because of `--faults` or `--require-effect`; or there are too few operations
+    /// to detect an outage.
     pub(crate) fn of(config: &TestConfig) -> Option<OutageBudget> {
-        let is_frequent = config.workload_options().rate_per_second.is_none_or(|rate| rate >= MIN_RATE)
-            && config.workload != NO_WORKLOAD;
+        let is_frequent =
+            config.workload_options().rate_per_second.is_none_or(|rate| rate >= MIN_RATE)
+                && config.workload != NO_WORKLOAD;
         let may_skip = config.faults.0.is_empty() && config.require_effect.is_empty();
-        let head_start_s =
-            config.failover_time.saturating_mul(HEAD_START_FAILOVERS).as_secs().max(MIN_HEAD_START_S);
+        let head_start_s = config
+            .failover_time
+            .saturating_mul(HEAD_START_FAILOVERS)
+            .as_secs()
+            .max(MIN_HEAD_START_S);
         (config.outage_budget < 100 && may_skip && is_frequent).then_some(OutageBudget {
             percent: config.outage_budget.into(),
             head_start_s: head_start_s.min(config.time_limit.as_secs()),

@@ -1,4 +1,5 @@
-//! [`FaultDriver`]: executes the nemesis thread's operations through a [`FaultLink`], and writes `schedule.jsonl`.
+//! [`FaultDriver`]: executes the nemesis thread's operations through a [`FaultLink`], and writes
+//! `schedule.jsonl`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
@@ -10,8 +11,8 @@ use anyhow::{Result, anyhow, bail};
 use async_trait::async_trait;
 use labrys_history::{Clock, Draft, EventKind, Process, Value};
 use labrys_nemesis::{
-    ClientError, Effect, Failure, Family, Fault, FaultReport, FileError, InjectedFault, Nodes, Request,
-    Resolver, RunTag, Schedule, ScheduleWriter, Scheduled, View,
+    ClientError, Effect, Failure, Family, Fault, FaultReport, FileError, InjectedFault, Nodes,
+    Request, Resolver, RunTag, Schedule, ScheduleWriter, Scheduled, View,
 };
 use labrys_seed::Seed;
 use labrys_testbed::process::lock;
@@ -38,7 +39,8 @@ pub struct NemesisSetup {
     pub testbed: NetnsTestbedConfig,
 }
 
-/// A callback that adds the current cluster state that a fault needs, such as the leaders, to a view.
+/// A callback that adds the current cluster state that a fault needs, such as the leaders, to a
+/// view.
 pub type UpdateView = Arc<dyn Fn(&Fault, &mut View) + Send + Sync>;
 
 struct State {
@@ -55,14 +57,18 @@ struct State {
 }
 
 impl State {
-    /// If some faults could not be undone and all of them are membership faults, returns a message with the reason.
+    /// If some faults could not be undone and all of them are membership faults, returns a message
+    /// with the reason.
     fn missing_members(&self, response: &Result<Vec<FaultReport>, ClientError>) -> Option<String> {
-        let Err(ClientError::Refused(Failure { faults, left_behind, .. })) = response else { return None };
+        let Err(ClientError::Refused(Failure { faults, left_behind, .. })) = response else {
+            return None;
+        };
         let left = faults.iter().filter(|report| left_behind.contains(&report.fault_id));
         let why = left.flat_map(|report| &report.failures).next_back();
         let why = why.map(|failure| format!(": {}", failure.detail)).unwrap_or_default();
-        (!left_behind.is_empty() && left_behind.iter().all(|id| self.membership_faults.contains(id)))
-            .then(|| format!("the cluster did not re-add its removed members{why}"))
+        (!left_behind.is_empty()
+            && left_behind.iter().all(|id| self.membership_faults.contains(id)))
+        .then(|| format!("the cluster did not re-add its removed members{why}"))
     }
 }
 
@@ -70,8 +76,8 @@ impl State {
 struct Connection(RwLock<Option<Box<dyn FaultLink>>>);
 
 impl Connection {
-    /// Sends a request. A nemesis that times out is killed, because its late response could be mistaken for the response to the next
-    /// request.
+    /// Sends a request. A nemesis that times out is killed, because its late response could be
+    /// mistaken for the response to the next request.
     fn request(&self, request: Request) -> Result<Vec<FaultReport>, ClientError> {
         let sent_at = Instant::now();
         let response = match &*self.0.read().unwrap_or_else(PoisonError::into_inner) {
@@ -82,7 +88,8 @@ impl Connection {
             && error.kind() == ErrorKind::WouldBlock
             && let Some(nemesis) = self.take()
         {
-            // If killing the nemesis fails, the kernel kills it when the test's namespaces are destroyed.
+            // If killing the nemesis fails, the kernel kills it when the test's namespaces are
+            // destroyed.
             let _ = nemesis.finish(Duration::ZERO);
             let detail = format!("no response for {:.1} s", sent_at.elapsed().as_secs_f64());
             return Err(ClientError::Connection(std::io::Error::new(ErrorKind::TimedOut, detail)));
@@ -94,8 +101,8 @@ impl Connection {
         self.0.write().unwrap_or_else(PoisonError::into_inner).take()
     }
 
-    /// Sends a request about one fault. A response without a report is an error, because the fault's outcome would be
-    /// unknown.
+    /// Sends a request about one fault. A response without a report is an error, because the
+    /// fault's outcome would be unknown.
     fn request_one(&self, request: Request) -> Result<FaultReport, ClientError> {
         let report = self.request(request)?.pop();
         report.ok_or_else(|| {
@@ -123,8 +130,9 @@ pub struct FaultDriver {
 }
 
 impl FaultDriver {
-    /// Creates a driver that records injected faults in `schedule_file`. `view` and `update_view` are used to resolve targets to nodes:
-    /// `view` holds the facts that do not change during the run, and `update_view` adds the others.
+    /// Creates a driver that records injected faults in `schedule_file`. `view` and `update_view`
+    /// are used to resolve targets to nodes: `view` holds the facts that do not change during the
+    /// run, and `update_view` adds the others.
     pub(crate) fn new(
         nemesis: Box<dyn FaultLink>,
         schedule: &Schedule,
@@ -148,7 +156,9 @@ impl FaultDriver {
             nemesis: Arc::new(Connection(RwLock::new(Some(nemesis)))),
             steps: Arc::default(),
             state: Arc::new(Mutex::new(state)),
-            planned: Arc::new(schedule.faults.iter().map(|fault| (fault.id, fault.clone())).collect()),
+            planned: Arc::new(
+                schedule.faults.iter().map(|fault| (fault.id, fault.clone())).collect(),
+            ),
             view: Arc::new(view),
             update_view,
             io_points: None,
@@ -171,15 +181,17 @@ impl FaultDriver {
     /// Returns the nodes that the active faults keep down, whether or not they have killed them.
     pub(crate) fn held_down(&self) -> Vec<String> {
         let active = lock(&self.active);
-        let holding =
-            active.values().filter(|fault| fault.holds_down() && !matches!(fault, Fault::IoPoint { .. }));
+        let holding = active
+            .values()
+            .filter(|fault| fault.holds_down() && !matches!(fault, Fault::IoPoint { .. }));
         holding.flat_map(Fault::nodes).map(str::to_owned).collect()
     }
 
-    /// Executes one operation of [`PlannedFaults`](super::PlannedFaults). Returns the value and the error, if any, for
-    /// the history.
+    /// Executes one operation of [`PlannedFaults`](super::PlannedFaults). Returns the value and the
+    /// error, if any, for the history.
     pub fn perform(&self, op: &Op) -> (Value, Option<Value>) {
-        let step = step_of(&op.value).and_then(|(id, action)| Some((action, self.planned.get(&id)?)));
+        let step =
+            step_of(&op.value).and_then(|(id, action)| Some((action, self.planned.get(&id)?)));
         let Some((action, planned)) = step else {
             return (op.value.clone(), Some(Value::from("this is not a step of the plan")));
         };
@@ -191,9 +203,9 @@ impl FaultDriver {
                 let mut view = View::clone(&self.view);
                 (self.update_view)(&planned.fault, &mut view);
                 let mut resolved = state.resolver.resolve_by_id(planned, view);
-                self.io_points
-                    .iter()
-                    .for_each(|points| points.choose(&mut resolved, planned.id, planned.duration_ms));
+                self.io_points.iter().for_each(|points| {
+                    points.choose(&mut resolved, planned.id, planned.duration_ms)
+                });
                 resolved
             }
         };
@@ -207,16 +219,17 @@ impl FaultDriver {
         let value = describe(planned.id, action, &resolved, outcome.as_ref().ok());
         match outcome {
             Ok(_) => {}
-            // The run gets no verdict if a fault cannot be applied, or if `schedule.jsonl` cannot be written: an incomplete schedule
-            // would misrepresent the run.
+            // The run gets no verdict if a fault cannot be applied, or if `schedule.jsonl` cannot
+            // be written: an incomplete schedule would misrepresent the run.
             Err(error) if action == Action::Apply || error.is::<FileError>() => {
                 state.failure.get_or_insert(error);
             }
-            // Re-adding a member needs a working cluster, and other faults may keep the cluster down for a while. So this failure is not
-            // worth a warning.
+            // Re-adding a member needs a working cluster, and other faults may keep the cluster
+            // down for a while. So this failure is not worth a warning.
             Err(_) if resolved.family() == Family::Membership => {}
-            // Any other failed undo is only a warning, because it is retried, at the latest when the run ends. The cause may be a node
-            // that crashes on every restart. That is a bug in the system, and the history shows it.
+            // Any other failed undo is only a warning, because it is retried, at the latest when
+            // the run ends. The cause may be a node that crashes on every restart. That is a bug in
+            // the system, and the history shows it.
             Err(error) => {
                 state.undo_errors.entry(planned.id).or_insert_with(|| error.to_string());
             }
@@ -224,8 +237,8 @@ impl FaultDriver {
         (value, error)
     }
 
-    /// Applies or undoes a fault at once, and records that in the history. Sweeps use this instead of the
-    /// generator.
+    /// Applies or undoes a fault at once, and records that in the history. Sweeps use this instead
+    /// of the generator.
     pub(crate) async fn step(
         &self,
         action: Action,
@@ -239,7 +252,11 @@ impl FaultDriver {
         self.failure().map_or(Ok(()), Err)
     }
 
-    fn request_apply(&self, fault_id: u64, resolved: &Fault<Nodes>) -> Result<FaultReport, ClientError> {
+    fn request_apply(
+        &self,
+        fault_id: u64,
+        resolved: &Fault<Nodes>,
+    ) -> Result<FaultReport, ClientError> {
         if resolved.family() == Family::Membership {
             lock(&self.state).membership_faults.insert(fault_id);
         }
@@ -287,7 +304,8 @@ impl FaultDriver {
         }
     }
 
-    /// Appends a fault to `schedule.jsonl`, with its final report or the error that prevented its undo.
+    /// Appends a fault to `schedule.jsonl`, with its final report or the error that prevented its
+    /// undo.
     fn record_end(
         &self,
         state: &mut State,
@@ -314,23 +332,25 @@ impl FaultDriver {
         Ok(())
     }
 
-    /// Applies a fault that is not in the schedule. It stays active until [`FaultDriver::heal`]. It is recorded only in the nemesis's
-    /// journal, so replays do not repeat it.
+    /// Applies a fault that is not in the schedule. It stays active until [`FaultDriver::heal`]. It
+    /// is recorded only in the nemesis's journal, so replays do not repeat it.
     pub fn apply_unscheduled(&self, fault: &Fault) -> Result<FaultReport> {
         let mut state = lock(&self.state);
-        let resolved = state.resolver.resolve(&Scheduled::at(0, 0, fault.clone()), View::clone(&self.view));
+        let resolved =
+            state.resolver.resolve(&Scheduled::at(0, 0, fault.clone()), View::clone(&self.view));
         state.unscheduled += 1;
-        let fault_id = self.planned.keys().last().map_or(0, |id| *id).saturating_add(state.unscheduled);
+        let fault_id =
+            self.planned.keys().last().map_or(0, |id| *id).saturating_add(state.unscheduled);
         drop(state);
         let response = self.request_apply(fault_id, &resolved);
         response.map_err(|error| anyhow!("the nemesis could not apply `{resolved}`: {error}"))
     }
 
-    /// Undoes all faults that are still active because the run was stopped or an undo failed, and records the
-    /// results in the history and `schedule.jsonl`.
+    /// Undoes all faults that are still active because the run was stopped or an undo failed, and
+    /// records the results in the history and `schedule.jsonl`.
     ///
-    /// Returns `Ok(Err(reason))` if the cluster did not re-add its removed members before the timeout
-    /// `within` expired. The system is to blame for that, not the harness.
+    /// Returns `Ok(Err(reason))` if the cluster did not re-add its removed members before the
+    /// timeout `within` expired. The system is to blame for that, not the harness.
     ///
     /// # Errors Fails if any other fault cannot be undone.
     pub fn heal(&self, history: &dyn EventSink, within: Duration) -> Result<Readiness> {
@@ -349,11 +369,13 @@ impl FaultDriver {
             let response = self.nemesis.request(Request::UndoAll);
             let missing = state.missing_members(&response);
             let is_last = missing.is_none() || began.elapsed() >= within;
-            let has_ended =
-                |(id, ..): &mut (u64, Op, Fault<Nodes>)| is_last || outcome_of(*id, &response).is_ok();
+            let has_ended = |(id, ..): &mut (u64, Op, Fault<Nodes>)| {
+                is_last || outcome_of(*id, &response).is_ok()
+            };
             for (id, op, resolved) in still_applied.extract_if(.., has_ended) {
                 let end = outcome_of(id, &response);
-                let value = describe(id, Action::Undo, &resolved, end.as_ref().ok().copied().flatten());
+                let value =
+                    describe(id, Action::Undo, &resolved, end.as_ref().ok().copied().flatten());
                 let error = end.as_ref().err().map(|error| Value::from(error.clone()));
                 self.record_end(&mut state, id, end)?;
                 history.record(nemesis_event(&op, value, error))?;
@@ -372,7 +394,8 @@ impl FaultDriver {
         lock(&self.state).undo_errors.values().cloned().collect()
     }
 
-    /// Takes the first error from applying or recording a fault. A run with such an error has no verdict.
+    /// Takes the first error from applying or recording a fault. A run with such an error has no
+    /// verdict.
     pub fn failure(&self) -> Option<anyhow::Error> {
         lock(&self.state).failure.take()
     }
@@ -430,14 +453,21 @@ fn lost_files(report: &FaultReport) -> Vec<Value> {
     let mut pairs = Vec::new();
     for seen in &report.evidence.details {
         if let Effect::UnsyncedLost { lost, .. } = &seen.effect {
-            pairs.extend(lost.files.iter().map(|file| Value::vector([&seen.node, file].map(Value::string))));
+            pairs.extend(
+                lost.files.iter().map(|file| Value::vector([&seen.node, file].map(Value::string))),
+            );
         }
     }
     pairs
 }
 
 /// Returns the history value of a completed step, in the format that checkers and reports read.
-pub fn describe(id: u64, action: Action, resolved: &Fault<Nodes>, report: Option<&FaultReport>) -> Value {
+pub fn describe(
+    id: u64,
+    action: Action,
+    resolved: &Fault<Nodes>,
+    report: Option<&FaultReport>,
+) -> Value {
     let nodes = resolved.nodes().into_iter().map(Value::from).collect();
     let mut fields = vec![
         ("fault", Value::Int(i64::try_from(id).unwrap_or(i64::MAX))),
@@ -447,8 +477,10 @@ pub fn describe(id: u64, action: Action, resolved: &Fault<Nodes>, report: Option
         ("nodes", Value::Vector(nodes)),
     ];
     if let (Fault::Partition(cut), Action::Apply) = (resolved, action) {
-        let links =
-            cut.links.iter().map(|link| [&link.from, &link.to].map(|end| Value::string(end.as_str())));
+        let links = cut
+            .links
+            .iter()
+            .map(|link| [&link.from, &link.to].map(|end| Value::string(end.as_str())));
         fields.push(("cut", Value::Vector(links.map(Value::vector).collect())));
     }
     if let Some(report) = report {
@@ -487,7 +519,8 @@ mod tests {
 
         fn with(fault: Fault, outcomes: Vec<Outcome>) -> Fixture {
             // Use a short timeout only when the test expects it to fire.
-            let response_timeout = Duration::from_millis(if outcomes.is_empty() { 500 } else { 60_000 });
+            let response_timeout =
+                Duration::from_millis(if outcomes.is_empty() { 500 } else { 60_000 });
             let responses = outcomes.into_iter().map(|response| {
                 let line = serde_json::to_string(&response).expect("a serializable response");
                 format!("read line; echo '{line}'\n")
@@ -546,7 +579,11 @@ mod tests {
         Err(Failure { message, faults: vec![report()], left_behind: vec![0] })
     }
 
-    fn step(phase: &str, is_error: bool, took_effect: Option<bool>) -> (String, String, bool, Option<Value>) {
+    fn step(
+        phase: &str,
+        is_error: bool,
+        took_effect: Option<bool>,
+    ) -> (String, String, bool, Option<Value>) {
         ("undo".to_owned(), phase.to_owned(), is_error, took_effect.map(Value::Bool))
     }
 
@@ -563,7 +600,10 @@ mod tests {
             }
             assert_eq!(fixture.driver.active(), ["pause n1"]);
             assert_eq!(fixture.driver.heal(&fixture.sink, Duration::ZERO).expect("healed"), Ok(()));
-            assert_eq!(fixture.steps(), [step("invoke", false, None), step("complete", false, Some(true))]);
+            assert_eq!(
+                fixture.steps(),
+                [step("invoke", false, None), step("complete", false, Some(true))]
+            );
             let [fault] = &fixture.schedule()[..] else { panic!("{:?}", fixture.schedule()) };
             assert!(fault.took_effect && fault.undone_at_ms.is_some());
             assert_eq!(fault.errors.len(), usize::from(undo_failed_before));
@@ -599,17 +639,22 @@ mod tests {
     #[test]
     fn failing_to_re_add_members_is_the_systems_failure() {
         let removal = Fault::Membership { target: Target::One, change: MembershipChange::Remove };
-        let fixture = Fixture::with(removal.clone(), vec![Ok(vec![report()]), refused(), refused()]);
+        let fixture =
+            Fixture::with(removal.clone(), vec![Ok(vec![report()]), refused(), refused()]);
         fixture.perform(Action::Apply);
         assert!(fixture.perform(Action::Undo).is_some());
         assert_eq!(fixture.driver.undo_errors(), Vec::<String>::new());
         let healed = fixture.driver.heal(&fixture.sink, Duration::ZERO).expect("no error");
         assert_eq!(healed, Err("the cluster did not re-add its removed members".to_owned()));
 
-        let fixture = Fixture::with(removal, vec![Ok(vec![report()]), refused(), Ok(vec![report()])]);
+        let fixture =
+            Fixture::with(removal, vec![Ok(vec![report()]), refused(), Ok(vec![report()])]);
         fixture.perform(Action::Apply);
         assert_eq!(fixture.driver.heal(&fixture.sink, Duration::MAX).expect("no error"), Ok(()));
-        assert_eq!(fixture.steps(), [step("invoke", false, None), step("complete", false, Some(true))]);
+        assert_eq!(
+            fixture.steps(),
+            [step("invoke", false, None), step("complete", false, Some(true))]
+        );
     }
 
     #[test]

@@ -1,5 +1,5 @@
-//! [`DueTimes`]: when each fault was due to be applied and undone. A fault list with these times replays the
-//! run.
+//! [`DueTimes`]: when each fault was due to be applied and undone. A fault list with these times
+//! replays the run.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -21,7 +21,8 @@ impl DueTimes {
         }
     }
 
-    /// Returns when a fault was due to be applied and undone, in milliseconds, if it has had both steps.
+    /// Returns when a fault was due to be applied and undone, in milliseconds, if it has had both
+    /// steps.
     pub fn of(&self, id: u64) -> Option<(u64, u64)> {
         let times = lock(&self.0);
         Some((*times.get(&(id, Action::Apply))?, *times.get(&(id, Action::Undo))?))

@@ -1,8 +1,10 @@
-//! Chooses the I/O point of each `io-point` fault, so that the runs of a series try all points in turn. An
-//! I/O point is a file operation that a node performs, such as `rename state` or `sync log`, or the moment
-//! before or after it sends a kind of message. The fault fires when the node next reaches that point.
+//! Chooses the I/O point of each `io-point` fault, so that the runs of a series try all points in
+//! turn. An I/O point is a file operation that a node performs, such as `rename state` or
+//! `sync log`, or the moment before or after it sends a kind of message. The fault fires when the
+//! node next reaches that point.
 //!
-//! Each attempt is appended to a file in the series' output directory, which concurrent runs can share.
+//! Each attempt is appended to a file in the series' output directory, which concurrent runs can
+//! share.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
@@ -10,7 +12,9 @@ use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 
-use labrys_nemesis::{Family, Fault, InjectedFault, MessageAction, MessagePoint, Nodes, PointAction};
+use labrys_nemesis::{
+    Family, Fault, InjectedFault, MessageAction, MessagePoint, Nodes, PointAction,
+};
 use labrys_seed::Seed;
 use labrys_testbed::process::lock;
 use serde::{Deserialize, Serialize};
@@ -19,8 +23,8 @@ use super::kept::{kept_faults, pin};
 use crate::config::TestConfig;
 
 pub(crate) const FILE: &str = crate::output::IO_POINTS;
-/// File operations, in the order in which their points are tried. Operations on directory entries come first: they are rare, so a fault
-/// at a random time seldom hits one.
+/// File operations, in the order in which their points are tried. Operations on directory entries
+/// come first: they are rare, so a fault at a random time seldom hits one.
 const OPERATIONS: [&str; 7] = ["rename", "unlink", "truncate", "create", "mkdir", "sync", "write"];
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -30,8 +34,8 @@ enum Action {
     Message(MessageAction),
 }
 
-/// 2⁶⁴ divided by the golden ratio, as in Fibonacci hashing. Its consecutive multiples are spread evenly
-/// modulo 2⁶⁴.
+/// 2⁶⁴ divided by the golden ratio, as in Fibonacci hashing. Its consecutive multiples are spread
+/// evenly modulo 2⁶⁴.
 const GOLDEN_STEP: u64 = 0x9E37_79B9_7F4A_7C15;
 
 /// A line of the file. It records that a point was discovered, or that a fault was armed at it.
@@ -44,7 +48,8 @@ struct Line {
     fired: Option<bool>,
 }
 
-/// Returns the points of a family that the named node has reached in this run, oldest first. A point that is still in use appears repeatedly.
+/// Returns the points of a family that the named node has reached in this run, oldest first. A
+/// point that is still in use appears repeatedly.
 pub(crate) type Reached = Box<dyn Fn(Family, &str) -> Vec<String> + Send + Sync>;
 
 /// The I/O points of one system in one series.
@@ -54,10 +59,12 @@ pub(crate) struct IoPoints {
     reached: Reached,
     /// For each node, how many of the entries that `reached` returns are from the cluster's set-up.
     setup_lengths: BTreeMap<String, usize>,
-    /// Where a simulated run starts on a hash ring of the points. Such a run must not depend on the attempts
-    /// of other runs, so it tries the points in ring order. Consecutive seeds start far apart.
+    /// Where a simulated run starts on a hash ring of the points. Such a run must not depend on the
+    /// attempts of other runs, so it tries the points in ring order. Consecutive seeds start far
+    /// apart.
     ring_start: Option<u64>,
-    /// The points that were chosen for faults that have not ended yet. The file does not count those.
+    /// The points that were chosen for faults that have not ended yet. The file does not count
+    /// those.
     armed: Mutex<Vec<String>>,
 }
 
@@ -67,7 +74,8 @@ impl IoPoints {
         let setup_lengths =
             config.node_names().into_iter().map(|node| (reached(Family::Disk, &node).len(), node));
         let setup_lengths = setup_lengths.map(|(length, node)| (node, length)).collect();
-        let ring_start = config.capabilities().replays.then(|| config.seed.0.wrapping_mul(GOLDEN_STEP));
+        let ring_start =
+            config.capabilities().replays.then(|| config.seed.0.wrapping_mul(GOLDEN_STEP));
         IoPoints {
             file: config.out.join(FILE),
             system: config.system.clone(),
@@ -78,11 +86,17 @@ impl IoPoints {
         }
     }
 
-    /// Returns the points at which a fault on `nodes` can fire, and how often the nodes' logs list each since the set-up.
+    /// Returns the points at which a fault on `nodes` can fire, and how often the nodes' logs list
+    /// each since the set-up.
     ///
-    /// Most points of a real database are reached only while its files are first created. So a point of the set-up is left out, unless
-    /// `is_known` says that an earlier run has reached it after its set-up.
-    fn candidates(&self, nodes: &[String], is_known: impl Fn(&str) -> bool) -> BTreeMap<String, usize> {
+    /// Most points of a real database are reached only while its files are first created. So a
+    /// point of the set-up is left out, unless `is_known` says that an earlier run has reached it
+    /// after its set-up.
+    fn candidates(
+        &self,
+        nodes: &[String],
+        is_known: impl Fn(&str) -> bool,
+    ) -> BTreeMap<String, usize> {
         let mut counts = BTreeMap::new();
         for node in nodes {
             let setup_length = self.setup_lengths.get(node).copied().unwrap_or(0);
@@ -96,51 +110,73 @@ impl IoPoints {
         counts
     }
 
-    /// If `fault` names no point, assigns the point where its action has been tried least often. Does nothing if no point is known yet.
+    /// If `fault` names no point, assigns the point where its action has been tried least often.
+    /// Does nothing if no point is known yet.
     ///
-    /// Among equals, points that the nodes reach all the time come first. Any other point may be reached only while a node starts or catches
-    /// up, so a fault there also restarts the node, after a quarter of `duration_ms`. A fault that corrupts data always restarts the node,
+    /// Among equals, points that the nodes reach all the time come first. Any other point may be
+    /// reached only while a node starts or catches up, so a fault there also restarts the node,
+    /// after a quarter of `duration_ms`. A fault that corrupts data always restarts the node,
     /// because a program may read a file only at start-up.
     pub fn choose(&self, fault: &mut Fault<Nodes>, id: u64, duration_ms: u64) {
         if let Fault::Message { target, action, point: chosen @ None } = fault {
             *chosen = self.choose_message(target, *action, id);
         }
-        let Fault::IoPoint { target, action, point: chosen @ None, restart_after_ms } = fault else { return };
-        let known: BTreeSet<String> = read(&self.file, &self.system).map(|line| line.point).collect();
-        // A corruption does not wait for its point, so it can also hit a file that is written only during the set-up.
-        let mut points =
-            self.candidates(target, |point| *action == PointAction::Corrupt || known.contains(point));
+        let Fault::IoPoint { target, action, point: chosen @ None, restart_after_ms } = fault
+        else {
+            return;
+        };
+        let known: BTreeSet<String> =
+            read(&self.file, &self.system).map(|line| line.point).collect();
+        // A corruption does not wait for its point, so it can also hit a file that is written only
+        // during the set-up.
+        let mut points = self
+            .candidates(target, |point| *action == PointAction::Corrupt || known.contains(point));
         points.retain(|point, _| {
-            *action != PointAction::Corrupt || point.starts_with("write ") || point.starts_with("rename ")
+            *action != PointAction::Corrupt
+                || point.starts_with("write ")
+                || point.starts_with("rename ")
         });
-        let Some((point, misses)) = self.least_tried(&points, Action::File(*action), id) else { return };
-        // Each fault that did not fire reverses whether the next one restarts the node. A setting under which faults do fire is therefore
-        // kept.
+        let Some((point, misses)) = self.least_tried(&points, Action::File(*action), id) else {
+            return;
+        };
+        // Each fault that did not fire reverses whether the next one restarts the node. A setting
+        // under which faults do fire is therefore kept.
         if is_rare(&points, &point) != (misses % 2 == 1) || *action == PointAction::Corrupt {
             restart_after_ms.get_or_insert(duration_ms / 4);
         }
         *chosen = Some(point);
     }
 
-    /// Chooses among the messages of `nodes`, and keeps only the nodes that have sent the chosen one.
-    fn choose_message(&self, nodes: &mut Nodes, action: MessageAction, id: u64) -> Option<MessagePoint> {
-        let sent: BTreeMap<_, _> =
-            nodes.iter().map(|node| (node.clone(), (self.reached)(Family::Message, node))).collect();
+    /// Chooses among the messages of `nodes`, and keeps only the nodes that have sent the chosen
+    /// one.
+    fn choose_message(
+        &self,
+        nodes: &mut Nodes,
+        action: MessageAction,
+        id: u64,
+    ) -> Option<MessagePoint> {
+        let sent: BTreeMap<_, _> = nodes
+            .iter()
+            .map(|node| (node.clone(), (self.reached)(Family::Message, node)))
+            .collect();
         let mut points = BTreeMap::new();
         for message in sent.values().flatten() {
             for is_after in [false, true] {
                 *points
-                    .entry(MessagePoint { is_after, message: message.clone(), skipped: 0 }.to_string())
+                    .entry(
+                        MessagePoint { is_after, message: message.clone(), skipped: 0 }.to_string(),
+                    )
                     .or_default() += 1;
             }
         }
-        let point: MessagePoint = self.least_tried(&points, Action::Message(action), id)?.0.parse().ok()?;
+        let point: MessagePoint =
+            self.least_tried(&points, Action::Message(action), id)?.0.parse().ok()?;
         nodes.retain(|node| sent[node].contains(&point.message));
         Some(point)
     }
 
-    /// Returns the least tried of `points` for the fault `id`, and how often `action` has been armed there
-    /// without firing.
+    /// Returns the least tried of `points` for the fault `id`, and how often `action` has been
+    /// armed there without firing.
     fn least_tried(
         &self,
         points: &BTreeMap<String, usize>,
@@ -158,9 +194,11 @@ impl IoPoints {
         let mut armed = lock(&self.armed);
         let priority = |point: &&String| {
             let attempts = tries_at(point).len() + armed.iter().filter(|it| it == point).count();
-            // Each message action has its own hash ring, so that a run tries the actions at different points.
+            // Each message action has its own hash ring, so that a run tries the actions at
+            // different points.
             let ring = if let Action::Message(action) = action { action as u64 } else { 0 };
-            let ring_distance = self.ring_start.map(|start| Seed(ring).fork(point).0.wrapping_sub(start));
+            let ring_distance =
+                self.ring_start.map(|start| Seed(ring).fork(point).0.wrapping_sub(start));
             let is_rare = is_rare(points, point);
             // Nothing makes a node send a rare message, so a fault there may wait in vain.
             let may_wait = is_rare && matches!(action, Action::Message(_));
@@ -210,23 +248,30 @@ fn is_rare(points: &BTreeMap<String, usize>, point: &str) -> bool {
 
 fn read(file: &Path, system: &str) -> impl Iterator<Item = Line> {
     let text = std::fs::read_to_string(file).unwrap_or_default();
-    let lines: Vec<Line> = text.lines().filter_map(|line| serde_json::from_str(line).ok()).collect();
+    let lines: Vec<Line> =
+        text.lines().filter_map(|line| serde_json::from_str(line).ok()).collect();
     lines.into_iter().filter(move |line| line.system == system)
 }
 
-/// Returns one line per action, such as `kill at 3 of 7`: the number of the system's known I/O points at which that action has fired,
-/// over all runs in the output directory. Empty if there were no `io-point` faults.
+/// Returns one line per action, such as `kill at 3 of 7`: the number of the system's known I/O
+/// points at which that action has fired, over all runs in the output directory. Empty if there
+/// were no `io-point` faults.
 pub fn io_point_coverage(config: &TestConfig) -> Vec<String> {
     let mut fired: BTreeMap<Action, BTreeMap<String, bool>> = BTreeMap::new();
     for line in read(&config.out.join(FILE), &config.system) {
-        *fired.entry(line.action).or_default().entry(line.point).or_default() |= line.fired == Some(true);
+        *fired.entry(line.action).or_default().entry(line.point).or_default() |=
+            line.fired == Some(true);
     }
     let describe = |(action, points): (Action, BTreeMap<String, bool>)| {
         let action = match action {
             Action::File(action) => action.to_string(),
             Action::Message(action) => format!("message-{action}"),
         };
-        format!("{action} at {} of {}", points.values().filter(|fired| **fired).count(), points.len())
+        format!(
+            "{action} at {} of {}",
+            points.values().filter(|fired| **fired).count(),
+            points.len()
+        )
     };
     fired.into_iter().map(describe).collect()
 }
@@ -238,15 +283,21 @@ mod tests {
     use super::*;
     use crate::config::TestbedKind;
 
-    /// Plans and records one kill on a node that has reached `setup` before the workload began, and `later` since. Returns its point.
+    /// Plans and records one kill on a node that has reached `setup` before the workload began, and
+    /// `later` since. Returns its point.
     fn kill(config: &TestConfig, setup: &[&str], later: &[&str], fired: bool) -> String {
         let log = Arc::new(Mutex::new(setup.iter().map(ToString::to_string).collect::<Vec<_>>()));
         let shared = Arc::clone(&log);
-        let points = IoPoints::new(config, Box::new(move |_, _| shared.lock().expect("a log").clone()));
+        let points =
+            IoPoints::new(config, Box::new(move |_, _| shared.lock().expect("a log").clone()));
         log.lock().expect("a log").extend(later.iter().map(ToString::to_string));
         let target = vec!["n1".to_owned()];
-        let mut fault =
-            Fault::IoPoint { target, action: PointAction::Kill, point: None, restart_after_ms: None };
+        let mut fault = Fault::IoPoint {
+            target,
+            action: PointAction::Kill,
+            point: None,
+            restart_after_ms: None,
+        };
         points.choose(&mut fault, 0, 1_000);
         let Fault::IoPoint { point: Some(point), restart_after_ms, .. } = fault else {
             panic!("{fault} has no point")
@@ -277,13 +328,17 @@ mod tests {
                 seed: Seed(seed),
                 ..TestConfig::defaults()
             };
-            let reached = |_, _: &str| ["write log", "sync log", "rename state"].map(str::to_owned).to_vec();
-            let points =
-                IoPoints { setup_lengths: BTreeMap::new(), ..IoPoints::new(&config, Box::new(reached)) };
+            let reached =
+                |_, _: &str| ["write log", "sync log", "rename state"].map(str::to_owned).to_vec();
+            let points = IoPoints {
+                setup_lengths: BTreeMap::new(),
+                ..IoPoints::new(&config, Box::new(reached))
+            };
             [(); 3].map(|()| {
                 let target = vec!["n1".to_owned()];
                 let action = PointAction::Kill;
-                let mut fault = Fault::IoPoint { target, action, point: None, restart_after_ms: None };
+                let mut fault =
+                    Fault::IoPoint { target, action, point: None, restart_after_ms: None };
                 points.choose(&mut fault, 0, 1_000);
                 fault.to_string()
             })
@@ -291,7 +346,8 @@ mod tests {
         for (testbed, orders) in [(TestbedKind::Netns, 1), (TestbedKind::Sim, 3)] {
             let all: BTreeSet<[String; 3]> = (0..100).map(|seed| chosen(testbed, seed)).collect();
             assert!(
-                all.len() == orders && all.iter().all(|order| BTreeSet::from_iter(order).len() == 3),
+                all.len() == orders
+                    && all.iter().all(|order| BTreeSet::from_iter(order).len() == 3),
                 "{all:?}"
             );
         }
@@ -311,7 +367,8 @@ mod tests {
     fn a_rare_point_comes_after_frequent_ones_and_is_tried_with_a_restart_first() {
         let out = tempfile::tempdir().expect("a directory");
         let config = TestConfig { out: out.path().to_owned(), ..TestConfig::defaults() };
-        let run = |fired| kill(&config, &[], &["rename pid", "sync log", "sync log", "sync log"], fired);
+        let run =
+            |fired| kill(&config, &[], &["rename pid", "sync log", "sync log", "sync log"], fired);
         assert_eq!(
             [true, false, true, true].map(run),
             ["sync log", "rename pid, restarting", "sync log", "rename pid"]

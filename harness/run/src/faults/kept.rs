@@ -1,8 +1,8 @@
-//! Replays with fewer faults. A simulated run can branch from its recorded execution and keep only some
-//! faults from then on. The others end at once, or are skipped if they have not begun.
+//! Replays with fewer faults. A simulated run can branch from its recorded execution and keep only
+//! some faults from then on. The others end at once, or are skipped if they have not begun.
 //!
-//! The simulator passes the list to the run at the branch. Passing it as an option would change the execution
-//! from the start.
+//! The simulator passes the list to the run at the branch. Passing it as an option would change the
+//! execution from the start.
 
 use labrys_seed::Seed;
 use labrys_simulator::control::{self, Request};
@@ -18,8 +18,8 @@ pub(crate) fn kept_faults() -> Option<Vec<u64>> {
     (1..=usize::try_from(number(0)?).ok()?).map(number).collect()
 }
 
-/// Returns a hash that pins the fault `id` to `point` when it is added to the IDs of the kept faults. Without
-/// it, the fault would move to the I/O point of one that was left out.
+/// Returns a hash that pins the fault `id` to `point` when it is added to the IDs of the kept
+/// faults. Without it, the fault would move to the I/O point of one that was left out.
 pub fn pin(id: u64, point: &str) -> u64 {
     Seed(id).fork(point).0
 }

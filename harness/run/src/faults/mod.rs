@@ -1,8 +1,8 @@
-//! The harness's side of the nemesis: a generator that turns a schedule into operations, and a driver that executes and
-//! records them.
+//! The harness's side of the nemesis: a generator that turns a schedule into operations, and a
+//! driver that executes and records them.
 //!
-//! Each fault is two operations of the nemesis thread, `apply` and `undo`. Planned targets are symbolic, such as `leader`, and are
-//! resolved to nodes when the fault is applied.
+//! Each fault is two operations of the nemesis thread, `apply` and `undo`. Planned targets are
+//! symbolic, such as `leader`, and are resolved to nodes when the fault is applied.
 
 mod budget;
 mod driver;

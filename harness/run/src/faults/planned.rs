@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use labrys_checker::observer::{Observation, Planned, RequestedFaults};
 use labrys_nemesis::{
-    Fault, FaultKind, LeftOut, MessageAction, Plan, PlanConfig, Schedule, Scheduled, SweepAction, SweepPoint,
-    Target, plan,
+    Fault, FaultKind, LeftOut, MessageAction, Plan, PlanConfig, Schedule, Scheduled, SweepAction,
+    SweepPoint, Target, plan,
 };
 
 use crate::config::{ConfigError, NO_WORKLOAD, Sweep, TestConfig};
@@ -16,8 +16,10 @@ pub fn planned(config: &TestConfig) -> Result<Plan, ConfigError> {
         return Ok(Plan { schedule: config.faults.clone().into(), ..Plan::default() });
     }
     if let Sweep::Points(points) = &config.sweep {
-        let faults =
-            (1..).zip(points).map(|(id, point)| Scheduled { id, ..fault_at(point, config) }).collect();
+        let faults = (1..)
+            .zip(points)
+            .map(|(id, point)| Scheduled { id, ..fault_at(point, config) })
+            .collect();
         return Ok(Plan { schedule: Schedule { faults }, ..Plan::default() });
     }
     let mut plan = plan(config.seed.fork("nemesis"), &plan_config(config)?);
@@ -27,13 +29,14 @@ pub fn planned(config: &TestConfig) -> Result<Plan, ConfigError> {
 
 /// Returns how long a stall of a sweep lasts.
 pub fn stall_time(config: &TestConfig) -> Duration {
-    // With a failover time of 1 s, 35 s outlasts the common timeout of 30 s. Without `--finally` the tests
-    // must pass despite the stall, and they seldom wait that long, so it only outlasts a timeout of 5 s.
+    // With a failover time of 1 s, 35 s outlasts the common timeout of 30 s. Without `--finally`
+    // the tests must pass despite the stall, and they seldom wait that long, so it only outlasts a
+    // timeout of 5 s.
     config.failover_time.saturating_mul(if config.has_finally() { 35 } else { 6 })
 }
 
-/// Returns the fault for a point of a sweep. It has no start time, and its duration counts from when it
-/// fires.
+/// Returns the fault for a point of a sweep. It has no start time, and its duration counts from
+/// when it fires.
 fn fault_at(point: &SweepPoint, config: &TestConfig) -> Scheduled {
     let (action, duration) = match point.action {
         SweepAction::Cut => (MessageAction::Cut, Duration::ZERO),
@@ -43,7 +46,11 @@ fn fault_at(point: &SweepPoint, config: &TestConfig) -> Scheduled {
         SweepAction::Stall => (MessageAction::Stall, stall_time(config)),
     };
     let target = Target::Named(vec![point.at.sender().to_owned()]);
-    Scheduled::at(0, milliseconds(duration), Fault::Message { target, action, point: Some(point.at.clone()) })
+    Scheduled::at(
+        0,
+        milliseconds(duration),
+        Fault::Message { target, action, point: Some(point.at.clone()) },
+    )
 }
 
 /// Returns a warning for each requested fault kind that the plan does not contain.
@@ -56,10 +63,12 @@ pub fn unplanned_faults(plan: &Plan) -> Vec<String> {
         .collect()
 }
 
-/// Removes the fault kinds that do not fit into the plan, so that a randomized configuration lists only what the run contains. Removes
-/// nothing if no kind would remain, or if `--require-effect` is set.
+/// Removes the fault kinds that do not fit into the plan, so that a randomized configuration lists
+/// only what the run contains. Removes nothing if no kind would remain, or if `--require-effect` is
+/// set.
 pub fn without_unplanned_faults(mut config: TestConfig) -> Result<TestConfig, ConfigError> {
-    // Repeat until nothing changes: removing a kind gives the others more faults, which may leave no room for yet another kind.
+    // Repeat until nothing changes: removing a kind gives the others more faults, which may leave
+    // no room for yet another kind.
     loop {
         let missing = plan(config.seed.fork("nemesis"), &plan_config(&config)?).left_out;
         let mut kinds = config.nemesis.clone();
@@ -74,7 +83,8 @@ pub fn without_unplanned_faults(mut config: TestConfig) -> Result<TestConfig, Co
     }
 }
 
-/// Returns the observation that says what the run is meant to test. `start` is the time that the cluster took to start.
+/// Returns the observation that says what the run is meant to test. `start` is the time that the
+/// cluster took to start.
 pub fn announce(
     config: &TestConfig,
     plan: &Plan,
@@ -101,7 +111,8 @@ fn random_crashes(config: &TestConfig, plan: &Plan) -> Vec<u64> {
     plan.schedule.faults.iter().filter(|it| it.fault.holds_down()).map(|it| it.id).collect()
 }
 
-/// Returns an entry for each listed fault or each kind of the plan, and one for each family that `--require-effect` names.
+/// Returns an entry for each listed fault or each kind of the plan, and one for each family that
+/// `--require-effect` names.
 fn requested_faults(config: &TestConfig, plan: &Plan) -> Result<Vec<RequestedFaults>, ConfigError> {
     let is_named = |name: &str| config.require_effect.iter().any(|required| required == name);
     let listed = (1..).zip(&config.faults.0).map(|(id, timed)| RequestedFaults {
@@ -120,10 +131,11 @@ fn requested_faults(config: &TestConfig, plan: &Plan) -> Result<Vec<RequestedFau
     }
     let kinds = if requested.is_empty() { config.fault_kinds()? } else { Vec::new() };
     for kind in &kinds {
-        // In a sequence, only the faults of the kind's own family count. The others prepare for them.
+        // In a sequence, only the faults of the kind's own family count. The others prepare for
+        // them.
         let of_kind = plan.schedule.faults.iter().zip(&plan.kinds);
-        let of_kind =
-            of_kind.filter(|(fault, of)| *of == kind && Some(fault.fault.family()) == kind.family());
+        let of_kind = of_kind
+            .filter(|(fault, of)| *of == kind && Some(fault.fault.family()) == kind.family());
         requested.push(RequestedFaults {
             name: format!("the fault `{kind}`"),
             ids: of_kind.map(|(fault, _)| fault.id).collect(),
@@ -155,8 +167,10 @@ fn milliseconds(duration: Duration) -> u64 {
 }
 
 fn plan_config(config: &TestConfig) -> Result<PlanConfig, ConfigError> {
-    let own_interval = |(kind, interval): (FaultKind, Duration)| (kind.to_string(), milliseconds(interval));
-    // With an interval of zero, all durations scale with the failover time, including fault-free periods.
+    let own_interval =
+        |(kind, interval): (FaultKind, Duration)| (kind.to_string(), milliseconds(interval));
+    // With an interval of zero, all durations scale with the failover time, including fault-free
+    // periods.
     let interval_ms = milliseconds(config.nemesis_interval);
     let failover_ms = milliseconds(config.failover_time);
     let defaults = PlanConfig::new(
@@ -169,7 +183,11 @@ fn plan_config(config: &TestConfig) -> Result<PlanConfig, ConfigError> {
         interval_ms,
         failover_ms,
         intervals_ms: config.kind_intervals()?.into_iter().map(own_interval).collect(),
-        fault_period_ms: if config.fault_free.is_zero() { 0 } else { milliseconds(config.fault_period()) },
+        fault_period_ms: if config.fault_free.is_zero() {
+            0
+        } else {
+            milliseconds(config.fault_period())
+        },
         fault_free_ms: milliseconds(config.fault_free),
         outage_percent: config.outage_budget,
         groups: config.groups.clone(),
@@ -192,32 +210,43 @@ mod tests {
 
     #[test]
     fn a_fault_kind_with_its_own_interval_occurs_at_that_interval() {
-        let toml = "nemesis = [\"kill=1s\", \"pause\"]\ntime-limit = \"2m\"\nnemesis-interval = \"10s\"";
+        let toml =
+            "nemesis = [\"kill=1s\", \"pause\"]\ntime-limit = \"2m\"\nnemesis-interval = \"10s\"";
         let schedule = planned(&config(toml)).expect("a plan").schedule;
-        let count =
-            |family: Family| schedule.faults.iter().filter(|fault| fault.fault.family() == family).count();
+        let count = |family: Family| {
+            schedule.faults.iter().filter(|fault| fault.fault.family() == family).count()
+        };
         assert!(count(Family::Kill) > 4 * count(Family::Pause), "{schedule:?}");
         assert!(count(Family::Pause) >= 3, "{schedule:?}");
     }
 
     #[test]
     fn a_zero_interval_spreads_durations_around_the_failover_time() {
-        let toml = "nemesis = [\"kill\"]\ntime-limit = \"10m\"\nnemesis-interval = \"0s\"\nfailover-time = \"200ms\"";
+        let toml = "nemesis = [\"kill\"]\ntime-limit = \"10m\"\nnemesis-interval = \"0s\"\n\
+                    failover-time = \"200ms\"";
         let config = config(toml);
         assert_eq!(
             (config.fault_free, config.fault_period()),
             (Duration::from_secs(2), Duration::from_secs(12))
         );
-        let lengths: Vec<u64> =
-            planned(&config).expect("a plan").schedule.faults.iter().map(|fault| fault.duration_ms).collect();
+        let lengths: Vec<u64> = planned(&config)
+            .expect("a plan")
+            .schedule
+            .faults
+            .iter()
+            .map(|fault| fault.duration_ms)
+            .collect();
         assert!(lengths.iter().all(|ms| (20..=2_000).contains(ms)), "{lengths:?}");
-        assert!(lengths.iter().any(|ms| *ms < 40) && lengths.iter().any(|ms| *ms > 1_500), "{lengths:?}");
+        assert!(
+            lengths.iter().any(|ms| *ms < 40) && lengths.iter().any(|ms| *ms > 1_500),
+            "{lengths:?}"
+        );
     }
 
     #[test]
     fn fault_free_periods_have_the_given_length_and_are_six_intervals_apart() {
-        let toml =
-            "nemesis = [\"kill\"]\ntime-limit = \"4m\"\nnemesis-interval = \"1s\"\nfault-free = \"10s\"";
+        let toml = "nemesis = [\"kill\"]\ntime-limit = \"4m\"\nnemesis-interval = \"1s\"\n\
+                    fault-free = \"10s\"";
         let faults = planned(&config(toml)).expect("a plan").schedule.faults;
         // The first period starts after six and a half intervals.
         let is_free = |ms: u64| (ms + 16_000 - 500) % 16_000 >= 6_000;
@@ -226,10 +255,12 @@ mod tests {
             faults.iter().all(|fault| !is_free(fault.at_ms) && !is_free(fault.at_ms + fault.duration_ms - 1))
         );
         let none = planned(&config(
-            "nemesis = [\"kill\"]\ntime-limit = \"2m\"\nnemesis-interval = \"1s\"\nfault-free = \"0s\"",
+            "nemesis = [\"kill\"]\ntime-limit = \"2m\"\nnemesis-interval = \"1s\"\n\
+             fault-free = \"0s\"",
         ));
         let gaps = none.expect("a plan").schedule.faults;
-        let longest = gaps.windows(2).map(|pair| pair[1].at_ms - pair[0].at_ms - pair[0].duration_ms).max();
+        let longest =
+            gaps.windows(2).map(|pair| pair[1].at_ms - pair[0].at_ms - pair[0].duration_ms).max();
         assert!(longest < Some(2_000), "{gaps:?}");
     }
 
@@ -240,10 +271,17 @@ mod tests {
             let requested =
                 requested_faults(&config, &planned(&config).expect("a plan")).expect("known kinds");
             assert!(requested.iter().all(|faults| !faults.ids.is_empty()), "{requested:?}");
-            requested.into_iter().filter(|faults| faults.is_required).map(|faults| faults.name).collect()
+            requested
+                .into_iter()
+                .filter(|faults| faults.is_required)
+                .map(|faults| faults.name)
+                .collect()
         };
         let kinds = "nemesis = ['kill:leader', 'pause']\nrequire-effect = ";
-        assert_eq!(required(&format!("{kinds}['all']")), ["the fault `kill:leader`", "the fault `pause`"]);
+        assert_eq!(
+            required(&format!("{kinds}['all']")),
+            ["the fault `kill:leader`", "the fault `pause`"]
+        );
         assert_eq!(required(&format!("{kinds}['kill']")), ["the fault `kill`"]);
         assert_eq!(required(&format!("{kinds}[]")), [""; 0]);
         let kill = "at-ms = 1, duration-ms = 1, kind = 'kill', target = 'all'";

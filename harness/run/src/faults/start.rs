@@ -29,19 +29,18 @@ pub(crate) fn start_nemesis(
     }
     let cluster = Arc::clone(&deployment.cluster);
     let daemons = deployment.cluster.node_names().into_iter().enumerate();
-    let daemons = daemons.map(|(node, name)| {
-        let mut daemon = deployment.cluster.daemon_spec(node);
-        daemon.network = deployment.networks.get(node).cloned().map(Box::new);
-        let known = daemon.commands.get_or_insert_default();
-        known.by_name.extend(
-            config
-                .commands
-                .0
-                .iter()
-                .map(|(name, command)| (name.clone(), deployment.cluster.expand(node, command))),
-        );
-        (name, daemon)
-    });
+    let daemons =
+        daemons.map(|(node, name)| {
+            let mut daemon = deployment.cluster.daemon_spec(node);
+            daemon.network = deployment.networks.get(node).cloned().map(Box::new);
+            let known = daemon.commands.get_or_insert_default();
+            known.by_name.extend(
+                config.commands.0.iter().map(|(name, command)| {
+                    (name.clone(), deployment.cluster.expand(node, command))
+                }),
+            );
+            (name, daemon)
+        });
     let daemons: BTreeMap<_, _> = daemons.collect();
     let known = daemons.values().find_map(|daemon| daemon.commands.as_ref()?.failpoints.as_deref());
     let is_supported = |name: &NodeCommandName| {
@@ -59,18 +58,26 @@ pub(crate) fn start_nemesis(
         ..View::default()
     };
     let journal = directory.nemesis_journal();
-    let nemesis: Box<dyn FaultLink> = match (&deployment.testbed.netns, &deployment.testbed.machines) {
-        (Some(testbed), _) => {
-            let setup =
-                NemesisSetup { run_tag: deployment.run_tag.clone(), journal, testbed: testbed.clone() };
-            Box::new(
-                NemesisProcess::start(&setup, &directory.nemesis_setup(), &directory.nemesis_log())
+    let nemesis: Box<dyn FaultLink> =
+        match (&deployment.testbed.netns, &deployment.testbed.machines) {
+            (Some(testbed), _) => {
+                let setup = NemesisSetup {
+                    run_tag: deployment.run_tag.clone(),
+                    journal,
+                    testbed: testbed.clone(),
+                };
+                Box::new(
+                    NemesisProcess::start(
+                        &setup,
+                        &directory.nemesis_setup(),
+                        &directory.nemesis_log(),
+                    )
                     .context("cannot start the nemesis process")?,
-            )
-        }
-        (None, Some(machines)) => Box::new(machines.agents(&deployment.run_tag)?),
-        (None, None) => return Ok(None),
-    };
+                )
+            }
+            (None, Some(machines)) => Box::new(machines.agents(&deployment.run_tag)?),
+            (None, None) => return Ok(None),
+        };
     nemesis.request(Request::SetDaemons { daemons }).context("cannot configure the nemesis")?;
     let update_view = Arc::new(move |fault: &Fault, view: &mut View| {
         view.leaders = cluster.primaries();
@@ -82,14 +89,14 @@ pub(crate) fn start_nemesis(
     let seed = config.seed.fork("nemesis");
     let clock = Arc::new(clock);
     let cluster = Arc::clone(&deployment.cluster);
-    let points =
-        IoPoints::new(
-            config,
-            Box::new(move |family, node| {
-                if family == Family::Message { cluster.messages(node) } else { cluster.io_points(node) }
-            }),
-        );
+    let points = IoPoints::new(
+        config,
+        Box::new(move |family, node| {
+            if family == Family::Message { cluster.messages(node) } else { cluster.io_points(node) }
+        }),
+    );
     Ok(Some(
-        FaultDriver::new(nemesis, schedule, &file, view, update_view, clock, seed)?.with_io_points(points),
+        FaultDriver::new(nemesis, schedule, &file, view, update_view, clock, seed)?
+            .with_io_points(points),
     ))
 }

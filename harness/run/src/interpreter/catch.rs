@@ -11,8 +11,8 @@ fn message(payload: &(dyn Any + Send)) -> String {
     text.unwrap_or_else(|| "a panic without a message".to_owned())
 }
 
-/// Returns the output of `future`, or its panic message. After a panic, anything that the future borrowed may only be
-/// dropped.
+/// Returns the output of `future`, or its panic message. After a panic, anything that the future
+/// borrowed may only be dropped.
 pub(super) async fn catch<F: Future>(future: F) -> Result<F::Output, String> {
     let mut future = pin!(future);
     std::future::poll_fn(move |context| {

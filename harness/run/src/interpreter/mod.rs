@@ -1,13 +1,15 @@
-//! The interpreter: takes operations from a generator, executes them with clients, and records the results.
+//! The interpreter: takes operations from a generator, executes them with clients, and records the
+//! results.
 //!
-//! The *scheduler* task ([`Interpreter::run`]) owns the generator and tracks which logical threads are free. Each
-//! logical thread is a *worker* task that owns the client of its current process. A worker records the invocation,
-//! calls the client, records the completion, and reports to the scheduler. Therefore:
+//! The *scheduler* task ([`Interpreter::run`]) owns the generator and tracks which logical threads
+//! are free. Each logical thread is a *worker* task that owns the client of its current process. A
+//! worker records the invocation, calls the client, records the completion, and reports to the
+//! scheduler. Therefore:
 //!
-//! - An invocation is timestamped under the sink's lock immediately before the client is called, so the request cannot
-//!   have reached the system earlier.
-//! - A completion is timestamped by the same task immediately after the client returns, so a slow client or scheduler
-//!   cannot delay it.
+//! - An invocation is timestamped under the sink's lock immediately before the client is called, so
+//!   the request cannot have reached the system earlier.
+//! - A completion is timestamped by the same task immediately after the client returns, so a slow
+//!   client or scheduler cannot delay it.
 //! - The time spent opening a client lies outside the operation's interval.
 //!
 //! The interpreter handles these cases itself:
@@ -21,8 +23,9 @@
 //!
 //! A worker backs off while its node is dead or overloaded; see `backoff`.
 //!
-//! The nemesis is also a worker, with a [`NemesisDriver`] instead of a client. Its operations are recorded as pairs of
-//! `info` events. If it panics or hangs, the run fails, because the active faults are no longer known.
+//! The nemesis is also a worker, with a [`NemesisDriver`] instead of a client. Its operations are
+//! recorded as pairs of `info` events. If it panics or hangs, the run fails, because the active
+//! faults are no longer known.
 
 mod backoff;
 mod catch;
@@ -57,7 +60,8 @@ use worker::{Report, Worker, WorkerContext};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct InterpreterConfig {
     pub client_threads: usize,
-    /// Name and address (`host:port`) of each node. Thread t is bound to node t modulo their number.
+    /// Name and address (`host:port`) of each node. Thread t is bound to node t modulo their
+    /// number.
     pub nodes: Vec<(Text, String)>,
     /// The timeout passed to clients.
     pub operation_timeout: Duration,
@@ -118,8 +122,8 @@ pub enum RunEnd {
     Stopped,
 }
 
-/// The scheduler and its workers. It can run several generators in sequence, keeping process numbers and clients
-/// between them.
+/// The scheduler and its workers. It can run several generators in sequence, keeping process
+/// numbers and clients between them.
 pub struct Interpreter {
     clock: Arc<dyn Clock>,
     threads: Threads,
@@ -137,8 +141,8 @@ struct WorkerHandle {
     task: JoinHandle<()>,
 }
 
-/// Maximum number of reports received at once, to spread the cost of a wake-up. Its effect was not measured
-/// separately.
+/// Maximum number of reports received at once, to spread the cost of a wake-up. Its effect was not
+/// measured separately.
 const BATCH: usize = 64;
 
 impl Interpreter {
@@ -162,7 +166,8 @@ impl Interpreter {
         let clients = clients.collect();
         let nemesis = (0..context.components.nemesis.threads()).map(|number| {
             let (jobs, inbox) = mpsc::unbounded_channel();
-            let task = tokio::spawn(nemesis::work(number, Arc::clone(&context), inbox, report.clone()));
+            let task =
+                tokio::spawn(nemesis::work(number, Arc::clone(&context), inbox, report.clone()));
             WorkerHandle { jobs, task }
         });
         let nemesis: Vec<WorkerHandle> = nemesis.collect();
@@ -189,10 +194,12 @@ impl Interpreter {
         self.raised_timeout.get_or_init(|| timeout);
     }
 
-    /// Executes operations until `generator` is exhausted or `stop` is requested, then waits until the operations in flight complete or
-    /// time out. If this returns an error, operations may still be in flight.
+    /// Executes operations until `generator` is exhausted or `stop` is requested, then waits until
+    /// the operations in flight complete or time out. If this returns an error, operations may
+    /// still be in flight.
     ///
-    /// This is faster in a spawned task than in `block_on`, where every completion has to wake the calling thread.
+    /// This is faster in a spawned task than in `block_on`, where every completion has to wake the
+    /// calling thread.
     pub async fn run(&mut self, generator: &mut dyn Generator, stop: &Stop) -> Result<RunEnd> {
         let end = self.schedule(generator, stop).await?;
         while !self.threads.is_idle() {
@@ -227,7 +234,10 @@ impl Interpreter {
                 }
                 Peek::At(at_ns) => self.wait_until(at_ns, stop).await,
                 Peek::Pending if self.threads.is_idle() => {
-                    bail!("the generator is stuck: it waits for a completion, but no operation is in flight")
+                    bail!(
+                        "the generator is stuck: it waits for a completion, but no operation is \
+                         in flight"
+                    )
                 }
                 Peek::Pending => self.wait_for_completion(stop).await,
                 Peek::Exhausted => return Ok(RunEnd::Exhausted),

@@ -16,13 +16,15 @@ use super::worker::{PanicGuard, Report, WorkerContext};
 /// A last resort: the nemesis has shorter timeouts of its own.
 const OPERATION_TIMEOUT: Duration = Duration::from_secs(360);
 
-/// Executes the generator's nemesis operations. Blocking work belongs in `tokio::task::spawn_blocking`.
+/// Executes the generator's nemesis operations. Blocking work belongs in
+/// `tokio::task::spawn_blocking`.
 #[async_trait]
 pub trait NemesisDriver: Send + Sync {
     /// Executes `op`. Returns the value and the error, if any, for the history.
     async fn invoke(&self, op: &Op) -> (Value, Option<Value>);
 
-    /// Returns how many operations it can execute at a time, which is the number of nemesis threads.
+    /// Returns how many operations it can execute at a time, which is the number of nemesis
+    /// threads.
     fn threads(&self) -> usize {
         1
     }
@@ -52,8 +54,8 @@ pub(super) async fn work(
     }
 }
 
-/// Executes an operation and returns its final event. A timeout or a panic ends the run, because the driver is then in
-/// an unknown state.
+/// Executes an operation and returns its final event. A timeout or a panic ends the run, because
+/// the driver is then in an unknown state.
 async fn perform(context: &WorkerContext, op: &Op) -> Result<Event> {
     let record = |value: Value, error: Option<Value>| {
         let draft = Draft::new(Process::nemesis(), EventKind::Info, op.f.clone(), value);
@@ -68,9 +70,10 @@ async fn perform(context: &WorkerContext, op: &Op) -> Result<Event> {
             let reason = format!("it panicked: {message}");
             (Value::vector(vec![Value::keyword("nemesis-panicked"), Value::from(message)]), reason)
         }
-        Err(_) => {
-            (Value::keyword("timeout"), format!("it timed out after {} s", OPERATION_TIMEOUT.as_secs()))
-        }
+        Err(_) => (
+            Value::keyword("timeout"),
+            format!("it timed out after {} s", OPERATION_TIMEOUT.as_secs()),
+        ),
     };
     record(op.value.clone(), Some(error))?;
     bail!("the nemesis failed: {reason}")

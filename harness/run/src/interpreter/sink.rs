@@ -7,8 +7,8 @@ use labrys_testbed::process::lock;
 
 /// Orders and stores events.
 pub trait EventSink: Send + Sync {
-    /// Assigns the event its index and timestamp under one lock, so that index order agrees with time order, and stores it. An error ends
-    /// the run.
+    /// Assigns the event its index and timestamp under one lock, so that index order agrees with
+    /// time order, and stores it. An error ends the run.
     fn record(&self, draft: Draft) -> Result<Event, RecordError>;
 }
 

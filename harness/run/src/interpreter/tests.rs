@@ -7,7 +7,9 @@ use std::sync::Mutex;
 use std::sync::atomic::AtomicUsize;
 
 use async_trait::async_trait;
-use labrys_history::{Draft, Event, ManualClock, MonotonicClock, Process, RecordError, Recorder, Value};
+use labrys_history::{
+    Draft, Event, ManualClock, MonotonicClock, Process, RecordError, Recorder, Value,
+};
 use labrys_workloads::WorkloadOptions;
 use labrys_workloads::clients::in_memory::{Breakage, InMemory};
 use labrys_workloads::clients::no_op::NoOp;
@@ -143,7 +145,10 @@ fn reads(count: u64) -> BoxGenerator {
 /// Kind, process and error of every event.
 fn shape(events: &[Event]) -> Vec<(String, &'static str, String)> {
     let error = |event: &Event| event.error().map_or(String::new(), Value::to_string);
-    events.iter().map(|event| (event.process.to_string(), event.kind.name(), error(event))).collect()
+    events
+        .iter()
+        .map(|event| (event.process.to_string(), event.kind.name(), error(event)))
+        .collect()
 }
 
 fn line(process: &str, kind: &'static str, error: &str) -> (String, &'static str, String) {
@@ -163,7 +168,8 @@ fn register(seed: u64, concurrency: usize) -> labrys_workloads::Workload {
     labrys_workloads::build("register", &options).expect("valid options")
 }
 
-/// Clients of an in-memory map. Of every twenty operations, one is refused and one loses its response.
+/// Clients of an in-memory map. Of every twenty operations, one is refused and one loses its
+/// response.
 fn unreliable() -> Scripted {
     let map = InMemory::new(Breakage::None);
     let number = AtomicU64::new(0);
@@ -182,12 +188,14 @@ fn unreliable() -> Scripted {
 
 /// Runs the register workload against the unreliable map on two OS threads, and records to `file`.
 fn run_into(file: &Path, operations: u64) -> [u64; 3] {
-    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build();
+    let runtime =
+        tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build();
     runtime.expect("a runtime starts").block_on(async {
         let clock = MonotonicClock::start();
         let recorder = Arc::new(Recorder::create(file, clock).expect("the file can be made"));
         let mut workload = register(3, 10);
-        let mut interpreter = Fixture::new(10, unreliable()).interpreter(recorder.clone(), Arc::new(clock));
+        let mut interpreter =
+            Fixture::new(10, unreliable()).interpreter(recorder.clone(), Arc::new(clock));
         let faults = repeat(op("break")).stagger(Duration::from_millis(5), Seed(1)).limit(10);
         let main = workload.generator.limit(operations).boxed();
         let mut both = any(vec![main, nemesis(faults).boxed()]);
@@ -250,12 +258,16 @@ async fn threads_keep_their_node_when_a_process_is_retired() {
     fixture.config.nodes.truncate(2);
     fixture.run(reads(60)).await;
     let opened: BTreeMap<u64, usize> = script.opened().into_iter().collect();
-    assert!(opened.len() == 60 && opened.iter().all(|(process, node)| *node == (process % 3) as usize % 2));
+    assert!(
+        opened.len() == 60
+            && opened.iter().all(|(process, node)| *node == (process % 3) as usize % 2)
+    );
 }
 
 #[test]
 fn a_node_is_found_by_name_address_or_unique_host() {
-    let nodes = [("a", "h:1"), ("b", "h:2"), ("c", "g:1")].map(|(name, at)| (name.into(), at.to_owned()));
+    let nodes =
+        [("a", "h:1"), ("b", "h:2"), ("c", "g:1")].map(|(name, at)| (name.into(), at.to_owned()));
     let found = |named| super::worker::find_node(&nodes, named).map(|(name, _)| &**name);
     let expected = [Some("b"), Some("b"), Some("c"), Some("c"), None, None];
     assert_eq!(["b", "h:2", "g", "g:9", "h", "x"].map(found), expected);
@@ -279,14 +291,22 @@ async fn an_indeterminate_outcome_retires_the_process_and_drops_the_client() {
             if process == 0 { first().await } else { Outcome::Ok(op.value) }
         });
         let result = Fixture::new(1, script.clone()).run(reads(2)).await;
-        let expected =
-            [line("0", "invoke", ""), line("0", "info", error), line("1", "invoke", ""), line("1", "ok", "")];
+        let expected = [
+            line("0", "invoke", ""),
+            line("0", "info", error),
+            line("1", "invoke", ""),
+            line("1", "ok", ""),
+        ];
         assert_eq!(shape(&result.events), expected);
         // The timeout plus the grace period. Tokio's timers have millisecond resolution.
         let ended_ms = if error == ":timeout" { 1250 } else { 0 };
         assert_eq!(result.events[1].time_ns / 1_000_000, ended_ms, "{error}");
         assert_eq!(script.opened(), [(0, 0), (1, 0)], "{error}");
-        assert_eq!(script.closed.load(Ordering::SeqCst), 1, "{error}: only the healthy client is closed");
+        assert_eq!(
+            script.closed.load(Ordering::SeqCst),
+            1,
+            "{error}: only the healthy client is closed"
+        );
         assert_eq!(script.dropped.load(Ordering::SeqCst), 2, "{error}");
     }
 }
@@ -299,7 +319,8 @@ async fn a_fail_retires_no_process() {
     assert_eq!(script.opened(), [(0, 0)]);
 }
 
-/// Fails the first three opens, each in a different way. If its counter starts at [`NEVER`], every open fails.
+/// Fails the first three opens, each in a different way. If its counter starts at [`NEVER`], every
+/// open fails.
 struct FlakyFactory(AtomicU64);
 
 const NEVER: u64 = 1 << 60;
@@ -334,8 +355,12 @@ async fn a_client_that_cannot_be_opened_fails_the_operation_and_keeps_the_proces
     ];
     assert_eq!(shape(&result.events), expected);
     // Backoffs of 10, 20 and 40 ms. The third attempt also takes its one-second timeout.
-    let times: Vec<u64> = result.events.iter().step_by(2).map(|event| event.time_ns / 1_000_000).collect();
-    assert!(times[1] >= 10 && times[2] >= times[1] + 20 + 1000 && times[3] >= times[2] + 40, "{times:?}");
+    let times: Vec<u64> =
+        result.events.iter().step_by(2).map(|event| event.time_ns / 1_000_000).collect();
+    assert!(
+        times[1] >= 10 && times[2] >= times[1] + 20 + 1000 && times[3] >= times[2] + 40,
+        "{times:?}"
+    );
 }
 
 #[tokio::test(start_paused = true)]
@@ -405,7 +430,8 @@ async fn raising_the_timeout_affects_later_operations_and_never_lowers_it() {
         );
         fixture.config.operation_timeout = Duration::from_secs(configured_s);
         let clock: Arc<dyn Clock> = Arc::new(TokioClock(tokio::time::Instant::now()));
-        let mut interpreter = fixture.interpreter(Arc::new(MemorySink::new(Arc::clone(&clock))), clock);
+        let mut interpreter =
+            fixture.interpreter(Arc::new(MemorySink::new(Arc::clone(&clock))), clock);
         interpreter.run(&mut reads(1), &fixture.stop).await.expect("the run ends");
         interpreter.raise_operation_timeout(Duration::from_secs(raised_s));
         interpreter.run(&mut reads(2), &fixture.stop).await.expect("the run ends");
@@ -467,7 +493,11 @@ async fn a_nemesis_panic_or_hang_is_recorded_and_fails_the_run() {
         let fixture = Fixture { nemesis: Arc::new(FakeNemesis), ..Fixture::new(2, NoOp) };
         let result = fixture.run(nemesis(from_iter([op(f), op("partition")]))).await;
         let expected = [line("nemesis", "info", ""), line("nemesis", "info", error)];
-        assert_eq!(shape(&result.events), expected, "the failed nemesis gets no further operations");
+        assert_eq!(
+            shape(&result.events),
+            expected,
+            "the failed nemesis gets no further operations"
+        );
         assert_eq!(result.end.expect_err(f).to_string(), format!("the nemesis failed: {what}"));
     }
 }
@@ -513,7 +543,10 @@ async fn stop_interrupts_waiting_for_a_timer_or_a_hung_client() {
         let fixture = Fixture::new(1, Scripted::new(|_, _| std::future::pending()));
         stop_after(fixture.stop.clone(), 10);
         let result = fixture.run(generator).await;
-        assert_eq!((result.count(EventKind::Invoke), result.count(EventKind::Info)), (begun, begun));
+        assert_eq!(
+            (result.count(EventKind::Invoke), result.count(EventKind::Info)),
+            (begun, begun)
+        );
         assert_eq!(result.end.expect("the run ends"), RunEnd::Stopped);
     }
     let fixture = Fixture::new(1, NoOp);
@@ -578,7 +611,8 @@ async fn clients_of_a_dead_node_back_off_until_it_answers_one_of_them() {
         let is_up = tokio::time::Instant::now() >= back;
         if is_up { Outcome::Ok(op.value) } else { Outcome::Fail { error: Value::from("refused") } }
     });
-    let result = Fixture::new(10, script).run(reads(1_000_000).time_limit(Duration::from_secs(11))).await;
+    let result =
+        Fixture::new(10, script).run(reads(1_000_000).time_limit(Duration::from_secs(11))).await;
     let refused = result.count(EventKind::Fail);
     let answered = result.count(EventKind::Ok);
     assert!(refused < 300 && answered > 2_000, "{refused} refused, {answered} answered");

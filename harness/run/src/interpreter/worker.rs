@@ -14,11 +14,12 @@ use super::backoff::{Answers, Attempt, Backoff};
 use super::catch::{catch, drop_quietly};
 use super::{Components, InterpreterConfig};
 
-/// Extra time for a client to return after the operation timeout. The worker then abandons the client. It
-/// lets a client report its own timeout first, but delays the replacement of one that hangs.
+/// Extra time for a client to return after the operation timeout. The worker then abandons the
+/// client. It lets a client report its own timeout first, but delays the replacement of one that
+/// hangs.
 const GRACE_PERIOD: Duration = Duration::from_millis(250);
-/// Time to open a client. It is short, because the thread is blocked meanwhile, and its next operation tries
-/// again.
+/// Time to open a client. It is short, because the thread is blocked meanwhile, and its next
+/// operation tries again.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(1);
 /// Time to close a client. It is short, because a client that hangs can simply be dropped.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -106,8 +107,11 @@ impl Worker {
             Some(error) => Outcome::Fail { error },
             None => self.invoke(&op).await,
         };
-        let attempt =
-            Attempt { is_answer: outcome.is_answer(), took: began.elapsed(), timeout: self.timeout() };
+        let attempt = Attempt {
+            is_answer: outcome.is_answer(),
+            took: began.elapsed(),
+            timeout: self.timeout(),
+        };
         let completion = outcome.completion(&invocation).with_node(self.last_node());
         let completion = self.context.components.sink.record(completion)?;
         if completion.kind == EventKind::Info {
@@ -117,11 +121,13 @@ impl Worker {
         Ok(completion)
     }
 
-    /// Returns a `fail` for an operation that the clients lack. Only the generator sees it; the history has no trace of the operation.
+    /// Returns a `fail` for an operation that the clients lack. Only the generator sees it; the
+    /// history has no trace of the operation.
     async fn skip(&mut self, op: &Op, process: Process) -> Event {
         tokio::time::sleep(SKIP_DELAY).await;
         let now_ns = self.context.components.clock.now_ns();
-        let outcome = Outcome::Fail { error: Value::keyword(labrys_workloads::UNSUPPORTED_OPERATION) };
+        let outcome =
+            Outcome::Fail { error: Value::keyword(labrys_workloads::UNSUPPORTED_OPERATION) };
         outcome.completion(&op.invocation(process).at(0, now_ns)).at(0, now_ns)
     }
 
@@ -134,8 +140,8 @@ impl Worker {
         self.number % self.context.config.nodes.len().max(1)
     }
 
-    /// Returns the name of the node that the last operation was sent to, or `None` if the client reports a node that is not in the
-    /// cluster.
+    /// Returns the name of the node that the last operation was sent to, or `None` if the client
+    /// reports a node that is not in the cluster.
     fn last_node(&self) -> Option<Text> {
         let nodes = &self.context.config.nodes;
         let node = match self.opened.as_ref().and_then(|opened| opened.client.last_node()) {
@@ -189,7 +195,10 @@ impl Worker {
 }
 
 /// Looks up a node by its name, its address, or a host that no other node shares.
-pub(super) fn find_node<'a>(nodes: &'a [(Text, String)], named: &str) -> Option<&'a (Text, String)> {
+pub(super) fn find_node<'a>(
+    nodes: &'a [(Text, String)],
+    named: &str,
+) -> Option<&'a (Text, String)> {
     fn host(address: &str) -> &str {
         address.rsplit_once(':').map_or(address, |(host, _)| host)
     }

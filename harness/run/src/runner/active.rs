@@ -1,4 +1,5 @@
-//! [`ActiveRun`]: the clients, the nemesis and the history of a run, and what each phase does with them.
+//! [`ActiveRun`]: the clients, the nemesis and the history of a run, and what each phase does with
+//! them.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -22,7 +23,8 @@ use super::hosts::HostWatch;
 use crate::config::{InboundCut, Sweep, TestConfig, TestbedKind};
 use crate::deployment::Deployment;
 use crate::faults::{
-    Action, FaultDriver, OutageBudget, PlannedFaults, SkippedFaults, kept_faults, start_nemesis, step_of,
+    Action, FaultDriver, OutageBudget, PlannedFaults, SkippedFaults, kept_faults, start_nemesis,
+    step_of,
 };
 use crate::interpreter::{
     Components, EventSink, Interpreter, InterpreterConfig, NemesisDriver, NoNemesis, Stop,
@@ -34,15 +36,16 @@ use crate::run_directory::RunDirectory;
 use crate::under_test::{Cluster, Readiness, Unhealthy, wait_until_recovered, wait_until_stable};
 use crate::workload::{Commands, Generators, Source, after, ensure_healthy};
 
-/// Minimum timeout of the final reads once the system has recovered. The usual timeout is short, so that clients do not stall during
-/// faults. Final reads need longer: they can be large, and all clients start them at once. If they time out, the verdict is unknown.
+/// Minimum timeout of the final reads once the system has recovered. The usual timeout is short, so
+/// that clients do not stall during faults. Final reads need longer: they can be large, and all
+/// clients start them at once. If they time out, the verdict is unknown.
 const FINAL_READ_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The function that `register` replaces by writes if the clients lack it.
 pub(super) const COMPARE_AND_SET: &str = "cas";
 
-/// How often observations are written to the history. It matches the interval at which the watcher makes
-/// them.
+/// How often observations are written to the history. It matches the interval at which the watcher
+/// makes them.
 const OBSERVE_EVERY: Duration = Duration::from_millis(100);
 
 /// The inputs of a run, which are fixed before the first node starts.
@@ -91,9 +94,13 @@ impl ActiveRun {
             nodes: deployment.cluster.client_nodes().len(),
             ..config.workload_options()
         };
-        let Generators { setup, workload: Workload { generator, again, old_keys, final_generator }, session } =
-            workload.start(&options, stop)?;
-        let version = (!config.has_machines()).then(|| deployment.cluster.installed_version()).flatten();
+        let Generators {
+            setup,
+            workload: Workload { generator, again, old_keys, final_generator },
+            session,
+        } = workload.start(&options, stop)?;
+        let version =
+            (!config.has_machines()).then(|| deployment.cluster.installed_version()).flatten();
         let (recorder, clock) = begin_history(test, version)?;
         let is_supervised = config.capabilities().has_virtual_time;
         if config.testbed == TestbedKind::Attached {
@@ -101,9 +108,9 @@ impl ActiveRun {
                 Observation::Attached { watches_processes: config.hosts.process.is_some() }.draft(),
             )?;
         }
-        let hosts = config
-            .has_machines()
-            .then(|| HostWatch::start(deployment.testbed.machines.as_ref(), recorder.clone(), stop.clone()));
+        let hosts = config.has_machines().then(|| {
+            HostWatch::start(deployment.testbed.machines.as_ref(), recorder.clone(), stop.clone())
+        });
         commands.iter().try_for_each(|commands| commands.record_in(&recorder))?;
         let faults = start_nemesis(config, directory, deployment, schedule, clock)?;
         let driver: Arc<dyn NemesisDriver> = match &faults {
@@ -145,7 +152,9 @@ impl ActiveRun {
             .preserve_spacing(config.faults.0.is_empty())
             .closing_at(plan.closing_ms)
             .waiting_for_points(Box::new(move |fault| disks.has_fired(fault)))
-            .with_due_times(faults.as_ref().map(|driver| driver.due_times.clone()).unwrap_or_default())
+            .with_due_times(
+                faults.as_ref().map(|driver| driver.due_times.clone()).unwrap_or_default(),
+            )
             .within(OutageBudget::of(config))
             .with_kept_faults(is_supervised.then_some(kept_faults));
         let generator = match workload {
@@ -180,7 +189,12 @@ impl ActiveRun {
     }
 
     /// Runs the clients and the faults. If a violation stops them, records that.
-    pub async fn run_main_phase(&mut self, test: Test<'_>, cluster: &Cluster, stop: &Stop) -> Result<()> {
+    pub async fn run_main_phase(
+        &mut self,
+        test: Test<'_>,
+        cluster: &Cluster,
+        stop: &Stop,
+    ) -> Result<()> {
         let Test { config, .. } = test;
         let recorder = Arc::clone(&self.recorder);
         let violation = async {
@@ -221,8 +235,12 @@ impl ActiveRun {
             if test.config.sweep == Sweep::OFF {
                 stop.unless_requested(Arc::clone(commands).drive()).await
             } else if let Some(nemesis) = &self.faults {
-                stop.unless_requested(commands.sweep(&test.plan.schedule.faults, nemesis, &*self.recorder))
-                    .await
+                stop.unless_requested(commands.sweep(
+                    &test.plan.schedule.faults,
+                    nemesis,
+                    &*self.recorder,
+                ))
+                .await
             } else {
                 Ok(None)
             }
@@ -233,14 +251,26 @@ impl ActiveRun {
     }
 
     pub fn record_skipped_faults(&self) -> Result<()> {
-        self.skipped_faults.faults().iter().try_for_each(|fault| self.record(SkippedFaults::describe(fault)))
+        self.skipped_faults
+            .faults()
+            .iter()
+            .try_for_each(|fault| self.record(SkippedFaults::describe(fault)))
     }
 
-    /// Reports data that the run's disk faults could not reach. If a node has no other data, they tested nothing there.
-    pub fn record_unprotected_data(&self, cluster: &Cluster, warnings: &mut Vec<String>) -> Result<()> {
+    /// Reports data that the run's disk faults could not reach. If a node has no other data, they
+    /// tested nothing there.
+    pub fn record_unprotected_data(
+        &self,
+        cluster: &Cluster,
+        warnings: &mut Vec<String>,
+    ) -> Result<()> {
         match cluster.has_disk_faults().then(|| cluster.unprotected_data()).flatten() {
             Some(found) if found.is_all_data => {
-                self.record(Observation::check_result("data-in-volumes", Validity::Unknown, &found.message))?;
+                self.record(Observation::check_result(
+                    "data-in-volumes",
+                    Validity::Unknown,
+                    &found.message,
+                ))?;
             }
             found => warnings.extend(found.map(|found| found.message)),
         }
@@ -248,7 +278,11 @@ impl ActiveRun {
     }
 
     /// If the process was interrupted, records that and returns the message.
-    pub fn record_interrupt(&self, ran_for: Duration, time_limit: Duration) -> Result<Option<String>> {
+    pub fn record_interrupt(
+        &self,
+        ran_for: Duration,
+        time_limit: Duration,
+    ) -> Result<Option<String>> {
         let Some(interrupted) = interrupt::received() else { return Ok(None) };
         let seconds = ran_for.as_secs_f64();
         let limit = humantime::format_duration(time_limit);
@@ -267,8 +301,8 @@ impl ActiveRun {
         tokio::task::block_in_place(|| faults.heal(&*self.recorder, config.recovery_timeout))
     }
 
-    /// Undoes the faults and waits for recovery. Returns whether the system recovered, how long the wait took, and the nemesis's error,
-    /// if any.
+    /// Undoes the faults and waits for recovery. Returns whether the system recovered, how long the
+    /// wait took, and the nemesis's error, if any.
     async fn heal_and_wait(
         &mut self,
         cluster: &Cluster,
@@ -284,8 +318,8 @@ impl ActiveRun {
         Ok((health, recovering.elapsed(), healed.err()))
     }
 
-    /// Undoes the faults, waits for recovery, checks liveness, and records the results. Returns whether the system
-    /// recovered, and the nemesis's error, if any.
+    /// Undoes the faults, waits for recovery, checks liveness, and records the results. Returns
+    /// whether the system recovered, and the nemesis's error, if any.
     pub async fn recover(
         &mut self,
         cluster: &Cluster,
@@ -294,7 +328,8 @@ impl ActiveRun {
         enter: &(dyn Fn(Phase) + Sync),
         warnings: &mut Vec<String>,
     ) -> Result<(bool, Option<anyhow::Error>)> {
-        let (mut health, after, mut nemesis_error) = self.heal_and_wait(cluster, config, warnings).await?;
+        let (mut health, after, mut nemesis_error) =
+            self.heal_and_wait(cluster, config, warnings).await?;
         if config.inbound_cut != InboundCut::None
             && health.is_ok()
             && nemesis_error.is_none()
@@ -302,9 +337,11 @@ impl ActiveRun {
         {
             enter(Phase::CheckingLiveness);
             let seen = liveness(cluster, self.faults.as_ref(), config, stop).await;
-            (health, _, nemesis_error) = self.heal_and_wait(cluster, config, &mut Vec::new()).await?;
+            (health, _, nemesis_error) =
+                self.heal_and_wait(cluster, config, &mut Vec::new()).await?;
             match seen {
-                // If a node has exited in the meantime, the others may have had no majority, so the liveness result is dropped.
+                // If a node has exited in the meantime, the others may have had no majority, so the
+                // liveness result is dropped.
                 Ok(Some(seen)) if health.is_ok() => self.record(seen)?,
                 Ok(_) => {}
                 Err(error) => nemesis_error = Some(error),
@@ -318,9 +355,15 @@ impl ActiveRun {
         Ok((has_recovered, nemesis_error))
     }
 
-    /// Runs the workload again after the faults, and returns whether the system serves clients. This is tried
-    /// even if a node stays down, so that its crash does not hide data loss on the others.
-    pub async fn run_again(&mut self, has_recovered: bool, cluster: &Cluster, stop: &Stop) -> Result<bool> {
+    /// Runs the workload again after the faults, and returns whether the system serves clients.
+    /// This is tried even if a node stays down, so that its crash does not hide data loss on the
+    /// others.
+    pub async fn run_again(
+        &mut self,
+        has_recovered: bool,
+        cluster: &Cluster,
+        stop: &Stop,
+    ) -> Result<bool> {
         if !has_recovered && !cluster.is_half_alive().await? {
             return Ok(false);
         }
@@ -332,9 +375,15 @@ impl ActiveRun {
     }
 
     /// Performs the final reads.
-    pub async fn run_final_reads(&mut self, serves: bool, has_recovered: bool, stop: &Stop) -> Result<()> {
+    pub async fn run_final_reads(
+        &mut self,
+        serves: bool,
+        has_recovered: bool,
+        stop: &Stop,
+    ) -> Result<()> {
         let mut reads = std::mem::replace(&mut self.final_generator, from_iter([]).boxed());
-        // The run cannot be valid any more, so it does not wait long. The nodes that do answer may still show lost writes.
+        // The run cannot be valid any more, so it does not wait long. The nodes that do answer may
+        // still show lost writes.
         if !serves || stop.is_requested() {
             reads = reads.patience(FINAL_READ_TIMEOUT).boxed();
         }
@@ -353,7 +402,11 @@ impl ActiveRun {
     }
 
     /// Records the last observations of the live nodes, and stops the observer and the nemesis.
-    pub async fn stop_observing(&mut self, cluster: &Cluster, warnings: &mut Vec<String>) -> Result<()> {
+    pub async fn stop_observing(
+        &mut self,
+        cluster: &Cluster,
+        warnings: &mut Vec<String>,
+    ) -> Result<()> {
         if let Some((observer, end)) = self.observer.take() {
             end.request();
             observer.await??;
@@ -362,15 +415,16 @@ impl ActiveRun {
             self.record(observation)?;
         }
         if let Some(faults) = &self.faults {
-            // Only a warning: undo failures were already reported, and the kernel removes any remaining faults along with the namespaces.
+            // Only a warning: undo failures were already reported, and the kernel removes any
+            // remaining faults along with the namespaces.
             let finished = tokio::task::block_in_place(|| faults.finish());
             warnings.extend(finished.err().map(|error| format!("{error:#}")));
         }
         Ok(())
     }
 
-    /// Records whether a process of an attached cluster has exited. Its status is not known, so a crash
-    /// cannot be distinguished from a stop by an operator.
+    /// Records whether a process of an attached cluster has exited. Its status is not known, so a
+    /// crash cannot be distinguished from a stop by an operator.
     pub fn record_external_exits(&self, deployment: &Deployment) -> Result<()> {
         let Some(machines) = &deployment.testbed.machines else { return Ok(()) };
         // This also waits until it is known whether each machine is still there.
@@ -382,13 +436,14 @@ impl ActiveRun {
             return self.record(Observation::check_result(NO_CRASHES.name(), Validity::Valid, ""));
         }
         let reason = format!(
-            "the process of {nodes} exited, although no fault had killed it. Its own log may say why. If it was only a launcher, let `pid` in hosts.toml read a PID file"
+            "the process of {nodes} exited, although no fault had killed it. Its own log may say \
+             why. If it was only a launcher, let `pid` in hosts.toml read a PID file"
         );
         self.record(Observation::check_result(NO_CRASHES.name(), Validity::Unknown, &reason))
     }
 
-    /// Closes the history of a run that `error` has ended, after recording the observations of the nodes that
-    /// are still reachable.
+    /// Closes the history of a run that `error` has ended, after recording the observations of the
+    /// nodes that are still reachable.
     pub async fn abandon(&mut self, cluster: &Cluster, error: &anyhow::Error) -> Result<()> {
         if let Some((observer, _)) = self.observer.take() {
             observer.abort();
@@ -424,7 +479,8 @@ pub(super) fn begin_history(
 ) -> Result<(Arc<Recorder>, MonotonicClock)> {
     let clock = MonotonicClock::start();
     if test.config.capabilities().has_virtual_time {
-        control::request(&Request::Origin).context("telling the supervisor when the history begins")?;
+        control::request(&Request::Origin)
+            .context("telling the supervisor when the history begins")?;
     }
     let recorder = Arc::new(Recorder::create(test.directory.history(), clock)?);
     // Reports use this to place the nodes' logs on the history's clock.
@@ -446,12 +502,14 @@ fn set_latency(config: &TestConfig, link: Duration, sync: Duration) -> Result<()
     if config.capabilities().has_virtual_time {
         let link_us = link.as_micros().try_into()?;
         let sync_us = sync.as_micros().try_into()?;
-        control::request(&Request::SetLatency { link_us, sync_us }).context("setting the latencies")?;
+        control::request(&Request::SetLatency { link_us, sync_us })
+            .context("setting the latencies")?;
     }
     Ok(())
 }
 
-/// Returns a function that tells whether an event is the end of a fault that has restarted all nodes.
+/// Returns a function that tells whether an event is the end of a fault that has restarted all
+/// nodes.
 fn ends_of_restarts(schedule: &Schedule, nodes: Vec<String>) -> impl Fn(&Event) -> bool + use<> {
     // A recorded fault list names each node instead of `all`.
     let is_all = |target: &Target| {
@@ -466,11 +524,12 @@ fn ends_of_restarts(schedule: &Schedule, nodes: Vec<String>) -> impl Fn(&Event) 
     move |event| step_of(&event.value).is_some_and(|step| ends.contains(&step))
 }
 
-/// Converts the result of a wait: an unhealthy system becomes `Ok(Err(reason))`, and any other error stays an
-/// error.
+/// Converts the result of a wait: an unhealthy system becomes `Ok(Err(reason))`, and any other
+/// error stays an error.
 fn readiness(waited: Result<()>) -> Result<Readiness> {
     match waited {
-        // Keep only the first line of the error. The rest quotes the node's log, which the exit event already contains.
+        // Keep only the first line of the error. The rest quotes the node's log, which the exit
+        // event already contains.
         Err(error) if error.is::<Unhealthy>() => {
             Ok(Err(error.to_string().lines().next().unwrap_or_default().to_owned()))
         }

@@ -37,18 +37,21 @@ pub struct Recorded {
     pub(super) error: Option<Error>,
 }
 
-/// Checks a run that [`run`](super::run) has left [unchecked](super::Ran::Unchecked), and writes its verdict.
+/// Checks a run that [`run`](super::run) has left [unchecked](super::Ran::Unchecked), and writes
+/// its verdict.
 pub fn check_later(
     config: &TestConfig,
     system: &System,
     directory: &RunDirectory,
     recorded: Recorded,
 ) -> Result<RunOutcome> {
-    let system =
-        system.unpacked(&directory.system()).with_context(|| directory.system().display().to_string())?;
+    let system = system
+        .unpacked(&directory.system())
+        .with_context(|| directory.system().display().to_string())?;
     let Model { name, checkers } =
         Model::load(&config.checked_by().replace("{system}", &system.directory.to_string_lossy()))?;
-    let outcome = conclude(&TestConfig { model: name, ..config.clone() }, &checkers, directory, recorded)?;
+    let outcome =
+        conclude(&TestConfig { model: name, ..config.clone() }, &checkers, directory, recorded)?;
     if outcome.verdict.validity == Validity::Valid {
         config.node_names().iter().for_each(|node| remove_data(&directory.nodes().join(node)));
     }
@@ -70,7 +73,9 @@ pub(super) fn conclude(
     // A violation stands, whatever else has gone wrong.
     if verdict.validity == Validity::Invalid {
         warnings.extend(errors.map(|error| format!("{error:#}")));
-    } else if let Some(error) = environment_exit(&history).map(anyhow::Error::msg).or_else(|| errors.next()) {
+    } else if let Some(error) =
+        environment_exit(&history).map(anyhow::Error::msg).or_else(|| errors.next())
+    {
         return Err(error);
     }
     Ok(RunOutcome { verdict, stopped_early, warnings })

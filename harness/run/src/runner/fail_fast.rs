@@ -1,4 +1,5 @@
-//! Stops a run soon after its first new violation. This does not produce the verdict: the whole history is checked afterwards.
+//! Stops a run soon after its first new violation. This does not produce the verdict: the whole
+//! history is checked afterwards.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -9,21 +10,21 @@ use labrys_history::Recorder;
 
 use crate::under_test::{Cluster, LogScans};
 
-/// A callback that checks the history so far, and returns whether the run should stop. It may block, but
-/// should return once its argument, a cancellation flag, is set.
+/// A callback that checks the history so far, and returns whether the run should stop. It may
+/// block, but should return once its argument, a cancellation flag, is set.
 pub type OnlineCheckerFn = Arc<dyn Fn(&AtomicBool) -> bool + Send + Sync>;
 
-/// The minimum pause between two checks. A shorter one stops sooner after a violation, but reads the history
-/// more often.
+/// The minimum pause between two checks. A shorter one stops sooner after a violation, but reads
+/// the history more often.
 const MIN_PAUSE: Duration = Duration::from_secs(1);
 
-/// In real time, the pause is this multiple of the last check's duration, so that checking takes less than a
-/// tenth of a core from the nodes.
+/// In real time, the pause is this multiple of the last check's duration, so that checking takes
+/// less than a tenth of a core from the nodes.
 const PAUSE_PER_CHECK: u32 = 10;
 
 /// In virtual time, the pause is the elapsed time divided by this. The checked histories then grow
-/// geometrically, and their total length stays proportional to the last. A larger value stops sooner after a
-/// violation, but checks more often.
+/// geometrically, and their total length stays proportional to the last. A larger value stops
+/// sooner after a violation, but checks more often.
 const VIRTUAL_PAUSE_DIVISOR: u32 = 6;
 
 struct CancelOnDrop(Arc<AtomicBool>);

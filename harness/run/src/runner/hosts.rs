@@ -25,7 +25,11 @@ pub(super) struct HostWatch {
 
 impl HostWatch {
     /// Watches until it is dropped. An attached cluster may have no agents.
-    pub fn start(machines: Option<&SshTestbed>, recorder: Arc<Recorder>, stop: Stop) -> Arc<HostWatch> {
+    pub fn start(
+        machines: Option<&SshTestbed>,
+        recorder: Arc<Recorder>,
+        stop: Stop,
+    ) -> Arc<HostWatch> {
         let watch = Arc::new(HostWatch {
             outages: match machines {
                 Some(machines) => Box::new(machines.outages()),
@@ -54,8 +58,9 @@ impl HostWatch {
             }
             if recorded.insert((node.clone(), since, is_final)) {
                 let age_ms = since.elapsed().as_millis() as u64;
-                self.recorder
-                    .record(Observation::HostLost { node, what: reason, age_ms, is_final }.draft())?;
+                self.recorder.record(
+                    Observation::HostLost { node, what: reason, age_ms, is_final }.draft(),
+                )?;
             }
         }
         Ok(())

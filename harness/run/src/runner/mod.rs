@@ -1,9 +1,10 @@
 //! [`run`]: executes one test, from building the testbed to the verdict.
 //!
-//! The phases are: build the testbed, start the system, run the clients and the nemesis, undo all faults, wait for
-//! recovery, check liveness, run the final phase, collect the last observations, tear down, and check the history.
-//! If a phase fails, the run ends with an error rather than a verdict, and keeps what it has recorded. Other machines can fail at any
-//! time, so there the history is checked all the same, and a violation wins over the error.
+//! The phases are: build the testbed, start the system, run the clients and the nemesis, undo all
+//! faults, wait for recovery, check liveness, run the final phase, collect the last observations,
+//! tear down, and check the history. If a phase fails, the run ends with an error rather than a
+//! verdict, and keeps what it has recorded. Other machines can fail at any time, so there the
+//! history is checked all the same, and a violation wins over the error.
 
 mod active;
 mod check;
@@ -55,7 +56,8 @@ impl Ran {
     /// Returns the errors that do not affect the verdict.
     pub fn warnings(&mut self) -> &mut Vec<String> {
         match self {
-            Ran::Checked(RunOutcome { warnings, .. }) | Ran::Unchecked(Recorded { warnings, .. }) => warnings,
+            Ran::Checked(RunOutcome { warnings, .. })
+            | Ran::Unchecked(Recorded { warnings, .. }) => warnings,
         }
     }
 }
@@ -63,11 +65,12 @@ impl Ran {
 const SLOW_CLIENTS_WARNING: &str = "not all client programs replied within --recovery-timeout, so the first operations may fail. \
     Read nodes/clients.log, raise --recovery-timeout, or lower --concurrency";
 
-/// How often the progress is updated. It must divide one second, the window over which the rate is computed.
+/// How often the progress is updated. It must divide one second, the window over which the rate is
+/// computed.
 const REPORT_EVERY: Duration = Duration::from_millis(200);
 
-/// Runs one test. An [interrupt] stops the clients early; the run is still checked, but cannot be valid. Only the testbed of network
-/// namespaces needs `namespaces`.
+/// Runs one test. An [interrupt] stops the clients early; the run is still checked, but cannot be
+/// valid. Only the testbed of network namespaces needs `namespaces`.
 pub async fn run(
     config: &TestConfig,
     system: &System,
@@ -76,7 +79,8 @@ pub async fn run(
     online_checker: Option<&OnlineCheckerFn>,
     progress: watch::Sender<Progress>,
 ) -> Result<Ran> {
-    let result = run_unmasked(config, system, namespaces, directory, online_checker, progress).await;
+    let result =
+        run_unmasked(config, system, namespaces, directory, online_checker, progress).await;
     let package = python_directory(&directory.internal());
     if package.exists()
         && let Err(error) = std::fs::remove_dir_all(&package)
@@ -127,9 +131,9 @@ async fn run_unmasked(
     let test = Test { config, workload: &workload, plan: &plan, directory, online_checker };
     let result = run_on(&mut deployment, test, checkers, progress, &stop).await;
     watcher.abort();
-    let was_valid = result
-        .as_ref()
-        .is_ok_and(|ran| matches!(ran, Ran::Checked(outcome) if outcome.verdict.validity == Validity::Valid));
+    let was_valid = result.as_ref().is_ok_and(
+        |ran| matches!(ran, Ran::Checked(outcome) if outcome.verdict.validity == Validity::Valid),
+    );
     let result = tokio::task::block_in_place(|| attribute_to_lost_host(&deployment, result));
     let problems = tokio::task::block_in_place(|| deployment.testbed.tear_down(was_valid));
     problems.iter().for_each(|problem| tracing::warn!("{problem}"));
@@ -140,12 +144,13 @@ async fn run_unmasked(
 
 /// If a machine was unreachable, reports that as the cause of an error or of an unknown verdict.
 fn attribute_to_lost_host(deployment: &Deployment, result: Result<Ran>) -> Result<Ran> {
-    /// An older outage of a machine does not explain an unknown verdict. A series repeats the runs that it
-    /// blames on a machine, so too long a window would hide a system that hangs.
+    /// An older outage of a machine does not explain an unknown verdict. A series repeats the runs
+    /// that it blames on a machine, so too long a window would hide a system that hangs.
     const RECENT: Duration = Duration::from_secs(120);
     let outages = deployment.testbed.machines.as_ref().map(|it| it.outages()()).unwrap_or_default();
     let is_explained = |verdict: &Verdict| {
-        // An unknown verdict from these checkers may indicate a bug, which repeating the seed could hide.
+        // An unknown verdict from these checkers may indicate a bug, which repeating the seed could
+        // hide.
         let of_system = [NO_CRASHES.name(), RECOVERY.name(), COMMANDS_PASS.name(), Available::NAME];
         let may_be_bug = verdict
             .checks
@@ -191,14 +196,16 @@ async fn run_on(
         record_or_salvage(deployment, test, &progress, stop).await?
     };
     enter(&progress, Phase::Checking);
-    // Mask before the check: a verdict quotes shortened errors, and a secret that was cut short could no longer be recognized.
+    // Mask before the check: a verdict quotes shortened errors, and a secret that was cut short
+    // could no longer be recognized.
     tokio::task::block_in_place(|| directory.mask_secrets(&directory.history()))?;
     if config.capabilities().has_virtual_time {
         return Ok(Ran::Unchecked(recorded));
     }
     let config = config.clone();
     let directory = directory.clone();
-    let checked = tokio::task::spawn_blocking(move || conclude(&config, &own_checkers, &directory, recorded));
+    let checked =
+        tokio::task::spawn_blocking(move || conclude(&config, &own_checkers, &directory, recorded));
     Ok(Ran::Checked(checked.await??))
 }
 
@@ -211,10 +218,15 @@ async fn record_or_salvage(
     let mut active = begin(deployment, test, progress, stop).await?;
     match record(&mut active, deployment, test, progress, stop).await {
         Err(error) if test.config.has_machines() && ErrorKind::of(&error) != ErrorKind::Usage => {
-            tokio::task::block_in_place(|| deployment.testbed.machines.iter().for_each(|it| it.settle()));
+            tokio::task::block_in_place(|| {
+                deployment.testbed.machines.iter().for_each(|it| it.settle())
+            });
             let closed = active.abandon(&deployment.cluster, &error).await;
-            let warnings: Vec<_> =
-                closed.err().map(|error| format!("closing the history: {error:#}")).into_iter().collect();
+            let warnings: Vec<_> = closed
+                .err()
+                .map(|error| format!("closing the history: {error:#}"))
+                .into_iter()
+                .collect();
             Ok(Recorded { stopped_early: None, warnings, error: Some(error.into()) })
         }
         recorded => recorded,
@@ -252,8 +264,8 @@ async fn begin(
     show(None);
     let start_time = starting.elapsed();
     tokio::select! {
-        // Check the deadline first. The probe of an unresponsive client program times out at the same moment, and must not suppress the
-        // warning.
+        // Check the deadline first. The probe of an unresponsive client program times out at the
+        // same moment, and must not suppress the warning.
         biased;
         () = tokio::time::sleep(config.recovery_timeout) => warnings.push(SLOW_CLIENTS_WARNING.to_owned()),
         () = deployment.cluster.start_clients(config.threads(), config.recovery_timeout) => {}
@@ -263,15 +275,18 @@ async fn begin(
     if config.capabilities().sees_messages {
         deployment.cluster.log_messages()?;
     }
-    let commands = config.has_command().then(|| Commands::find(config, &deployment.cluster)).transpose()?;
+    let commands =
+        config.has_command().then(|| Commands::find(config, &deployment.cluster)).transpose()?;
     if let Some(commands) = &commands
-        && stop.unless_requested(commands.begin(test.directory, &mut warnings)).await? == Some(false)
+        && stop.unless_requested(commands.begin(test.directory, &mut warnings)).await?
+            == Some(false)
     {
         stop.request();
     }
     tokio::task::block_in_place(|| deployment.prepare_machines())?;
     let active = ActiveRun::start(test, deployment, commands, first_digests, stop)?;
-    let client_nodes = deployment.cluster.client_nodes().into_iter().map(|(name, _)| name).collect();
+    let client_nodes =
+        deployment.cluster.client_nodes().into_iter().map(|(name, _)| name).collect();
     active.record(announce(config, plan, client_nodes, start_time)?)?;
     if config.clock_by == ClockControl::Libfaketime
         || only_steps_wall_clocks(config, &deployment.cluster.system, &plan.schedule)
@@ -281,7 +296,8 @@ async fn begin(
     if config.workload == register::NAME && deployment.cluster.lacks_unannounced(COMPARE_AND_SET) {
         let system = &config.system;
         warnings.push(format!(
-            "the clients of {system} have no `{COMPARE_AND_SET}`: registers are only read and written"
+            "the clients of {system} have no `{COMPARE_AND_SET}`: registers are only read and \
+             written"
         ));
     }
     // Report these now rather than with the outcome, which may be hours away.
@@ -302,7 +318,11 @@ async fn record(
     let enter = |phase| enter(progress, phase);
     let mut warnings = Vec::new();
     enter(Phase::Running);
-    tracing::info!(seed = config.seed.0, faults = plan.schedule.faults.len(), "starting the clients");
+    tracing::info!(
+        seed = config.seed.0,
+        faults = plan.schedule.faults.len(),
+        "starting the clients"
+    );
     // On virtual time, nobody reads the progress.
     let reporter = (!config.capabilities().has_virtual_time).then(|| {
         tokio::spawn(report_progress(
@@ -328,14 +348,19 @@ async fn record(
     enter(Phase::FinalReads);
     let serves = active.run_again(has_recovered, &deployment.cluster, stop).await?;
     if serves {
-        // Compare the replicas after new writes, which some need in order to catch up, but before the updates
-        // of old keys, which could repair a divergence.
+        // Compare the replicas after new writes, which some need in order to catch up, but before
+        // the updates of old keys, which could repair a divergence.
         if has_recovered && !stop.is_requested() {
             let leaves_data = labrys_workloads::entry(&config.workload)
                 .is_ok_and(|entry| entry.clients == labrys_workloads::register::NAME);
             let digests = deployment
                 .cluster
-                .compare_replicas(&active.first_digests, leaves_data, config.recovery_timeout, &mut warnings)
+                .compare_replicas(
+                    &active.first_digests,
+                    leaves_data,
+                    config.recovery_timeout,
+                    &mut warnings,
+                )
                 .await?;
             digests.into_iter().try_for_each(|digest| active.record(digest))?;
         }
@@ -368,7 +393,8 @@ async fn report_progress(
     let started = Instant::now();
     let mut ticker = tokio::time::interval(REPORT_EVERY);
     let mut before: Vec<u64> = Vec::new();
-    let window = usize::try_from(Duration::from_secs(1).as_millis() / REPORT_EVERY.as_millis()).unwrap_or(1);
+    let window =
+        usize::try_from(Duration::from_secs(1).as_millis() / REPORT_EVERY.as_millis()).unwrap_or(1);
     loop {
         ticker.tick().await;
         let counts = counters.now();
@@ -400,10 +426,14 @@ mod tests {
     fn the_default_run_has_a_fault_of_each_kind_on_every_seed() {
         for seed in 0..100 {
             let config = config("", seed);
-            assert_eq!(unplanned_faults(&planned(&config).expect("known kinds")), Vec::<String>::new());
+            assert_eq!(
+                unplanned_faults(&planned(&config).expect("known kinds")),
+                Vec::<String>::new()
+            );
             let faults = planned(&config).expect("known kinds").schedule.faults;
             for kind in &config.nemesis {
-                let count = faults.iter().filter(|fault| fault.fault.family().to_string() == *kind).count();
+                let count =
+                    faults.iter().filter(|fault| fault.fault.family().to_string() == *kind).count();
                 assert!(count >= 2, "seed {seed}: {count} of {kind}");
             }
         }
@@ -411,7 +441,8 @@ mod tests {
 
     #[test]
     fn a_fault_kind_that_cannot_be_injected_is_reported_with_the_reason() {
-        let unplanned = |toml: &str| unplanned_faults(&planned(&config(toml, 1)).expect("known kinds"));
+        let unplanned =
+            |toml: &str| unplanned_faults(&planned(&config(toml, 1)).expect("known kinds"));
         assert_eq!(
             unplanned("nodes = 1\nnemesis = [\"partition\", \"kill\"]"),
             ["no partition will happen in this run: the cluster is too small for one"]

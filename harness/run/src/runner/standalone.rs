@@ -1,4 +1,5 @@
-//! Runs a command without a system. There are no nodes to start or watch, and no faults to recover from.
+//! Runs a command without a system. There are no nodes to start or watch, and no faults to recover
+//! from.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,14 +14,19 @@ use crate::interpreter::Stop;
 use crate::under_test::Cluster;
 use crate::workload::Commands;
 
-/// Runs the command, or those of a template, and completes the history. `cluster` only provides their host
-/// and directory.
-pub(super) async fn record(cluster: &Arc<Cluster>, test: Test<'_>, stop: &Stop) -> Result<Recorded> {
+/// Runs the command, or those of a template, and completes the history. `cluster` only provides
+/// their host and directory.
+pub(super) async fn record(
+    cluster: &Arc<Cluster>,
+    test: Test<'_>,
+    stop: &Stop,
+) -> Result<Recorded> {
     let mut recorded = Recorded::default();
     cluster.publish_host_names()?;
     std::fs::create_dir_all(cluster.data_directory(0))?;
     let commands = Commands::find(test.config, cluster)?;
-    let may_go_on = stop.unless_requested(commands.begin(test.directory, &mut recorded.warnings)).await?;
+    let may_go_on =
+        stop.unless_requested(commands.begin(test.directory, &mut recorded.warnings)).await?;
     let (recorder, _) = begin_history(test, None)?;
     commands.record_in(&recorder)?;
     recorder.record(announce(test.config, test.plan, Vec::new(), Duration::ZERO)?.draft())?;

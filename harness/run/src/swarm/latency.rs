@@ -11,17 +11,21 @@ impl Swarm<'_> {
     /// Adds random latencies to `options`. Call it last, because they depend on the other options.
     pub(super) fn with_latencies(&self, mut options: TestOptions) -> TestOptions {
         let [links, disks] = self.pick("latency", tables::SLOW_LINKS_AND_DISKS);
-        let are_slow = [links && options.nodes > Some(1), disks && self.description.has_data_directory()];
+        let are_slow =
+            [links && options.nodes > Some(1), disks && self.description.has_data_directory()];
         if are_slow == [false; 2] || !self.may_be_slow(&options) {
             return options;
         }
-        let timeout = options.failover_time.min(options.operation_timeout).expect("both have been drawn");
+        let timeout =
+            options.failover_time.min(options.operation_timeout).expect("both have been drawn");
         let latencies = [&mut options.link_latency, &mut options.sync_latency];
         for ((latency, is_slow), (divisor, longest)) in
             latencies.into_iter().zip(are_slow).zip(tables::SLOW_LATENCIES)
         {
             if is_slow {
-                *latency = Some(Duration::from_millis((timeout / divisor).min(longest).as_millis() as u64));
+                *latency = Some(Duration::from_millis(
+                    (timeout / divisor).min(longest).as_millis() as u64,
+                ));
             }
         }
         if !options.rate.is_some_and(is_low) {
@@ -32,13 +36,15 @@ impl Swarm<'_> {
 
     fn may_be_slow(&self, options: &TestOptions) -> bool {
         let given = self.given;
-        // A description's rate is only a capacity, so it may be lowered. A rate that the user set must be
-        // kept.
-        let has_free_rate = given.rate.is_none_or(is_low) || given.rate == self.description.defaults.rate;
+        // A description's rate is only a capacity, so it may be lowered. A rate that the user set
+        // must be kept.
+        let has_free_rate =
+            given.rate.is_none_or(is_low) || given.rate == self.description.defaults.rate;
         // The user's limits on availability assume normal latencies.
         let has_limits = given.max_outage.or(given.max_recovery).is_some()
             || given.max_outage_percent.or(given.min_success_percent).is_some();
-        // Commands have timeouts that we do not know, and a lease must be read often to see when it expires.
+        // Commands have timeouts that we do not know, and a lease must be read often to see when it
+        // expires.
         let needs_speed = matches!(options.workload.as_deref(), Some(NO_WORKLOAD | lease::NAME))
             || self.has_own_service_workload();
         self.testbed().capabilities().has_virtual_time

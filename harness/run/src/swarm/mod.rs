@@ -1,12 +1,12 @@
 //! Swarm testing: randomizes every unset option from the seed, within what the system supports.
 //!
-//! Each run gets a random subset of fault families, and its own cluster size, clients and system options. Many such
-//! runs cover more than the same number of runs with one configuration, even one that enables everything, because one
-//! feature can mask the bugs of another (Groce et al., *Swarm Testing*, ISSTA 2012). The probabilities are in
-//! [`tables`].
+//! Each run gets a random subset of fault families, and its own cluster size, clients and system
+//! options. Many such runs cover more than the same number of runs with one configuration, even one
+//! that enables everything, because one feature can mask the bugs of another (Groce et al., *Swarm
+//! Testing*, ISSTA 2012). The probabilities are in [`tables`].
 //!
-//! [`randomize`] is a pure function. Each option has its own random stream, so setting one option changes
-//! only those that depend on it.
+//! [`randomize`] is a pure function. Each option has its own random stream, so setting one option
+//! changes only those that depend on it.
 
 mod latency;
 pub mod tables;
@@ -23,13 +23,14 @@ use rand::Rng as _;
 use rand::seq::{IndexedRandom as _, SliceRandom as _};
 
 use crate::config::{
-    ClockControl, Concurrency, InboundCut, MIN_THREADS_FOR_TWO_WRITERS, TestConfig, TestOptions, TestbedKind,
-    is_path, is_valid_consistency, merge_options, tolerated_families,
+    ClockControl, Concurrency, InboundCut, MIN_THREADS_FOR_TWO_WRITERS, TestConfig, TestOptions,
+    TestbedKind, is_path, is_valid_consistency, merge_options, tolerated_families,
 };
 use crate::faults::planned;
 use crate::under_test::{Choice, ClientKind, Description};
 
-/// Command-line names of the options that the swarm sets, and of those whose defaults depend on them.
+/// Command-line names of the options that the swarm sets, and of those whose defaults depend on
+/// them.
 pub const DRAWN: &[&str] = &[
     "nodes",
     "time-limit",
@@ -50,12 +51,13 @@ pub const DRAWN: &[&str] = &[
     "option",
 ];
 
-/// The number of consecutive seeds in a block: seeds 0 to 9, 10 to 19, and so on. Within a block, the values
-/// of most options occur in proportion to their probabilities (stratified sampling). A larger block matches
-/// small probabilities better, but takes a longer series to complete.
+/// The number of consecutive seeds in a block: seeds 0 to 9, 10 to 19, and so on. Within a block,
+/// the values of most options occur in proportion to their probabilities (stratified sampling). A
+/// larger block matches small probabilities better, but takes a longer series to complete.
 pub const SEEDS_PER_BLOCK: u64 = 10;
 
-/// Fault kinds that can compact old revisions. A watch that has not yet delivered those revisions then fails, and the verdict is unknown.
+/// Fault kinds that can compact old revisions. A watch that has not yet delivered those revisions
+/// then fails, and the verdict is unknown.
 const COMPACTING: [&str; 2] = ["all", "application"];
 
 /// What the testbed's machine offers.
@@ -74,14 +76,17 @@ pub fn randomize(
     description: &Description,
     machine: Machine<'_>,
 ) -> TestOptions {
-    let swarm = Swarm { seed: seed.fork("swarm"), turn: seed.0, given: &given, description, machine };
+    let swarm =
+        Swarm { seed: seed.fork("swarm"), turn: seed.0, given: &given, description, machine };
     let drawn = swarm.options();
     swarm.with_latencies(given.clone().or(drawn))
 }
 
-/// Formats the randomized options as flags of `labrys test`, omitting those that are the same in every default run.
+/// Formats the randomized options as flags of `labrys test`, omitting those that are the same in
+/// every default run.
 pub fn describe_randomized(given: &TestOptions, config: &TestConfig) -> String {
-    let duration = |duration: Duration| humantime::format_duration(duration).to_string().replace(' ', "");
+    let duration =
+        |duration: Duration| humantime::format_duration(duration).to_string().replace(' ', "");
     let is_default_level = config.consistency == Level::default().name();
     let is_longer = config.time_limit > tables::TIME_LIMIT_BOUNDS.0;
     let has_inbound_cut = config.inbound_cut != InboundCut::None;
@@ -89,25 +94,41 @@ pub fn describe_randomized(given: &TestOptions, config: &TestConfig) -> String {
         ("nodes", given.nodes.is_none(), config.nodes.to_string()),
         ("time-limit", given.time_limit.is_none() && is_longer, duration(config.time_limit)),
         ("workload", given.workload.is_none(), config.workload.clone()),
-        ("consistency", given.consistency.is_none() && !is_default_level, config.consistency.clone()),
+        (
+            "consistency",
+            given.consistency.is_none() && !is_default_level,
+            config.consistency.clone(),
+        ),
         ("concurrency", given.concurrency.is_none(), config.concurrency.to_string()),
         ("key-count", given.key_count.is_none(), config.key_count.to_string()),
         ("ops-per-key", given.ops_per_key.is_none(), config.ops_per_key.to_string()),
         ("unique-values", given.unique_values.is_none() && config.unique_values, "true".to_owned()),
         ("rate", given.rate != Some(config.rate), config.rate.to_string()),
-        ("operation-timeout", given.operation_timeout.is_none(), duration(config.operation_timeout)),
+        (
+            "operation-timeout",
+            given.operation_timeout.is_none(),
+            duration(config.operation_timeout),
+        ),
         ("nemesis", given.nemesis.is_none() && given.faults.is_none(), config.nemesis.join(",")),
-        ("inbound-cut", given.inbound_cut.is_none() && has_inbound_cut, config.inbound_cut.name().to_owned()),
+        (
+            "inbound-cut",
+            given.inbound_cut.is_none() && has_inbound_cut,
+            config.inbound_cut.name().to_owned(),
+        ),
     ];
-    let options = config.option.iter().map(|option| ("option", !is_given(given, option), option.clone()));
+    let options =
+        config.option.iter().map(|option| ("option", !is_given(given, option), option.clone()));
     let drawn = flags.into_iter().chain(options).filter(|(_, is_drawn, _)| *is_drawn);
     let quoted = |value: String| if value.contains(' ') { format!("'{value}'") } else { value };
-    drawn.map(|(name, _, value)| format!("--{name} {}", quoted(value))).collect::<Vec<_>>().join(" ")
+    drawn
+        .map(|(name, _, value)| format!("--{name} {}", quoted(value)))
+        .collect::<Vec<_>>()
+        .join(" ")
 }
 
-/// Lists the workloads and the fault families that could have been chosen but occur in none of `runs`. Returns at most two phrases, one
-/// for workloads and one for faults. A phrase is omitted if the user chose the workload or the faults. The testbed lacks the
-/// `missing` families.
+/// Lists the workloads and the fault families that could have been chosen but occur in none of
+/// `runs`. Returns at most two phrases, one for workloads and one for faults. A phrase is omitted
+/// if the user chose the workload or the faults. The testbed lacks the `missing` families.
 pub fn not_drawn(
     given: &TestOptions,
     runs: &[TestConfig],
@@ -117,22 +138,29 @@ pub fn not_drawn(
     let workloads = description.workloads.iter().filter(|name| {
         given.workload.is_none()
             && weight_of(name, description) > 0
-            && runs.iter().all(|run| Path::new(&run.workload).file_name() != Path::new(name).file_name())
+            && runs
+                .iter()
+                .all(|run| Path::new(&run.workload).file_name() != Path::new(name).file_name())
     });
-    let faults = runs.iter().filter_map(|run| planned(run).ok()).flat_map(|plan| plan.schedule.faults);
+    let faults =
+        runs.iter().filter_map(|run| planned(run).ok()).flat_map(|plan| plan.schedule.faults);
     let covered: BTreeSet<Family> = faults.map(|scheduled| scheduled.fault.family()).collect();
     let is_planned = given.nemesis.is_none() && given.faults.is_none();
     let mut offered: BTreeSet<Family> =
         tables::UNIVERSAL_FAMILIES.iter().chain(&description.faults).copied().collect();
     offered.retain(|family| !missing.contains(family));
-    let families =
-        if is_planned { offered.difference(&covered).map(Family::to_string).collect() } else { Vec::new() };
+    let families = if is_planned {
+        offered.difference(&covered).map(Family::to_string).collect()
+    } else {
+        Vec::new()
+    };
     let lists = [("workloads", workloads.cloned().collect::<Vec<_>>()), ("faults", families)];
     let lists = lists.into_iter().filter(|(_, names)| !names.is_empty());
     lists.map(|(what, names)| format!("{what} {}", names.join(", "))).collect()
 }
 
-/// Returns a workload's relative weight among those of a system. A weight of 0 counts as 1 if the rotation has room for all workloads.
+/// Returns a workload's relative weight among those of a system. A weight of 0 counts as 1 if the
+/// rotation has room for all workloads.
 fn weight_of(workload: &str, description: &Description) -> u32 {
     /// The longest rotation in which any ten consecutive runs include every workload of weight 2.
     const MAX_ROTATION: u32 = 19;
@@ -165,8 +193,8 @@ fn weighted<T: Copy>(choices: &[(u32, T)], rng: &mut Rng) -> T {
     }
 }
 
-/// Weighted round robin: consecutive turns take each choice as often as its weight, evenly spaced. Returns `None` if
-/// all weights are 0.
+/// Weighted round robin: consecutive turns take each choice as often as its weight, evenly spaced.
+/// Returns `None` if all weights are 0.
 fn in_turn<T: Copy>(choices: &[(u32, T)], turn: u64) -> Option<T> {
     let of_choice = |&(weight, choice): &(u32, T)| {
         (0..weight).map(move |time| ((u64::from(time) << 32) / u64::from(weight), choice))
@@ -207,7 +235,12 @@ impl<'a> Swarm<'a> {
         };
         let time_limit = self.time_limit(failover_time);
         let draw = |swarm: &Swarm<'_>| {
-            swarm.nemesis(nodes, workload.as_deref(), excluded.clone(), self.given.time_limit.or(time_limit))
+            swarm.nemesis(
+                nodes,
+                workload.as_deref(),
+                excluded.clone(),
+                self.given.time_limit.or(time_limit),
+            )
         };
         let (nemesis, unavailable) = is_planned.then(|| self.on_any_machine(draw)).unzip();
         TestOptions {
@@ -241,17 +274,21 @@ impl<'a> Swarm<'a> {
         }
     }
 
-    /// Returns the fault kinds that `draw` picks on a machine that supports every family, and the families
-    /// among them that this machine lacks. A seed thus has the same remaining faults on every machine. If no
-    /// fault would remain, picks among the supported families instead.
-    fn on_any_machine(&self, draw: impl Fn(&Swarm<'_>) -> Vec<String>) -> (Vec<String>, Vec<Family>) {
+    /// Returns the fault kinds that `draw` picks on a machine that supports every family, and the
+    /// families among them that this machine lacks. A seed thus has the same remaining faults on
+    /// every machine. If no fault would remain, picks among the supported families instead.
+    fn on_any_machine(
+        &self,
+        draw: impl Fn(&Swarm<'_>) -> Vec<String>,
+    ) -> (Vec<String>, Vec<Family>) {
         let names = draw(&Swarm { machine: Machine { missing: &[], ..self.machine }, ..*self });
         let kinds: Vec<FaultKind> =
             names.iter().filter_map(|name| name.split('=').next()?.parse().ok()).collect();
         let mut lacking = self.machine.missing.to_vec();
         lacking.retain(|family| kinds.iter().any(|kind| kind.needs(*family)));
         let is_left = |kind: &FaultKind| {
-            kind.family() != Some(Family::Clock) && !lacking.iter().any(|family| kind.needs(*family))
+            kind.family() != Some(Family::Clock)
+                && !lacking.iter().any(|family| kind.needs(*family))
         };
         if self.testbed().capabilities().is_local && kinds.iter().any(is_left) {
             (names, lacking)
@@ -260,22 +297,29 @@ impl<'a> Swarm<'a> {
         }
     }
 
-    /// Returns whether the system is a service whose workload is the user's own, and so has no keys to contend for.
+    /// Returns whether the system is a service whose workload is the user's own, and so has no keys
+    /// to contend for.
     fn has_own_service_workload(&self) -> bool {
         self.description.is_service()
-            && self.given.workload.clone().or_else(|| self.workload()).is_some_and(|name| is_path(&name))
+            && self
+                .given
+                .workload
+                .clone()
+                .or_else(|| self.workload())
+                .is_some_and(|name| is_path(&name))
     }
 
     fn rng(&self, name: &str) -> Rng {
         self.seed.fork(name).rng()
     }
 
-    /// Returns a random number below `count`. The range is divided into one equal part per seed of a block, and each seed samples from a
-    /// different part. The parts are assigned in a different random order for each `name`. This is Latin hypercube sampling (McKay,
-    /// Beckman and Conover, Technometrics 21(2), 1979).
+    /// Returns a random number below `count`. The range is divided into one equal part per seed of
+    /// a block, and each seed samples from a different part. The parts are assigned in a different
+    /// random order for each `name`. This is Latin hypercube sampling (McKay, Beckman and Conover,
+    /// Technometrics 21(2), 1979).
     ///
-    /// Ten runs therefore contain each value in proportion to its probability. With independent samples, a value with
-    /// probability 1/3 would occur at most once in 10% of blocks.
+    /// Ten runs therefore contain each value in proportion to its probability. With independent
+    /// samples, a value with probability 1/3 would occur at most once in 10% of blocks.
     fn stratified(&self, name: &str, count: u64) -> u64 {
         let rng = &mut Seed(self.turn / SEEDS_PER_BLOCK).fork("swarm block").fork(name).rng();
         let mut strata: Vec<u64> = (0..SEEDS_PER_BLOCK).collect();
@@ -308,16 +352,21 @@ impl<'a> Swarm<'a> {
         self.given.nodes.or(machines).unwrap_or_else(|| self.pick("nodes", tables::NODES))
     }
 
-    /// Returns the numbers of client threads and keys. If the threads are limited, there are fewer keys, so that each keeps its share.
+    /// Returns the numbers of client threads and keys. If the threads are limited, there are fewer
+    /// keys, so that each keeps its share.
     fn clients(&self, nodes: usize) -> (usize, usize) {
         let serving = self.description.client_node_count(nodes);
-        let for_each_node = |threads: usize| serving.saturating_mul(threads).max(tables::MIN_THREADS_PER_KEY);
+        let for_each_node =
+            |threads: usize| serving.saturating_mul(threads).max(tables::MIN_THREADS_PER_KEY);
         let least = for_each_node(2);
         let drawn = for_each_node(self.pick("threads-per-key", tables::THREADS_PER_KEY_AND_NODE));
         let keys = self.pick("key-count", tables::KEYS);
         if let Some(concurrency) = self.given.concurrency {
             let threads = concurrency.threads(nodes);
-            let keys = self.given.key_count.unwrap_or(keys.min(threads / MIN_THREADS_FOR_TWO_WRITERS).max(1));
+            let keys = self
+                .given
+                .key_count
+                .unwrap_or(keys.min(threads / MIN_THREADS_FOR_TWO_WRITERS).max(1));
             return (threads, keys.min(threads));
         }
         if self.has_own_service_workload() && self.given.key_count.is_none() {
@@ -325,17 +374,19 @@ impl<'a> Swarm<'a> {
         }
         let has_programs = matches!(self.description.client, ClientKind::Program(_))
             || self.description.other_client.is_some();
-        let limit = if has_programs { self.machine.cores * tables::PROGRAMS_PER_CORE } else { usize::MAX };
+        let limit =
+            if has_programs { self.machine.cores * tables::PROGRAMS_PER_CORE } else { usize::MAX };
         let keys = self.given.key_count.unwrap_or(keys.min(limit / least).max(1));
         let per_key = if keys.saturating_mul(drawn) <= limit { drawn } else { least };
         (keys.saturating_mul(per_key), keys)
     }
 
-    /// Picks a workload by round robin over consecutive seeds. Most bugs show under only one workload, and ten
-    /// independent samples would miss a given one a third of the time.
+    /// Picks a workload by round robin over consecutive seeds. Most bugs show under only one
+    /// workload, and ten independent samples would miss a given one a third of the time.
     fn workload(&self) -> Option<String> {
         let may_compact = self.may_compact() && self.description.workloads.len() > 1;
-        let names = self.description.workloads.iter().filter(|name| *name != watch::NAME || !may_compact);
+        let names =
+            self.description.workloads.iter().filter(|name| *name != watch::NAME || !may_compact);
         let choices: Vec<(u32, &String)> =
             names.map(|name| (weight_of(name, self.description), name)).collect();
         in_turn(&choices, self.turn).or(choices.first().map(|(_, name)| *name)).cloned()
@@ -343,8 +394,10 @@ impl<'a> Swarm<'a> {
 
     /// Returns whether the user's faults can compact old revisions.
     fn may_compact(&self) -> bool {
-        let planned = self.given.nemesis.iter().flatten().any(|entry| COMPACTING.contains(&kind_name(entry)));
-        let listed = self.given.faults.iter().any(|faults| faults.families().contains(&Family::Application));
+        let planned =
+            self.given.nemesis.iter().flatten().any(|entry| COMPACTING.contains(&kind_name(entry)));
+        let listed =
+            self.given.faults.iter().any(|faults| faults.families().contains(&Family::Application));
         planned || listed
     }
 
@@ -353,8 +406,9 @@ impl<'a> Swarm<'a> {
         let workload = labrys_workloads::entry(workload?).ok()?;
         let has_levels = workload.checked_by.has_levels();
         let offered = self.description.consistency.iter();
-        let levels: Vec<&String> =
-            offered.filter(|level| has_levels && is_valid_consistency(workload.name, level)).collect();
+        let levels: Vec<&String> = offered
+            .filter(|level| has_levels && is_valid_consistency(workload.name, level))
+            .collect();
         levels.choose(&mut self.rng("consistency")).map(|level| (*level).clone())
     }
 
@@ -365,12 +419,17 @@ impl<'a> Swarm<'a> {
         self.given.failover_time.unwrap_or_else(described)
     }
 
-    /// Returns a time limit that allows several failovers. A run with explicit faults gets the same limit, because it may be replaying
-    /// the schedule of a randomized run. Returns `None` for a run without faults.
+    /// Returns a time limit that allows several failovers. A run with explicit faults gets the same
+    /// limit, because it may be replaying the schedule of a randomized run. Returns `None` for a
+    /// run without faults.
     fn time_limit(&self, failover_time: Duration) -> Option<Duration> {
-        let has_list = self.given.faults.as_ref().is_some_and(|faults| !faults.families().is_empty());
-        let plans_no_faults =
-            self.given.nemesis.as_ref().is_some_and(|kinds| kinds.iter().all(|kind| kind == "none"));
+        let has_list =
+            self.given.faults.as_ref().is_some_and(|faults| !faults.families().is_empty());
+        let plans_no_faults = self
+            .given
+            .nemesis
+            .as_ref()
+            .is_some_and(|kinds| kinds.iter().all(|kind| kind == "none"));
         let (shortest, longest) = tables::TIME_LIMIT_BOUNDS;
         let time_limit = failover_time.saturating_mul(tables::TIME_LIMIT).clamp(shortest, longest);
         (!plans_no_faults || has_list).then_some(time_limit)
@@ -384,16 +443,19 @@ impl<'a> Swarm<'a> {
 
     /// Picks a liveness check that the system should pass with its options.
     fn inbound_cut(&self, nodes: usize, excluded: &BTreeSet<&str>) -> Option<InboundCut> {
-        let is_possible =
-            self.description.tolerates_inbound_cuts && nodes > 2 && self.has_family(Family::Network);
+        let is_possible = self.description.tolerates_inbound_cuts
+            && nodes > 2
+            && self.has_family(Family::Network);
         let mut cuts = tables::INBOUND_CUTS.to_vec();
         cuts.retain(|(_, cut)| is_possible && !excluded.contains(liveness_check(*cut)));
-        let can_remove = self.has_family(Family::Membership) && self.has_kind(InboundCut::REMOVAL, nodes);
+        let can_remove =
+            self.has_family(Family::Membership) && self.has_kind(InboundCut::REMOVAL, nodes);
         cuts.retain(|(_, cut)| can_remove || *cut != InboundCut::Removed);
         (!cuts.is_empty()).then(|| self.pick("inbound-cut", &cuts))
     }
 
-    /// Picks fault kinds: random ones, and those that the run's workload and the system's roles call for.
+    /// Picks fault kinds: random ones, and those that the run's workload and the system's roles
+    /// call for.
     fn nemesis(
         &self,
         nodes: usize,
@@ -404,7 +466,8 @@ impl<'a> Swarm<'a> {
         if workload == Some(watch::NAME) {
             excluded.extend(COMPACTING);
         }
-        let is_possible = |name: &str| self.has_kind(name, nodes) && !excluded.contains(kind_name(name));
+        let is_possible =
+            |name: &str| self.has_kind(name, nodes) && !excluded.contains(kind_name(name));
         let has_leases = workload == Some(lease::NAME);
         let may_be_long = nodes > 2 && self.given.require_effect.is_none() && !self.has_interval();
         let mut kinds = if let Some(time_limit) = time_limit
@@ -413,7 +476,10 @@ impl<'a> Swarm<'a> {
             && is_possible("partition:one")
             && self.pick("long partition", tables::ONLY_A_LONG_PARTITION)
         {
-            vec![format!("partition:one={}ms", (time_limit / 2).as_millis().max(MINIMUM_INTERVAL_MS.into()))]
+            vec![format!(
+                "partition:one={}ms",
+                (time_limit / 2).as_millis().max(MINIMUM_INTERVAL_MS.into())
+            )]
         } else if has_leases
             && self.given.require_effect.is_none()
             && self.pick("kinds for leases", tables::ONLY_KINDS_FOR_LEASES)
@@ -426,18 +492,19 @@ impl<'a> Swarm<'a> {
                 kinds = [self.random_kinds(nodes, is_possible), kinds].concat();
             }
             let is_final = |name: &str| name.parse().is_ok_and(|kind: FaultKind| kind.is_final());
-            let conditional = self
-                .conditional_kinds(workload)
-                .filter(|name| !excluded.contains(kind_name(name)) && (!has_only_episodes || is_final(name)));
+            let conditional = self.conditional_kinds(workload).filter(|name| {
+                !excluded.contains(kind_name(name)) && (!has_only_episodes || is_final(name))
+            });
             kinds.extend(conditional.map(str::to_owned));
             kinds
         };
         let mut further: Vec<(Family, String)> = Vec::new();
         if (has_leases || workload == Some(lock::NAME)) && !self.has_own_clock() {
-            further.extend(tables::CLOCK_KINDS_FOR_TTLS.map(|name| (Family::Clock, name.to_owned())));
+            further
+                .extend(tables::CLOCK_KINDS_FOR_TTLS.map(|name| (Family::Clock, name.to_owned())));
         }
-        // The other kinds target leaders and the largest groups, and so may never hit a gateway or a
-        // coordinator.
+        // The other kinds target leaders and the largest groups, and so may never hit a gateway or
+        // a coordinator.
         if self.description.roles.len() > 1 {
             further.extend(self.description.roles.keys().map(|role| {
                 let family = self.pick(&format!("kind for {role}"), tables::KINDS_FOR_ROLES);
@@ -466,8 +533,8 @@ impl<'a> Swarm<'a> {
         step.iter().copied().chain(upgrade)
     }
 
-    /// Picks how episodes end: with damage to the disks, as far as the system tolerates that, and then a restart. Also returns whether they
-    /// have no other faults.
+    /// Picks how episodes end: with damage to the disks, as far as the system tolerates that, and
+    /// then a restart. Also returns whether they have no other faults.
     fn final_kinds(&self, nodes: usize, is_possible: impl Fn(&str) -> bool) -> (Vec<String>, bool) {
         if !self.description.has_data_directory() || !self.pick("episodes", tables::HAS_EPISODES) {
             return (Vec::new(), false);
@@ -475,7 +542,9 @@ impl<'a> Swarm<'a> {
         let [mut damages, restarts] = [tables::FINAL_DAMAGE, tables::FINAL_RESTARTS].map(|table| {
             let family = |name: &str| name.parse::<FaultKind>().ok()?.family();
             let mut kinds = table.to_vec();
-            kinds.retain(|(_, name)| is_possible(name) && family(name).is_some_and(|it| self.has_family(it)));
+            kinds.retain(|(_, name)| {
+                is_possible(name) && family(name).is_some_and(|it| self.has_family(it))
+            });
             kinds
         });
         let are_alone = !damages.is_empty()
@@ -511,8 +580,9 @@ impl<'a> Swarm<'a> {
 
     /// Picks fault kinds from a random subset of the families.
     fn random_kinds(&self, nodes: usize, is_possible: impl Fn(&str) -> bool) -> Vec<String> {
-        let points =
-            tables::POINT_KINDS.iter().filter(|(family, name)| self.has_family(*family) && is_possible(name));
+        let points = tables::POINT_KINDS
+            .iter()
+            .filter(|(family, name)| self.has_family(*family) && is_possible(name));
         let points: Vec<String> = points.map(|(_, name)| (*name).to_owned()).collect();
         if nodes == 1
             && !points.is_empty()
@@ -524,7 +594,8 @@ impl<'a> Swarm<'a> {
         }
         let mut offered = Vec::new();
         for &(family, percent, kinds) in tables::KINDS.iter().chain(tables::FURTHER_KINDS) {
-            let is_drawn = self.stratified(&format!("with {}", kinds[0].1), 100) < u64::from(percent);
+            let is_drawn =
+                self.stratified(&format!("with {}", kinds[0].1), 100) < u64::from(percent);
             let mut kinds = kinds.to_vec();
             kinds.retain(|(_, name)| self.has_family(family) && is_possible(name));
             let is_chosen = self.is_required(family) || is_drawn;
@@ -560,8 +631,8 @@ impl<'a> Swarm<'a> {
             Family::Clock => !has_real_clocks,
             _ => true,
         };
-        let is_tolerated =
-            tables::UNIVERSAL_FAMILIES.contains(&family) || self.description.faults.contains(&family);
+        let is_tolerated = tables::UNIVERSAL_FAMILIES.contains(&family)
+            || self.description.faults.contains(&family);
         is_supported && is_tolerated && !self.machine.missing.contains(&family)
     }
 
@@ -573,9 +644,13 @@ impl<'a> Swarm<'a> {
             TestbedKind::Sim => kind.can_be_simulated(),
             TestbedKind::Netns => true,
         };
-        let has_failpoints =
-            self.description.commands.as_ref().is_some_and(|commands| commands.get("failpoints").is_some());
-        // Under libfaketime, a change of the clock's rate breaks the timers of many runtimes, whereas a jump is harmless.
+        let has_failpoints = self
+            .description
+            .commands
+            .as_ref()
+            .is_some_and(|commands| commands.get("failpoints").is_some());
+        // Under libfaketime, a change of the clock's rate breaks the timers of many runtimes,
+        // whereas a jump is harmless.
         let is_clock_supported = if self.has_own_clock() {
             !kind.needs_libfaketime()
         } else {
@@ -602,15 +677,16 @@ impl<'a> Swarm<'a> {
         chosen
     }
 
-    /// Returns the features of the run that the user chose: fault kinds, the liveness check and the testbed. They have the names that
-    /// `unless` uses in a description.
+    /// Returns the features of the run that the user chose: fault kinds, the liveness check and the
+    /// testbed. They have the names that `unless` uses in a description.
     fn features(&self) -> BTreeSet<&str> {
         let mut names: BTreeSet<&str> =
             self.given.nemesis.iter().flatten().map(|entry| kind_name(entry)).collect();
         if names.contains("all") {
             names.extend(tolerated_families().map(|name| -> &str { name }));
         }
-        // Under libfaketime, the clock jumps slightly whenever its rate changes, so using it counts as choosing `clock-jump`.
+        // Under libfaketime, the clock jumps slightly whenever its rate changes, so using it counts
+        // as choosing `clock-jump`.
         if self.given.clock_by == Some(ClockControl::Libfaketime) {
             names.insert("clock-jump");
         }
@@ -619,14 +695,15 @@ impl<'a> Swarm<'a> {
         names
     }
 
-    /// Picks a value for each system option that has a `draw` list. Also returns the features that must not be combined with the picked
-    /// values or with those that the user set.
+    /// Picks a value for each system option that has a `draw` list. Also returns the features that
+    /// must not be combined with the picked values or with those that the user set.
     fn system_options(&self) -> (Vec<String>, BTreeSet<&'a str>) {
         let given = self.given.option.clone().unwrap_or_default();
         let run = self.features();
         let is_possible = |option: &String| given.contains(option) || !is_given(self.given, option);
         let is_allowed = |choice: &&Choice| {
-            // An explicit fault list is not inspected here, so if there is one, any value with an `unless` is ruled out.
+            // An explicit fault list is not inspected here, so if there is one, any value with an
+            // `unless` is ruled out.
             let is_known = self.given.faults.is_none() || choice.unless.is_empty();
             is_known
                 && !choice.unless.iter().any(|name| run.contains(name.as_str()))
@@ -641,9 +718,13 @@ impl<'a> Swarm<'a> {
             let is_free = !is_given(self.given, name) && self.testbed() != TestbedKind::Attached;
             let index = self.stratified(&format!("option {name}"), choices.len() as u64);
             let chosen = if is_free { choices.get(index as usize).copied() } else { None };
-            let of_user =
-                option.draw.iter().filter(|choice| given.contains(&format!("{name}={}", choice.value)));
-            excluded.extend(of_user.chain(chosen).flat_map(|choice| &choice.unless).map(String::as_str));
+            let of_user = option
+                .draw
+                .iter()
+                .filter(|choice| given.contains(&format!("{name}={}", choice.value)));
+            excluded.extend(
+                of_user.chain(chosen).flat_map(|choice| &choice.unless).map(String::as_str),
+            );
             if let Some(choice) = chosen {
                 drawn.push(format!("{name}={}", choice.value));
                 needed.extend(choice.with.iter().cloned());

@@ -9,13 +9,15 @@ client = 'x'
 start = ['x']
 workloads = ['register', 'lease', 'watch']
 faults = ['power-cut', 'clock', 'disk', 'application', 'membership', 'resource']
-commands.failpoints = { set = ['x'], clear = ['x'], list = { command = ['x'] }, places = ['x'], actions = ['x'] }
+commands.failpoints = { set = ['x'], clear = ['x'], list = { command = ['x'] }, places = ['x'], \
+    actions = ['x'] }
 clock-arguments = []
 tolerates-inbound-cuts = true
 
 [options.reads]
 help = 'x'
-draw = ['plain', { value = 'lease', with = ['drift=9', 'quorum=true'], unless = ['clock-jump', 'inbound-cut-leader'] }]
+draw = ['plain', { value = 'lease', with = ['drift=9', 'quorum=true'], unless = ['clock-jump', \
+    'inbound-cut-leader'] }]
 
 [options.quorum]
 help = 'x'
@@ -57,10 +59,16 @@ fn options_are_a_function_of_the_seed() {
 #[test]
 fn uncovered_workloads_and_faults_are_listed() {
     let description = Description::parse(SYSTEM, Path::new("system.toml")).expect("a description");
-    let one = [resolved("workload = 'lease'\nnemesis = ['kill', 'clock', 'disk', 'pause-partitioned']", 1)];
-    let expected =
-        ["workloads register, watch", "faults network, power-cut, application, membership, resource"];
-    let sorted = |phrase: &str| phrase.split([' ', ',']).map(str::to_owned).collect::<BTreeSet<_>>();
+    let one = [resolved(
+        "workload = 'lease'\nnemesis = ['kill', 'clock', 'disk', 'pause-partitioned']",
+        1,
+    )];
+    let expected = [
+        "workloads register, watch",
+        "faults network, power-cut, application, membership, resource",
+    ];
+    let sorted =
+        |phrase: &str| phrase.split([' ', ',']).map(str::to_owned).collect::<BTreeSet<_>>();
     let named = not_drawn(&given(""), &one, &description, &[]);
     assert!(named.iter().map(|phrase| sorted(phrase)).eq(expected.map(sorted)), "{named:?}");
     assert_eq!(not_drawn(&given("nemesis = ['kill']"), &one, &description, &[]), [expected[0]]);
@@ -82,7 +90,8 @@ fn every_row_of_every_table_is_drawn() {
     assert_eq!(seen("", |config| vec![config.nodes]), BTreeSet::from_iter(nodes));
     let workloads = ["lease", "register", "watch"].map(str::to_owned);
     assert_eq!(seen("", |config| vec![config.workload.clone()]), BTreeSet::from(workloads));
-    let options = ["drift=9", "quorum=false", "quorum=true", "reads=lease", "reads=plain"].map(str::to_owned);
+    let options =
+        ["drift=9", "quorum=false", "quorum=true", "reads=lease", "reads=plain"].map(str::to_owned);
     assert_eq!(seen("", |config| config.option.clone()), BTreeSet::from(options));
     let inbound_cuts = |text: &str| seen(text, |config| vec![config.inbound_cut.name()]);
     assert_eq!(inbound_cuts(""), BTreeSet::from(["leader", "follower", "removed"]));
@@ -95,11 +104,13 @@ fn every_row_of_every_table_is_drawn() {
 fn any_ten_seeds_in_a_row_have_each_of_the_main_workloads() {
     let main = ["register", "list-append", "lease", "lock", "watch"];
     // The rotation depends on the order of the workloads, so use the default system's.
-    let offered = "'list-append', 'rw-register', 'lease', 'lock', 'watch', 'set', 'counter', 'bank']";
+    let offered =
+        "'list-append', 'rw-register', 'lease', 'lock', 'watch', 'set', 'counter', 'bank']";
     let description =
         Description::parse(&SYSTEM.replace("'lease', 'watch']", offered), Path::new("system.toml"));
     let description = description.expect("a description");
-    let workload = |seed| randomize(TestOptions::default(), Seed(seed), &description, without(&[])).workload;
+    let workload =
+        |seed| randomize(TestOptions::default(), Seed(seed), &description, without(&[])).workload;
     let workloads: Vec<String> = (7_000..7_038).filter_map(workload).collect();
     for ten in workloads.windows(10) {
         assert!(main.iter().all(|name| ten.iter().any(|drawn| drawn == name)), "{ten:?}");
@@ -113,13 +124,17 @@ fn any_ten_seeds_in_a_row_have_each_of_the_main_workloads() {
 fn a_workload_of_weight_zero_is_left_out_only_among_many_others() {
     let draws_ids = |others: &str| {
         let text = SYSTEM.replace("'lease', 'watch']", &format!("{others}, 'ids']"));
-        let description = Description::parse(&text, Path::new("system.toml")).expect("a description");
-        let workload =
-            |seed| randomize(TestOptions::default(), Seed(seed), &description, without(&[])).workload;
+        let description =
+            Description::parse(&text, Path::new("system.toml")).expect("a description");
+        let workload = |seed| {
+            randomize(TestOptions::default(), Seed(seed), &description, without(&[])).workload
+        };
         (0..40).filter_map(workload).any(|name| name == "ids")
     };
     assert!(draws_ids("'bank'"));
-    assert!(!draws_ids("'list-append', 'rw-register', 'lease', 'lock', 'watch', 'set', 'counter', 'bank'"));
+    assert!(!draws_ids(
+        "'list-append', 'rw-register', 'lease', 'lock', 'watch', 'set', 'counter', 'bank'"
+    ));
 }
 
 #[test]
@@ -141,8 +156,8 @@ fn every_kind_in_the_table_belongs_to_its_family() {
     for (family, _, kinds) in tables::KINDS.iter().chain(tables::FURTHER_KINDS) {
         for (_, name) in *kinds {
             let kind: FaultKind = name.parse().unwrap_or_else(|error| panic!("{error}"));
-            // A crash at an I/O point is in the `disk` family. The table lists it under kills or power cuts, because a system that tolerates those
-            // must tolerate it too.
+            // A crash at an I/O point is in the `disk` family. The table lists it under kills or
+            // power cuts, because a system that tolerates those must tolerate it too.
             let family = if name.starts_with("disk-point-") { &Family::Disk } else { family };
             assert_eq!(kind.family(), Some(*family), "{name}");
         }
@@ -151,17 +166,22 @@ fn every_kind_in_the_table_belongs_to_its_family() {
 
 #[test]
 fn given_options_are_kept_and_do_not_affect_others() {
-    let text = "nodes = 4\nkey-count = 8\noption = ['quorum=maybe']\nnemesis = ['kill=3s']\nrate = 7.0";
+    let text =
+        "nodes = 4\nkey-count = 8\noption = ['quorum=maybe']\nnemesis = ['kill=3s']\nrate = 7.0";
     for seed in 0..100 {
         let free = resolved("", seed);
         let fixed = resolved(text, seed);
         assert_eq!((fixed.nodes, fixed.key_count, fixed.rate), (4, 8, 7.0));
         assert_eq!(fixed.nemesis, ["kill=3s"]);
         assert_eq!((free.outage_budget, fixed.outage_budget), (tables::OUTAGE_BUDGET, 100));
-        assert!(fixed.option.contains(&"quorum=maybe".to_owned()) && fixed.option.len() <= 3, "{fixed:?}");
+        assert!(
+            fixed.option.contains(&"quorum=maybe".to_owned()) && fixed.option.len() <= 3,
+            "{fixed:?}"
+        );
         assert!(fixed.threads() >= 8);
-        let others =
-            |config: &TestConfig| (config.workload.clone(), config.operation_timeout, config.ops_per_key);
+        let others = |config: &TestConfig| {
+            (config.workload.clone(), config.operation_timeout, config.ops_per_key)
+        };
         assert_eq!(others(&fixed), others(&free));
     }
     let few = resolved("concurrency = 2", 1);
@@ -169,7 +189,12 @@ fn given_options_are_kept_and_do_not_affect_others() {
 }
 
 fn features(config: &TestConfig) -> BTreeSet<&str> {
-    config.nemesis.iter().map(|kind| kind_name(kind)).chain([liveness_check(config.inbound_cut)]).collect()
+    config
+        .nemesis
+        .iter()
+        .map(|kind| kind_name(kind))
+        .chain([liveness_check(config.inbound_cut)])
+        .collect()
 }
 
 #[test]
@@ -202,13 +227,16 @@ fn system_options_are_never_combined_with_faults_they_exclude() {
 #[test]
 fn an_option_value_can_be_restricted_to_some_testbeds() {
     let text = format!(
-        "{SYSTEM}\n[options.timeout]\nhelp = 'x'\ndraw = ['9', {{ value = '1', unless = ['netns', 'ssh'] }}]"
+        "{SYSTEM}\n[options.timeout]\nhelp = 'x'\n\
+         draw = ['9', {{ value = '1', unless = ['netns', 'ssh'] }}]"
     );
     let description = Description::parse(&text, Path::new("system.toml")).expect("a description");
     let timeouts = |testbed: &str| -> BTreeSet<String> {
         let options = given(&format!("testbed = '{testbed}'"));
         let drawn = |seed| {
-            randomize(options.clone(), Seed(seed), &description, without(&[])).option.unwrap_or_default()
+            randomize(options.clone(), Seed(seed), &description, without(&[]))
+                .option
+                .unwrap_or_default()
         };
         (0..50).flat_map(drawn).filter(|option| option.starts_with("timeout=")).collect()
     };
@@ -230,7 +258,9 @@ fn watches_are_not_combined_with_compaction() {
 fn runs_of(system: &str, options: &str) -> Vec<TestConfig> {
     let description = Description::parse(system, Path::new("system.toml")).expect("a description");
     let options = given(options).or(description.defaults.clone());
-    let run = |seed| randomize(options.clone(), Seed(seed), &description, without(&[])).resolve(Seed(seed));
+    let run = |seed| {
+        randomize(options.clone(), Seed(seed), &description, without(&[])).resolve(Seed(seed))
+    };
     (0..50).map(|seed| run(seed).expect("a configuration")).collect()
 }
 
@@ -240,7 +270,10 @@ fn leases_and_locks_get_clock_faults() {
         assert!(seen(workload, families).contains(&Family::Clock));
         let options = format!("{workload}\nclock-by = 'libfaketime'\noption = ['reads=plain']");
         for run in runs_of(&SYSTEM.replace("clock-arguments = []", ""), &options) {
-            assert!(features(&run).is_superset(&["clock-jump", "clock-jump-back"].into()), "{run:?}");
+            assert!(
+                features(&run).is_superset(&["clock-jump", "clock-jump-back"].into()),
+                "{run:?}"
+            );
         }
     }
 }
@@ -271,7 +304,10 @@ fn every_role_is_the_target_of_a_fault() {
     let roles = format!("{SYSTEM}[roles.gateway]\nclients = true\n[roles.s3]\ncount = 3");
     for run in runs_of(&roles, "") {
         for role in ["gateway", "s3"] {
-            assert!(run.nemesis.iter().any(|kind| kind.ends_with(&format!(":one of {role}"))), "{run:?}");
+            assert!(
+                run.nemesis.iter().any(|kind| kind.ends_with(&format!(":one of {role}"))),
+                "{run:?}"
+            );
         }
     }
 }
@@ -281,8 +317,12 @@ fn transactions_draw_an_isolation_level_and_sessions_a_guarantee() {
     let text = SYSTEM.replace("port = 1", "port = 1\nconsistency = ['pram', 'serializable']");
     let description = Description::parse(&text, Path::new("system.toml")).expect("a description");
     let consistency = |workload: &str| {
-        let options =
-            randomize(given(&format!("workload = '{workload}'")), Seed(1), &description, without(&[]));
+        let options = randomize(
+            given(&format!("workload = '{workload}'")),
+            Seed(1),
+            &description,
+            without(&[]),
+        );
         options.resolve(Seed(1)).expect("a configuration").consistency
     };
     let drawn = ["sessions", "rw-register", "register"].map(consistency);
@@ -291,7 +331,9 @@ fn transactions_draw_an_isolation_level_and_sessions_a_guarantee() {
 
 #[test]
 fn only_supported_faults_are_chosen() {
-    let machines = "testbed = 'ssh'\nhosts = { hosts = [{ name = 'a', address = '10.0.0.1' }, { name = 'b', address = '10.0.0.2' }] }";
+    let machines = "testbed = 'ssh'\n\
+        hosts = { hosts = [{ name = 'a', address = '10.0.0.1' }, { name = 'b', address = \
+        '10.0.0.2' }] }";
     assert_eq!(seen(machines, |config| vec![config.nodes]), BTreeSet::from([2]));
     seen("nodes = 1", |config| config.nemesis.clone());
     seen("disk = 'ext4'", |config| config.nemesis.clone());
@@ -318,9 +360,13 @@ fn a_missing_family_changes_only_its_own_faults() {
             let mut expected = faults(seed, &[]);
             let found = faults(seed, missing);
             expected.retain(|(kind, _)| is_available(kind));
-            assert!(!found.is_empty() && found.iter().all(|(kind, _)| is_available(kind)), "{seed}");
             assert!(
-                found == expected || expected.iter().all(|(kind, _)| kind.family() == Some(Family::Clock)),
+                !found.is_empty() && found.iter().all(|(kind, _)| is_available(kind)),
+                "{seed}"
+            );
+            assert!(
+                found == expected
+                    || expected.iter().all(|(kind, _)| kind.family() == Some(Family::Clock)),
                 "{seed}"
             );
         }
@@ -420,7 +466,8 @@ fn programs_get_the_faults_that_their_descriptions_allow() {
 #[test]
 fn a_long_partition_lasts_a_good_part_of_the_run() {
     let runs = runs_of(SYSTEM, "workload = 'register'");
-    let long: Vec<&TestConfig> = runs.iter().filter(|run| run.nemesis == ["partition:one=15000ms"]).collect();
+    let long: Vec<&TestConfig> =
+        runs.iter().filter(|run| run.nemesis == ["partition:one=15000ms"]).collect();
     assert_eq!(long.len(), 5);
     for run in long {
         let faults = planned(run).expect("a plan").schedule.faults;
@@ -435,15 +482,20 @@ fn half_of_the_simulated_runs_step_clocks_unless_the_system_relies_on_them() {
         [("", "sim", 25), ("", "netns", 0), ("relies-on-clocks = true", "sim", 0)]
     {
         let runs = runs_of(&format!("{plain}{more}"), &format!("nodes = 2\ntestbed = '{testbed}'"));
-        assert_eq!(runs.iter().filter(|run| families(run).contains(&Family::Clock)).count(), expected);
+        assert_eq!(
+            runs.iter().filter(|run| families(run).contains(&Family::Clock)).count(),
+            expected
+        );
     }
 }
 
 #[test]
 fn a_lasting_clock_step_follows_the_final_restart_unless_a_service_may_have_jobs() {
-    let service = "port = 1\nclient = 'x'\nroles.a.start = ['x', '{data}']\nroles.b.start = ['x']\n";
+    let service =
+        "port = 1\nclient = 'x'\nroles.a.start = ['x', '{data}']\nroles.b.start = ['x']\n";
     for (workload, expected) in [("register", true), ("queue", false)] {
-        let runs = runs_of(service, &format!("nodes = 2\ntestbed = 'sim'\nworkload = '{workload}'"));
+        let runs =
+            runs_of(service, &format!("nodes = 2\ntestbed = 'sim'\nworkload = '{workload}'"));
         let closes_so = |run: &TestConfig| {
             let kinds = planned(run).expect("a plan").kinds;
             kinds.iter().filter(|kind| kind.is_final()).map(FaultKind::name).eq([
@@ -459,7 +511,9 @@ fn a_lasting_clock_step_follows_the_final_restart_unless_a_service_may_have_jobs
 #[test]
 fn nine_runs_in_ten_have_episodes_with_the_damage_that_a_system_tolerates_and_a_restart() {
     let with_data = "port = 1\nclient = 'x'\nstart = ['x', '{data}']\n";
-    for (faults, ending) in [("[]", &[Family::Kill][..]), ("['disk']", &[Family::Disk, Family::Kill])] {
+    for (faults, ending) in
+        [("[]", &[Family::Kill][..]), ("['disk']", &[Family::Disk, Family::Kill])]
+    {
         let closes = |run: &&TestConfig| {
             let kinds = planned(run).expect("a plan").kinds;
             kinds
@@ -470,7 +524,10 @@ fn nine_runs_in_ten_have_episodes_with_the_damage_that_a_system_tolerates_and_a_
                 .ends_with(&ending.repeat(2))
         };
         assert_eq!(
-            runs_of(&format!("{with_data}faults = {faults}"), "nodes = 1").iter().filter(closes).count(),
+            runs_of(&format!("{with_data}faults = {faults}"), "nodes = 1")
+                .iter()
+                .filter(closes)
+                .count(),
             45
         );
     }

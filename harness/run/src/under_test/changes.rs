@@ -1,5 +1,5 @@
-//! [`Changes`]: lets the tasks that poll a simulated node sleep while it is idle. In the simulator, every
-//! poll costs real time.
+//! [`Changes`]: lets the tasks that poll a simulated node sleep while it is idle. In the simulator,
+//! every poll costs real time.
 
 use std::net::IpAddr;
 use std::time::Duration;
@@ -10,18 +10,22 @@ use tokio::sync::watch;
 /// Signals that a node has run, or that one of its processes has exited.
 #[derive(Clone)]
 pub(super) struct Changes {
-    /// The last two values of the simulator's change counter. Keeping two signals each change twice, because
-    /// the harness may record the start of a process only after its exit.
+    /// The last two values of the simulator's change counter. Keeping two signals each change
+    /// twice, because the harness may record the start of a process only after its exit.
     counts: watch::Receiver<[u64; 2]>,
     interval: Duration,
 }
 
 impl Changes {
-    /// Returns a `Changes` for each machine, and the task that polls the simulator for them. Outside the
-    /// simulator, the task ends at once.
-    pub fn of(machines: Vec<IpAddr>, interval: Duration) -> (Vec<Changes>, impl Future<Output = ()>) {
+    /// Returns a `Changes` for each machine, and the task that polls the simulator for them.
+    /// Outside the simulator, the task ends at once.
+    pub fn of(
+        machines: Vec<IpAddr>,
+        interval: Duration,
+    ) -> (Vec<Changes>, impl Future<Output = ()>) {
         let senders: Vec<_> = machines.iter().map(|_| watch::Sender::new([0; 2])).collect();
-        let changes = senders.iter().map(|sender| Changes { counts: sender.subscribe(), interval }).collect();
+        let changes =
+            senders.iter().map(|sender| Changes { counts: sender.subscribe(), interval }).collect();
         let task = async move {
             let mut ticks = tokio::time::interval(interval);
             while let Ok(counts) = control::changes() {

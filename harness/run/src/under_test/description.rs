@@ -25,11 +25,13 @@ pub struct Description {
     pub summary: String,
     /// The command that installs the system's programs, shown in error messages.
     pub install: Option<String>,
-    /// The command that starts a node; required unless there is an `image`. Signals go to this process, so it must not be a wrapper shell. With an image, it replaces the
-    /// image's command, and so follows the entrypoint.
+    /// The command that starts a node; required unless there is an `image`. Signals go to this
+    /// process, so it must not be a wrapper shell. With an image, it replaces the image's command,
+    /// and so follows the entrypoint.
     #[serde(default)]
     pub start: Vec<String>,
-    /// The container image that a node runs, in place of an installed program: a name, or an archive relative to the description.
+    /// The container image that a node runs, in place of an installed program: a name, or an
+    /// archive relative to the description.
     pub image: Option<String>,
     /// Settings for the image.
     #[serde(default)]
@@ -49,7 +51,8 @@ pub struct Description {
     /// Additional environment variables of a node.
     #[serde(default)]
     pub environment: BTreeMap<String, String>,
-    /// Options and environment variables whose values must not appear in the files and output of a run.
+    /// Options and environment variables whose values must not appear in the files and output of a
+    /// run.
     #[serde(default)]
     pub secrets: Vec<String>,
     /// The client port. It is required, except for a role without clients.
@@ -58,19 +61,23 @@ pub struct Description {
     /// The kinds of nodes, if they differ. The roles then fix the number of nodes.
     #[serde(default)]
     pub roles: BTreeMap<String, Role>,
-    /// Commands that run once and must succeed, such as migrations. A job has the fields of a role that concern its command. It runs once
-    /// the roles of a lower `order` are up, and before the others start.
+    /// Commands that run once and must succeed, such as migrations. A job has the fields of a role
+    /// that concern its command. It runs once the roles of a lower `order` are up, and before the
+    /// others start.
     #[serde(default)]
     pub jobs: BTreeMap<String, Role>,
-    /// When a node that exits by itself is started again. Such an exit is not a violation while a fault explains it.
+    /// When a node that exits by itself is started again. Such an exit is not a violation while a
+    /// fault explains it.
     #[serde(default)]
     pub restart: RestartPolicy,
     /// The clients: a built-in protocol, or the command of a program.
     #[serde(default)]
     pub client: ClientKind,
-    /// The command of a client program for the workloads that the built-in `client` does not support.
+    /// The command of a client program for the workloads that the built-in `client` does not
+    /// support.
     pub other_client: Option<Vec<String>>,
-    /// The functions of the workloads that the clients do not implement, such as `cas`. Runs leave them out.
+    /// The functions of the workloads that the clients do not implement, such as `cas`. Runs leave
+    /// them out.
     #[serde(default)]
     pub lacks: Vec<String>,
     /// Requirements for pip, such as the client's driver. `labrys system install` provides them.
@@ -79,7 +86,8 @@ pub struct Description {
     /// The workloads that the clients support: names, or files relative to the description.
     #[serde(default = "register_only")]
     pub workloads: Vec<String>,
-    /// For each workload, the model to check against, if the system promises something other than the workload's default model.
+    /// For each workload, the model to check against, if the system promises something other than
+    /// the workload's default model.
     #[serde(default)]
     pub models: BTreeMap<String, String>,
     /// Files to write to the node's directory before its first start, by name.
@@ -94,20 +102,20 @@ pub struct Description {
     /// Whether each node is prepared and started only after the previous one is up.
     #[serde(default)]
     pub one_by_one: bool,
-    /// A command, or requests, that succeed when a node is ready for clients. Without this, a node is ready once a client can read through
-    /// it.
+    /// A command, or requests, that succeed when a node is ready for clients. Without this, a node
+    /// is ready once a client can read through it.
     pub ready: Option<Question>,
-    /// A command, or requests, that succeed only on the leader. Without this, faults can target the leader only if the protocol reports
-    /// one.
+    /// A command, or requests, that succeed only on the leader. Without this, faults can target the
+    /// leader only if the protocol reports one.
     pub leads: Option<Question>,
-    /// Command that prints a node's own copy of the data, or a digest of it, without asking other nodes. At the end of a run, all
-    /// nodes of a group must come to print the same.
+    /// Command that prints a node's own copy of the data, or a digest of it, without asking other
+    /// nodes. At the end of a run, all nodes of a group must come to print the same.
     pub digest: Option<Vec<String>>,
     /// Options of the system, for `--option NAME=VALUE`.
     #[serde(default)]
     pub options: BTreeMap<String, SystemOption>,
-    /// The argument for an option that is not in `options`, with the variables `{name}` and `{value}`. Without it, such
-    /// options are rejected.
+    /// The argument for an option that is not in `options`, with the variables `{name}` and
+    /// `{value}`. Without it, such options are rejected.
     pub other_options: Option<String>,
     /// Variables that join one string per node.
     #[serde(default)]
@@ -115,8 +123,8 @@ pub struct Description {
     /// Variables that expand to several arguments.
     #[serde(default)]
     pub words: BTreeMap<String, Vec<String>>,
-    /// Arguments that make a node take its clock from the file `{clock-file}`. They are added in runs with clock faults, which then do not
-    /// need libfaketime.
+    /// Arguments that make a node take its clock from the file `{clock-file}`. They are added in
+    /// runs with clock faults, which then do not need libfaketime.
     pub clock_arguments: Option<Vec<String>>,
     /// Meaning of the exit codes.
     #[serde(default)]
@@ -124,35 +132,40 @@ pub struct Description {
     /// Commands for application and membership faults.
     #[schemars(with = "Option<Commands>")]
     pub commands: Option<toml::Value>,
-    /// The approximate time to elect a new leader, e.g. `2s`. May contain option variables. Fault timing scales with
-    /// it.
+    /// The approximate time to elect a new leader, e.g. `2s`. May contain option variables. Fault
+    /// timing scales with it.
     pub failover_time: Option<String>,
-    /// Isolation levels that the client implements. A transactional run picks one at random unless `--consistency` is given. That option
-    /// accepts only these levels and their session and real-time variants. The list may also contain session guarantees, from which the
-    /// `sessions` workload picks.
+    /// Isolation levels that the client implements. A transactional run picks one at random unless
+    /// `--consistency` is given. That option accepts only these levels and their session and
+    /// real-time variants. The list may also contain session guarantees, from which the `sessions`
+    /// workload picks.
     #[serde(default)]
     pub consistency: Vec<String>,
     /// Fault families that default runs may use, besides those that every system must tolerate.
     #[serde(default)]
     pub faults: Vec<Family>,
-    /// Whether the system's promises hold only with correct wall clocks. Otherwise default runs in the simulator step those clocks.
+    /// Whether the system's promises hold only with correct wall clocks. Otherwise default runs in
+    /// the simulator step those clocks.
     #[serde(default)]
     pub relies_on_clocks: bool,
-    /// Whether the cluster makes progress while one node can send but not receive. Default runs then include
-    /// `--inbound-cut`.
+    /// Whether the cluster makes progress while one node can send but not receive. Default runs
+    /// then include `--inbound-cut`.
     #[serde(default)]
     pub tolerates_inbound_cuts: bool,
-    /// Command that prints the system's version, for reports. It runs on this machine; the only variable is `{program}`.
+    /// Command that prints the system's version, for reports. It runs on this machine; the only
+    /// variable is `{program}`.
     pub version: Option<Vec<String>>,
     /// How to install other versions of the program, selected as `NAME@VERSION`.
     pub versions: Option<Versions>,
-    /// The program that an upgrade fault switches a node to. With `--system NAME@VERSION`, the default is the normally installed program.
-    /// If the description has an `image`, this is an image too.
+    /// The program that an upgrade fault switches a node to. With `--system NAME@VERSION`, the
+    /// default is the normally installed program. If the description has an `image`, this is an
+    /// image too.
     pub upgrade_to: Option<String>,
     /// Patterns that say which lines in the nodes' logs are violations.
     #[serde(default)]
     pub logs: LogPatterns,
-    /// States that a good test reaches, by name. A series counts them, and faults can wait for them.
+    /// States that a good test reaches, by name. A series counts them, and faults can wait for
+    /// them.
     #[serde(default)]
     pub states: BTreeMap<String, super::NamedState>,
     /// This system's defaults for the options of `labrys test`.
@@ -164,8 +177,8 @@ fn register_only() -> Vec<String> {
     vec!["register".to_owned()]
 }
 
-/// How to install a version of the program. The variables are `{version}` and `{directory}`, the directory to create. `install` can also
-/// use `{system}`, the directory of the description.
+/// How to install a version of the program. The variables are `{version}` and `{directory}`, the
+/// directory to create. `install` can also use `{system}`, the directory of the description.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
 pub struct Versions {
@@ -226,7 +239,8 @@ impl TryFrom<toml::Value> for ClientKind {
                 }
             }
             line => line.try_into().map(ClientKind::Program).map_err(|_| {
-                "`client` must be the name of a protocol, its name with settings, or a command (a list of arguments)"
+                "`client` must be the name of a protocol, its name with settings, or a command (a \
+                 list of arguments)"
             }),
         }
     }
@@ -243,10 +257,12 @@ pub struct SystemOption {
     /// The allowed values. Empty means any.
     #[serde(default)]
     pub values: Vec<String>,
-    /// Arguments added to the start command if the option has a value, with the variables `{name}` and `{value}`.
+    /// Arguments added to the start command if the option has a value, with the variables `{name}`
+    /// and `{value}`.
     #[serde(default)]
     pub arguments: Vec<String>,
-    /// The values that a run picks from if none is given. A correct system must pass with each of them.
+    /// The values that a run picks from if none is given. A correct system must pass with each of
+    /// them.
     #[serde(default)]
     pub draw: Vec<Choice>,
 }
@@ -259,14 +275,18 @@ pub struct Choice {
     pub value: String,
     /// Other options that it requires, as `NAME=VALUE`. They override randomized values.
     pub with: Vec<String>,
-    /// The fault kinds, liveness checks (e.g. `inbound-cut-leader`) and testbeds (`netns`, `ssh`, `sim`) that
-    /// it cannot be combined with.
+    /// The fault kinds, liveness checks (e.g. `inbound-cut-leader`) and testbeds (`netns`, `ssh`,
+    /// `sim`) that it cannot be combined with.
     pub unless: Vec<String>,
 }
 
 /// `"VALUE"`, or `{ value = "VALUE", with = ["NAME=VALUE"], unless = ["KIND"] }`.
 #[derive(Deserialize, JsonSchema)]
-#[serde(untagged, deny_unknown_fields, expecting = "a value, or { value = …, with = […], unless = […] }")]
+#[serde(
+    untagged,
+    deny_unknown_fields,
+    expecting = "a value, or { value = …, with = […], unless = […] }"
+)]
 #[schemars(rename = "ValueOrTable")]
 enum RawChoice {
     Value(String),
@@ -314,20 +334,24 @@ pub(super) fn comma() -> String {
     ",".to_owned()
 }
 
-/// The meaning of a node's exit codes. Any other unexpected exit is a crash, which makes the run invalid.
+/// The meaning of a node's exit codes. Any other unexpected exit is a crash, which makes the run
+/// invalid.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields, default)]
 pub struct Exits {
     /// Codes that indicate an error in the environment, each with its explanation.
     pub environment: BTreeMap<String, String>,
-    /// Codes with which a node may exit after a disk error. Any, unless the built-in protocol restricts them.
+    /// Codes with which a node may exit after a disk error. Any, unless the built-in protocol
+    /// restricts them.
     #[serde(skip)]
     pub disk: Option<Vec<i32>>,
     /// Codes with which a node exits at a failpoint.
     pub ordered: Vec<i32>,
-    /// Text that a node logs when it is removed from the cluster. A process that has logged it may exit with code 0.
+    /// Text that a node logs when it is removed from the cluster. A process that has logged it may
+    /// exit with code 0.
     pub removed: Option<String>,
-    /// Codes with which a node may exit after SIGTERM. Any, unless the built-in protocol restricts them.
+    /// Codes with which a node may exit after SIGTERM. Any, unless the built-in protocol restricts
+    /// them.
     #[serde(skip)]
     pub asked: Option<Vec<i32>>,
 }
@@ -350,27 +374,33 @@ impl Description {
         Description::parse_with(text, path, &BTreeMap::new())
     }
 
-    /// Like [`Description::parse`], for a description whose roles may be `shipped` systems: the text of each one's description, by name.
+    /// Like [`Description::parse`], for a description whose roles may be `shipped` systems: the
+    /// text of each one's description, by name.
     pub fn parse_with(
         text: &str,
         path: &Path,
         shipped: &BTreeMap<&str, &str>,
     ) -> Result<Description, ConfigError> {
-        let mut description: Description = toml::from_str(text)
-            .map_err(|source| ConfigError::Malformed { path: path.to_owned(), source: Box::new(source) })?;
+        let mut description: Description = toml::from_str(text).map_err(|source| {
+            ConfigError::Malformed { path: path.to_owned(), source: Box::new(source) }
+        })?;
         description
             .complete_roles(shipped)
             .map_err(|problem| ConfigError::System { path: path.to_owned(), problem })?;
-        description.check().map_err(|problem| ConfigError::System { path: path.to_owned(), problem })?;
+        description
+            .check()
+            .map_err(|problem| ConfigError::System { path: path.to_owned(), problem })?;
         description.defaults.nodes = description.node_count().or(description.defaults.nodes);
         Ok(description)
     }
 
-    /// Returns the node program as written in `start`, or else that of the first role. Empty if all nodes run images.
+    /// Returns the node program as written in `start`, or else that of the first role. Empty if all
+    /// nodes run images.
     pub fn program(&self) -> &str {
         let programs = self.programs();
-        let common =
-            programs.iter().find(|program| self.start.first().is_some_and(|first| first == *program));
+        let common = programs
+            .iter()
+            .find(|program| self.start.first().is_some_and(|first| first == *program));
         common.or(programs.first()).copied().unwrap_or_default()
     }
 
@@ -405,10 +435,12 @@ impl Description {
         Err(format!("`{name}` cannot be `{value}`. Use {}", option.values.join(", ")))
     }
 
-    /// Returns the workloads in `workloads`, plus the built-in ones that use the same client operations as one of those.
+    /// Returns the workloads in `workloads`, plus the built-in ones that use the same client
+    /// operations as one of those.
     pub fn supported_workloads(&self) -> Vec<&str> {
         let has = |name: &str| self.workloads.iter().any(|known| known == name);
-        let others = WORKLOADS.iter().filter(|row| has(row.clients) && !has(row.name)).map(|row| row.name);
+        let others =
+            WORKLOADS.iter().filter(|row| has(row.clients) && !has(row.name)).map(|row| row.name);
         self.workloads.iter().map(String::as_str).chain(others).collect()
     }
 
@@ -417,7 +449,8 @@ impl Description {
         self.workloads.iter().any(|name| name == labrys_workloads::register::NAME)
     }
 
-    /// Resolves the paths of workloads and models, which are relative to the description, against `directory`.
+    /// Resolves the paths of workloads and models, which are relative to the description, against
+    /// `directory`.
     pub fn anchor_paths(&mut self, directory: &Path) {
         let names = self.workloads.iter_mut().chain(self.models.values_mut());
         for path in names
@@ -443,12 +476,13 @@ impl Description {
             self.check_node(true)?;
         }
         if self.upgrade_to.is_some() && self.image.is_none() && self.program().is_empty() {
-            return Err("`upgrade-to` replaces the `image` at the top of the description, and there is none. Move the image of the roles \
-                to upgrade there"
+            return Err("`upgrade-to` replaces the `image` at the top of the description, and \
+                        there is none. Move the image of the roles to upgrade there"
                 .to_owned());
         }
         if self.exits.removed.as_ref().is_some_and(|text| text.trim().is_empty()) {
-            return Err("`exits.removed` is empty, so every exit with code 0 would count as expected. Give the text that a removed node logs"
+            return Err("`exits.removed` is empty, so every exit with code 0 would count as \
+                        expected. Give the text that a removed node logs"
                 .to_owned());
         }
         self.logs.check()?;
@@ -456,7 +490,8 @@ impl Description {
         self.check_roles()
     }
 
-    /// Checks the description of one kind of node: a system without roles, or a single role merged with the common fields.
+    /// Checks the description of one kind of node: a system without roles, or a single role merged
+    /// with the common fields.
     pub(super) fn check_node(&self, serves_clients: bool) -> Result<(), String> {
         if self.image.is_none() && self.program().is_empty() {
             return Err("`start` has no program".to_owned());
@@ -465,7 +500,9 @@ impl Description {
             return Err("`container` needs an `image`".to_owned());
         }
         if self.port == 0 && serves_clients && self.client != ClientKind::None {
-            return Err("`port` is missing: the port on which a node accepts connections".to_owned());
+            return Err(
+                "`port` is missing: the port on which a node accepts connections".to_owned()
+            );
         }
         if self.versions.as_ref().is_some_and(|versions| versions.install.is_empty()) {
             return Err("`versions`: `install` has no program".to_owned());
@@ -474,17 +511,23 @@ impl Description {
             && self.failover(&[]).is_none()
         {
             return Err(format!(
-                "`failover-time`: `{time}` is not a duration. Use e.g. `2s`, or the name of an option with a default, as in `{{timeout}}ms`"
+                "`failover-time`: `{time}` is not a duration. Use e.g. `2s`, or the name of an \
+                 option with a default, as in `{{timeout}}ms`"
             ));
         }
-        let is_unknown = |level: &&String| Level::named(level).is_none() && Guarantee::named(level).is_none();
+        let is_unknown =
+            |level: &&String| Level::named(level).is_none() && Guarantee::named(level).is_none();
         if let Some(level) = self.consistency.iter().find(is_unknown) {
             return Err(format!(
                 "`consistency`: unknown isolation level `{level}`. See docs/transactions.md"
             ));
         }
-        self.commands(&Variables::default()).map_err(|error| format!("`commands`: {}", error.message()))?;
-        self.container.shared.values().try_for_each(|name| labrys_sanitize::fs::check_name(name))?;
+        self.commands(&Variables::default())
+            .map_err(|error| format!("`commands`: {}", error.message()))?;
+        self.container
+            .shared
+            .values()
+            .try_for_each(|name| labrys_sanitize::fs::check_name(name))?;
         let known = Variables::names_of(self);
         let ContainerOptions { entrypoint, volumes, mounts, .. } = &self.container;
         let mut of_container = entrypoint.iter().flatten().chain(volumes).chain(mounts.values());
@@ -518,7 +561,9 @@ impl Description {
         let ClientKind::Protocol { settings, .. } = &self.client else { return Ok(()) };
         let known: BTreeSet<String> =
             known.into_iter().chain(OPERATION_VARIABLES.map(str::to_owned)).collect();
-        strings_in(settings).into_iter().try_for_each(|text| check_variables("client", text, &known))
+        strings_in(settings)
+            .into_iter()
+            .try_for_each(|text| check_variables("client", text, &known))
     }
 
     fn check_requests(&self, known: &BTreeSet<String>) -> Result<(), String> {
@@ -526,7 +571,8 @@ impl Description {
             let Some(Question::Requests(requests)) = question else { continue };
             for request in requests {
                 check_variables(field, &request.send, known)?;
-                regex::bytes::Regex::new(&request.expect).map_err(|error| format!("`{field}`: {error}"))?;
+                regex::bytes::Regex::new(&request.expect)
+                    .map_err(|error| format!("`{field}`: {error}"))?;
             }
         }
         Ok(())
@@ -537,7 +583,8 @@ impl Description {
         self.ready.iter().chain(&self.leads).filter_map(Question::command).chain(&self.digest)
     }
 
-    /// Returns the failover time under these options (`NAME=VALUE`), or `None` if the description does not state one.
+    /// Returns the failover time under these options (`NAME=VALUE`), or `None` if the description
+    /// does not state one.
     pub fn failover(&self, options: &[String]) -> Option<Duration> {
         let mut variables = Variables::default();
         for (name, value) in all_options(self, options).ok()? {
@@ -546,8 +593,8 @@ impl Description {
         humantime::parse_duration(&variables.fill(self.failover_time.as_deref()?)).ok()
     }
 
-    /// Returns whether nodes use files from the description's directory, which must then be uploaded to remote
-    /// machines.
+    /// Returns whether nodes use files from the description's directory, which must then be
+    /// uploaded to remote machines.
     pub fn needs_description_directory(&self) -> bool {
         self.of_each_role().iter().any(Description::uses_own_files)
     }
@@ -567,18 +614,26 @@ impl Description {
     }
 
     fn uses_own_files(&self) -> bool {
-        self.program().contains('/') && !self.program().starts_with('/') || self.mentions("{system}")
+        self.program().contains('/') && !self.program().starts_with('/')
+            || self.mentions("{system}")
     }
 
     /// Returns whether anything that runs on a node has this variable.
     pub(super) fn mentions(&self, variable: &str) -> bool {
         let single = self.health_commands().chain([&self.start]);
-        let lines = single.chain(&self.prepare).chain(&self.form_cluster).chain(self.words.values());
+        let lines =
+            single.chain(&self.prepare).chain(&self.form_cluster).chain(self.words.values());
         let additions = self.clock_arguments.iter().flatten();
-        let mut words =
-            lines.flatten().chain(additions).chain(self.files.values()).chain(self.environment.values());
+        let mut words = lines
+            .flatten()
+            .chain(additions)
+            .chain(self.files.values())
+            .chain(self.environment.values());
         words.any(|word| word.contains(variable))
-            || self.commands.as_ref().is_some_and(|commands| commands.to_string().contains(variable))
+            || self
+                .commands
+                .as_ref()
+                .is_some_and(|commands| commands.to_string().contains(variable))
     }
 
     /// Returns the fault commands, expanded with a node's variables.
@@ -592,7 +647,8 @@ fn check_variables(field: &str, text: &str, known: &BTreeSet<String>) -> Result<
     let Some(unknown) = Variables::unknown_in(text, known) else { return Ok(()) };
     let known = known.iter().cloned().collect::<Vec<_>>().join(", ");
     Err(format!(
-        "`{field}`: unknown variable `{{{unknown}}}` in `{text}`. Known: {known}. To keep the braces, double them"
+        "`{field}`: unknown variable `{{{unknown}}}` in `{text}`. Known: {known}. To keep the \
+         braces, double them"
     ))
 }
 
@@ -609,7 +665,8 @@ fn strings_in(value: &toml::Value) -> Vec<&str> {
 mod tests {
     use super::*;
 
-    const SMALLEST: &str = "summary = 'a'\nport = 1\nclient = 'x'\nstart = ['db', '--name={node}']\n";
+    const SMALLEST: &str =
+        "summary = 'a'\nport = 1\nclient = 'x'\nstart = ['db', '--name={node}']\n";
 
     fn problem(text: &str) -> String {
         Description::parse(text, Path::new("s.toml")).expect_err("refused").to_string()
@@ -618,25 +675,40 @@ mod tests {
     #[test]
     fn a_minimal_description_parses_and_mistakes_are_rejected() {
         let smallest = Description::parse(SMALLEST, Path::new("s.toml")).expect("enough");
-        assert_eq!((smallest.program(), &smallest.workloads[..]), ("db", &["register".to_owned()][..]));
+        assert_eq!(
+            (smallest.program(), &smallest.workloads[..]),
+            ("db", &["register".to_owned()][..])
+        );
         assert!(problem(&format!("{SMALLEST}prot = 1")).contains("unknown field `prot`"));
         let typing_error = problem(&SMALLEST.replace("{node}", "{nod}"));
-        assert!(typing_error.starts_with("s.toml: `start`: unknown variable `{nod}`"), "{typing_error}");
         assert!(
-            problem(&format!("{SMALLEST}prepare = [[]]")).contains("`prepare`: a command has no program")
+            typing_error.starts_with("s.toml: `start`: unknown variable `{nod}`"),
+            "{typing_error}"
         );
-        assert!(problem(&format!("{SMALLEST}exits.removed = ' '")).contains("`exits.removed` is empty"));
+        assert!(
+            problem(&format!("{SMALLEST}prepare = [[]]"))
+                .contains("`prepare`: a command has no program")
+        );
+        assert!(
+            problem(&format!("{SMALLEST}exits.removed = ' '")).contains("`exits.removed` is empty")
+        );
         let unknown_level = problem(&format!("{SMALLEST}consistency = ['serializable', 'chaos']"));
         assert!(unknown_level.contains("unknown isolation level `chaos`"), "{unknown_level}");
-        let unknown_command = problem(&format!("{SMALLEST}[commands.orders]\nflush = ['db-ctl', 'flush']"));
-        assert!(unknown_command.contains("`commands`: unknown field `orders`"), "{unknown_command}");
+        let unknown_command =
+            problem(&format!("{SMALLEST}[commands.orders]\nflush = ['db-ctl', 'flush']"));
+        assert!(
+            unknown_command.contains("`commands`: unknown field `orders`"),
+            "{unknown_command}"
+        );
     }
 
     #[test]
     fn the_description_directory_is_needed_only_if_a_command_uses_it() {
         let needs = |from: &str, to: &str| {
             let text = SMALLEST.replace(from, to);
-            Description::parse(&text, Path::new("s.toml")).expect("valid").needs_description_directory()
+            Description::parse(&text, Path::new("s.toml"))
+                .expect("valid")
+                .needs_description_directory()
         };
         assert!(!needs("", "") && !needs("'db'", "'/usr/bin/db'"));
         assert!(needs("'db'", "'./db'") && needs("{node}", "{system}/conf"));
@@ -678,15 +750,22 @@ mod tests {
         };
         let description = of("{timeout}ms").expect("a duration");
         assert_eq!(description.failover(&[]), Some(Duration::from_millis(300)));
-        assert_eq!(description.failover(&["timeout=2000".to_owned()]), Some(Duration::from_secs(2)));
+        assert_eq!(
+            description.failover(&["timeout=2000".to_owned()]),
+            Some(Duration::from_secs(2))
+        );
         let problem = of("{time}ms").expect_err("no such option").to_string();
         assert!(problem.contains("`failover-time`: `{time}ms` is not a duration"), "{problem}");
     }
 
     #[test]
     fn exit_codes_without_a_meaning_are_crashes_unless_the_disk_failed() {
-        let exits: Exits = toml::from_str("environment = { 3 = 'no port' }\nordered = [14]").expect("exits");
-        assert_eq!((exits.environment_cause(3), exits.environment_cause(4)), (Some("no port"), None));
+        let exits: Exits =
+            toml::from_str("environment = { 3 = 'no port' }\nordered = [14]").expect("exits");
+        assert_eq!(
+            (exits.environment_cause(3), exits.environment_cause(4)),
+            (Some("no port"), None)
+        );
         assert!(exits.allows_disk_exit(1));
         let exits = Exits { disk: Some(vec![6]), ..exits };
         assert!(exits.allows_disk_exit(6) && !exits.allows_disk_exit(1));

@@ -1,7 +1,7 @@
 //! [`FreshKeys`]: keeps a run's keys apart from existing data in an attached cluster.
 //!
-//! Workloads number their keys from 0 and expect each to start empty. Clients expect integer keys, so a random offset
-//! is added: key 3 in the history is key 3 + offset in the system.
+//! Workloads number their keys from 0 and expect each to start empty. Clients expect integer keys,
+//! so a random offset is added: key 3 in the history is key 3 + offset in the system.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -119,7 +119,8 @@ mod tests {
         let key = Value::Int(3);
         let clients = FreshKeys::over(Arc::new(map.clone()), Seed(1));
         let mut client = clients.open(0, 0).await.expect("a client");
-        let write = TransactionStep { action: Action::Write, key: key.clone(), value: Value::Int(7) };
+        let write =
+            TransactionStep { action: Action::Write, key: key.clone(), value: Value::Int(7) };
         let op = transactions::transaction(&[write.clone(), TransactionStep::read(key.clone())]);
         let read = TransactionStep { value: Value::Int(7), ..TransactionStep::read(key.clone()) };
         let expected = Outcome::Ok(transactions::value_of(&[write, read]));

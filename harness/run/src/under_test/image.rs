@@ -1,4 +1,5 @@
-//! Nodes that run a container image in place of an installed program. [`labrys_testbed::image`] has the mechanism.
+//! Nodes that run a container image in place of an installed program. [`labrys_testbed::image`] has
+//! the mechanism.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -27,23 +28,27 @@ pub struct ContainerOptions {
     pub working_directory: Option<String>,
     /// Further paths whose content is durable data, and so is subject to disk faults.
     pub volumes: Vec<String>,
-    /// Volumes that nodes share: for each path in the container, the name of a directory in `{shared}`. Disk faults do not reach them.
+    /// Volumes that nodes share: for each path in the container, the name of a directory in
+    /// `{shared}`. Disk faults do not reach them.
     pub shared: BTreeMap<String, String>,
-    /// Read-only files and directories: for each path in the container, a path relative to the description.
+    /// Read-only files and directories: for each path in the container, a path relative to the
+    /// description.
     pub mounts: BTreeMap<String, String>,
 }
 
 impl Description {
     /// Returns the images of all nodes, and the one that an upgrade switches to.
     pub fn images(&self) -> BTreeSet<&str> {
-        let of_roles = self.roles.values().chain(self.jobs.values()).filter_map(|role| role.image.as_ref());
+        let of_roles =
+            self.roles.values().chain(self.jobs.values()).filter_map(|role| role.image.as_ref());
         let other_version = if self.image.is_some() { self.upgrade_to.as_ref() } else { None };
         self.image.iter().chain(of_roles).chain(other_version).map(String::as_str).collect()
     }
 
     /// Returns whether the nodes need the namespaces of a local run, for images or host names.
     pub(super) fn needs_namespaces(&self) -> bool {
-        !self.images().is_empty() || self.of_each_role().iter().any(|role| !role.host_names.is_empty())
+        !self.images().is_empty()
+            || self.of_each_role().iter().any(|role| !role.host_names.is_empty())
     }
 
     /// Returns whether the nodes can only run on this machine.
@@ -55,8 +60,9 @@ impl Description {
 }
 
 impl System {
-    /// Caches the system's images; see [`image::fetch`]. Call it before entering the test's namespaces, which have no route to a
-    /// registry. `on_start` is called with an image's name when its download begins.
+    /// Caches the system's images; see [`image::fetch`]. Call it before entering the test's
+    /// namespaces, which have no route to a registry. `on_start` is called with an image's name
+    /// when its download begins.
     pub fn fetch_images(&self, refresh: bool, on_start: impl Fn(&str)) -> Result<()> {
         let fetch = |name| image::fetch(name, &self.directory, refresh, || on_start(name));
         self.description.images().into_iter().try_for_each(fetch)
@@ -80,28 +86,39 @@ impl ImageNode {
     pub fn install(&self, process: &NodeProcess) -> Result<()> {
         let mounts = OwnMounts::of_this_process()?;
         // As in Docker, any user may listen on any port.
-        process.host.run("sh", &["-c", "echo 0 > /proc/sys/net/ipv4/ip_unprivileged_port_start"])?;
+        process
+            .host
+            .run("sh", &["-c", "echo 0 > /proc/sys/net/ipv4/ip_unprivileged_port_start"])?;
         for file in ASSERTION_FILES {
             process.host.write_file(&process.directory.join(file), b"")?;
         }
         for name in self.description.container.shared.values() {
-            labrys_sanitize::fs::create_dir(&PathBuf::from(self.variables.fill("{shared}")).join(name))?;
+            labrys_sanitize::fs::create_dir(
+                &PathBuf::from(self.variables.fill("{shared}")).join(name),
+            )?;
         }
         for (launcher, name) in &self.images {
             let image = Image::open(name, self.variables.fill("{system}").as_ref())?;
             tracing::info!("{}: image {name} is sha256:{}", process.host.name(), image.id);
-            let installed = self.container(*launcher, &image, process).and_then(|one| one.install(mounts));
+            let installed =
+                self.container(*launcher, &image, process).and_then(|one| one.install(mounts));
             installed.with_context(|| format!("{}: image `{name}`", process.host.name()))?;
         }
         Ok(())
     }
 
-    fn container(&self, launcher: Launcher, image: &Image, process: &NodeProcess) -> Result<Container> {
+    fn container(
+        &self,
+        launcher: Launcher,
+        image: &Image,
+        process: &NodeProcess,
+    ) -> Result<Container> {
         let options = &self.description.container;
         let variables = &self.variables;
         let fill = |text: &Option<String>| text.as_ref().map(|text| variables.fill(text));
         let volumes = image.volumes.iter().cloned().chain(variables.fill_line(&options.volumes));
-        let mut volumes: Vec<String> = volumes.map(|path| format!("/{}", path.trim_matches('/'))).collect();
+        let mut volumes: Vec<String> =
+            volumes.map(|path| format!("/{}", path.trim_matches('/'))).collect();
         // A mount replaces a volume of the image.
         volumes.retain(|volume| {
             options
@@ -116,12 +133,15 @@ impl ImageNode {
         let command = match &options.entrypoint {
             _ if launcher == Launcher::Exec => Vec::new(),
             Some(entrypoint) => variables.fill_line(entrypoint),
-            None if self.description.start.is_empty() => [&image.entrypoint[..], &image.command].concat(),
+            None if self.description.start.is_empty() => {
+                [&image.entrypoint[..], &image.command].concat()
+            }
             None => image.entrypoint.clone(),
         };
         let usual = [("PATH", DEFAULT_PATH), ("HOME", &user.home), ("HOSTNAME", &self.host_name)];
         let usual = usual.map(|(name, value)| (name.to_owned(), value.to_owned()));
-        let env = usual.into_iter().chain(image.environment.clone()).chain(self.environment.clone());
+        let env =
+            usual.into_iter().chain(image.environment.clone()).chain(self.environment.clone());
         let env = env.collect::<BTreeMap<_, _>>().into_iter().collect();
         // Only the daemon gets a faulty clock.
         let clock = if launcher == Launcher::Exec { None } else { process.spec.clock.clone() };
@@ -148,8 +168,9 @@ impl ImageNode {
 
     fn mounts(&self, process: &NodeProcess, clock: Option<&ClockMechanism>) -> Vec<Mount> {
         let system = PathBuf::from(self.variables.fill("{system}"));
-        let mut mounts =
-            Vec::from(ASSERTION_FILES.map(|file| Mount::in_place(process.directory.join(file), true)));
+        let mut mounts = Vec::from(
+            ASSERTION_FILES.map(|file| Mount::in_place(process.directory.join(file), true)),
+        );
         mounts.extend(self.description.container.shared.iter().map(|(target, name)| Mount {
             source: PathBuf::from(self.variables.fill("{shared}")).join(name),
             target: PathBuf::from("/").join(target),
@@ -172,10 +193,12 @@ impl ImageNode {
 }
 
 impl Description {
-    /// Returns whether anything that runs in the image refers to the description's directory. Only then may the image read it.
+    /// Returns whether anything that runs in the image refers to the description's directory. Only
+    /// then may the image read it.
     fn shares_own_files_with_image(&self) -> bool {
         let commands = self.health_commands().chain(&self.prepare).chain(&self.form_cluster);
-        let inside = commands.filter(|line| line.first().is_some_and(|program| program == "{exec}"));
+        let inside =
+            commands.filter(|line| line.first().is_some_and(|program| program == "{exec}"));
         let lines = inside.chain([&self.start]).chain(&self.container.entrypoint);
         lines
             .flatten()

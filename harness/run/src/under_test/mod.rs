@@ -1,13 +1,14 @@
 //! The system under test: describing, starting, observing and stopping it.
 //!
 //! - [`Description`]: the contents of a `system.toml`. [`Variables`]: its `{name}` placeholders.
-//! - [`Protocol`]: how clients and the harness talk to a system. The implementations are in `systems/`.
+//! - [`Protocol`]: how clients and the harness talk to a system. The implementations are in
+//!   `systems/`.
 //! - [`Cluster`]: a system running on a testbed.
 //! - [`trial`]: `labrys system check`.
 //! - [`Observation`]: facts about the nodes, recorded as `observer` events.
 //!
-//! This module names no particular system and injects no faults. The nemesis restarts killed nodes itself, from their
-//! `DaemonSpec`.
+//! This module names no particular system and injects no faults. The nemesis restarts killed nodes
+//! itself, from their `DaemonSpec`.
 
 mod agreement;
 mod changes;
@@ -42,7 +43,9 @@ use labrys_checker::transactions::consistency::Level;
 use labrys_host::NodeCommandName;
 use labrys_nemesis::{Family, Fault};
 
-use crate::config::{ClockControl, ConfigError, InboundCut, NO_WORKLOAD, TestConfig, TestbedKind, is_path};
+use crate::config::{
+    ClockControl, ConfigError, InboundCut, NO_WORKLOAD, TestConfig, TestbedKind, is_path,
+};
 
 pub use cluster::{Cluster, ClusterSignals, Readiness};
 pub(crate) use cluster::{
@@ -52,7 +55,9 @@ pub(crate) use cluster::{
 pub use description::{Choice, ClientKind, Description, Exits, List, SystemOption, Versions};
 pub use image::ContainerOptions;
 pub use labrys_checker::observer::Observation;
-pub use oracles::{CLIENT_ASSERTIONS, LogPatterns, first_failed_assertion, first_reported_violation};
+pub use oracles::{
+    CLIENT_ASSERTIONS, LogPatterns, first_failed_assertion, first_reported_violation,
+};
 pub(crate) use processes::{NodeProcess, Processes};
 pub(crate) use program::{find_other_version, not_found};
 pub use program::{find_program, find_programs, is_our_own};
@@ -63,7 +68,9 @@ pub use roles::Role;
 pub use settings::{AttachedCluster, ClusterSettings, NodeClock};
 pub use states::{NamedState, StateSignal};
 pub use variables::{OPERATION_VARIABLES, Variables};
-pub use wait::{Unhealthy, set_up_and_start, wait_until_ready, wait_until_recovered, wait_until_stable};
+pub use wait::{
+    Unhealthy, set_up_and_start, wait_until_ready, wait_until_recovered, wait_until_stable,
+};
 
 /// A system that can be tested.
 #[derive(Clone)]
@@ -90,7 +97,8 @@ impl System {
         // The dots in `NAME@VERSION` do not start an extension.
         let path = Path::new(self.name.split('@').next().unwrap_or_default());
         let path = if path.ends_with("system.toml") { path.parent().unwrap_or(path) } else { path };
-        path.file_stem().map_or_else(|| "system".to_owned(), |stem| stem.to_string_lossy().into_owned())
+        path.file_stem()
+            .map_or_else(|| "system".to_owned(), |stem| stem.to_string_lossy().into_owned())
     }
 
     /// Writes a built-in system's files to `directory`, and returns a system that uses them there.
@@ -99,12 +107,14 @@ impl System {
             return Ok(self.clone());
         }
         std::fs::create_dir_all(directory)?;
-        self.files.iter().try_for_each(|(name, content)| std::fs::write(directory.join(name), content))?;
+        self.files
+            .iter()
+            .try_for_each(|(name, content)| std::fs::write(directory.join(name), content))?;
         Ok(System { directory: std::path::absolute(directory)?, ..self.clone() })
     }
 
-    /// Expands `all` to the faults that work on this system. Application and membership faults need `commands` in the
-    /// description. Clock faults need a clock file or libfaketime.
+    /// Expands `all` to the faults that work on this system. Application and membership faults need
+    /// `commands` in the description. Clock faults need a clock file or libfaketime.
     pub fn with_supported_faults(&self, config: TestConfig) -> Result<TestConfig, ConfigError> {
         let has_clock = self.description.clock_arguments.is_some()
             || config.clock_by == ClockControl::Libfaketime
@@ -120,7 +130,8 @@ impl System {
                 nemesis.push(entry.clone());
                 continue;
             };
-            let all = TestConfig { nemesis: vec!["all".to_owned()], ..config.clone() }.fault_kinds()?;
+            let all =
+                TestConfig { nemesis: vec!["all".to_owned()], ..config.clone() }.fault_kinds()?;
             let works = all.iter().filter(|kind| self.has_commands_for(kind.family()));
             let works = works.filter(|kind| has_clock || kind.family() != Some(Family::Clock));
             nemesis.extend(works.map(|kind| format!("{kind}{interval}")));
@@ -133,7 +144,9 @@ impl System {
         let commands = self.description.commands.as_ref();
         match family {
             Some(Family::Application) => commands.is_some(),
-            Some(Family::Membership) => commands.is_some_and(|known| known.get("membership").is_some()),
+            Some(Family::Membership) => {
+                commands.is_some_and(|known| known.get("membership").is_some())
+            }
             _ => true,
         }
     }
@@ -143,44 +156,58 @@ impl System {
         let invalid = |option, problem| ConfigError::Invalid { option, problem };
         for option in &config.option {
             let (name, value) = option.split_once('=').unwrap_or_default();
-            self.description.check_option(name, value).map_err(|problem| invalid("--option", problem))?;
+            self.description
+                .check_option(name, value)
+                .map_err(|problem| invalid("--option", problem))?;
         }
         if let Some(count) = self.description.node_count().filter(|count| *count != config.nodes) {
             return Err(invalid(
                 "--nodes",
                 format!(
-                    "the roles of `{}` have {count} nodes. Remove the option, or change their `count`",
+                    "the roles of `{}` have {count} nodes. Remove the option, or change their \
+                     `count`",
                     self.name
                 ),
             ));
         }
         if config.testbed == TestbedKind::Ssh && self.description.is_local() {
-            let problem =
-                "`image`, `host-names`, `jobs` and `{shared}` work only on this machine. Remove the option";
+            let problem = "`image`, `host-names`, `jobs` and `{shared}` work only on this \
+                machine. Remove the option";
             return Err(invalid("--testbed", problem.to_owned()));
         }
-        // A process that evades the node's pause could swap a file for a link while `cp` runs, and so reach this machine's files.
+        // A process that evades the node's pause could swap a file for a link while `cp` runs, and
+        // so reach this machine's files.
         if !self.description.images().is_empty() && config.copies_data()? {
-            let problem = "`restart-stale` is not safe for an image, whose files it would copy from outside. Use `restart-empty`";
+            let problem = "`restart-stale` is not safe for an image, whose files it would copy \
+                from outside. Use `restart-empty`";
             return Err(invalid("--nemesis", problem.to_owned()));
         }
         let has_versions = self.description.upgrade_to.is_some() || self.program.is_some();
         if config.has_upgrades()? && !(has_versions && config.capabilities().is_local) {
-            let problem = "an upgrade needs two versions on this machine. Use --system NAME@VERSION, or add `upgrade-to` to the description";
+            let problem = "an upgrade needs two versions on this machine. Use --system \
+                NAME@VERSION, or add `upgrade-to` to the description";
             return Err(invalid("--nemesis", problem.to_owned()));
         }
         config.check_target_names(&self.description.groups(&config.node_names()))?;
         self.check_workload(&config.workload).map_err(|problem| invalid("--workload", problem))?;
         self.check_isolation_level(config).map_err(|problem| invalid("--consistency", problem))?;
         self.check_commands(config)?;
-        Variables::check_spelling(&config.command.join(" "), &Variables::names_of(&self.description))
-            .map_err(|problem| invalid("command", problem))?;
-        if config.inbound_cut == InboundCut::Removed && !self.has_commands_for(Some(Family::Membership)) {
-            let problem =
-                format!("`{}` has no commands that remove a member. Use leader or follower", self.name);
+        Variables::check_spelling(
+            &config.command.join(" "),
+            &Variables::names_of(&self.description),
+        )
+        .map_err(|problem| invalid("command", problem))?;
+        if config.inbound_cut == InboundCut::Removed
+            && !self.has_commands_for(Some(Family::Membership))
+        {
+            let problem = format!(
+                "`{}` has no commands that remove a member. Use leader or follower",
+                self.name
+            );
             return Err(invalid("--inbound-cut", problem));
         }
-        if !config.defect.is_empty() && !self.protocol.as_ref().is_some_and(|protocol| protocol.has_defects())
+        if !config.defect.is_empty()
+            && !self.protocol.as_ref().is_some_and(|protocol| protocol.has_defects())
         {
             return Err(invalid("--defect", format!("`{}` has no defects to enable", self.name)));
         }
@@ -188,9 +215,11 @@ impl System {
         self.protocol.as_ref().map_or(Ok(()), |protocol| protocol.check(config))
     }
 
-    /// Returns the [standard commands](NodeCommandName::STANDARD) that the description or the campaign defines.
+    /// Returns the [standard commands](NodeCommandName::STANDARD) that the description or the
+    /// campaign defines.
     pub fn standard_commands(&self, config: &TestConfig) -> Vec<NodeCommandName> {
-        let by_name = self.description.commands.as_ref().and_then(|commands| commands.get("by-name"));
+        let by_name =
+            self.description.commands.as_ref().and_then(|commands| commands.get("by-name"));
         let is_defined = |name: &NodeCommandName| {
             by_name.and_then(|named| named.get(name.key())).is_some()
                 || config.commands.0.contains_key(name.key())
@@ -198,15 +227,16 @@ impl System {
         NodeCommandName::STANDARD.into_iter().filter(is_defined).collect()
     }
 
-    /// Refuses a fault whose command neither the description nor the campaign defines. Otherwise the nemesis would run another standard
-    /// command in its place.
+    /// Refuses a fault whose command neither the description nor the campaign defines. Otherwise
+    /// the nemesis would run another standard command in its place.
     fn check_commands(&self, config: &TestConfig) -> Result<(), ConfigError> {
         let invalid = |option, problem| Err(ConfigError::Invalid { option, problem });
         let defined = self.standard_commands(config);
         let mut missing = NodeCommandName::STANDARD.to_vec();
         missing.retain(|name| !defined.contains(name));
         for kind in config.fault_kinds()? {
-            let has_own = kind.family() == Some(Family::Application) && !config.commands.0.is_empty();
+            let has_own =
+                kind.family() == Some(Family::Application) && !config.commands.0.is_empty();
             if !(has_own || self.has_commands_for(kind.family())) {
                 return invalid(
                     "--nemesis",
@@ -219,7 +249,10 @@ impl System {
                 && missing.contains(command)
             {
                 let fix = "Add it to `commands.by-name` in its description";
-                return invalid("--faults", format!("`{}` has no command `{command}`. {fix}", self.name));
+                return invalid(
+                    "--faults",
+                    format!("`{}` has no command `{command}`. {fix}", self.name),
+                );
             }
         }
         Ok(())
@@ -234,26 +267,30 @@ impl System {
         unknown.next().map_or(Ok(()), Err)
     }
 
-    /// Refuses a workload whose operations the clients do not support. A workload file is always accepted, because its operations are not
-    /// known in advance.
+    /// Refuses a workload whose operations the clients do not support. A workload file is always
+    /// accepted, because its operations are not known in advance.
     pub fn check_workload(&self, workload: &str) -> Result<(), String> {
         let name = &self.name;
         let supported = self.description.supported_workloads();
         match &self.description.client {
             _ if workload == NO_WORKLOAD => Ok(()),
             ClientKind::None => Err(format!(
-                "`{name}` has no `client` in its description. Add one, give a command after `--`, or use --workload {NO_WORKLOAD}"
+                "`{name}` has no `client` in its description. Add one, give a command after `--`, \
+                 or use --workload {NO_WORKLOAD}"
             )),
             _ if is_path(workload) || supported.contains(&workload) => Ok(()),
-            _ => Err(format!("`{name}` does not support `{workload}`. Use {}", supported.join(", "))),
+            _ => {
+                Err(format!("`{name}` does not support `{workload}`. Use {}", supported.join(", ")))
+            }
         }
     }
 
-    /// Refuses an isolation level that the description does not list. The client would run another level in its place, and the verdict
-    /// would apply to the wrong level.
+    /// Refuses an isolation level that the description does not list. The client would run another
+    /// level in its place, and the verdict would apply to the wrong level.
     fn check_isolation_level(&self, config: &TestConfig) -> Result<(), String> {
         let requested = config.consistency_level();
-        let is_checked = ModelId::named(config.checked_by()).and_then(ModelId::data_model).is_some();
+        let is_checked =
+            ModelId::named(config.checked_by()).and_then(ModelId::data_model).is_some();
         if config.workload == labrys_workloads::sessions::NAME
             || (!is_checked && requested == Level::default())
         {
@@ -275,7 +312,8 @@ impl System {
     }
 }
 
-/// Returns the name of `level` without its session or real-time guarantee. Those change what is checked, not what a client requests.
+/// Returns the name of `level` without its session or real-time guarantee. Those change what is
+/// checked, not what a client requests.
 fn base_level(level: Level) -> &'static str {
     let name = level.name();
     ["strong-session-", "strong-", "strict-"]

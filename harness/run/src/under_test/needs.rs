@@ -20,7 +20,8 @@ impl System {
     /// This machine lacks a program that it uploads, or that the clients run.
     pub(crate) fn program_for_machines(&self) -> Result<PathBuf> {
         let description = &self.description;
-        let names = description.programs().into_iter().chain(description.needs.iter().map(String::as_str));
+        let names =
+            description.programs().into_iter().chain(description.needs.iter().map(String::as_str));
         for name in names.filter(|name| is_among_files(name) || self.is_run_by_clients(name)) {
             find(self, name, None)?;
         }
@@ -28,8 +29,9 @@ impl System {
         if is_our_own(name) || is_among_files(name) { find_program(self) } else { Ok(name.into()) }
     }
 
-    /// Returns the local files that a run probably tests: the programs, the files that the description or the
-    /// options name, and the source files in the same language and directory, which those may import.
+    /// Returns the local files that a run probably tests: the programs, the files that the
+    /// description or the options name, and the source files in the same language and directory,
+    /// which those may import.
     pub fn files_under_test(&self, config: &TestConfig) -> BTreeSet<PathBuf> {
         let words = self
             .text
@@ -38,11 +40,16 @@ impl System {
         let mut files: BTreeSet<_> =
             words.map(|word| self.directory.join(word.trim_start_matches("{system}/"))).collect();
         files.extend(
-            [&config.workload, &config.model].into_iter().chain(config.command.first()).map(PathBuf::from),
+            [&config.workload, &config.model]
+                .into_iter()
+                .chain(config.command.first())
+                .map(PathBuf::from),
         );
         files.retain(|file| file.is_file());
         for file in files.clone() {
-            if let Some(extension) = file.extension().filter(|it| MODULES.iter().any(|module| it == module)) {
+            if let Some(extension) =
+                file.extension().filter(|it| MODULES.iter().any(|module| it == module))
+            {
                 let beside = file
                     .with_file_name(".")
                     .read_dir()
@@ -54,7 +61,9 @@ impl System {
             }
         }
         files.extend(find_program(self));
-        files.extend(self.description.programs().into_iter().flat_map(|name| find(self, name, None)));
+        files.extend(
+            self.description.programs().into_iter().flat_map(|name| find(self, name, None)),
+        );
         files.retain(|file| file.is_file() && std::fs::File::open(file).is_ok());
         files
     }
@@ -64,10 +73,13 @@ impl System {
         words.iter().flat_map(|word| word.split_whitespace()).any(|word| word == name)
     }
 
-    /// Returns the name under which machines look for the program of a role. A chosen version must be at the same path as here.
+    /// Returns the name under which machines look for the program of a role. A chosen version must
+    /// be at the same path as here.
     pub(super) fn installed_name(&self, name: &str) -> String {
         match &self.program {
-            Some(version) if name == self.description.program() => version.to_string_lossy().into_owned(),
+            Some(version) if name == self.description.program() => {
+                version.to_string_lossy().into_owned()
+            }
             Some(_) | None => name.to_owned(),
         }
     }
@@ -84,23 +96,23 @@ impl System {
 
     fn needs_of(&self, member: &Member) -> Needs {
         let role = &member.description;
-        // A program in `needs` that no command names is used by some script, which may run here or on the
-        // nodes. Require it on the nodes only if this machine lacks it.
+        // A program in `needs` that no command names is used by some script, which may run here or
+        // on the nodes. Require it on the nodes only if this machine lacks it.
         let roles = self.description.of_each_role();
         let is_unnamed =
             |name: &str| !self.is_run_by_clients(name) && !roles.iter().any(|it| it.mentions(name));
-        let others = self
-            .description
-            .needs
-            .iter()
-            .filter(|name| role.mentions(name) || is_unnamed(name) && find(self, name, None).is_err());
+        let others = self.description.needs.iter().filter(|name| {
+            role.mentions(name) || is_unnamed(name) && find(self, name, None).is_err()
+        });
         let mut programs: BTreeSet<_> =
             others.cloned().chain([self.installed_name(role.program())]).collect();
         programs.retain(|name| !is_our_own(name) && !is_among_files(name));
 
         let lists = self.description.lists.iter().filter(|(name, list)| {
             // Without roles, a list of the nodes is how they find each other.
-            self.description.roles.is_empty() && list.role.is_none() && role.mentions(&format!("{{{name}}}"))
+            self.description.roles.is_empty()
+                && list.role.is_none()
+                && role.mentions(&format!("{{{name}}}"))
         });
         let peer_ports = ports_in(lists.map(|(_, list)| &list.each), role.port);
         let texts = role
@@ -136,9 +148,10 @@ fn is_among_files(name: &str) -> bool {
 
 /// Returns the ports that follow a node's own address in `texts`. `port` is the value of `{port}`.
 fn ports_in<'t>(texts: impl Iterator<Item = &'t String>, port: u16) -> BTreeSet<u16> {
-    let pattern = Regex::new(r"(?:\{address\}|0\.0\.0\.0):(\{port\}|[0-9]+\{?)").expect("it is valid");
+    let pattern =
+        Regex::new(r"(?:\{address\}|0\.0\.0\.0):(\{port\}|[0-9]+\{?)").expect("it is valid");
     let found = texts.flat_map(|text| pattern.captures_iter(text));
-    let numbers =
-        found.filter_map(|found| if &found[1] == "{port}" { Some(port) } else { found[1].parse().ok() });
+    let numbers = found
+        .filter_map(|found| if &found[1] == "{port}" { Some(port) } else { found[1].parse().ok() });
     numbers.filter(|port| *port != 0).collect()
 }

@@ -1,4 +1,5 @@
-//! Builds a node's options, variables, arguments and environment from the description and the run's settings.
+//! Builds a node's options, variables, arguments and environment from the description and the run's
+//! settings.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -16,12 +17,16 @@ use super::program::{find, is_our_own};
 use super::roles::Member;
 use super::{ClusterSettings, Description, NodeClock, RestartPolicy, System, Variables};
 
-/// Keeps Python from writing `__pycache__` beside a system's files. Its programs would then make other system calls, and an earlier
-/// simulated run would no longer replay.
+/// Keeps Python from writing `__pycache__` beside a system's files. Its programs would then make
+/// other system calls, and an earlier simulated run would no longer replay.
 pub(super) const NO_BYTECODE: &str = "PYTHONDONTWRITEBYTECODE";
 
 pub(super) fn data_directory(directory: &Path, settings: &ClusterSettings) -> PathBuf {
-    if settings.disk_faults { disks::mount_point(directory).join("data") } else { directory.join("data") }
+    if settings.disk_faults {
+        disks::mount_point(directory).join("data")
+    } else {
+        directory.join("data")
+    }
 }
 
 /// Returns the directory that the node with this directory shares with the others.
@@ -31,11 +36,20 @@ pub(super) fn shared_directory(directory: &Path) -> PathBuf {
 
 /// Returns the directory in which a node finds the description's files.
 fn system_directory(system: &System, directory: &Path, settings: &ClusterSettings) -> PathBuf {
-    if settings.has_uploaded_files { directory.join(SYSTEM_DIRECTORY) } else { system.directory.clone() }
+    if settings.has_uploaded_files {
+        directory.join(SYSTEM_DIRECTORY)
+    } else {
+        system.directory.clone()
+    }
 }
 
 /// Returns the path of a node's program, which may be one of the description's files.
-fn program(system: &System, member: &Member, directory: &Path, settings: &ClusterSettings) -> PathBuf {
+fn program(
+    system: &System,
+    member: &Member,
+    directory: &Path,
+    settings: &ClusterSettings,
+) -> PathBuf {
     if member.description.image.is_some() {
         return launcher(Launcher::Start, directory);
     }
@@ -67,15 +81,22 @@ fn launcher(launcher: Launcher, directory: &Path) -> PathBuf {
     launcher.path(&directory.file_name().unwrap_or_default().to_string_lossy())
 }
 
-/// Returns whether the run's upgrades apply to a node: it runs the program or the image at the top of the description.
-pub(super) fn has_two_versions(system: &System, member: &Member, settings: &ClusterSettings) -> bool {
+/// Returns whether the run's upgrades apply to a node: it runs the program or the image at the top
+/// of the description.
+pub(super) fn has_two_versions(
+    system: &System,
+    member: &Member,
+    settings: &ClusterSettings,
+) -> bool {
     let own = &member.description;
     let common = &system.description;
-    settings.other_version.is_some() && own.image == common.image && own.program() == common.program()
+    settings.other_version.is_some()
+        && own.image == common.image
+        && own.program() == common.program()
 }
 
-/// Returns the symbolic links, as (link, target), through which a node with two versions is started. The first link is the program to
-/// start.
+/// Returns the symbolic links, as (link, target), through which a node with two versions is
+/// started. The first link is the program to start.
 pub(super) fn version_links(
     system: &System,
     member: &Member,
@@ -88,7 +109,8 @@ pub(super) fn version_links(
         _ => launcher(Launcher::StartOtherVersion, directory),
     };
     let first = program(system, member, directory, settings);
-    // Keep the file name, because some programs choose their behavior by the name under which they are started.
+    // Keep the file name, because some programs choose their behavior by the name under which they
+    // are started.
     let link = directory.join("versions").join(first.file_name().unwrap_or_default());
     vec![(link.clone(), first), (link.with_extension(OTHER_VERSION), other)]
 }
@@ -98,12 +120,15 @@ pub(super) fn all_options(
     description: &Description,
     given: &[String],
 ) -> Result<BTreeMap<String, String>, String> {
-    let defaults =
-        description.options.iter().filter_map(|(name, option)| Some((name.clone(), option.default.clone()?)));
+    let defaults = description
+        .options
+        .iter()
+        .filter_map(|(name, option)| Some((name.clone(), option.default.clone()?)));
     let mut options: BTreeMap<String, String> = defaults.collect();
     for option in given {
-        let (name, value) =
-            option.split_once('=').ok_or_else(|| format!("--option: `{option}` is not NAME=VALUE"))?;
+        let (name, value) = option
+            .split_once('=')
+            .ok_or_else(|| format!("--option: `{option}` is not NAME=VALUE"))?;
         description.check_option(name, value)?;
         options.insert(name.to_owned(), value.to_owned());
     }
@@ -125,7 +150,8 @@ pub(super) fn variables_of(
             (0..members.len()).filter(|other| members[*other].group == member.group).collect();
         let path = |path: &Path| path.to_string_lossy().into_owned();
         let has_image = member.description.image.is_some();
-        let exec = if has_image { path(&launcher(Launcher::Exec, directory)) } else { String::new() };
+        let exec =
+            if has_image { path(&launcher(Launcher::Exec, directory)) } else { String::new() };
         let texts = [
             ("node", host.name().to_owned()),
             ("number", (node + 1).to_string()),
@@ -204,13 +230,15 @@ pub(super) fn extra_arguments(
     arguments
 }
 
-/// Returns the environment variables that the description and the run add to those of the machine or the image.
+/// Returns the environment variables that the description and the run add to those of the machine
+/// or the image.
 pub(super) fn environment(
     description: &Description,
     directory: &Path,
     variables: &Variables,
 ) -> Vec<(String, String)> {
-    let own = description.environment.iter().map(|(name, value)| (name.clone(), variables.fill(value)));
+    let own =
+        description.environment.iter().map(|(name, value)| (name.clone(), variables.fill(value)));
     let assertions = directory.join(ASSERTIONS_FILE).to_string_lossy().into_owned();
     let usual = [
         (ASSERTIONS_VARIABLE, assertions),
@@ -233,14 +261,19 @@ pub(super) fn daemon_spec(
     let directories = settings.node_path(&description.program_directories);
     let path = if directories.is_empty() { None } else { std::env::var("PATH").ok() };
     let path = path.map(|path| ("PATH".to_owned(), format!("{directories}:{path}")));
-    let mut env: Vec<_> = path.into_iter().chain(environment(description, directory, variables)).collect();
+    let mut env: Vec<_> =
+        path.into_iter().chain(environment(description, directory, variables)).collect();
     if description.image.is_some() {
-        // The launcher sets the variables after it has entered the image. Before that, `LD_PRELOAD` and the
-        // like would refer to files of this machine.
-        labrys_sanitize::secrets::register_url_passwords(&format!("{:?}", std::mem::take(&mut env)));
+        // The launcher sets the variables after it has entered the image. Before that, `LD_PRELOAD`
+        // and the like would refer to files of this machine.
+        labrys_sanitize::secrets::register_url_passwords(&format!(
+            "{:?}",
+            std::mem::take(&mut env)
+        ));
     }
-    let mut commands: Option<Commands> =
-        description.commands(variables).map_err(|error| format!("commands: {}", error.message()))?;
+    let mut commands: Option<Commands> = description
+        .commands(variables)
+        .map_err(|error| format!("commands: {}", error.message()))?;
     if let Some(commands) = &mut commands {
         if !settings.failpoints {
             commands.failpoints = None;
@@ -249,10 +282,12 @@ pub(super) fn daemon_spec(
             membership.joiner_args.extend(extra.iter().cloned());
         }
     }
-    let arguments = variables.fill_line(&description.start[usize::from(description.image.is_none())..]);
+    let arguments =
+        variables.fill_line(&description.start[usize::from(description.image.is_none())..]);
     let link = version_links(system, member, directory, settings).into_iter().next();
     let spec = DaemonSpec {
-        program: link.map_or_else(|| program(system, member, directory, settings), |(link, _)| link),
+        program: link
+            .map_or_else(|| program(system, member, directory, settings), |(link, _)| link),
         args: arguments.into_iter().chain(extra.iter().cloned()).collect(),
         env,
         directory: directory.to_owned(),
@@ -269,7 +304,9 @@ pub(super) fn daemon_spec(
         network: None,
     };
     // The nemesis writes the spec to its journal, and conceals only registered secrets there.
-    labrys_sanitize::secrets::register_url_passwords(&serde_json::to_string(&spec).unwrap_or_default());
+    labrys_sanitize::secrets::register_url_passwords(
+        &serde_json::to_string(&spec).unwrap_or_default(),
+    );
     Ok(spec)
 }
 
@@ -280,7 +317,10 @@ fn clock_mechanism(directory: &Path, clock: &NodeClock) -> ClockMechanism {
             library: library.clone(),
             file: directory.join("faketime"),
             // The name need not be unique across runs: each has its own `/dev/shm`.
-            shared: format!("labrys-{}", directory.file_name().unwrap_or_default().to_string_lossy()),
+            shared: format!(
+                "labrys-{}",
+                directory.file_name().unwrap_or_default().to_string_lossy()
+            ),
         })),
     }
 }

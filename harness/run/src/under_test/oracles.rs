@@ -1,9 +1,9 @@
-//! Oracles beyond the history: violations that a node reports in its log or through an Antithesis SDK, and
-//! the states that it reached.
+//! Oracles beyond the history: violations that a node reports in its log or through an Antithesis
+//! SDK, and the states that it reached.
 //!
-//! The SDKs write JSON Lines to the file that `ANTITHESIS_SDK_LOCAL_OUTPUT` names. Each assertion is logged
-//! when it is registered, when it first passes and when it first fails. All functions here are pure, and
-//! linear in the length of their text.
+//! The SDKs write JSON Lines to the file that `ANTITHESIS_SDK_LOCAL_OUTPUT` names. Each assertion
+//! is logged when it is registered, when it first passes and when it first fails. All functions
+//! here are pure, and linear in the length of their text.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -21,13 +21,16 @@ use super::Observation;
 pub(super) const ASSERTIONS_VARIABLE: &str = "ANTITHESIS_SDK_LOCAL_OUTPUT";
 /// The name of that file in a node's directory.
 pub(super) const ASSERTIONS_FILE: &str = "assertions.jsonl";
-/// The variable that names the directory of `sdk.jsonl`, to which programs without an SDK write the same records.
+/// The variable that names the directory of `sdk.jsonl`, to which programs without an SDK write the
+/// same records.
 pub(super) const OUTPUT_VARIABLE: &str = "ANTITHESIS_OUTPUT_DIR";
 pub(super) const ASSERTION_FILES: [&str; 2] = [ASSERTIONS_FILE, "sdk.jsonl"];
-/// The name of the file that keeps the output of the node's earlier processes. The SDKs truncate their file when a process starts.
+/// The name of the file that keeps the output of the node's earlier processes. The SDKs truncate
+/// their file when a process starts.
 pub(super) const ASSERTIONS_ARCHIVE: &str = "earlier-assertions.jsonl";
 
-/// Panics, failed assertions and sanitizer reports, as the runtimes of Rust, Go, C, Java and Python print them.
+/// Panics, failed assertions and sanitizer reports, as the runtimes of Rust, Go, C, Java and Python
+/// print them.
 const RUNTIME_ERRORS: [&str; 6] = [
     r"\bpanicked at\b",
     r"^(panic|fatal error): |http: panic serving",
@@ -46,18 +49,20 @@ static DEFAULTS: LazyLock<RegexSet> = LazyLock::new(|| {
     RegexSet::new(RUNTIME_ERRORS.into_iter().chain([CORRUPTION])).expect("the patterns are tested")
 });
 
-/// The errors that disk faults inject. A process may report one by a panic, whether or not it survives that.
+/// The errors that disk faults inject. A process may report one by a panic, whether or not it
+/// survives that.
 const DISK_ERRORS: &str = r"(?i)input/output error|no space left on device";
 
-/// Maximum number of violations from one log that have the same [`slug`], so that a repeated line cannot
-/// crowd out the others.
+/// Maximum number of violations from one log that have the same [`slug`], so that a repeated line
+/// cannot crowd out the others.
 const MAX_SIMILAR_VIOLATIONS: usize = 5;
 /// Maximum number of violations from one log, which bounds the size of the history and the report.
 const MAX_VIOLATIONS: usize = 100;
 /// Maximum number of characters that a violation quotes, to keep messages readable.
 const MAX_LINE_CHARS: usize = 300;
 
-/// The `[logs]` table of a description: regular expressions that are matched against each line of a node's log.
+/// The `[logs]` table of a description: regular expressions that are matched against each line of a
+/// node's log.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct LogPatterns {
@@ -70,8 +75,8 @@ pub struct LogPatterns {
 
 /// What happened to a node, as far as it explains log lines that match the default patterns.
 pub(super) struct Circumstances {
-    /// The byte ranges of the log that were written by processes that crashed. A crash is either reported separately or excused by a fault,
-    /// so the default patterns do not apply there.
+    /// The byte ranges of the log that were written by processes that crashed. A crash is either
+    /// reported separately or excused by a fault, so the default patterns do not apply there.
     pub crashes: Vec<Range<u64>>,
     pub has_disk_faults: bool,
     /// Whether a fault has made this node's disk return errors or damaged data.
@@ -81,19 +86,21 @@ pub(super) struct Circumstances {
 impl LogPatterns {
     pub(super) fn check(&self) -> Result<(), String> {
         let mut patterns = self.violations.iter().chain(&self.allowed);
-        patterns
-            .try_for_each(|pattern| Regex::new(pattern).map(drop).map_err(|error| format!("`logs`: {error}")))
+        patterns.try_for_each(|pattern| {
+            Regex::new(pattern).map(drop).map_err(|error| format!("`logs`: {error}"))
+        })
     }
 
-    /// Returns a function that tells whether a line may report a violation, depending on its circumstances.
+    /// Returns a function that tells whether a line may report a violation, depending on its
+    /// circumstances.
     pub(super) fn matcher(&self) -> impl Fn(&str) -> bool + use<> {
         let [own, allowed] = [&self.violations, &self.allowed]
             .map(|patterns| RegexSet::new(patterns).expect("the patterns were checked"));
         move |line| (own.is_match(line) || DEFAULTS.is_match(line)) && !allowed.is_match(line)
     }
 
-    /// Returns the violations in the log of `node`. `age_ms` says how long ago the line with a given number
-    /// was written.
+    /// Returns the violations in the log of `node`. `age_ms` says how long ago the line with a
+    /// given number was written.
     pub(super) fn scan(
         &self,
         node: &str,
@@ -113,11 +120,13 @@ impl LogPatterns {
         let mut offset = 0;
         let mut counts = BTreeMap::new();
         let mut is_within_limit = |line: &str| {
-            *counts.entry(slug(line)).and_modify(|count| *count += 1).or_insert(1) <= MAX_SIMILAR_VIOLATIONS
+            *counts.entry(slug(line)).and_modify(|count| *count += 1).or_insert(1)
+                <= MAX_SIMILAR_VIOLATIONS
         };
         let disk_errors = Regex::new(DISK_ERRORS)?;
         let lines = log.split(|byte| *byte == b'\n');
-        for ((number, bytes), next) in (1..).zip(lines.clone()).zip(lines.skip(1).chain([&[][..]])) {
+        for ((number, bytes), next) in (1..).zip(lines.clone()).zip(lines.skip(1).chain([&[][..]]))
+        {
             let line = String::from_utf8_lossy(bytes.strip_suffix(b"\r").unwrap_or(bytes));
             let is_of_crash = || circumstances.crashes.iter().any(|range| range.contains(&offset));
             // Rust prints the message of a panic on the next line.
@@ -125,7 +134,8 @@ impl LogPatterns {
                 disk_errors.is_match(&line)
                     || line.ends_with(':') && disk_errors.is_match(&String::from_utf8_lossy(next))
             };
-            let is_excused = || is_of_crash() || circumstances.had_disk_errors && names_disk_error();
+            let is_excused =
+                || is_of_crash() || circumstances.had_disk_errors && names_disk_error();
             let is_violation = own.is_match(&line) || is_default(&line) && !is_excused();
             if is_violation
                 && !allowed.is_match(&line)
@@ -146,9 +156,9 @@ impl LogPatterns {
     }
 }
 
-/// Returns the first violation that a node has reported in its files, for a run that could not examine them.
-/// `read` returns a file by its name. `crashes` are the parts of its log that crashed processes have written.
-/// Reports of corruption and of disk errors do not count.
+/// Returns the first violation that a node has reported in its files, for a run that could not
+/// examine them. `read` returns a file by its name. `crashes` are the parts of its log that crashed
+/// processes have written. Reports of corruption and of disk errors do not count.
 pub fn first_reported_violation(
     system: &super::System,
     node: &str,
@@ -157,8 +167,11 @@ pub fn first_reported_violation(
 ) -> Option<String> {
     let log = read(&format!("{}.log", system.short_name()));
     let circumstances = Circumstances { crashes, has_disk_faults: true, had_disk_errors: true };
-    let mut seen =
-        system.description.logs.scan(node, &log, &circumstances, |_| 0).expect("the patterns were checked");
+    let mut seen = system
+        .description
+        .logs
+        .scan(node, &log, &circumstances, |_| 0)
+        .expect("the patterns were checked");
     seen.extend(system.protocol.iter().flat_map(|protocol| protocol.scan_log(node, &log)));
     for file in ASSERTION_FILES.into_iter().chain([ASSERTIONS_ARCHIVE]) {
         seen.extend(assertions(node, &String::from_utf8_lossy(&read(file))));
@@ -175,8 +188,9 @@ pub fn first_failed_assertion(output: &[u8]) -> Option<String> {
 }
 
 fn first_violation(seen: Vec<Observation>) -> Option<String> {
-    seen.into_iter()
-        .find_map(|seen| if let Observation::Invariant { what, .. } = seen { Some(what) } else { None })
+    seen.into_iter().find_map(|seen| {
+        if let Observation::Invariant { what, .. } = seen { Some(what) } else { None }
+    })
 }
 
 /// The fields of an `antithesis_assert` record that decide its outcome.
@@ -191,8 +205,8 @@ struct Assertion {
     condition: bool,
 }
 
-/// Returns the outcome of each assertion in the SDK's output, followed by its violation or, if it must be reached, by a state. Other lines
-/// are skipped.
+/// Returns the outcome of each assertion in the SDK's output, followed by its violation or, if it
+/// must be reached, by a state. Other lines are skipped.
 pub(super) fn assertions(node: &str, output: &str) -> Vec<Observation> {
     #[derive(Deserialize)]
     struct Record {
@@ -200,9 +214,14 @@ pub(super) fn assertions(node: &str, output: &str) -> Vec<Observation> {
     }
     // A program without an SDK may spread a record over several lines.
     let starts = output.match_indices('\n').map(|(at, _)| at + 1);
-    let parse = |at: usize| Record::deserialize(&mut serde_json::Deserializer::from_str(&output[at..])).ok();
-    let records =
-        [0].into_iter().chain(starts).filter(|at| !output[*at..].starts_with('\n')).filter_map(parse);
+    let parse = |at: usize| {
+        Record::deserialize(&mut serde_json::Deserializer::from_str(&output[at..])).ok()
+    };
+    let records = [0]
+        .into_iter()
+        .chain(starts)
+        .filter(|at| !output[*at..].starts_with('\n'))
+        .filter_map(parse);
     records.flat_map(|record| record.antithesis_assert.observations(node)).collect()
 }
 
@@ -249,7 +268,12 @@ impl Assertion {
 mod tests {
     use super::*;
 
-    fn violations(patterns: &LogPatterns, log: &str, has_crashed: bool, has_disk_faults: bool) -> usize {
+    fn violations(
+        patterns: &LogPatterns,
+        log: &str,
+        has_crashed: bool,
+        has_disk_faults: bool,
+    ) -> usize {
         let crashes = has_crashed.then_some(0..u64::MAX).into_iter().collect();
         patterns
             .scan(
@@ -274,7 +298,10 @@ mod tests {
             "wal: crc mismatch",
         ] {
             assert_eq!(
-                [violations(&defaults, line, false, false), violations(&defaults, line, true, false)],
+                [
+                    violations(&defaults, line, false, false),
+                    violations(&defaults, line, true, false)
+                ],
                 [1, 0],
                 "{line}"
             );
@@ -294,10 +321,16 @@ mod tests {
     #[test]
     fn a_crash_excuses_only_the_lines_of_the_process_that_crashed() {
         let log = b"\xff\npanic: first\npanic: second\n";
-        let circumstances =
-            Circumstances { crashes: vec![0..2, 2..15], has_disk_faults: true, had_disk_errors: false };
-        let found = LogPatterns::default().scan("n1", log, &circumstances, |_| 0).expect("valid patterns");
-        let [Observation::Invariant { what, line: Some(3), .. }] = &found[..] else { panic!("{found:?}") };
+        let circumstances = Circumstances {
+            crashes: vec![0..2, 2..15],
+            has_disk_faults: true,
+            had_disk_errors: false,
+        };
+        let found =
+            LogPatterns::default().scan("n1", log, &circumstances, |_| 0).expect("valid patterns");
+        let [Observation::Invariant { what, line: Some(3), .. }] = &found[..] else {
+            panic!("{found:?}")
+        };
         assert_eq!(what, "panic: second");
     }
 
@@ -325,7 +358,10 @@ mod tests {
     fn a_description_adds_and_allows_lines() {
         let patterns: LogPatterns =
             toml::from_str("violations = ['^FATAL']\nallowed = ['in a test']").expect("a table");
-        assert_eq!(violations(&patterns, "FATAL: gap\nFATAL in a test\npanic: in a test\n", false, false), 1);
+        assert_eq!(
+            violations(&patterns, "FATAL: gap\nFATAL in a test\npanic: in a test\n", false, false),
+            1
+        );
         assert!(LogPatterns { allowed: vec!["(".to_owned()], ..patterns }.check().is_err());
     }
 
@@ -343,7 +379,8 @@ mod tests {
             ("reachability", true, true, true, "1"),
         ] {
             let fields = serde_json::json!({ "assert_type": kind, "message": "m", "hit": hit, "must_hit": must_hit, "condition": condition });
-            let mut seen = assertions("n1", &serde_json::json!({ "antithesis_assert": fields }).to_string());
+            let mut seen =
+                assertions("n1", &serde_json::json!({ "antithesis_assert": fields }).to_string());
             let lines = seen.extract_if(.., |it| matches!(it, Observation::Assertion { .. }));
             assert_eq!(lines.count(), 1, "the report lists each property: {fields}");
             let found = match &seen[..] {

@@ -12,7 +12,8 @@ use anyhow::Result;
 use labrys_checker::invariants::report_position;
 use labrys_host::{DaemonSpec, Host, HostError, ProcessIdentity, ProcessState, Signal};
 use labrys_nemesis::{
-    DiskError, MemoryLimitRecord, errors_file, may_have_run_out_of_memory, memory_limits_file, points_file,
+    DiskError, MemoryLimitRecord, errors_file, may_have_run_out_of_memory, memory_limits_file,
+    points_file,
 };
 use labrys_simulator::control::{Request, request};
 use labrys_testbed::lifecycle::{self, DaemonExit, lines_of, read_if_present};
@@ -23,8 +24,8 @@ use super::{Exits, Observation, RestartPolicy, Unhealthy, oracles};
 /// Time for a signal to take effect. It takes microseconds, unless the machine is overloaded.
 const SIGNAL_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Time for a daemon to exit after SIGTERM before it is killed. A longer time lets a slow shutdown finish,
-/// but delays every run of a system that ignores the signal.
+/// Time for a daemon to exit after SIGTERM before it is killed. A longer time lets a slow shutdown
+/// finish, but delays every run of a system that ignores the signal.
 const GRACEFUL_STOP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A node's host, directories and daemon.
@@ -54,26 +55,31 @@ pub struct Processes {
 /// Log lines shown in an error message: about one screen.
 const SHOWN_LINES: usize = 20;
 
-/// Log lines recorded in the history. Many are needed, because a register dump and a stack trace may follow the line that gives the cause
-/// of a crash.
+/// Log lines recorded in the history. Many are needed, because a register dump and a stack trace
+/// may follow the line that gives the cause of a crash.
 const RECORDED_LINES: usize = 100;
 
-/// Log lines in which the cause of a crash is sought. A dump of all threads, or of a large object, takes thousands.
+/// Log lines in which the cause of a crash is sought. A dump of all threads, or of a large object,
+/// takes thousands.
 const SEARCHED_LINES: usize = 20_000;
 
-/// Returns the last lines of a log, replacing invalid UTF-8. If the crash report begins before those lines,
-/// its first lines are prepended.
+/// Returns the last lines of a log, replacing invalid UTF-8. If the crash report begins before
+/// those lines, its first lines are prepended.
 pub(super) fn last_lines(log: &[u8]) -> Vec<String> {
-    let mut lines: Vec<String> =
-        String::from_utf8_lossy(log).lines().rev().take(SEARCHED_LINES).map(str::to_owned).collect();
+    let mut lines: Vec<String> = String::from_utf8_lossy(log)
+        .lines()
+        .rev()
+        .take(SEARCHED_LINES)
+        .map(str::to_owned)
+        .collect();
     lines.reverse();
     let start = lines.len().saturating_sub(RECORDED_LINES);
     let report = report_position(&lines).unwrap_or(start).min(start);
     [&lines[report..start.min(report + SHOWN_LINES)], &lines[start..]].concat()
 }
 
-/// If death by this signal indicates that the environment is to blame, returns the likely cause. The OOM
-/// killer sends SIGKILL, and resource limits send SIGXFSZ and SIGXCPU.
+/// If death by this signal indicates that the environment is to blame, returns the likely cause.
+/// The OOM killer sends SIGKILL, and resource limits send SIGXFSZ and SIGXCPU.
 fn external_signal_cause(number: i32) -> Option<&'static str> {
     use nix::sys::signal::Signal;
     Some(match Signal::try_from(number).ok()? {
@@ -87,7 +93,8 @@ fn external_signal_cause(number: i32) -> Option<&'static str> {
     })
 }
 
-/// Returns whether an exit may be due to a memory limit: an OOM kill, or an abort after a failed allocation.
+/// Returns whether an exit may be due to a memory limit: an OOM kill, or an abort after a failed
+/// allocation.
 fn may_be_out_of_memory(exit: &DaemonExit) -> bool {
     use nix::sys::signal::Signal::{SIGABRT, SIGKILL};
     !exit.expected && [SIGABRT, SIGKILL].iter().any(|signal| exit.killed_by == Some(*signal as i32))
@@ -123,7 +130,8 @@ impl Processes {
         self.signal_and_wait(node, Signal::Continue, &is_active, SIGNAL_TIMEOUT)
     }
 
-    /// Stops the daemon with SIGTERM, or SIGKILL after a timeout. Afterwards [`Processes::exits`] includes the exit.
+    /// Stops the daemon with SIGTERM, or SIGKILL after a timeout. Afterwards [`Processes::exits`]
+    /// includes the exit.
     pub fn tear_down(&self, node: usize) -> Result<()> {
         // A stopped process does not handle SIGTERM.
         self.resume(node)?;
@@ -139,22 +147,29 @@ impl Processes {
 
     /// Waits for the daemon's parent to reap it and log the exit.
     fn wait_for_exit_record(&self, node: usize, daemon: ProcessIdentity) -> Result<()> {
-        let is_recorded =
-            || anyhow::Ok(self.exits(node)?.iter().any(|exit| exit.process == daemon).then_some(()));
+        let is_recorded = || {
+            anyhow::Ok(self.exits(node)?.iter().any(|exit| exit.process == daemon).then_some(()))
+        };
         match wait_for(SIGNAL_TIMEOUT, is_recorded)? {
             Some(()) => Ok(()),
-            None => Err(self.process_error(node, daemon.pid, "it exited, but the exit was not recorded")),
+            None => Err(self.process_error(
+                node,
+                daemon.pid,
+                "it exited, but the exit was not recorded",
+            )),
         }
     }
 
-    /// Returns why the environment is to blame for an exit. Returns `None` if the exit was expected or is the system's
-    /// fault.
+    /// Returns why the environment is to blame for an exit. Returns `None` if the exit was expected
+    /// or is the system's fault.
     pub fn environment_cause(&self, exit: &DaemonExit) -> Option<&str> {
         match (exit.expected, exit.exit_code, exit.killed_by) {
             (true, ..) => None,
             (false, Some(code), _) => self.exits.environment_cause(code),
             (false, None, Some(signal)) => external_signal_cause(signal),
-            (false, None, None) => Some("its exit was not observed: the agent that started it had exited"),
+            (false, None, None) => {
+                Some("its exit was not observed: the agent that started it had exited")
+            }
         }
     }
 
@@ -178,11 +193,13 @@ impl Processes {
         if exits.iter().any(|exit| self.may_be_disk_exit(exit)) {
             let hit_by_disk = self.processes_hit_by_disk(node, false)?;
             let ended = exits.iter().map(|exit| exit.process);
-            let daemons: BTreeSet<i32> = ended.chain(host.daemon()?).map(|daemon| daemon.pid).collect();
+            let daemons: BTreeSet<i32> =
+                ended.chain(host.daemon()?).map(|daemon| daemon.pid).collect();
             // A disk error in one of the daemon's children counts as the daemon's own.
             let has_child_with_disk_error = hit_by_disk.iter().any(|pid| !daemons.contains(pid));
             for exit in &mut exits {
-                let has_disk_error = has_child_with_disk_error || hit_by_disk.contains(&exit.process.pid);
+                let has_disk_error =
+                    has_child_with_disk_error || hit_by_disk.contains(&exit.process.pid);
                 exit.expected |= self.may_be_disk_exit(exit) && has_disk_error;
             }
         }
@@ -190,13 +207,19 @@ impl Processes {
             let limits = self.memory_limited_processes(node)?;
             for exit in &mut exits {
                 exit.expected |= may_be_out_of_memory(exit)
-                    && may_have_run_out_of_memory(&limits, host.as_ref(), exit.process, Some(exit.unix_ms));
+                    && may_have_run_out_of_memory(
+                        &limits,
+                        host.as_ref(),
+                        exit.process,
+                        Some(exit.unix_ms),
+                    );
             }
         }
         Ok(exits)
     }
 
-    /// Returns whether the description allows this exit after a failpoint, after SIGTERM, or after the node's removal from the cluster.
+    /// Returns whether the description allows this exit after a failpoint, after SIGTERM, or after
+    /// the node's removal from the cluster.
     fn ended_on_command(&self, node: usize, exit: &DaemonExit) -> Result<bool> {
         if let (Some(0), Some(text)) = (exit.exit_code, &self.exits.removed)
             && String::from_utf8_lossy(exit.own_part(&self.log(node)?)).contains(text)
@@ -214,23 +237,30 @@ impl Processes {
         !exit.expected && self.matches_disk_exit(exit)
     }
 
-    /// Returns whether the description allows this exit after a disk error. If it lists no exit codes for disk errors, any exit is
-    /// allowed, including death by a signal.
+    /// Returns whether the description allows this exit after a disk error. If it lists no exit
+    /// codes for disk errors, any exit is allowed, including death by a signal.
     fn matches_disk_exit(&self, exit: &DaemonExit) -> bool {
         exit.exit_code.map_or(self.exits.disk.is_none(), |code| self.exits.allows_disk_exit(code))
     }
 
-    /// Returns the log of the I/O points that the node has reached, oldest first. Empty if the log cannot be read.
+    /// Returns the log of the I/O points that the node has reached, oldest first. Empty if the log
+    /// cannot be read.
     pub fn io_points(&self, node: usize) -> Vec<String> {
         let NodeProcess { host, spec, .. } = &self.nodes[node];
-        let list =
-            spec.disk_file.as_ref().and_then(|file| read_if_present(host.as_ref(), &points_file(file)).ok());
+        let list = spec
+            .disk_file
+            .as_ref()
+            .and_then(|file| read_if_present(host.as_ref(), &points_file(file)).ok());
         String::from_utf8_lossy(&list.unwrap_or_default()).lines().map(str::to_owned).collect()
     }
 
-    /// If `is_killed` is true, returns the processes that a disk fault killed. Otherwise returns those that received injected errors or
-    /// corrupt data.
-    pub(super) fn processes_hit_by_disk(&self, node: usize, is_killed: bool) -> Result<BTreeSet<i32>> {
+    /// If `is_killed` is true, returns the processes that a disk fault killed. Otherwise returns
+    /// those that received injected errors or corrupt data.
+    pub(super) fn processes_hit_by_disk(
+        &self,
+        node: usize,
+        is_killed: bool,
+    ) -> Result<BTreeSet<i32>> {
         let errors = self.disk_errors(node)?.into_iter();
         Ok(errors.filter(|error| error.is_killed == is_killed).map(|error| error.pid).collect())
     }
@@ -248,14 +278,16 @@ impl Processes {
         Ok(lines_of(host.as_ref(), &memory_limits_file(&spec.directory))?)
     }
 
-    /// Restarts daemons that exited because of a disk fault, a memory limit or a failpoint. The nemesis cannot always do this itself,
-    /// because a daemon sometimes exits after the fault has already been undone.
+    /// Restarts daemons that exited because of a disk fault, a memory limit or a failpoint. The
+    /// nemesis cannot always do this itself, because a daemon sometimes exits after the fault has
+    /// already been undone.
     pub fn restart_after_faults(&self) -> Result<()> {
         for node in 0..self.nodes.len() {
             let Some(daemon) = self.nodes[node].host.daemon()? else { continue };
             let exits = self.exits(node)?;
             let limited = self.memory_limited_processes(node)?;
-            let Some(exit) = exits.iter().find(|exit| exit.process == daemon && exit.expected) else {
+            let Some(exit) = exits.iter().find(|exit| exit.process == daemon && exit.expected)
+            else {
                 continue;
             };
             let was_limited = limited.iter().any(|line| line.process == daemon);
@@ -276,7 +308,8 @@ impl Processes {
         Ok(oracles::assertions(self.nodes[node].host.name(), &self.sdk_output(node)?))
     }
 
-    /// Returns all that the node's processes have written through an Antithesis SDK, or in place of one.
+    /// Returns all that the node's processes have written through an Antithesis SDK, or in place of
+    /// one.
     pub fn sdk_output(&self, node: usize) -> Result<String> {
         let NodeProcess { host, directory, .. } = &self.nodes[node];
         let files = [oracles::ASSERTIONS_ARCHIVE].into_iter().chain(oracles::ASSERTION_FILES);
@@ -286,19 +319,22 @@ impl Processes {
         Ok(String::from_utf8_lossy(&parts.join(&b'\n')).into_owned())
     }
 
-    /// Returns the byte ranges of the node's log that were written by daemons that crashed: they exited with a nonzero code or died of a
-    /// signal other than SIGKILL and SIGTERM, even if a fault made that exit expected.
+    /// Returns the byte ranges of the node's log that were written by daemons that crashed: they
+    /// exited with a nonzero code or died of a signal other than SIGKILL and SIGTERM, even if a
+    /// fault made that exit expected.
     pub fn logs_of_crashes(&self, node: usize) -> Result<Vec<Range<u64>>> {
         use nix::sys::signal::Signal::{SIGKILL, SIGTERM};
         let is_crash = |exit: &DaemonExit| {
             exit.exit_code.is_some_and(|code| code != 0)
-                || exit.killed_by.is_some_and(|signal| ![SIGKILL as i32, SIGTERM as i32].contains(&signal))
+                || exit
+                    .killed_by
+                    .is_some_and(|signal| ![SIGKILL as i32, SIGTERM as i32].contains(&signal))
         };
         Ok(self.exits(node)?.into_iter().filter(is_crash).map(|exit| exit.log_range).collect())
     }
 
-    /// Fails if the daemon exited unexpectedly, since waiting for it would be pointless. A daemon that the nemesis
-    /// killed does not count: it will be restarted.
+    /// Fails if the daemon exited unexpectedly, since waiting for it would be pointless. A daemon
+    /// that the nemesis killed does not count: it will be restarted.
     pub fn ensure_not_crashed(&self, node: usize) -> Result<()> {
         let NodeProcess { host, spec, .. } = &self.nodes[node];
         let Some(daemon) = host.daemon()? else { return Ok(()) };
@@ -311,13 +347,15 @@ impl Processes {
         }
         let name = host.name();
         let status = exit.status();
-        let environment = self.environment_cause(exit).map(|why| format!(": {why}")).unwrap_or_default();
+        let environment =
+            self.environment_cause(exit).map(|why| format!(": {why}")).unwrap_or_default();
         let command = [&[spec.program.display().to_string()][..], &spec.args].concat().join(" ");
         let lines = last_lines(&self.log(node)?);
         let shown = &lines[lines.len().saturating_sub(SHOWN_LINES)..];
         let shown: String = shown.iter().map(|line| format!("\n    {line}")).collect();
         Err(Unhealthy(format!(
-            "{name} exited unexpectedly ({status}{environment}). Command: {command}\nLast lines of {}:{}",
+            "{name} exited unexpectedly ({status}{environment}). Command: {command}\n\
+             Last lines of {}:{}",
             spec.log_file.display(),
             if shown.is_empty() { " (empty)" } else { &shown }
         ))
@@ -337,9 +375,14 @@ impl Processes {
         if let Err(error) = host.signal(daemon, signal) {
             // It may have exited in the meantime.
             let is_gone = host.process_state(daemon)? == ProcessState::Gone;
-            return if is_gone && wanted.contains(&ProcessState::Gone) { Ok(()) } else { Err(error.into()) };
+            return if is_gone && wanted.contains(&ProcessState::Gone) {
+                Ok(())
+            } else {
+                Err(error.into())
+            };
         }
-        let is_as_wanted = || Ok::<_, HostError>(wanted.contains(&host.process_state(daemon)?).then_some(()));
+        let is_as_wanted =
+            || Ok::<_, HostError>(wanted.contains(&host.process_state(daemon)?).then_some(()));
         if wait_for(within, is_as_wanted)?.is_some() {
             return Ok(());
         }
@@ -410,7 +453,8 @@ mod tests {
     }
 
     fn one_node(directory: &std::path::Path, exits: Exits) -> Processes {
-        let host = LocalHost::of_this_machine("n1", [127, 0, 0, 1].into(), directory).expect("a host");
+        let host =
+            LocalHost::of_this_machine("n1", [127, 0, 0, 1].into(), directory).expect("a host");
         let directory = directory.to_owned();
         let spec = DaemonSpec {
             directory: directory.clone(),
@@ -430,7 +474,8 @@ mod tests {
     #[test]
     fn an_exit_with_zero_is_expected_only_if_the_node_logged_its_removal() {
         let root = tempfile::tempdir().expect("a directory");
-        let processes = one_node(root.path(), toml::from_str("removed = 'was removed'").expect("exits"));
+        let processes =
+            one_node(root.path(), toml::from_str("removed = 'was removed'").expect("exits"));
         let is_expected = |log: &str, code: i32| {
             let start = r#"{"event":"start","pid":7,"start_ticks":9,"unix_ms":0}"#;
             let exit = format!(

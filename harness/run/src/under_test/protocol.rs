@@ -40,7 +40,8 @@ pub trait Protocol: Send + Sync {
         false
     }
 
-    /// Returns additional arguments for the start command, such as those that enable the run's defects.
+    /// Returns additional arguments for the start command, such as those that enable the run's
+    /// defects.
     fn node_arguments(&self, _settings: &ClusterSettings) -> Vec<String> {
         Vec::new()
     }
@@ -51,19 +52,20 @@ pub trait Protocol: Send + Sync {
     /// Returns the client factory.
     fn clients(&self, endpoints: &Endpoints) -> Result<Arc<dyn ClientFactory>, ConfigError>;
 
-    /// Returns whether [`Protocol::status`] works on the nodes of `role`, which is empty in a system without roles. Terms,
-    /// member IDs and digests are compared only within a group.
+    /// Returns whether [`Protocol::status`] works on the nodes of `role`, which is empty in a
+    /// system without roles. Terms, member IDs and digests are compared only within a group.
     fn has_status(&self, role: &str) -> bool {
         role.is_empty()
     }
 
-    /// Returns a status source for the node at `address`, bound to the source address `from` if given. Returns `None`
-    /// if the protocol has no status request.
+    /// Returns a status source for the node at `address`, bound to the source address `from` if
+    /// given. Returns `None` if the protocol has no status request.
     fn status(&self, _address: &str, _from: Option<IpAddr>) -> Option<Box<dyn StatusSource>> {
         None
     }
 
-    /// Extracts from a node's log the terms in which it was the leader, and the invariant violations that it reports.
+    /// Extracts from a node's log the terms in which it was the leader, and the invariant
+    /// violations that it reports.
     fn scan_log(&self, _node: &str, _log: &[u8]) -> Vec<Observation> {
         Vec::new()
     }
@@ -72,9 +74,13 @@ pub trait Protocol: Send + Sync {
 /// Polls one node for its status.
 #[async_trait]
 pub trait StatusSource: Send {
-    /// Returns the status, including the state digest at index `digest_at` if the node has one. If there is no response
-    /// within `timeout`, the error names the node and the reason.
-    async fn status(&mut self, digest_at: Option<u64>, timeout: Duration) -> Result<NodeStatus, String>;
+    /// Returns the status, including the state digest at index `digest_at` if the node has one. If
+    /// there is no response within `timeout`, the error names the node and the reason.
+    async fn status(
+        &mut self,
+        digest_at: Option<u64>,
+        timeout: Duration,
+    ) -> Result<NodeStatus, String>;
 }
 
 /// A node's self-reported state. Numbers that the system does not have are 0.

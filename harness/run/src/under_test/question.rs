@@ -11,8 +11,8 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpSocket;
 use tokio::time::timeout;
 
-/// A reply that has begun is complete after this long without further bytes. A longer time tolerates slower
-/// nodes, but delays each negative answer.
+/// A reply that has begun is complete after this long without further bytes. A longer time
+/// tolerates slower nodes, but delays each negative answer.
 const SILENCE: Duration = Duration::from_millis(200);
 /// Far more than a status needs. It bounds the memory if a node never stops sending.
 const MAX_REPLY_BYTES: u64 = 1 << 20;
@@ -21,7 +21,8 @@ const MAX_REPLY_BYTES: u64 = 1 << 20;
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(
     untagged,
-    expecting = "expected a command such as [\"my-ctl\", \"status\"], or requests: [{ send = \"…\", expect = \"…\" }]"
+    expecting = "expected a command such as [\"my-ctl\", \"status\"], or requests: [{ send = \
+                 \"…\", expect = \"…\" }]"
 )]
 pub enum Question {
     /// A command that must succeed on the node.
@@ -53,7 +54,8 @@ impl Question {
 }
 
 impl Request {
-    /// Sends the request to the node at `address`, from the address `from` if given. Fails unless the reply is as expected.
+    /// Sends the request to the node at `address`, from the address `from` if given. Fails unless
+    /// the reply is as expected.
     pub(super) async fn perform(&self, address: &str, from: Option<IpAddr>) -> Result<()> {
         let mut address = tokio::net::lookup_host(address).await?.next().context("no such host")?;
         address.set_port(self.port.unwrap_or(address.port()));
@@ -91,7 +93,8 @@ mod tests {
                 let (mut reader, mut writer) = listener.accept().await.unwrap().0.into_split();
                 tokio::io::copy(&mut reader, &mut writer).await.unwrap();
             };
-            let request = Request { port, send: format!("role:{role}\n"), expect: ":master\n".to_owned() };
+            let request =
+                Request { port, send: format!("role:{role}\n"), expect: ":master\n".to_owned() };
             let (answer, ()) = tokio::join!(request.perform("127.0.0.1:1", None), echo);
             assert_eq!(answer.is_ok(), leads, "{answer:?}");
         }

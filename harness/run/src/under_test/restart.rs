@@ -1,5 +1,5 @@
-//! [`RestartPolicy`]: starts a node again that has exited by itself, as Docker or systemd would. The checker decides whether a fault
-//! explains the exit.
+//! [`RestartPolicy`]: starts a node again that has exited by itself, as Docker or systemd would.
+//! The checker decides whether a fault explains the exit.
 
 use std::time::{Duration, SystemTime};
 
@@ -13,15 +13,16 @@ use super::{Processes, Readiness};
 /// The delay before a restart. A shorter one reduces the outage, but lets a crash loop spin faster.
 const RESTART_DELAY: Duration = Duration::from_secs(1);
 
-/// A node counts as being in a crash loop until this long after its last exit. It spans several restart
-/// delays, and the wait for recovery lasts at least this long after an exit.
+/// A node counts as being in a crash loop until this long after its last exit. It spans several
+/// restart delays, and the wait for recovery lasts at least this long after an exit.
 const STABLE_TIME: Duration = Duration::from_secs(5);
 
-/// After the faults, a node is watched at least this long after its last exit. Docker takes a start to have succeeded after ten seconds.
+/// After the faults, a node is watched at least this long after its last exit. Docker takes a start
+/// to have succeeded after ten seconds.
 const MIN_WATCH_TIME: Duration = Duration::from_secs(12);
 
-/// How often a node may exit during the set-up, in which the nodes that it needs may not be up yet. The limit
-/// ends the set-up of a node that can never start.
+/// How often a node may exit during the set-up, in which the nodes that it needs may not be up yet.
+/// The limit ends the set-up of a node that can never start.
 const EXITS_IN_SETUP: usize = 10;
 
 /// When a node that exits by itself is started again.
@@ -53,27 +54,35 @@ fn time_of(exit: &DaemonExit) -> SystemTime {
 }
 
 impl Processes {
-    /// Marks the first exits during the set-up, and those during the teardown, as expected if the node's policy covers them.
+    /// Marks the first exits during the set-up, and those during the teardown, as expected if the
+    /// node's policy covers them.
     pub(super) fn excuse_while_others_are_down(&self, node: usize, exits: &mut [DaemonExit]) {
         for (position, exit) in exits.iter_mut().enumerate() {
-            let is_early =
-                position < EXITS_IN_SETUP && self.set_up_at.get().is_none_or(|at| time_of(exit) < *at);
+            let is_early = position < EXITS_IN_SETUP
+                && self.set_up_at.get().is_none_or(|at| time_of(exit) < *at);
             // The time of an exit is rounded down.
-            let is_late =
-                self.torn_down_at.get().is_some_and(|at| time_of(exit) + Duration::from_millis(1) >= *at);
-            exit.expected |=
-                self.nodes[node].restart.covers(exit) && exit.exit_code.is_some() && (is_early || is_late);
+            let is_late = self
+                .torn_down_at
+                .get()
+                .is_some_and(|at| time_of(exit) + Duration::from_millis(1) >= *at);
+            exit.expected |= self.nodes[node].restart.covers(exit)
+                && exit.exit_code.is_some()
+                && (is_early || is_late);
         }
     }
 
-    /// Returns the longest time for which a restarted node must still be watched for a crash loop, and that
-    /// node's name.
+    /// Returns the longest time for which a restarted node must still be watched for a crash loop,
+    /// and that node's name.
     ///
-    /// A node may exit at the same uptime each time, so it must outlive each of its earlier processes that
-    /// exited by itself, up to `longest`.
-    pub(super) fn remaining_watch_time(&self, longest: Duration) -> Result<Option<(Duration, String)>> {
+    /// A node may exit at the same uptime each time, so it must outlive each of its earlier
+    /// processes that exited by itself, up to `longest`.
+    pub(super) fn remaining_watch_time(
+        &self,
+        longest: Duration,
+    ) -> Result<Option<(Duration, String)>> {
         let mut last = None;
-        for (node, process) in self.nodes.iter().enumerate().filter(|(_, it)| it.restart != RestartPolicy::No)
+        for (node, process) in
+            self.nodes.iter().enumerate().filter(|(_, it)| it.restart != RestartPolicy::No)
         {
             let mut watch_time = MIN_WATCH_TIME;
             let mut exited_at = None;
@@ -99,7 +108,8 @@ impl Processes {
         if process.restart == RestartPolicy::No {
             return Ok(Ok(()));
         }
-        let is_own = |exit: &DaemonExit| process.restart.covers(exit) && (!exit.expected || !is_set_up);
+        let is_own =
+            |exit: &DaemonExit| process.restart.covers(exit) && (!exit.expected || !is_set_up);
         let Some(exit) = self.exits(node)?.into_iter().rfind(is_own) else { return Ok(Ok(())) };
         let age = time_of(&exit).elapsed().unwrap_or(STABLE_TIME);
         let is_down = process.host.daemon()? == Some(exit.process);

@@ -1,8 +1,10 @@
-//! [`Role`]: a kind of node in a system whose nodes differ, such as gateways, shards and a coordinator.
+//! [`Role`]: a kind of node in a system whose nodes differ, such as gateways, shards and a
+//! coordinator.
 //!
-//! A role has `groups` groups of `count` nodes each. A group is the unit of replication: it has its own leader and its own majority.
-//! Nodes are numbered in the order in which they start: by the role's `order`, then by its name. They are named after
-//! their group: `db` if it has one node, and otherwise `db-1`, `db-2` and so on.
+//! A role has `groups` groups of `count` nodes each. A group is the unit of replication: it has its
+//! own leader and its own majority. Nodes are numbered in the order in which they start: by the
+//! role's `order`, then by its name. They are named after their group: `db` if it has one node, and
+//! otherwise `db-1`, `db-2` and so on.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,7 +19,8 @@ use super::{ContainerOptions, Description, List, Question, RestartPolicy, Variab
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
 pub struct Role {
-    /// A shipped system, of which the role is one node: `postgresql`, `mariadb`, `redis`, `rabbitmq` or `etcd`. It starts before the other roles.
+    /// A shipped system, of which the role is one node: `postgresql`, `mariadb`, `redis`,
+    /// `rabbitmq` or `etcd`. It starts before the other roles.
     pub system: Option<String>,
     /// The number of nodes in each group.
     #[serde(default = "one")]
@@ -85,7 +88,8 @@ pub(super) struct Member {
 }
 
 impl Description {
-    /// Fills in the roles that are `shipped` systems, and adds the variables with each role's address.
+    /// Fills in the roles that are `shipped` systems, and adds the variables with each role's
+    /// address.
     pub(super) fn complete_roles(&mut self, shipped: &BTreeMap<&str, &str>) -> Result<(), String> {
         let taken = Variables::names_of(self);
         for (name, role) in &mut self.roles {
@@ -97,7 +101,13 @@ impl Description {
                     let role = Some(name.clone());
                     self.lists.insert(
                         variable,
-                        List { each, role, separator: comma(), only_others: false, only_group: false },
+                        List {
+                            each,
+                            role,
+                            separator: comma(),
+                            only_others: false,
+                            only_group: false,
+                        },
                     );
                 }
             }
@@ -108,7 +118,8 @@ impl Description {
             })?;
             if role.count > 1 || role.image.is_some() {
                 return Err(format!(
-                    "`roles.{name}`: a `system` is one installed node. For a cluster or an image, describe the role yourself"
+                    "`roles.{name}`: a `system` is one installed node. For a cluster or an image, \
+                     describe the role yourself"
                 ));
             }
             let own: Description = toml::from_str(text).map_err(|error| error.to_string())?;
@@ -117,30 +128,40 @@ impl Description {
             role.prepare.get_or_insert(own.prepare);
             role.ready = role.ready.take().or(own.ready);
             role.files = own.files.into_iter().chain(role.files.clone()).collect();
-            role.environment = own.environment.into_iter().chain(role.environment.clone()).collect();
+            role.environment =
+                own.environment.into_iter().chain(role.environment.clone()).collect();
             role.order -= i64::from(role.order == 0);
             self.needs.extend(own.needs);
             self.program_directories.extend(own.program_directories);
-            self.install =
-                self.install.take().into_iter().chain(own.install).reduce(|a, b| format!("{a}; {b}"));
+            self.install = self
+                .install
+                .take()
+                .into_iter()
+                .chain(own.install)
+                .reduce(|a, b| format!("{a}; {b}"));
         }
         Ok(())
     }
 
-    /// Returns whether the system is a service rather than a replicated store: it has several roles, and each
-    /// has fewer than three nodes per group or has a restart policy.
+    /// Returns whether the system is a service rather than a replicated store: it has several
+    /// roles, and each has fewer than three nodes per group or has a restart policy.
     pub fn is_service(&self) -> bool {
-        self.roles.len() > 1 && self.roles.values().all(|role| role.count < 3 || role.restart.is_some())
+        self.roles.len() > 1
+            && self.roles.values().all(|role| role.count < 3 || role.restart.is_some())
     }
 
-    /// Returns the names of the nodes on this machine. `nodes` is the size of a cluster without roles.
+    /// Returns the names of the nodes on this machine. `nodes` is the size of a cluster without
+    /// roles.
     pub fn node_names(&self, nodes: usize) -> Vec<String> {
         if self.roles.is_empty() {
             return labrys_testbed::numbered_names(nodes);
         }
         let names = |members: &[Member]| match members {
             [only] => vec![only.group.clone()],
-            _ => (1..).zip(members).map(|(number, member)| format!("{}-{number}", member.group)).collect(),
+            _ => (1..)
+                .zip(members)
+                .map(|(number, member)| format!("{}-{number}", member.group))
+                .collect(),
         };
         self.members(0).chunk_by(|a, b| a.group == b.group).flat_map(names).collect()
     }
@@ -163,7 +184,8 @@ impl Description {
         let mut members = Vec::new();
         for (name, role) in &self.roles {
             for group_number in 1..=role.groups {
-                let group = if role.groups == 1 { name.clone() } else { format!("{name}-{group_number}") };
+                let group =
+                    if role.groups == 1 { name.clone() } else { format!("{name}-{group_number}") };
                 let order = role.order;
                 let serves_clients = role.clients || !has_frontend;
                 let member = Member {
@@ -212,11 +234,12 @@ impl Description {
     }
 
     pub(super) fn of_role(&self, role: &Role) -> Description {
-        let Role { start, port, ready, leads, digest, prepare, files, environment, .. } = role.clone();
+        let Role { start, port, ready, leads, digest, prepare, files, environment, .. } =
+            role.clone();
         let mut description = Description { roles: BTreeMap::new(), ..self.clone() };
         if role.system.is_some() {
-            // The top-level fields describe the user's own programs, so a built-in system does not inherit
-            // them.
+            // The top-level fields describe the user's own programs, so a built-in system does not
+            // inherit them.
             (description.image, description.leads, description.digest, description.other_options) =
                 (None, None, None, None);
             (description.container, description.restart) = Default::default();
@@ -245,9 +268,12 @@ impl Description {
         for Group { name, role, nodes } in self.groups(&self.node_names(0)) {
             let own = format!("roles.{role}");
             for name in nodes.into_iter().chain([name, role]).collect::<BTreeSet<_>>() {
-                if let Some(other) = roles.insert(name.clone(), own.clone()).filter(|other| *other != own) {
+                if let Some(other) =
+                    roles.insert(name.clone(), own.clone()).filter(|other| *other != own)
+                {
                     return Err(format!(
-                        "`{own}`: a fault could not tell its `{name}` from that of `{other}`. Use another name"
+                        "`{own}`: a fault could not tell its `{name}` from that of `{other}`. Use \
+                         another name"
                     ));
                 }
             }
@@ -257,8 +283,8 @@ impl Description {
 
     pub(super) fn check_roles(&self) -> Result<(), String> {
         for (name, job) in &self.jobs {
-            let checked =
-                labrys_sanitize::fs::check_name(name).and_then(|()| self.of_role(job).check_node(false));
+            let checked = labrys_sanitize::fs::check_name(name)
+                .and_then(|()| self.of_role(job).check_node(false));
             checked.map_err(|problem| format!("`jobs.{name}`: {problem}"))?;
         }
         for (name, role) in &self.roles {
@@ -266,15 +292,18 @@ impl Description {
                 && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '-');
             if !is_word || is_reserved(name) || name == "results" {
                 return Err(format!(
-                    "`roles.{name}`: use letters, digits and `-`. Start with a letter, and avoid `results` and targets of faults such as `leader`"
+                    "`roles.{name}`: use letters, digits and `-`. Start with a letter, and avoid \
+                     `results` and targets of faults such as `leader`"
                 ));
             }
             if role.count == 0 || role.groups == 0 || self.node_count() > Some(MAX_NODES) {
                 return Err(format!(
-                    "`roles.{name}`: `count` and `groups` must be at least 1, and all roles together at most {MAX_NODES} nodes"
+                    "`roles.{name}`: `count` and `groups` must be at least 1, and all roles \
+                     together at most {MAX_NODES} nodes"
                 ));
             }
-            if let Some((variable, _)) = role.variables.iter().find(|(_, values)| values.len() != role.count)
+            if let Some((variable, _)) =
+                role.variables.iter().find(|(_, values)| values.len() != role.count)
             {
                 return Err(format!(
                     "`roles.{name}.variables.{variable}` needs {} values, one for each member",
@@ -288,7 +317,9 @@ impl Description {
         }
         self.check_names()?;
         let members = self.members(0);
-        for (name, wanted) in self.lists.iter().filter_map(|(name, list)| Some((name, list.role.as_ref()?))) {
+        for (name, wanted) in
+            self.lists.iter().filter_map(|(name, list)| Some((name, list.role.as_ref()?)))
+        {
             if !members.iter().any(|member| member.is_in(wanted)) {
                 let known: Vec<&str> = self.roles.keys().map(String::as_str).collect();
                 return Err(format!(
@@ -298,9 +329,9 @@ impl Description {
             }
         }
         match (self.defaults.nodes, self.node_count()) {
-            (Some(nodes), Some(count)) if nodes != count => {
-                Err(format!("`defaults.nodes` is {nodes}, but the roles have {count} nodes. Remove it"))
-            }
+            (Some(nodes), Some(count)) if nodes != count => Err(format!(
+                "`defaults.nodes` is {nodes}, but the roles have {count} nodes. Remove it"
+            )),
             _ => Ok(()),
         }
     }
@@ -334,8 +365,13 @@ mod tests {
         let place = |member: &Member| {
             format!("{} {} {}", member.group, member.description.port, member.serves_clients)
         };
-        let expected =
-            ["shard-1 1 false", "shard-1 1 false", "shard-2 1 false", "shard-2 1 false", "gateway 2 true"];
+        let expected = [
+            "shard-1 1 false",
+            "shard-1 1 false",
+            "shard-2 1 false",
+            "shard-2 1 false",
+            "gateway 2 true",
+        ];
         assert_eq!(members.iter().map(place).collect::<Vec<_>>(), expected);
         assert_eq!(description.defaults.nodes, Some(5));
     }
@@ -351,7 +387,11 @@ mod tests {
         for (old, new, expected) in [
             ("start = ['shard']", "", "`roles.shard`: `start` has no program"),
             ("port = ", "# ", "`roles.gateway`: `port` is missing"),
-            ("['shard']", "['shard', '{grup}']", "`roles.shard`: `start`: unknown variable `{grup}`"),
+            (
+                "['shard']",
+                "['shard', '{grup}']",
+                "`roles.shard`: `start`: unknown variable `{grup}`",
+            ),
             ("roles.shard", "roles.leader", "`roles.leader`: use letters"),
             ("roles.gateway", "roles.shard-2", "could not tell its `shard-2` from that of"),
             ("count = 2", "count = 0", "at least 1"),

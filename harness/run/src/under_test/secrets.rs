@@ -6,10 +6,12 @@ use super::{Description, Variables};
 use crate::config::{ConfigError, TestOptions, invalid};
 
 impl Description {
-    /// Registers the secrets that this description (`secrets`) or the test (`--secret`) marks, so that no output contains them.
+    /// Registers the secrets that this description (`secrets`) or the test (`--secret`) marks, so
+    /// that no output contains them.
     ///
     /// # Errors
-    /// Fails if a name in `--secret` is not an option or environment variable that is set, or if a value is too short to be redacted.
+    /// Fails if a name in `--secret` is not an option or environment variable that is set, or if a
+    /// value is too short to be redacted.
     pub fn register_secrets(&self, options: &TestOptions) -> Result<(), ConfigError> {
         let given = options.option.as_deref().unwrap_or_default();
         let register = |name: &str| {
@@ -26,7 +28,8 @@ impl Description {
                 // If the user passed NAME=VALUE by mistake, keep the value out of the message.
                 let name = name.split('=').next().unwrap_or_default();
                 let problem = format!(
-                    "expected the name of an option or environment variable that is set, without a value; got `{name}`"
+                    "expected the name of an option or environment variable that is set, without \
+                     a value; got `{name}`"
                 );
                 return Err(invalid("--secret", problem));
             }
@@ -34,7 +37,8 @@ impl Description {
         Ok(())
     }
 
-    /// Returns the values of `name` as an option, in the nodes' environment, and in the environment of Labrys.
+    /// Returns the values of `name` as an option, in the nodes' environment, and in the environment
+    /// of Labrys.
     fn values_of(&self, name: &str, given: &[String]) -> Vec<String> {
         let defaults = self
             .options

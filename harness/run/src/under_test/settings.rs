@@ -26,7 +26,8 @@ pub enum NodeClock {
 pub struct AttachedCluster {
     /// The client port of each node. `None` means the description's port.
     pub ports: Vec<Option<u16>>,
-    /// The seed of the offset that is added to every key. It differs in every run, because the data of earlier runs is still there.
+    /// The seed of the offset that is added to every key. It differs in every run, because the data
+    /// of earlier runs is still there.
     pub seed: Seed,
 }
 
@@ -55,23 +56,25 @@ pub struct ClusterSettings {
     pub disk_faults: bool,
     /// Whether the machines will be rebooted.
     pub reboots: bool,
-    /// The source address for status requests. Faults on client links do not affect traffic from this address.
+    /// The source address for status requests. Faults on client links do not affect traffic from
+    /// this address.
     pub observer_address: Option<IpAddr>,
     /// The file for the standard error of client programs.
     pub clients_log: PathBuf,
-    /// The absolute path of a directory for the files that client programs need. Without it, they get neither our SDK nor assertions.
+    /// The absolute path of a directory for the files that client programs need. Without it, they
+    /// get neither our SDK nor assertions.
     pub scratch: Option<PathBuf>,
     /// Whether the description's files were uploaded to each node's directory.
     pub has_uploaded_files: bool,
     /// Set if Labrys attaches to a cluster that is already running.
     pub running: Option<AttachedCluster>,
-    /// An operation that tests whether a node is ready. It is not recorded in the history. If this is `None`, a node is ready once it
-    /// accepts connections.
+    /// An operation that tests whether a node is ready. It is not recorded in the history. If this
+    /// is `None`, a node is ready once it accepts connections.
     pub probe: Option<Op>,
     /// The name of the workload, if it is built in.
     pub workload: &'static str,
-    /// Whether the workload is a file. If so, an `ok` reply without a value is recorded as nil. Otherwise it is recorded with the
-    /// operation's argument.
+    /// Whether the workload is a file. If so, an `ok` reply without a value is recorded as nil.
+    /// Otherwise it is recorded with the operation's argument.
     pub has_own_workload: bool,
 }
 
@@ -111,14 +114,16 @@ impl ClusterSettings {
 
     /// Joins `directories` in the format of `PATH`, without those that the nodes are known to lack.
     pub(super) fn node_path(&self, directories: &[PathBuf]) -> String {
-        let possible =
-            directories.iter().filter(|directory| !self.remote_programs.is_empty() || directory.is_dir());
+        let possible = directories
+            .iter()
+            .filter(|directory| !self.remote_programs.is_empty() || directory.is_dir());
         possible.map(|directory| directory.to_string_lossy()).collect::<Vec<_>>().join(":")
     }
 
     /// Returns a node's client port.
     pub(super) fn port(&self, node: usize, description: &Description) -> u16 {
-        let own = self.running.as_ref().and_then(|running| running.ports.get(node).copied().flatten());
+        let own =
+            self.running.as_ref().and_then(|running| running.ports.get(node).copied().flatten());
         own.unwrap_or(description.port)
     }
 }

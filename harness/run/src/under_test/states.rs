@@ -1,4 +1,5 @@
-//! The states that a description names, such as "snapshot sent": how they are recognized, and how they are tracked during a run.
+//! The states that a description names, such as "snapshot sent": how they are recognized, and how
+//! they are tracked during a run.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -15,11 +16,11 @@ use super::cluster::{CHECK_TIMEOUT, CommandLine};
 /// Succeeds if its argument, a shell pattern, matches a file.
 const MATCHES_A_FILE: &str = r#"IFS=; set -- $1; test -e "$1""#;
 
-/// A log statement is identified by this many of its first words. Fewer would merge distinct statements, and
-/// more would split one by the data that it prints.
+/// A log statement is identified by this many of its first words. Fewer would merge distinct
+/// statements, and more would split one by the data that it prints.
 const STATEMENT_WORDS: usize = 12;
-/// Maximum number of distinct statements that are counted in one log. It bounds the size of a run's coverage
-/// record.
+/// Maximum number of distinct statements that are counted in one log. It bounds the size of a run's
+/// coverage record.
 const MAX_STATEMENTS: usize = 5_000;
 
 /// An entry of a description's `[states]` table. It has exactly one of `log`, `file` and `command`.
@@ -32,7 +33,8 @@ pub struct NamedState {
     pub file: Option<String>,
     /// A node is in the state while this command succeeds on it.
     pub command: Option<Vec<String>>,
-    /// Options of `labrys test` that make the state likely. They are suggested if a series never reaches it.
+    /// Options of `labrys test` that make the state likely. They are suggested if a series never
+    /// reaches it.
     pub needs: Option<String>,
 }
 
@@ -54,7 +56,8 @@ impl NamedState {
 
     /// Returns the command that succeeds in this state, unless the state is recognized in the log.
     pub(super) fn command(&self) -> Option<Vec<String>> {
-        let of_file = |file: &String| ["sh", "-c", MATCHES_A_FILE, "sh", file].map(str::to_owned).to_vec();
+        let of_file =
+            |file: &String| ["sh", "-c", MATCHES_A_FILE, "sh", file].map(str::to_owned).to_vec();
         self.command.clone().or(self.file.as_ref().map(of_file))
     }
 }
@@ -64,7 +67,8 @@ impl NamedState {
 pub struct StateSignal {
     /// How often the state has been reached.
     pub count: u64,
-    /// Whether a node is in it now. `None` for a state that is recognized by a log line, because the log does not show when it ends.
+    /// Whether a node is in it now. `None` for a state that is recognized by a log line, because
+    /// the log does not show when it ends.
     pub holds: Option<bool>,
 }
 
@@ -101,12 +105,17 @@ impl StateTracker {
         !self.commands.is_empty()
     }
 
-    /// Reads the new log lines and runs each state's command once. Blocks. Returns the states, and the number of lines in the log. A log
-    /// that cannot be read is tried again at the next poll.
-    pub fn poll(&mut self, host: &dyn Host, log_file: &Path) -> (BTreeMap<String, StateSignal>, u64) {
+    /// Reads the new log lines and runs each state's command once. Blocks. Returns the states, and
+    /// the number of lines in the log. A log that cannot be read is tried again at the next poll.
+    pub fn poll(
+        &mut self,
+        host: &dyn Host,
+        log_file: &Path,
+    ) -> (BTreeMap<String, StateSignal>, u64) {
         let (offset, lines) = self.position.unwrap_or_default();
         let added = host.read_file_from(log_file, offset).unwrap_or_default();
-        let complete = &added[..added.iter().rposition(|byte| *byte == b'\n').map_or(0, |end| end + 1)];
+        let complete =
+            &added[..added.iter().rposition(|byte| *byte == b'\n').map_or(0, |end| end + 1)];
         let text = String::from_utf8_lossy(complete);
         self.suspect_polls += u64::from((self.is_suspect)(&text));
         // What a node logged before the run began must not trigger a fault.
@@ -160,7 +169,8 @@ pub(super) fn combined(nodes: &[TrackedState]) -> BTreeMap<String, StateSignal> 
     let mut all: BTreeMap<String, StateSignal> = BTreeMap::new();
     for (name, signal) in nodes.iter().flat_map(|node| &node.signals) {
         let total = all.entry(name.clone()).or_default();
-        *total = StateSignal { count: total.count + signal.count, holds: total.holds.max(signal.holds) };
+        *total =
+            StateSignal { count: total.count + signal.count, holds: total.holds.max(signal.holds) };
     }
     all
 }
@@ -169,8 +179,8 @@ pub(super) fn count_matches(pattern: &Regex, log: &str) -> u64 {
     log.lines().filter(|line| pattern.is_match(line)).count() as u64
 }
 
-/// Returns a hash of each distinct statement in a log. Lines come from the same statement if they begin with the same words, apart
-/// from words that contain a digit.
+/// Returns a hash of each distinct statement in a log. Lines come from the same statement if they
+/// begin with the same words, apart from words that contain a digit.
 pub(super) fn statements(log: &str) -> BTreeSet<u64> {
     let mut hashes = BTreeSet::new();
     for line in log.lines() {
@@ -193,7 +203,8 @@ mod tests {
 
     #[test]
     fn lines_that_differ_only_in_numbers_are_one_statement() {
-        let log = "10:00:01 n1 sent snapshot 9f86 to n2\n10:00:07 n3 sent snapshot 1a2b to n1\n10:00:09 n3 became leader\n";
+        let log = "10:00:01 n1 sent snapshot 9f86 to n2\n10:00:07 n3 sent snapshot 1a2b to n1\n\
+                   10:00:09 n3 became leader\n";
         assert_eq!(statements(log).len(), 2);
     }
 

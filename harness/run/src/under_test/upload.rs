@@ -1,7 +1,8 @@
 //! Chooses the files beside a description that remote machines get.
 //!
-//! The directory of a description is often a whole project, with keys, notes and earlier runs. An entry of it is uploaded only if the
-//! description, an option or another uploaded file names it. That is a guess about what programs open, so the run lists what it left out.
+//! The directory of a description is often a whole project, with keys, notes and earlier runs. An
+//! entry of it is uploaded only if the description, an option or another uploaded file names it.
+//! That is a guess about what programs open, so the run lists what it left out.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -25,20 +26,24 @@ use crate::output::is_output;
 const MAX_MIB: u64 = 64;
 
 /// The extensions of code that other code names without them, as in `import store`.
-pub(super) const MODULES: [&str; 14] =
-    ["py", "pyc", "js", "mjs", "cjs", "ts", "lua", "rb", "pm", "class", "java", "jar", "beam", "so"];
+pub(super) const MODULES: [&str; 14] = [
+    "py", "pyc", "js", "mjs", "cjs", "ts", "lua", "rb", "pm", "class", "java", "jar", "beam", "so",
+];
 
 /// Files that Node.js opens although no source file names them.
 const IMPLICIT: [&str; 2] = [PACKAGES, "package.json"];
 const PACKAGES: &str = "node_modules";
 
-/// Matches a description that gives its whole directory to a program, as in `-cp {system}`, or computes a name in it.
+/// Matches a description that gives its whole directory to a program, as in `-cp {system}`, or
+/// computes a name in it.
 const WHOLE_DIRECTORY: &str = r#"\{system\}(/?[\s'":;]|/[^\s'"/]*[{*$])"#;
 
-/// Matches a private key in the formats of OpenSSH, OpenSSL and PuTTY, also within JSON. A program that reads keys has only their headers.
+/// Matches a private key in the formats of OpenSSH, OpenSSL and PuTTY, also within JSON. A program
+/// that reads keys has only their headers.
 const PRIVATE_KEY: &str = r"PRIVATE KEY-----(\s|\\[rn])+(Proc-Type: |[A-Za-z0-9+/]{40})|(?m:^)-----BEGIN PGP PRIVATE|^PuTTY-User-Key-File";
 
-/// Matches the start of a file in the formats gzip, zip, xz, bzip2, zstd, lz4 and 7z. It could be a backup with any key in it.
+/// Matches the start of a file in the formats gzip, zip, xz, bzip2, zstd, lz4 and 7z. It could be a
+/// backup with any key in it.
 const COMPRESSED: &str =
     r"(?-u)^(\x1f\x8b|PK\x03\x04|\xfd7zXZ|BZh[1-9]|\x28\xb5\x2f\xfd|\x04\x22\x4d\x18|7z\xbc\xaf)";
 
@@ -46,7 +51,8 @@ const COMPRESSED: &str =
 const BASE64: &str = r"(?-u)[A-Za-z0-9+/]{60}([A-Za-z0-9+/\s]|\\[rn])*";
 
 impl System {
-    /// Returns what remote machines need, given the local path of the nodes' program, and a warning if other files stay behind.
+    /// Returns what remote machines need, given the local path of the nodes' program, and a warning
+    /// if other files stay behind.
     pub(crate) fn upload<'a>(
         &self,
         config: &TestConfig,
@@ -85,10 +91,11 @@ struct Selection<'a> {
     compressed: Regex,
     base64: Regex,
     files: BTreeMap<PathBuf, UploadFile>,
-    /// The relative paths that nothing refers to yet, each with the pattern that matches a reference to it.
+    /// The relative paths that nothing refers to yet, each with the pattern that matches a
+    /// reference to it.
     unnamed: BTreeMap<PathBuf, Regex>,
-    /// The private keys, archives, hidden files and links that are not uploaded, although their directory is
-    /// or some file refers to them.
+    /// The private keys, archives, hidden files and links that are not uploaded, although their
+    /// directory is or some file refers to them.
     withheld: BTreeSet<PathBuf>,
     /// The files that contain an SSH key of the inventory. They are never uploaded.
     with_login_key: BTreeSet<PathBuf>,
@@ -120,7 +127,9 @@ impl Selection<'_> {
             if is_output(&entry.path()) {
                 continue;
             }
-            if is_whole && !is_hidden(&name) || IMPLICIT.iter().any(|implicit| name == Path::new(implicit)) {
+            if is_whole && !is_hidden(&name)
+                || IMPLICIT.iter().any(|implicit| name == Path::new(implicit))
+            {
                 selection.add_tree(&name)?;
             } else {
                 selection.unnamed.insert(name.clone(), any_mention(&name)?);
@@ -138,7 +147,8 @@ impl Selection<'_> {
     }
 
     fn has(&self, mention: &Regex) -> bool {
-        // Skip third-party packages: they contain almost any word, but never refer to the user's files.
+        // Skip third-party packages: they contain almost any word, but never refer to the user's
+        // files.
         let own = self.files.iter().filter(|(name, _)| !name.starts_with(PACKAGES));
         let mut contents = own.flat_map(|(_, file)| &file.content);
         mention.is_match(self.given.as_bytes()) || contents.any(|content| mention.is_match(content))
@@ -173,7 +183,10 @@ impl Selection<'_> {
             return Ok(());
         }
         self.left_bytes = self.left_bytes.checked_sub(metadata.len()).with_context(|| {
-            format!("the system has more than {MAX_MIB} MiB. Install large files on the machines, and move them away from system.toml")
+            format!(
+                "the system has more than {MAX_MIB} MiB. Install large files on the machines, and \
+                 move them away from system.toml"
+            )
         })?;
         let content = fs::read(&path)?;
         let decoded = self.decoded(&content);
@@ -183,10 +196,11 @@ impl Selection<'_> {
             return Ok(());
         }
         // JAR files are programs, and too numerous for the user to request one by one.
-        let is_archive = self.compressed.is_match(&content) && name.extension().is_none_or(|it| it != "jar");
+        let is_archive =
+            self.compressed.is_match(&content) && name.extension().is_none_or(|it| it != "jar");
         let may_have_key = is_archive || forms().any(|form| self.private_key.is_match(form));
-        // A node may need a key for TLS, but the description must request it. A mention in another file is
-        // not enough.
+        // A node may need a key for TLS, but the description must request it. A mention in another
+        // file is not enough.
         if may_have_key && !self.is_requested(name) {
             self.withheld.insert(name.to_owned());
             return Ok(());
@@ -195,7 +209,8 @@ impl Selection<'_> {
         Ok(())
     }
 
-    /// Recursively decodes the gzip and base64 data in `content`. Stops at four times the size limit.
+    /// Recursively decodes the gzip and base64 data in `content`. Stops at four times the size
+    /// limit.
     fn decoded(&self, content: &[u8]) -> Vec<Vec<u8>> {
         let mut left_bytes = 4 * (MAX_MIB << 20);
         let mut decoded = self.decoded_once(content, left_bytes);
@@ -214,14 +229,17 @@ impl Selection<'_> {
     fn decoded_once(&self, content: &[u8], max_bytes: u64) -> Vec<Vec<u8>> {
         let mut unpacked = Vec::new();
         // An error means that the rest is not gzip.
-        let _ = flate2::read::MultiGzDecoder::new(content).take(max_bytes).read_to_end(&mut unpacked);
+        let _ =
+            flate2::read::MultiGzDecoder::new(content).take(max_bytes).read_to_end(&mut unpacked);
         let mut parts = vec![unpacked];
         for found in self.base64.find_iter(content) {
-            let mut letters =
-                String::from_utf8_lossy(found.as_bytes()).replace(r"\r", "").replace(r"\n", "").into_bytes();
+            let mut letters = String::from_utf8_lossy(found.as_bytes())
+                .replace(r"\r", "")
+                .replace(r"\n", "")
+                .into_bytes();
             letters.retain(u8::is_ascii_graphic);
-            // The match may include the next word. Pad it to a whole base64 group, so that the end of the key
-            // is decoded in any case.
+            // The match may include the next word. Pad it to a whole base64 group, so that the end
+            // of the key is decoded in any case.
             letters.resize(letters.len().next_multiple_of(4), b'A');
             parts.extend(STANDARD_NO_PAD.decode(letters));
         }
@@ -229,24 +247,26 @@ impl Selection<'_> {
         parts
     }
 
-    /// Returns whether `content` has all lines of a key of the inventory, however they are separated.
+    /// Returns whether `content` has all lines of a key of the inventory, however they are
+    /// separated.
     fn has_login_key(&self, content: &[u8]) -> bool {
         let has_line = |line: &[u8]| memmem::find(content, line.trim_ascii()).is_some();
-        self.login_keys
-            .iter()
-            .any(|key| !key.trim_ascii().is_empty() && key.split(|byte| *byte == b'\n').all(has_line))
+        self.login_keys.iter().any(|key| {
+            !key.trim_ascii().is_empty() && key.split(|byte| *byte == b'\n').all(has_line)
+        })
     }
 
     /// Returns whether the description or an option has `{system}/NAME`.
     fn is_requested(&self, name: &Path) -> bool {
         let path = format!("{{system}}/{}", name.display());
-        let is_longer =
-            |rest: &str| rest.starts_with(|next: char| next.is_alphanumeric() || "._-".contains(next));
+        let is_longer = |rest: &str| {
+            rest.starts_with(|next: char| next.is_alphanumeric() || "._-".contains(next))
+        };
         self.given.split(&path).skip(1).any(|rest| !is_longer(rest))
     }
 
-    /// Returns whether a file or a directory may be uploaded, apart from its content. Hidden files often hold secrets, and a link can lead
-    /// anywhere.
+    /// Returns whether a file or a directory may be uploaded, apart from its content. Hidden files
+    /// often hold secrets, and a link can lead anywhere.
     fn is_allowed(&self, name: &Path) -> bool {
         let path = self.directory.join(name);
         let is_ordinary = |target: PathBuf| {
@@ -286,7 +306,9 @@ impl Selection<'_> {
             .collect();
         let refused = self.with_login_key.iter().filter(|name| self.is_requested(name));
         names.extend(
-            refused.map(|name| format!("{} (never, because it has a key of hosts.toml)", name.display())),
+            refused.map(|name| {
+                format!("{} (never, because it has a key of hosts.toml)", name.display())
+            }),
         );
         if names.len() > MAX_LISTED {
             let more = names.drain(MAX_LISTED..).count();
@@ -294,7 +316,8 @@ impl Selection<'_> {
         }
         (!names.is_empty()).then(|| {
             format!(
-                "not uploaded: {}. If the nodes need one of these, add a comment `# {{system}}/NAME` to system.toml",
+                "not uploaded: {}. If the nodes need one of these, add a comment `# \
+                 {{system}}/NAME` to system.toml",
                 names.join(", ")
             )
         })
@@ -310,14 +333,16 @@ fn word(text: &str) -> String {
     format!(r"(?-u:^|\W){}(?-u:$|\W)", escape(text))
 }
 
-/// Returns the pattern of the ways to refer to a file: by its name, as a module, or by a computed name such as `*.conf` or `$node.conf`.
+/// Returns the pattern of the ways to refer to a file: by its name, as a module, or by a computed
+/// name such as `*.conf` or `$node.conf`.
 fn any_mention(name: &Path) -> Result<Regex> {
     let name = name.to_string_lossy();
     let mut patterns = vec![word(&name)];
     if let Some((stem, extension)) = name.rsplit_once('.')
         && !stem.is_empty()
     {
-        patterns.push(format!(r#"(?-u:[*}}]|[+,] ?['"]|%[sd]|\$\w+)\.{}(?-u:\b)"#, escape(extension)));
+        patterns
+            .push(format!(r#"(?-u:[*}}]|[+,] ?['"]|%[sd]|\$\w+)\.{}(?-u:\b)"#, escape(extension)));
         if MODULES.contains(&extension) {
             patterns.extend(stem.split('.').next().map(word));
         }
@@ -358,7 +383,8 @@ mod tests {
     fn select(project: &Path, description: &str) -> Result<(String, String)> {
         let inventory = Inventory { key: Some(project.join("vm.pem")), ..Inventory::default() };
         let selection = Selection::of(project, description.to_owned(), &inventory)?;
-        let names: Vec<_> = selection.files.keys().skip(1).map(|name| name.display().to_string()).collect();
+        let names: Vec<_> =
+            selection.files.keys().skip(1).map(|name| name.display().to_string()).collect();
         Ok((names.join(" "), selection.warning().unwrap_or_default()))
     }
 
@@ -371,8 +397,9 @@ mod tests {
         .unwrap();
         assert_eq!(names, "n1.conf server.py store.py tls tls/node.key");
         assert!(
-            warning
-                .starts_with("not uploaded: .env, tls/ca.key, tls/circle, secrets.txt, tls/copy.pem (never"),
+            warning.starts_with(
+                "not uploaded: .env, tls/ca.key, tls/circle, secrets.txt, tls/copy.pem (never"
+            ),
             "{warning}"
         );
     }
@@ -386,10 +413,12 @@ mod tests {
     #[test]
     fn a_key_stays_behind_when_it_is_encoded_or_packed() {
         let project = project();
-        let script = "mkdir x; (echo 'key: |'; base64 vm.pem; echo 'next: 1') > x/a.yaml; base64 -w0 tls/ca.key > x/b; \
-            tar cf x/c.tar vm.pem; tar czf x/d.tgz vm.pem; tar czf x/e.tgz store.py; cp x/e.tgz x/f.tgz; \
-            gzip < vm.pem | base64 > x/g; printf '%s\\\\n' $(base64 vm.pem) > x/h";
-        let status = std::process::Command::new("sh").args(["-ec", script]).current_dir(&project).status();
+        let script = "mkdir x; (echo 'key: |'; base64 vm.pem; echo 'next: 1') > x/a.yaml; base64 \
+            -w0 tls/ca.key > x/b; tar cf x/c.tar vm.pem; tar czf x/d.tgz vm.pem; tar czf x/e.tgz \
+            store.py; cp x/e.tgz x/f.tgz; gzip < vm.pem | base64 > x/g; printf '%s\\\\n' $(base64 \
+            vm.pem) > x/h";
+        let status =
+            std::process::Command::new("sh").args(["-ec", script]).current_dir(&project).status();
         assert!(status.unwrap().success());
         let (names, warning) =
             select(project.path(), "{system}/x/a.yaml {system}/x/d.tgz {system}/x/e.tgz").unwrap();
@@ -400,8 +429,14 @@ mod tests {
     #[test]
     fn only_files_that_are_needed_count_towards_the_limit() {
         let project = project();
-        fs::File::create(project.path().join("large")).unwrap().set_len((MAX_MIB << 20) + 1).unwrap();
+        fs::File::create(project.path().join("large"))
+            .unwrap()
+            .set_len((MAX_MIB << 20) + 1)
+            .unwrap();
         select(project.path(), "server.py").unwrap();
-        assert!(format!("{:#}", select(project.path(), "./large").unwrap_err()).contains("more than 64 MiB"));
+        assert!(
+            format!("{:#}", select(project.path(), "./large").unwrap_err())
+                .contains("more than 64 MiB")
+        );
     }
 }

@@ -19,8 +19,9 @@
 //! | `{consistency}` | the isolation level that transactions must satisfy, or the guarantee of sessions |
 //! | `{clock-file}` | the file that changes its clock |
 //!
-//! The description defines more variables in its tables `options`, `lists` and `words`. [`labrys_host::expand`] has the
-//! syntax. Unknown placeholders are left unchanged, because fault commands and client requests have further variables. The variables of a client request are:
+//! The description defines more variables in its tables `options`, `lists` and `words`.
+//! [`labrys_host::expand`] has the syntax. Unknown placeholders are left unchanged, because fault
+//! commands and client requests have further variables. The variables of a client request are:
 //!
 //! | variable | value |
 //! | --- | --- |
@@ -71,8 +72,8 @@ pub struct Variables {
 }
 
 impl Variables {
-    /// Returns the variables of an operation on `key`. Returns `None` for a compare-and-set that expects an absent key,
-    /// which has no text form.
+    /// Returns the variables of an operation on `key`. Returns `None` for a compare-and-set that
+    /// expects an absent key, which has no text form.
     pub fn of_operation(key: &str, op: &RegisterOp) -> Option<Variables> {
         let mut variables = Variables::default();
         variables.set("key", key);
@@ -93,7 +94,8 @@ impl Variables {
         self.texts.insert(name.to_owned(), value.into());
     }
 
-    /// Sets the variables that expand to several arguments. They may use all others, but not one another.
+    /// Sets the variables that expand to several arguments. They may use all others, but not one
+    /// another.
     pub fn set_words(&mut self, words: &BTreeMap<String, Vec<String>>) {
         let fill = |line: &[String]| line.iter().map(|word| self.fill(word)).collect();
         self.words = words.iter().map(|(name, line)| (name.clone(), fill(line))).collect();
@@ -113,7 +115,8 @@ impl Variables {
         expand(text, later, |name| self.texts.get(name).map(String::as_str))
     }
 
-    /// Expands the variables in a command line. An argument that is nothing but a variable from `words` expands to several arguments.
+    /// Expands the variables in a command line. An argument that is nothing but a variable from
+    /// `words` expands to several arguments.
     pub fn fill_line(&self, line: &[String]) -> Vec<String> {
         line.iter().flat_map(|word| self.fill_argument(word, &[])).collect()
     }
@@ -129,7 +132,8 @@ impl Variables {
             .unwrap_or_else(|| vec![self.fill_text(word, later)])
     }
 
-    /// Expands the variables in all strings and command lines of `value`, except the ones that are expanded `later`.
+    /// Expands the variables in all strings and command lines of `value`, except the ones that are
+    /// expanded `later`.
     pub fn fill_all(&self, value: toml::Value, later: &[&str]) -> toml::Value {
         let fill_item = |item| match item {
             toml::Value::String(word) => {
@@ -139,9 +143,12 @@ impl Variables {
         };
         match value {
             toml::Value::String(text) => self.fill_text(&text, later).into(),
-            toml::Value::Array(items) => toml::Value::Array(items.into_iter().flat_map(fill_item).collect()),
+            toml::Value::Array(items) => {
+                toml::Value::Array(items.into_iter().flat_map(fill_item).collect())
+            }
             toml::Value::Table(fields) => {
-                let fields = fields.into_iter().map(|(name, field)| (name, self.fill_all(field, later)));
+                let fields =
+                    fields.into_iter().map(|(name, field)| (name, self.fill_all(field, later)));
                 toml::Value::Table(fields.collect())
             }
             other => other,
@@ -150,7 +157,11 @@ impl Variables {
 
     /// Returns the variable names that a description can use.
     pub fn names_of(description: &Description) -> BTreeSet<String> {
-        let own = description.options.keys().chain(description.lists.keys()).chain(description.words.keys());
+        let own = description
+            .options
+            .keys()
+            .chain(description.lists.keys())
+            .chain(description.words.keys());
         own.chain(description.member_variables.keys())
             .cloned()
             .chain(NODE_VARIABLES.map(str::to_owned))
@@ -160,9 +171,12 @@ impl Variables {
     /// Refuses a misspelt variable in a text in which braces may also mean something else.
     pub fn check_spelling(text: &str, known: &BTreeSet<String>) -> Result<(), String> {
         for name in variables_in(text).filter(|name| !known.contains(*name)) {
-            if let Some(meant) = known.iter().find(|it| strsim::osa_distance(name, it) <= it.len() / 6) {
+            if let Some(meant) =
+                known.iter().find(|it| strsim::osa_distance(name, it) <= it.len() / 6)
+            {
                 return Err(format!(
-                    "unknown variable `{{{name}}}`. Write `{{{meant}}}`, or double the braces to keep them"
+                    "unknown variable `{{{name}}}`. Write `{{{meant}}}`, or double the braces to \
+                     keep them"
                 ));
             }
         }
@@ -186,10 +200,13 @@ mod tests {
     fn known_variables_expand_and_unknown_ones_remain() {
         let mut variables = Variables::default();
         variables.set("node", "n1");
-        variables.set_words(&[("ask".to_owned(), vec!["ctl".to_owned(), "--of={node}".to_owned()])].into());
+        variables.set_words(
+            &[("ask".to_owned(), vec!["ctl".to_owned(), "--of={node}".to_owned()])].into(),
+        );
         let line = ["{ask}", "x{node}", "{id}"].map(str::to_owned);
         assert_eq!(variables.fill_line(&line), ["ctl", "--of=n1", "xn1", "{id}"]);
-        let table: toml::Value = toml::from_str("a = ['{ask}']\nb = { c = '{node}', d = 1 }").unwrap();
+        let table: toml::Value =
+            toml::from_str("a = ['{ask}']\nb = { c = '{node}', d = 1 }").unwrap();
         let expected: toml::Value =
             toml::from_str("a = ['ctl', '--of=n1']\nb = { c = 'n1', d = 1 }").unwrap();
         assert_eq!(variables.fill_all(table, &[]), expected);
@@ -207,7 +224,8 @@ mod tests {
     fn an_escape_survives_until_its_variable_is_expanded() {
         let mut node = Variables::default();
         node.set("port", "80");
-        let request = node.fill_all("{port} {{port}} {key} {{key}} {{{key}}}".into(), &OPERATION_VARIABLES);
+        let request =
+            node.fill_all("{port} {{port}} {key} {{key}} {{{key}}}".into(), &OPERATION_VARIABLES);
         let operation = Variables::of_operation("7", &RegisterOp::Read).unwrap();
         assert_eq!(operation.fill(request.as_str().unwrap()), "80 {port} 7 {key} {7}");
     }

@@ -8,17 +8,19 @@ use thiserror::Error;
 use super::cluster::CHECK_TIMEOUT;
 use super::{Cluster, Readiness, Role};
 
-/// The bounds of the pause between two checks, which is a quarter of the wait so far. A check may start a process for each node.
+/// The bounds of the pause between two checks, which is a quarter of the wait so far. A check may
+/// start a process for each node.
 const MIN_PAUSE: Duration = Duration::from_millis(20);
 const MAX_PAUSE: Duration = Duration::from_secs(1);
 
-/// The nodes did not become healthy in time. The cause may be a bug in the system under test, so the run can still have a verdict.
+/// The nodes did not become healthy in time. The cause may be a bug in the system under test, so
+/// the run can still have a verdict.
 #[derive(Debug, Error)]
 #[error("{0}")]
 pub struct Unhealthy(pub(super) String);
 
-/// Prepares and starts all nodes, and waits until the cluster is ready. An attached cluster is already running, so for it this only
-/// waits.
+/// Prepares and starts all nodes, and waits until the cluster is ready. An attached cluster is
+/// already running, so for it this only waits.
 pub async fn set_up_and_start(cluster: &Cluster, within: Duration) -> Result<()> {
     if cluster.is_attached {
         return wait_until_ready(cluster, within).await;
@@ -37,12 +39,18 @@ pub async fn set_up_and_start(cluster: &Cluster, within: Duration) -> Result<()>
         cluster.set_up(node).await?;
         cluster.start(node).await?;
         if cluster.system.description.one_by_one {
-            wait(cluster, "ready for the next node", within, |timeout| cluster.is_up(node, timeout)).await?;
+            wait(cluster, "ready for the next node", within, |timeout| {
+                cluster.is_up(node, timeout)
+            })
+            .await?;
         }
     }
     if !cluster.system.description.form_cluster.is_empty() {
         let all = 0..cluster.node_names().len();
-        wait(cluster, "accepting connections", within, |_| cluster.accepts_connections(all.clone())).await?;
+        wait(cluster, "accepting connections", within, |_| {
+            cluster.accepts_connections(all.clone())
+        })
+        .await?;
         cluster.form(within).await?;
     }
     if !jobs.is_empty() {
@@ -61,10 +69,12 @@ async fn run_jobs(
     within: Duration,
 ) -> Result<()> {
     for node in 0..started {
-        wait(cluster, "ready for the next role", within, |timeout| cluster.is_up(node, timeout)).await?;
+        wait(cluster, "ready for the next role", within, |timeout| cluster.is_up(node, timeout))
+            .await?;
     }
-    jobs.into_iter()
-        .try_for_each(|(name, job)| tokio::task::block_in_place(|| cluster.run_job(name, job, within)))
+    jobs.into_iter().try_for_each(|(name, job)| {
+        tokio::task::block_in_place(|| cluster.run_job(name, job, within))
+    })
 }
 
 /// Waits until the cluster is ready for clients.
@@ -72,13 +82,14 @@ pub async fn wait_until_ready(cluster: &Cluster, within: Duration) -> Result<()>
     wait(cluster, "ready", within, |timeout| cluster.readiness(timeout)).await
 }
 
-/// Waits until the cluster has recovered. After a timeout, the checkers decide from the observations whether the system under test is
-/// to blame.
+/// Waits until the cluster has recovered. After a timeout, the checkers decide from the
+/// observations whether the system under test is to blame.
 pub async fn wait_until_recovered(cluster: &Cluster, within: Duration) -> Result<()> {
     wait(cluster, "ready again", within, |timeout| cluster.recovery(timeout)).await
 }
 
-/// Watches the nodes of a recovered cluster that have a restart policy and were restarted recently. A crash loop can be slow.
+/// Watches the nodes of a recovered cluster that have a restart policy and were restarted recently.
+/// A crash loop can be slow.
 pub async fn wait_until_stable(cluster: &Cluster, within: Duration) -> Result<()> {
     /// More exits than this count as a crash loop. Each one that is tolerated extends the wait.
     const MAX_EXITS: usize = 3;
@@ -96,9 +107,14 @@ pub async fn wait_until_stable(cluster: &Cluster, within: Duration) -> Result<()
     Ok(())
 }
 
-/// Polls `check`, whose argument is the timeout of a command or an operation. That grows with the wait, because on a slow machine a check
-/// can fail for lack of time alone.
-async fn wait<F, Fut>(cluster: &Cluster, what: &'static str, within: Duration, check: F) -> Result<()>
+/// Polls `check`, whose argument is the timeout of a command or an operation. That grows with the
+/// wait, because on a slow machine a check can fail for lack of time alone.
+async fn wait<F, Fut>(
+    cluster: &Cluster,
+    what: &'static str,
+    within: Duration,
+    check: F,
+) -> Result<()>
 where
     F: Fn(Duration) -> Fut,
     Fut: Future<Output = Result<Readiness>>,
@@ -106,7 +122,8 @@ where
     let begin = Instant::now();
     let _step = cluster.begin_step(format!("waiting until the nodes are {what}"));
     loop {
-        let timeout = (begin.elapsed() * 2).min(within.saturating_sub(begin.elapsed())).max(CHECK_TIMEOUT);
+        let timeout =
+            (begin.elapsed() * 2).min(within.saturating_sub(begin.elapsed())).max(CHECK_TIMEOUT);
         let Err(detail) = check(timeout).await? else { return Ok(()) };
         if begin.elapsed() >= within {
             let system = &cluster.system.name;
@@ -117,7 +134,8 @@ where
                 "Read the logs in nodes/ of the run directory"
             };
             let message = format!(
-                "{system} was not {what} after {seconds:.1} s: {detail}. {fix}, or raise --recovery-timeout"
+                "{system} was not {what} after {seconds:.1} s: {detail}. {fix}, or raise \
+                 --recovery-timeout"
             );
             return Err(Unhealthy(message).into());
         }

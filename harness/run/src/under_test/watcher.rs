@@ -1,7 +1,8 @@
 //! [`Watcher`]: one task per node that polls its status and records new observations.
 //!
-//! The states of two replicas can only be compared at the same log index. All nodes are therefore asked for a digest of their state at
-//! one common index, which follows the applied index of the slowest responsive node.
+//! The states of two replicas can only be compared at the same log index. All nodes are therefore
+//! asked for a digest of their state at one common index, which follows the applied index of the
+//! slowest responsive node.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -20,24 +21,25 @@ use super::processes::last_lines;
 use super::states::{self, StateTracker, TrackedState};
 use super::{ClusterSignals, NodeStatus, Observation, Processes, StatusSource};
 
-/// How often each node is polled. A shorter interval sees leaders and exits sooner, but adds load to the
-/// nodes.
+/// How often each node is polled. A shorter interval sees leaders and exits sooner, but adds load
+/// to the nodes.
 const INTERVAL: Duration = Duration::from_millis(100);
 
-/// A poll without a response in this time counts as missed. A longer time tolerates slower nodes, but notices
-/// a paused one later.
+/// A poll without a response in this time counts as missed. A longer time tolerates slower nodes,
+/// but notices a paused one later.
 const TIMEOUT: Duration = Duration::from_millis(400);
 
-/// Minimum time between two digest comparisons. A shorter time locates a divergence more precisely, but makes
-/// the nodes compute more digests.
+/// Minimum time between two digest comparisons. A shorter time locates a divergence more precisely,
+/// but makes the nodes compute more digests.
 const DIGEST_INTERVAL: Duration = Duration::from_millis(500);
 
-/// If a node is behind the others and has applied no entry for this long, digest comparisons no longer wait for it, because it may have
-/// been removed from the cluster.
+/// If a node is behind the others and has applied no entry for this long, digest comparisons no
+/// longer wait for it, because it may have been removed from the cluster.
 const STALL_TIMEOUT: Duration = Duration::from_millis(2000);
 
-/// How long a node's last status is trusted when a fault targets the leader, even if the node has missed a poll since. Triggers, which
-/// start a fault when the cluster reaches some state, are stricter: they ignore a node that missed its last poll.
+/// How long a node's last status is trusted when a fault targets the leader, even if the node has
+/// missed a poll since. Triggers, which start a fault when the cluster reaches some state, are
+/// stricter: they ignore a node that missed its last poll.
 const MAX_STATUS_AGE: Duration = Duration::from_millis(1000);
 
 pub(super) fn digest(node: &str, applied: u64, digest: String) -> Observation {
@@ -100,8 +102,8 @@ pub(super) struct Watcher {
 }
 
 impl Watcher {
-    /// Spawns the tasks on the current runtime. `sources` has each node's status source, if it has one. `groups`
-    /// partitions the nodes, in order.
+    /// Spawns the tasks on the current runtime. `sources` has each node's status source, if it has
+    /// one. `groups` partitions the nodes, in order.
     pub(super) fn start(
         processes: &Arc<Processes>,
         names: &[String],
@@ -142,9 +144,14 @@ impl Watcher {
         Watcher { shared, changes, tasks }
     }
 
-    /// Starts to poll a node's log file and the named states that its description defines. This runs in its own task, because the
-    /// command that detects a state may be slow.
-    pub(super) fn track(&mut self, processes: &Arc<Processes>, node: usize, mut tracker: StateTracker) {
+    /// Starts to poll a node's log file and the named states that its description defines. This
+    /// runs in its own task, because the command that detects a state may be slow.
+    pub(super) fn track(
+        &mut self,
+        processes: &Arc<Processes>,
+        node: usize,
+        mut tracker: StateTracker,
+    ) {
         let processes = Arc::clone(processes);
         let shared = Arc::clone(&self.shared);
         let mut changes = self.changes[node].clone();
@@ -152,7 +159,8 @@ impl Watcher {
             loop {
                 let began = Instant::now();
                 let processes = Arc::clone(&processes);
-                let is_instant = processes.nodes[node].host.is_supervised() && !tracker.has_commands();
+                let is_instant =
+                    processes.nodes[node].host.is_supervised() && !tracker.has_commands();
                 let poll = move || {
                     let process = &processes.nodes[node];
                     (tracker.poll(process.host.as_ref(), &process.spec.log_file), tracker)
@@ -166,7 +174,8 @@ impl Watcher {
                     changes.next().await;
                     continue;
                 }
-                // Sleep longer after a slow poll, such as one of a remote machine, so that polling takes at most a fifth of the time.
+                // Sleep longer after a slow poll, such as one of a remote machine, so that polling
+                // takes at most a fifth of the time.
                 tokio::time::sleep(INTERVAL.max(began.elapsed() * 4)).await;
             }
         });
@@ -197,7 +206,8 @@ impl Watcher {
 
     pub(super) fn signals(&self, names: &[String]) -> ClusterSignals {
         let now = Instant::now();
-        let terms = self.shared.groups.iter().map(|group| group.newest_term_led.load(Ordering::Relaxed));
+        let terms =
+            self.shared.groups.iter().map(|group| group.newest_term_led.load(Ordering::Relaxed));
         ClusterSignals {
             newest_term_led: terms.sum(),
             states: states::combined(&lock(&self.shared.tracked)),
@@ -211,8 +221,8 @@ impl Watcher {
     }
 }
 
-/// Runs `poll` on another thread, unless it `is_instant`. In the simulator, reading files takes no time, and
-/// handing them to a thread takes more system calls than reading them.
+/// Runs `poll` on another thread, unless it `is_instant`. In the simulator, reading files takes no
+/// time, and handing them to a thread takes more system calls than reading them.
 async fn run_poll<T: Send + 'static>(
     is_instant: bool,
     poll: impl FnOnce() -> T + Send + 'static,
@@ -220,11 +230,13 @@ async fn run_poll<T: Send + 'static>(
     if is_instant { Ok(poll()) } else { tokio::task::spawn_blocking(poll).await }
 }
 
-/// Computes trigger signals from the nodes that responded to their last poll. If a follower's log ends before the leader's log begins,
-/// the follower can only catch up through a snapshot, so one is assumed to be in flight.
+/// Computes trigger signals from the nodes that responded to their last poll. If a follower's log
+/// ends before the leader's log begins, the follower can only catch up through a snapshot, so one
+/// is assumed to be in flight.
 fn signals_among(views: &[Option<View>], names: &[String], now: Instant) -> ClusterSignals {
-    let is_fresh =
-        |view: &View| view.is_responsive && now.saturating_duration_since(view.at) <= MAX_STATUS_AGE;
+    let is_fresh = |view: &View| {
+        view.is_responsive && now.saturating_duration_since(view.at) <= MAX_STATUS_AGE
+    };
     let known = views.iter().zip(names).filter_map(|(view, name)| Some(((*view)?, name)));
     let fresh: Vec<(View, &String)> = known.filter(|(view, _)| is_fresh(view)).collect();
     let leading = fresh.iter().filter(|(view, _)| view.leads).max_by_key(|(view, _)| view.term);
@@ -239,17 +251,20 @@ fn signals_among(views: &[Option<View>], names: &[String], now: Instant) -> Clus
 fn primaries_among(views: &[Option<View>], names: &[String], now: Instant) -> Vec<String> {
     let is_fresh = |view: &View| now.saturating_duration_since(view.at) <= MAX_STATUS_AGE;
     let known = views.iter().zip(names).filter_map(|(view, name)| Some((view.as_ref()?, name)));
-    let mut leading: Vec<(&View, &String)> = known.filter(|(view, _)| view.leads && is_fresh(view)).collect();
+    let mut leading: Vec<(&View, &String)> =
+        known.filter(|(view, _)| view.leads && is_fresh(view)).collect();
     leading.sort_by_key(|(view, name)| (std::cmp::Reverse(view.term), *name));
     leading.into_iter().map(|(_, name)| name.clone()).collect()
 }
 
-/// Returns the lowest applied index among the nodes that have a recent status, ignoring those that have stalled while others advanced.
+/// Returns the lowest applied index among the nodes that have a recent status, ignoring those that
+/// have stalled while others advanced.
 fn slowest_among(views: &[Option<View>], now: Instant) -> Option<u64> {
     let age = |moment: Instant| now.saturating_duration_since(moment);
     let fresh = || views.iter().flatten().filter(|view| age(view.at) <= MAX_STATUS_AGE);
     let furthest = fresh().map(|view| view.applied).max()?;
-    let is_active = |view: &&View| view.applied == furthest || age(view.advanced_at) <= STALL_TIMEOUT;
+    let is_active =
+        |view: &&View| view.applied == furthest || age(view.advanced_at) <= STALL_TIMEOUT;
     fresh().filter(is_active).map(|view| view.applied).min()
 }
 
@@ -264,7 +279,8 @@ struct Watch {
 
 impl Watch {
     fn group(&self) -> &GroupState {
-        &self.shared.groups[self.shared.groups.partition_point(|group| group.nodes.end <= self.node)]
+        &self.shared.groups
+            [self.shared.groups.partition_point(|group| group.nodes.end <= self.node)]
     }
 
     async fn run(mut self, mut source: Option<Box<dyn StatusSource>>, mut changes: Changes) {
@@ -290,7 +306,8 @@ impl Watch {
             }
             let processes = Arc::clone(&self.processes);
             let node = self.node;
-            // Read the assertions on every poll, so that a violation gets its place on the timeline.
+            // Read the assertions on every poll, so that a violation gets its place on the
+            // timeline.
             let poll = move || Ok((exits_with_log(&processes, node)?, processes.assertions(node)?));
             let found = run_poll(self.processes.nodes[node].host.is_supervised(), poll).await;
             match found {
@@ -313,7 +330,8 @@ impl Watch {
         let at = Instant::now();
         let applied = status.applied;
         let last = lock(&self.shared.views)[self.node];
-        let advanced_at = last.filter(|last| last.applied == applied).map_or(at, |last| last.advanced_at);
+        let advanced_at =
+            last.filter(|last| last.applied == applied).map_or(at, |last| last.advanced_at);
         let term = status.term;
         let log = status.log;
         lock(&self.shared.views)[self.node] =
@@ -322,14 +340,17 @@ impl Watch {
         let mut seen = Vec::new();
         let clock = self.clock.as_mut().zip(status.uptime_ms);
         let offset_us = clock.and_then(|(clock, uptime_ms)| clock.update(at, uptime_ms));
-        seen.extend(offset_us.map(|offset_us| Observation::Clock { node: self.name.clone(), offset_us }));
+        seen.extend(
+            offset_us.map(|offset_us| Observation::Clock { node: self.name.clone(), offset_us }),
+        );
         // Include leaderships that ended between polls. Term 0 means that the system has no terms.
         let now = leads.then_some(status.term);
         let led = now.into_iter().chain(status.led_terms).filter(|term| *term > 0);
         seen.extend(led.map(|term| Observation::Leader { node: self.name.clone(), term }));
-        // In a system without terms, report a node only when it begins to lead and is not the one that was reported last. Otherwise a
-        // leader would be reported again after a pause, during which its `leads` command fails, and the two leaders of a split brain
-        // would be reported over and over.
+        // In a system without terms, report a node only when it begins to lead and is not the one
+        // that was reported last. Otherwise a leader would be reported again after a pause, during
+        // which its `leads` command fails, and the two leaders of a split brain would be reported
+        // over and over.
         let begins_to_lead = leads && term == 0 && !last.is_some_and(|last| last.leads);
         if begins_to_lead && lock(&self.group().primary).replace(self.node) != Some(self.node) {
             seen.push(Observation::Primary { node: self.name.clone() });
@@ -360,8 +381,8 @@ impl Watch {
     }
 }
 
-/// Returns the exits of a node's daemons. An unexpected exit comes with the tail of the node's log. The log is read only if there is
-/// such an exit.
+/// Returns the exits of a node's daemons. An unexpected exit comes with the tail of the node's log.
+/// The log is read only if there is such an exit.
 pub(super) fn exits_with_log(
     processes: &Processes,
     node: usize,
@@ -370,7 +391,8 @@ pub(super) fn exits_with_log(
     let is_any_unexpected = exits.iter().any(|exit| !exit.expected);
     let log = if is_any_unexpected { processes.log(node)? } else { Vec::new() };
     let name = processes.nodes[node].host.name();
-    let log_file = processes.nodes[node].spec.log_file.file_name().unwrap_or_default().to_string_lossy();
+    let log_file =
+        processes.nodes[node].spec.log_file.file_name().unwrap_or_default().to_string_lossy();
     let observation = |exit: &labrys_testbed::lifecycle::DaemonExit| Observation::Exit {
         node: name.to_owned(),
         status: exit.status(),
@@ -389,7 +411,15 @@ mod tests {
 
     /// Returns the status of a follower in term 4.
     fn view(at: Instant) -> View {
-        View { at, leads: false, term: 4, applied: 0, log: (0, 0), advanced_at: at, is_responsive: true }
+        View {
+            at,
+            leads: false,
+            term: 4,
+            applied: 0,
+            log: (0, 0),
+            advanced_at: at,
+            is_responsive: true,
+        }
     }
 
     fn names() -> Vec<String> {
@@ -403,7 +433,8 @@ mod tests {
             let at = now - Duration::from_millis(age_ms);
             Some(View { leads, term, is_responsive: age_ms != 200, ..view(at) })
         };
-        let views = [of(true, 3, 100), None, of(true, 5, 200), of(true, 9, 60_000), of(false, 5, 0)];
+        let views =
+            [of(true, 3, 100), None, of(true, 5, 200), of(true, 9, 60_000), of(false, 5, 0)];
         assert_eq!(primaries_among(&views, &names(), now), ["n3", "n1"]);
     }
 
@@ -440,7 +471,8 @@ mod tests {
     #[test]
     fn a_missed_poll_clears_the_leader_signal() {
         let now = Instant::now();
-        let views = |is_responsive| [View { leads: true, is_responsive, ..view(now) }, view(now)].map(Some);
+        let views =
+            |is_responsive| [View { leads: true, is_responsive, ..view(now) }, view(now)].map(Some);
         assert_eq!(signals_among(&views(true), &names(), now).leader, Some(("n1".to_owned(), 4)));
         assert_eq!(signals_among(&views(false), &names(), now).leader, None);
         // A fault that targets the leader still hits the most recent one.

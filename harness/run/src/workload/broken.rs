@@ -1,4 +1,5 @@
-//! The table of broken systems. No workload may pass any of them, and every workload must pass the correct one.
+//! The table of broken systems. No workload may pass any of them, and every workload must pass the
+//! correct one.
 
 use labrys_checker::verdict::{Validity, Verdict};
 use labrys_history::{UNREADABLE_REPLY, Value, operation_kind};
@@ -44,10 +45,14 @@ fn touches(op: &Op, key: &Value) -> bool {
 
 fn run(workload: &str, flaw: Flaw, from: Onset) -> Verdict {
     let seconds = if matches!(flaw, Flaw::HangsForNineSeconds) { 11 } else { 2 };
-    let keys =
-        if matches!(flaw, Flaw::FreezesAKey) { "key-count = 1\nops-per-key = 30" } else { "key-count = 2" };
+    let keys = if matches!(flaw, Flaw::FreezesAKey) {
+        "key-count = 1\nops-per-key = 30"
+    } else {
+        "key-count = 2"
+    };
     let options = format!(
-        "workload = '{workload}'\ntime-limit = '{seconds}s'\nrate = 200\n{keys}\nrecovery-timeout = '3s'"
+        "workload = '{workload}'\ntime-limit = '{seconds}s'\nrate = 200\n{keys}\n\
+         recovery-timeout = '3s'"
     );
     let mut map = InMemory::new(Breakage::None);
     let mut affected = 0;
@@ -67,9 +72,12 @@ fn run(workload: &str, flaw: Flaw, from: Onset) -> Verdict {
                 return Reply::info(1_000 * MILLISECOND_NS);
             }
             Flaw::Hangs => return Reply::info(1_000 * MILLISECOND_NS),
-            Flaw::HangsForNineSeconds if affected <= 90 => return Reply::fail(1_000 * MILLISECOND_NS),
+            Flaw::HangsForNineSeconds if affected <= 90 => {
+                return Reply::fail(1_000 * MILLISECOND_NS);
+            }
             Flaw::GarblesOneReply if affected == 1 => {
-                let error = Value::vector(vec![Value::from(UNREADABLE_REPLY), Value::from("\0\0\0")]);
+                let error =
+                    Value::vector(vec![Value::from(UNREADABLE_REPLY), Value::from("\0\0\0")]);
                 return Reply { latency_ns: MILLISECOND_NS, outcome: Outcome::Fail { error } };
             }
             Flaw::Rejects(rejected) if rejected == kind => return Reply::fail(MILLISECOND_NS),
@@ -92,10 +100,13 @@ fn every_workload_passes_the_correct_system_and_no_broken_one() {
         let control = run(workload, Flaw::None, Onset::Start);
         assert_eq!(control.validity, Validity::Valid, "{workload}: {:?}", control.coverage);
         let functions = control.coverage.expect("a run has an account").functions;
-        let halfway =
-            Onset::Operation(functions.values().map(|function| function.before.attempts).sum::<u64>() / 2);
-        let mut rows =
-            vec![(Flaw::StoresNothing, Onset::Start), (Flaw::HangsForNineSeconds, Onset::Operation(10))];
+        let halfway = Onset::Operation(
+            functions.values().map(|function| function.before.attempts).sum::<u64>() / 2,
+        );
+        let mut rows = vec![
+            (Flaw::StoresNothing, Onset::Start),
+            (Flaw::HangsForNineSeconds, Onset::Operation(10)),
+        ];
         for from in [halfway, Onset::FinalPhase] {
             rows.extend(
                 [Flaw::ForgetsOnce, Flaw::TurnsReadOnly, Flaw::Hangs, Flaw::GarblesOneReply]
@@ -105,13 +116,14 @@ fn every_workload_passes_the_correct_system_and_no_broken_one() {
         for from in [Onset::Start, halfway] {
             rows.extend(functions.keys().map(|function| (Flaw::Rejects(function.clone()), from)));
         }
-        // A lease's key disappears when the lease ends, and with `key-count = 1` the workload `ids` never
-        // uses key 1.
+        // A lease's key disappears when the lease ends, and with `key-count = 1` the workload `ids`
+        // never uses key 1.
         if !["lease", "ids"].contains(&workload) {
             rows.extend([halfway, Onset::FinalPhase].map(|from| (Flaw::FreezesAKey, from)));
         }
         for (flaw, from) in rows {
-            // Only a loss of data is a violation. The other systems give no wrong answer, and must not be accused of one.
+            // Only a loss of data is a violation. The other systems give no wrong answer, and must
+            // not be accused of one.
             let validity = run(workload, flaw.clone(), from).validity;
             let is_right = if matches!(flaw, Flaw::ForgetsOnce | Flaw::StoresNothing) {
                 validity != Validity::Valid

@@ -18,7 +18,8 @@ use super::template::{Command, Kind};
 use crate::config::{TestConfig, invalid};
 use crate::under_test::{Cluster, Executed, Execution};
 
-/// Where observations go. The first commands run before the history begins, so that faults are timed from their end.
+/// Where observations go. The first commands run before the history begins, so that faults are
+/// timed from their end.
 enum Sink {
     Waiting(Vec<Observation>),
     History(Arc<Recorder>),
@@ -55,8 +56,8 @@ pub(super) struct Executor {
     working_directory: PathBuf,
     sink: Mutex<Sink>,
     executions: AtomicUsize,
-    /// What has failed before any fault. It is reported once, so that the other tests can still run under
-    /// faults.
+    /// What has failed before any fault. It is reported once, so that the other tests can still run
+    /// under faults.
     first_failures: Mutex<Vec<CommandFailure>>,
     /// How many tests each command has skipped before any fault.
     first_skips: Mutex<BTreeMap<String, usize>>,
@@ -65,7 +66,11 @@ pub(super) struct Executor {
 }
 
 impl Executor {
-    pub fn new(config: &TestConfig, cluster: &Arc<Cluster>, working_directory: PathBuf) -> Executor {
+    pub fn new(
+        config: &TestConfig,
+        cluster: &Arc<Cluster>,
+        working_directory: PathBuf,
+    ) -> Executor {
         Executor {
             cluster: Arc::clone(cluster),
             config: config.clone(),
@@ -78,7 +83,8 @@ impl Executor {
         }
     }
 
-    /// Returns why the commands cannot write to their working directory, if the simulator has failed to copy it.
+    /// Returns why the commands cannot write to their working directory, if the simulator has
+    /// failed to copy it.
     pub fn why_read_only(&self) -> Option<String> {
         if self.working_directory == Path::new(places::COPY) { places::copy_error() } else { None }
     }
@@ -99,7 +105,8 @@ impl Executor {
         Ok(())
     }
 
-    /// Records a reason why the commands have not tested the system, which no single execution shows.
+    /// Records a reason why the commands have not tested the system, which no single execution
+    /// shows.
     pub fn record_undecided(&self, name: String, phase: CommandPhase, how: String) -> Result<()> {
         let problems = vec![CommandProblem::Undecided(how)];
         self.record(vec![Observation::Command {
@@ -111,8 +118,8 @@ impl Executor {
         }])
     }
 
-    /// Runs a command once. It is killed when `time` and the recovery timeout have passed. For `turn`, see
-    /// [`Execution::turn`].
+    /// Runs a command once. It is killed when `time` and the recovery timeout have passed. For
+    /// `turn`, see [`Execution::turn`].
     pub async fn run(
         &self,
         command: &Command,
@@ -125,8 +132,8 @@ impl Executor {
         Ok(ended)
     }
 
-    /// Runs a command until it stops failing, for at most the recovery timeout. Queued work takes its time, and a pool notices a lost
-    /// connection only when that is used.
+    /// Runs a command until it stops failing, for at most the recovery timeout. Queued work takes
+    /// its time, and a pool notices a lost connection only when that is used.
     pub async fn run_with_retries(
         &self,
         command: &Command,
@@ -162,14 +169,15 @@ impl Executor {
         let executed = self.execute(command, turn, within).await?;
         let took = began.elapsed();
         let is_read_only = self.why_read_only().is_some();
-        let circumstances = Circumstances { config: &self.config, command, phase, within, is_read_only };
+        let circumstances =
+            Circumstances { config: &self.config, command, phase, within, is_read_only };
         let mut judgement = tokio::task::block_in_place(|| circumstances.judge(&executed));
         self.compare_skips(command, phase, &mut judgement);
         self.record(executed.results.assertions)?;
         self.record_scope(judgement.assumptions.clone(), judgement.not_checked.clone())?;
-        judgement
-            .problems
-            .retain(|problem| !lock(&self.first_failures).iter().any(|first| is_repetition(problem, first)));
+        judgement.problems.retain(|problem| {
+            !lock(&self.first_failures).iter().any(|first| is_repetition(problem, first))
+        });
         Ok(Ended {
             judgement,
             has_timed_out: executed.exit_code.is_none(),
@@ -178,8 +186,9 @@ impl Executor {
         })
     }
 
-    /// Makes the result inconclusive if, without a fault, more tests are skipped than at first. A test may skip itself because its
-    /// data exists already, or because its service has not recovered.
+    /// Makes the result inconclusive if, without a fault, more tests are skipped than at first. A
+    /// test may skip itself because its data exists already, or because its service has not
+    /// recovered.
     fn compare_skips(&self, command: &Command, phase: CommandPhase, judgement: &mut Judgement) {
         let mut first_skips = lock(&self.first_skips);
         let when = match phase {
@@ -197,7 +206,9 @@ impl Executor {
     }
 
     fn record_end(&self, command: &Command, phase: CommandPhase, ended: &Ended) -> Result<()> {
-        if matches!(phase, CommandPhase::First | CommandPhase::Repeated) && command.kind != Kind::First {
+        if matches!(phase, CommandPhase::First | CommandPhase::Repeated)
+            && command.kind != Kind::First
+        {
             lock(&self.first_failures).extend(ended.failures().cloned());
         }
         let mut problems = ended.judgement.problems.clone();
@@ -212,7 +223,11 @@ impl Executor {
     }
 
     /// Records the assumptions and the notes on what was not checked, without duplicates.
-    fn record_scope(&self, mut assumptions: Vec<String>, mut not_checked: Vec<String>) -> Result<()> {
+    fn record_scope(
+        &self,
+        mut assumptions: Vec<String>,
+        mut not_checked: Vec<String>,
+    ) -> Result<()> {
         for sentences in [&mut assumptions, &mut not_checked] {
             sentences.retain(|sentence| lock(&self.stated).insert(sentence.clone()));
         }
@@ -243,8 +258,8 @@ impl Executor {
     }
 }
 
-/// Returns a command in which `go test` does not report a cached success. `GOFLAGS` cannot do that, because it would replace the flags of
-/// `go env -w`, such as the tags that select the tests.
+/// Returns a command in which `go test` does not report a cached success. `GOFLAGS` cannot do that,
+/// because it would replace the flags of `go env -w`, such as the tags that select the tests.
 fn without_go_cache(mut words: Vec<String>) -> Vec<String> {
     if let Some(go) = words.windows(2).position(|pair| pair == ["go", "test"])
         // Go accepts `-C` only as the first option.

@@ -1,4 +1,5 @@
-//! Judges one execution of a command, by its exit code, its [test reports](super::junit), its histories and its traffic.
+//! Judges one execution of a command, by its exit code, its [test reports](super::junit), its
+//! histories and its traffic.
 
 use std::path::Path;
 use std::time::Duration;
@@ -18,13 +19,16 @@ use crate::config::{NO_SYSTEM, TestConfig};
 use crate::under_test::Executed;
 use crate::verdict::within_limits;
 
-pub(super) const NO_REPLIES: &str = "received no data from any node, so it has not tested the system. Give it `{address}:{port}`, or the name of a role";
+pub(super) const NO_REPLIES: &str = "received no data from any node, so it has not tested the \
+    system. Give it `{address}:{port}`, or the name of a role";
 
 pub(super) const NO_TESTS: &str = "found no tests, or skipped them all";
 
-pub(super) const KEEP_THE_DATA: &str = "Let the tests use fresh ids and keep their data (docs/services.md)";
+pub(super) const KEEP_THE_DATA: &str =
+    "Let the tests use fresh ids and keep their data (docs/services.md)";
 
-const OTHER_STEPS: &str = "which may have another cause besides its failed tests. To waive those, run it from a script that then exits with 0 (docs/services.md)";
+const OTHER_STEPS: &str = "which may have another cause besides its failed tests. To waive those, \
+    run it from a script that then exits with 0 (docs/services.md)";
 
 #[derive(Default)]
 pub(super) struct Judgement {
@@ -64,8 +68,9 @@ impl Circumstances<'_> {
         let mut tests = Tests::default();
         for report in &executed.results.test_reports {
             if let Err(error) = tests.add(report) {
-                judgement
-                    .add_undecided(format!("wrote a file that is not JUnit XML to {{results}}: {error}"));
+                judgement.add_undecided(format!(
+                    "wrote a file that is not JUnit XML to {{results}}: {error}"
+                ));
             }
         }
         judgement.skipped_tests = tests.skipped;
@@ -75,18 +80,25 @@ impl Circumstances<'_> {
             }
             Some(code) if tests.explain(code) => {
                 self.check_what_was_tested(executed, &tests, &mut judgement);
-                if code != 0 && self.phase != CommandPhase::Driving && !is_only_a_runner(&self.command.words)
+                if code != 0
+                    && self.phase != CommandPhase::Driving
+                    && !is_only_a_runner(&self.command.words)
                 {
-                    judgement.shortfall.get_or_insert(format!("exited with code {code}, {OTHER_STEPS}"));
+                    judgement
+                        .shortfall
+                        .get_or_insert(format!("exited with code {code}, {OTHER_STEPS}"));
                 }
             }
-            Some(code) => tests.failures.push(CommandFailure::Exit { code, log: executed.log.clone() }),
+            Some(code) => {
+                tests.failures.push(CommandFailure::Exit { code, log: executed.log.clone() })
+            }
             None => judgement.add_undecided(format!(
                 "was cut off after {} s. If it needs longer, raise --recovery-timeout",
                 self.within.as_secs()
             )),
         }
-        let has_passed_before = self.phase != CommandPhase::First && self.command.kind == Kind::Plain;
+        let has_passed_before =
+            self.phase != CommandPhase::First && self.command.kind == Kind::Plain;
         if self.is_read_only && !has_passed_before && !tests.failures.is_empty() {
             judgement.add_undecided("failed, perhaps because its directory is read-only");
         } else {
@@ -98,16 +110,19 @@ impl Circumstances<'_> {
         judgement
     }
 
-    /// Checks that the execution has tested something. This matters even if a test failed, because that test
-    /// may have a waiver.
+    /// Checks that the execution has tested something. This matters even if a test failed, because
+    /// that test may have a waiver.
     fn check_what_was_tested(&self, executed: &Executed, tests: &Tests, judgement: &mut Judgement) {
         let has_reports = !executed.results.test_reports.is_empty();
         if !has_reports && self.command.kind != Kind::Check {
-            let gap = "which tests ran: only the exit code is known, unless the command writes JUnit XML to {results}/junit.xml";
+            let gap = "which tests ran: only the exit code is known, unless the command writes \
+                       JUnit XML to {results}/junit.xml";
             judgement.not_checked.push(gap.to_owned());
         }
         if self.command.node.is_some() && self.config.system != NO_SYSTEM {
-            judgement.not_checked.push("whether the commands in containers reached the system".to_owned());
+            judgement
+                .not_checked
+                .push("whether the commands in containers reached the system".to_owned());
         }
         judgement.has_no_tests =
             has_reports && tests.passed == 0 && (tests.failures.is_empty() || tests.skipped > 0);
@@ -121,22 +136,34 @@ impl Circumstances<'_> {
     }
 
     /// Applies the stricter requirements for an execution without faults.
-    fn check_what_was_examined(&self, executed: &Executed, tests: &Tests, judgement: &mut Judgement) {
+    fn check_what_was_examined(
+        &self,
+        executed: &Executed,
+        tests: &Tests,
+        judgement: &mut Judgement,
+    ) {
         let has_reports = !executed.results.test_reports.is_empty();
         let is_check = self.command.kind == Kind::Check;
         if is_check {
             judgement.examined = examined(&String::from_utf8_lossy(&executed.output));
             if judgement.examined.is_none() && executed.results.has_asserted {
-                judgement.assumptions.push("--finally reaches its assertions only if it finds the data of the tests. To be sure, print `examined N`".to_owned());
+                judgement.assumptions.push(
+                    "--finally reaches its assertions only if it finds the data of the tests. To \
+                     be sure, print `examined N`"
+                        .to_owned(),
+                );
             }
         }
-        // A test that fails without faults is not reported again under them, so say that it was not checked.
+        // A test that fails without faults is not reported again under them, so say that it was not
+        // checked.
         let precedes_faults = matches!(self.phase, CommandPhase::First | CommandPhase::Repeated);
         for failure in &tests.failures {
             if let CommandFailure::Test { name, .. } = failure
                 && precedes_faults
             {
-                judgement.not_checked.push(format!("`{name}` under faults, since it fails without them"));
+                judgement
+                    .not_checked
+                    .push(format!("`{name}` under faults, since it fails without them"));
             }
         }
         judgement.shortfall = if judgement.has_no_tests {
@@ -148,7 +175,11 @@ impl Circumstances<'_> {
         } else if is_check && judgement.examined == Some(0) {
             Some(format!("has examined nothing. {KEEP_THE_DATA}"))
         } else if is_check && judgement.examined.is_none() && !executed.results.has_asserted {
-            Some("has not shown that it examined anything. Let it print `examined N`, with the number of records".to_owned())
+            Some(
+                "has not shown that it examined anything. Let it print `examined N`, with the \
+                 number of records"
+                    .to_owned(),
+            )
         } else {
             None
         };
@@ -176,24 +207,32 @@ impl Circumstances<'_> {
             }
         }
         let unknown = verdict.checks.iter().find(|check| check.validity == Validity::Unknown);
-        if verdict.readings.iter().any(|reading| reading.spec.initial != verdict.readings[0].spec.initial) {
+        if verdict
+            .readings
+            .iter()
+            .any(|reading| reading.spec.initial != verdict.readings[0].spec.initial)
+        {
             judgement.add_undecided(format!(
-                "recorded {file}, which is invalid unless its keys had values before. Use fresh keys, or write each one first"
+                "recorded {file}, which is invalid unless its keys had values before. Use fresh \
+                 keys, or write each one first"
             ));
         } else if unknown.is_some() || verdict.validity == Validity::Unknown {
             let reason = unknown.map_or("it has no operations", |check| &check.reason);
-            judgement.add_undecided(format!("recorded {file}, which could not be decided: {reason}"));
+            judgement
+                .add_undecided(format!("recorded {file}, which could not be decided: {reason}"));
         }
         let about_histories = |sentence: String| format!("in recorded histories, {sentence}");
         judgement.assumptions.extend(verdict.assumptions.into_iter().map(about_histories));
         judgement.not_checked.extend(verdict.not_checked.into_iter().map(about_histories));
     }
 
-    /// Checks a history as `labrys check` would. Its initial state is left open, so a verdict must not depend on what earlier commands left.
+    /// Checks a history as `labrys check` would. Its initial state is left open, so a verdict must
+    /// not depend on what earlier commands left.
     fn check(&self, history: &Path) -> Result<Verdict> {
         let Model { name, checkers } = Model::load(&self.config.model)?;
         let is_own = !checkers.is_empty();
-        let options = ReadOptions { keep_fields: is_own, literal: is_own, ..ReadOptions::default() };
+        let options =
+            ReadOptions { keep_fields: is_own, literal: is_own, ..ReadOptions::default() };
         let history = read_history(history, &options)?.history;
         let consistency = &self.config.consistency;
         let spec = CheckSpec {
@@ -213,6 +252,8 @@ impl Circumstances<'_> {
 fn examined(output: &str) -> Option<u64> {
     let rests = output.split("examined ").skip(1);
     rests
-        .filter_map(|rest| rest.trim_start().split(|it: char| !it.is_ascii_digit()).next()?.parse().ok())
+        .filter_map(|rest| {
+            rest.trim_start().split(|it: char| !it.is_ascii_digit()).next()?.parse().ok()
+        })
         .min()
 }

@@ -1,7 +1,8 @@
 //! Reads the results of tests from JUnit XML.
 //!
-//! Whether a test has passed follows from the elements alone. The format has no field for the place of an
-//! error, so that comes from the stack trace. It serves only to distinguish the ways in which a test fails.
+//! Whether a test has passed follows from the elements alone. The format has no field for the place
+//! of an error, so that comes from the stack trace. It serves only to distinguish the ways in which
+//! a test fails.
 
 use std::sync::LazyLock;
 
@@ -14,11 +15,12 @@ use roxmltree::{Document, Node};
 
 use crate::under_test::{is_pytest, starts_tests_of_node};
 
-/// The elements that mark a failed test. Maven and nextest write the last two for a test that passed on a
-/// retry. Its first failure still counts.
+/// The elements that mark a failed test. Maven and nextest write the last two for a test that
+/// passed on a retry. Its first failure still counts.
 const FAILURES: [&str; 4] = ["failure", "error", "flakyFailure", "flakyError"];
 
-/// Marks the frames that are not in the user's code. They change with the versions of libraries, and with timing.
+/// Marks the frames that are not in the user's code. They change with the versions of libraries,
+/// and with timing.
 const LIBRARIES: [&str; 10] = [
     "-packages/",
     "/lib/python",
@@ -32,8 +34,8 @@ const LIBRARIES: [&str; 10] = [
     "at org.apache.maven.",
 ];
 
-/// The number of stack frames that identify an error by name. Further frames go into a checksum, to keep a
-/// waiver short.
+/// The number of stack frames that identify an error by name. Further frames go into a checksum, to
+/// keep a waiver short.
 const NAMED_FRAMES: usize = 3;
 
 /// Maximum length of a test's message, which reports use as a headline. The log has the rest.
@@ -45,7 +47,8 @@ pub(super) struct Tests {
     pub passed: usize,
     pub failures: Vec<CommandFailure>,
     pub skipped: usize,
-    /// Whether the runner has reported an error with neither a kind nor a place, such as the crash of a whole file.
+    /// Whether the runner has reported an error with neither a kind nor a place, such as the crash
+    /// of a whole file.
     pub has_anonymous_error: bool,
     is_pytest: bool,
 }
@@ -53,10 +56,12 @@ pub(super) struct Tests {
 impl Tests {
     /// Returns whether a runner with these results would have this exit code.
     pub fn explain(&self, exit_code: i32) -> bool {
-        /// From this code on, a program could not be started, was cut off by `timeout`, or was killed.
+        /// From this code on, a program could not be started, was cut off by `timeout`, or was
+        /// killed.
         const FIRST_ABNORMAL_CODE: i32 = 124;
         // Other runners have codes of their own, or exit with the number of failures.
-        let is_ordinary = if self.is_pytest { exit_code == 1 } else { exit_code < FIRST_ABNORMAL_CODE };
+        let is_ordinary =
+            if self.is_pytest { exit_code == 1 } else { exit_code < FIRST_ABNORMAL_CODE };
         !self.has_anonymous_error && (exit_code == 0 || is_ordinary && !self.failures.is_empty())
     }
 
@@ -68,17 +73,20 @@ impl Tests {
         let root = document.root_element().tag_name().name();
         ensure!(matches!(root, "testsuites" | "testsuite"), "it begins with <{root}>");
         for node in document.descendants() {
-            self.is_pytest |= node.has_tag_name("testsuite") && node.attribute("name") == Some("pytest");
+            self.is_pytest |=
+                node.has_tag_name("testsuite") && node.attribute("name") == Some("pytest");
             // Node.js reports an error after the end of its test only in a comment.
-            self.has_anonymous_error |=
-                node.is_comment() && node.text().is_some_and(|text| text.contains("asynchronous activity"));
+            self.has_anonymous_error |= node.is_comment()
+                && node.text().is_some_and(|text| text.contains("asynchronous activity"));
             let skipped = node.children().find(|child| child.has_tag_name("skipped"));
             // Node.js also reports the error of a test that is expected to fail.
             if skipped.is_some_and(|it| it.attribute("type") == Some("todo")) {
                 continue;
             }
-            let errors: Vec<_> =
-                node.children().filter(|child| FAILURES.contains(&child.tag_name().name())).collect();
+            let errors: Vec<_> = node
+                .children()
+                .filter(|child| FAILURES.contains(&child.tag_name().name()))
+                .collect();
             let has_run = skipped.is_none()
                 && !matches!(node.attribute("status"), Some("notrun" | "disabled" | "skipped"));
             let is_test = node.has_tag_name("testcase") && node.has_attribute("name");
@@ -95,7 +103,8 @@ impl Tests {
     }
 }
 
-/// Returns whether a command only starts pytest or Node.js's runner. Any other may have further steps, or errors that its report lacks.
+/// Returns whether a command only starts pytest or Node.js's runner. Any other may have further
+/// steps, or errors that its report lacks.
 pub(super) fn is_only_a_runner(words: &[String]) -> bool {
     const LAUNCHERS: [&str; 6] = ["coverage", "env", "poetry", "run", "timeout", "uv"];
     let is_launcher = |word: &str| {
@@ -116,9 +125,11 @@ pub(super) fn is_only_a_runner(words: &[String]) -> bool {
     }
 }
 
-/// Describes a failed test. Returns `None` if its error has neither a kind nor a location to identify it.
+/// Describes a failed test. Returns `None` if its error has neither a kind nor a location to
+/// identify it.
 fn failure(test: Node<'_, '_>, error: Node<'_, '_>) -> Option<CommandFailure> {
-    let trace: String = error.descendants().filter(Node::is_text).filter_map(|node| node.text()).collect();
+    let trace: String =
+        error.descendants().filter(Node::is_text).filter_map(|node| node.text()).collect();
     let message = secrets::mask(match error.attribute("message") {
         // Go's converters give each failure the same message.
         None | Some("" | "Failed") => trace.trim(),
@@ -141,8 +152,10 @@ fn failure(test: Node<'_, '_>, error: Node<'_, '_>) -> Option<CommandFailure> {
 
 fn full_name(test: Node<'_, '_>) -> String {
     let scopes = test.ancestors().filter(|node| !node.has_tag_name("testsuites"));
-    let mut names: Vec<_> =
-        scopes.flat_map(|node| [node.attribute("name"), node.attribute("classname")]).flatten().collect();
+    let mut names: Vec<_> = scopes
+        .flat_map(|node| [node.attribute("name"), node.attribute("classname")])
+        .flatten()
+        .collect();
     names.retain(|name| !name.is_empty());
     names.dedup();
     names.reverse();
@@ -165,7 +178,8 @@ fn kind(error: Node<'_, '_>, message: &str, trace: &str) -> String {
     found.map_or_else(|| slug(message), |class| class[1].to_owned())
 }
 
-/// Returns the frames in the user's code, e.g. `test_shop.py:12+helpers.py:3`. Their directories differ between machines.
+/// Returns the frames in the user's code, e.g. `test_shop.py:12+helpers.py:3`. Their directories
+/// differ between machines.
 fn place(trace: &str) -> Option<String> {
     static FRAME: LazyLock<Regex> = LazyLock::new(|| {
         compile(
@@ -173,8 +187,10 @@ fn place(trace: &str) -> Option<String> {
         )
     });
     let own = trace.lines().filter(|line| !LIBRARIES.iter().any(|library| line.contains(library)));
-    let mut frames: Vec<_> =
-        own.filter_map(|line| FRAME.captures(line)).map(|it| format!("{}:{}", &it[1], &it[2])).collect();
+    let mut frames: Vec<_> = own
+        .filter_map(|line| FRAME.captures(line))
+        .map(|it| format!("{}:{}", &it[1], &it[2]))
+        .collect();
     frames.dedup();
     if frames.len() > NAMED_FRAMES {
         let rest = frames.split_off(NAMED_FRAMES).join("+");
@@ -201,7 +217,9 @@ mod tests {
             ("<skipped type='todo'/><failure/>", 0, &[]),
             ("<skipped/><error message='KeyError: 7'/>", 0, &["KeyError@keyerror"]),
             (
-                &format!("<flakyFailure type='Late'><stackTrace>{java}</stackTrace></flakyFailure>"),
+                &format!(
+                    "<flakyFailure type='Late'><stackTrace>{java}</stackTrace></flakyFailure>"
+                ),
                 0,
                 &["Late@Shop.java:7"],
             ),
@@ -219,12 +237,15 @@ mod tests {
         for (content, passed, errors) in table {
             let mut tests = Tests::default();
             let xml = format!(
-                "<testsuite name='Shop'><testcase classname='Shop' name='pays[1]'>{content}</testcase></testsuite>"
+                "<testsuite name='Shop'><testcase classname='Shop' \
+                 name='pays[1]'>{content}</testcase></testsuite>"
             );
             tests.add(&xml).expect(content);
             assert_eq!((tests.passed, tests.failures.len()), (passed, errors.len()), "{content}");
             for (failure, expected) in tests.failures.iter().zip(errors) {
-                let CommandFailure::Test { name, error, .. } = failure else { panic!("{failure:?}") };
+                let CommandFailure::Test { name, error, .. } = failure else {
+                    panic!("{failure:?}")
+                };
                 assert_eq!([name, error], ["Shop::pays[1]", expected]);
             }
         }

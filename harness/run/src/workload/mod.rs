@@ -1,7 +1,7 @@
 //! The workload and the model of a run. Each may be built in, provided by a program, or absent.
 //!
-//! Loading a program runs it. Only the commands that start real nodes may therefore load programs: those commands already trust their
-//! configuration to run code (SECURITY.md).
+//! Loading a program runs it. Only the commands that start real nodes may therefore load programs:
+//! those commands already trust their configuration to run code (SECURITY.md).
 
 mod commands;
 mod executor;
@@ -52,10 +52,15 @@ impl Source {
             program.require_workload()?;
             return Ok(Source::Program(program));
         }
-        Ok(if name == NO_WORKLOAD { Source::None } else { Source::BuiltIn(labrys_workloads::entry(name)?) })
+        Ok(if name == NO_WORKLOAD {
+            Source::None
+        } else {
+            Source::BuiltIn(labrys_workloads::entry(name)?)
+        })
     }
 
-    /// Returns an operation that a ready node replies to, and that does not affect the workload's data.
+    /// Returns an operation that a ready node replies to, and that does not affect the workload's
+    /// data.
     pub fn probe(&self, supports_register: bool) -> Option<Op> {
         match self {
             Source::BuiltIn(_) if supports_register => Some(register_probe()),
@@ -65,8 +70,8 @@ impl Source {
         }
     }
 
-    /// Builds the generators. If the workload is a program and fails later, it stops the run through `stop`, and [`ensure_healthy`]
-    /// returns the cause.
+    /// Builds the generators. If the workload is a program and fails later, it stops the run
+    /// through `stop`, and [`ensure_healthy`] returns the cause.
     pub fn start(&self, options: &WorkloadOptions, stop: &Stop) -> Result<Generators> {
         let nothing = || clients(from_iter([])).boxed();
         let plain = |workload| Generators { setup: None, workload, session: None };

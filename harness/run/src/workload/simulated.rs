@@ -1,4 +1,5 @@
-//! Runs all phases of a built-in workload against a function, in virtual time, and checks the history as a run does.
+//! Runs all phases of a built-in workload against a function, in virtual time, and checks the
+//! history as a run does.
 
 use std::cell::{Cell, RefCell};
 use std::path::Path;
@@ -29,10 +30,12 @@ pub(crate) struct Moment {
     pub is_final_phase: bool,
 }
 
-/// Returns the verdict on a run without faults. `options` is TOML, and `system` performs each operation.
+/// Returns the verdict on a run without faults. `options` is TOML, and `system` performs each
+/// operation.
 pub(crate) fn run(options: &str, system: impl FnMut(Moment, &Op) -> Reply + 'static) -> Verdict {
     let options =
-        TestOptions::parse(&format!("{options}\nnemesis = ['none']"), Path::new("test.toml")).unwrap();
+        TestOptions::parse(&format!("{options}\nnemesis = ['none']"), Path::new("test.toml"))
+            .unwrap();
     let config = options.resolve(Seed(1)).unwrap();
     let Workload { generator, again, old_keys, final_generator } =
         labrys_workloads::build(&config.workload, &config.workload_options()).unwrap();
@@ -55,7 +58,9 @@ pub(crate) fn run(options: &str, system: impl FnMut(Moment, &Op) -> Reply + 'sta
         let system = Rc::clone(&system);
         let count = Rc::clone(&count);
         let simulation = Simulation::new(config.threads()).reply_at(move |phase_ns, invocation| {
-            let Thread::Client(thread) = invocation.thread else { unreachable!("there are no faults") };
+            let Thread::Client(thread) = invocation.thread else {
+                unreachable!("there are no faults")
+            };
             let moment = Moment {
                 thread,
                 time_ns: origin_ns + phase_ns,
@@ -85,7 +90,11 @@ pub(crate) fn run(options: &str, system: impl FnMut(Moment, &Op) -> Reply + 'sta
     // No prefix of the history may be invalid unless the whole is. `--fail-fast` relies on this.
     if verdict.validity != Validity::Invalid {
         for length in [events.len() / 7, events.len() / 2] {
-            assert_ne!(check(&events[..length]).validity, Validity::Invalid, "{length} events of {config:?}");
+            assert_ne!(
+                check(&events[..length]).validity,
+                Validity::Invalid,
+                "{length} events of {config:?}"
+            );
         }
     }
     verdict

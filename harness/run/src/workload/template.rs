@@ -1,4 +1,5 @@
-//! Test templates: directories of commands whose names say when they run. The convention is that of Antithesis.
+//! Test templates: directories of commands whose names say when they run. The convention is that of
+//! Antithesis.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -25,8 +26,8 @@ pub(super) enum Kind {
     Eventually,
     /// After the recovery, if no other command timed out.
     Finally,
-    /// A command that is not part of a template: twice without faults, then like `Serial`, and after the
-    /// recovery.
+    /// A command that is not part of a template: twice without faults, then like `Serial`, and
+    /// after the recovery.
     Plain,
     /// The command of `--finally`. Like `Finally`, but it must show that it has examined something.
     Check,
@@ -51,13 +52,15 @@ pub(super) struct Command {
     pub node: Option<usize>,
 }
 
-/// Returns the templates in `places` and their immediate subdirectories. Refuses one without a command that
-/// runs during the faults.
+/// Returns the templates in `places` and their immediate subdirectories. Refuses one without a
+/// command that runs during the faults.
 pub(super) fn templates(places: &[CommandDirectory]) -> anyhow::Result<Vec<Vec<Command>>> {
     let mut templates: BTreeMap<PathBuf, Vec<Command>> = BTreeMap::new();
     for CommandDirectory { node, path, content: place } in places {
         let directories = names_in(place)?.into_iter().filter(|name| {
-            place.join(name).is_dir() && !name.starts_with("helper_") && !name.starts_with(['_', '.'])
+            place.join(name).is_dir()
+                && !name.starts_with("helper_")
+                && !name.starts_with(['_', '.'])
         });
         for directory in [String::new()].into_iter().chain(directories) {
             for name in names_in(&place.join(&directory))? {
@@ -74,10 +77,12 @@ pub(super) fn templates(places: &[CommandDirectory]) -> anyhow::Result<Vec<Vec<C
             }
         }
     }
-    let is_main = |command: &Command| ![Kind::First, Kind::Eventually, Kind::Finally].contains(&command.kind);
+    let is_main =
+        |command: &Command| ![Kind::First, Kind::Eventually, Kind::Finally].contains(&command.kind);
     if let Some(idle) = templates.values().find(|commands| !commands.iter().any(is_main)) {
         let problem = format!(
-            "`{}` would never run, because its directory has no driver. Put it beside a command such as `parallel_driver_NAME`",
+            "`{}` would never run, because its directory has no driver. Put it beside a command \
+             such as `parallel_driver_NAME`",
             idle[0].name
         );
         return Err(invalid("command", problem).into());
@@ -85,19 +90,23 @@ pub(super) fn templates(places: &[CommandDirectory]) -> anyhow::Result<Vec<Vec<C
     Ok(templates.into_values().collect())
 }
 
-/// Returns the kind of a command, or `None` for another file. Refuses what was probably meant to be a command, but would not run.
+/// Returns the kind of a command, or `None` for another file. Refuses what was probably meant to be
+/// a command, but would not run.
 fn kind_of(name: &str, file: &Path) -> Result<Option<Kind>, ConfigError> {
     // In an image, a link may lead to a file that cannot be seen from here.
-    let is_executable = !file.metadata().is_ok_and(|it| it.is_dir() || it.permissions().mode() & 0o111 == 0);
+    let is_executable =
+        !file.metadata().is_ok_and(|it| it.is_dir() || it.permissions().mode() & 0o111 == 0);
     if let Some(&(_, kind)) = PREFIXES.iter().find(|(prefix, _)| name.starts_with(prefix)) {
-        let problem =
-            || invalid("command", format!("cannot run `{name}`: it is not executable. Use chmod +x"));
+        let problem = || {
+            invalid("command", format!("cannot run `{name}`: it is not executable. Use chmod +x"))
+        };
         return is_executable.then_some(Some(kind)).ok_or_else(problem);
     }
     let starts = || name.match_indices(['_', '-', '.']).map(|(end, _)| &name[..=end]);
     let is_close = |prefix: &&str| {
-        starts()
-            .any(|start| prefix.starts_with(start) || strsim::osa_distance(start, prefix) <= prefix.len() / 4)
+        starts().any(|start| {
+            prefix.starts_with(start) || strsim::osa_distance(start, prefix) <= prefix.len() / 4
+        })
     };
     match PREFIXES.iter().map(|(prefix, _)| *prefix).find(is_close) {
         Some(prefix) if is_executable => Err(invalid(
@@ -109,7 +118,8 @@ fn kind_of(name: &str, file: &Path) -> Result<Option<Kind>, ConfigError> {
 }
 
 fn names_in(directory: &Path) -> io::Result<Vec<String>> {
-    let names = directory.read_dir()?.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned()));
+    let names =
+        directory.read_dir()?.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned()));
     let mut names = names.collect::<io::Result<Vec<_>>>()?;
     names.sort();
     Ok(names)
@@ -129,8 +139,11 @@ mod tests {
                 std::fs::create_dir_all(file.parent().unwrap()).unwrap();
                 std::os::unix::fs::symlink("/bin/sh", file).unwrap();
             }
-            let place =
-                CommandDirectory { node: None, path: root.path().into(), content: root.path().into() };
+            let place = CommandDirectory {
+                node: None,
+                path: root.path().into(),
+                content: root.path().into(),
+            };
             assert_eq!(templates(&[place]).ok().map(|found| found.len()), count, "{check}");
         }
     }
@@ -139,7 +152,10 @@ mod tests {
     fn a_misspelt_prefix_is_refused_and_other_programs_are_ignored() {
         let kind = |name| kind_of(name, Path::new("/bin/sh")).ok();
         assert_eq!(kind("finally_check.sh"), Some(Some(Kind::Finally)));
-        assert_eq!(["finaly_check.sh", "parallel_put", "eventually-all", "frist_x"].map(kind), [None; 4]);
+        assert_eq!(
+            ["finaly_check.sh", "parallel_put", "eventually-all", "frist_x"].map(kind),
+            [None; 4]
+        );
         assert_eq!(["helper_db.py", "list_all", "utils.py"].map(kind), [Some(None); 3]);
         assert!(kind_of("finally_check.sh", Path::new("/etc/passwd")).is_err());
     }

@@ -1,5 +1,5 @@
-//! Tests the workloads for weak guarantees, such as eventual consistency, against simulated systems that keep or break those
-//! guarantees.
+//! Tests the workloads for weak guarantees, such as eventual consistency, against simulated systems
+//! that keep or break those guarantees.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -12,15 +12,20 @@ use super::*;
 
 const NODES: usize = 3;
 
-/// Runs a workload for about 400 operations, and returns the worst check's validity and reason. `system` performs each operation, given
-/// the index of the node that receives it.
-fn run(options: &str, mut system: impl FnMut(usize, &Op) -> Outcome + 'static) -> (Validity, String) {
-    let options = format!("{options}\ntime-limit = '400ms'\nnodes = {NODES}\nconcurrency = 7\nkey-count = 2");
+/// Runs a workload for about 400 operations, and returns the worst check's validity and reason.
+/// `system` performs each operation, given the index of the node that receives it.
+fn run(
+    options: &str,
+    mut system: impl FnMut(usize, &Op) -> Outcome + 'static,
+) -> (Validity, String) {
+    let options =
+        format!("{options}\ntime-limit = '400ms'\nnodes = {NODES}\nconcurrency = 7\nkey-count = 2");
     let verdict = simulated::run(&options, move |at, op| Reply {
         latency_ns: 1_000_000,
         outcome: system(at.thread % NODES, op),
     });
-    let worst = verdict.checks.into_iter().find(|check| check.validity == verdict.validity).unwrap();
+    let worst =
+        verdict.checks.into_iter().find(|check| check.validity == verdict.validity).unwrap();
     (worst.validity, worst.reason)
 }
 
@@ -29,8 +34,8 @@ fn assert_verdict((validity, reason): (Validity, String), expected: Validity, ex
     assert!(validity == expected && reason.contains(expected_text), "{validity:?}: {reason}");
 }
 
-/// Replicas that apply each other's updates 500 operations late. The last replica never receives an update if `is_lost` holds for the
-/// number of its operation.
+/// Replicas that apply each other's updates 500 operations late. The last replica never receives an
+/// update if `is_lost` holds for the number of its operation.
 fn lagging_replicas(is_lost: fn(u64) -> bool) -> impl FnMut(usize, &Op) -> Outcome {
     let replicas = [(); NODES].map(|()| InMemory::new(Breakage::None));
     let mut in_transit = VecDeque::<(u64, usize, Op)>::new();
@@ -41,8 +46,8 @@ fn lagging_replicas(is_lost: fn(u64) -> bool) -> impl FnMut(usize, &Op) -> Outco
             replicas[*to].perform(update);
             in_transit.pop_front();
         }
-        let others =
-            (0..NODES).filter(|to| *to != node && &*op.f != "read" && !(*to == NODES - 1 && is_lost(now)));
+        let others = (0..NODES)
+            .filter(|to| *to != node && &*op.f != "read" && !(*to == NODES - 1 && is_lost(now)));
         in_transit.extend(others.map(|to| (now, to, op.clone())));
         replicas[node].perform(op)
     }
@@ -60,7 +65,11 @@ fn replicas_may_lag_but_each_must_converge() {
         assert_verdict(run(&weak, lagging_replicas(|now| now % 20 == 0)), Invalid, anomaly);
         let mut replicas = lagging_replicas(|_| false);
         let one_is_down_at_the_end = move |node, op: &Op| {
-            if node == 1 && !op.fields.is_empty() { Reply::fail(0).outcome } else { replicas(node, op) }
+            if node == 1 && !op.fields.is_empty() {
+                Reply::fail(0).outcome
+            } else {
+                replicas(node, op)
+            }
         };
         assert_verdict(run(&weak, one_is_down_at_the_end), Unknown, "convergence was not observed");
     }
@@ -101,7 +110,8 @@ fn a_log_may_be_fetched_in_parts_but_must_keep_its_records() {
         let map = InMemory::new(Breakage::None);
         move |_, op: &Op| match map.perform(op) {
             Outcome::Ok(records) if &*op.f == "fetch" => {
-                let is_kept = |record: &&Value| is_kept(record.as_sequence().unwrap()[0].as_int().unwrap());
+                let is_kept =
+                    |record: &&Value| is_kept(record.as_sequence().unwrap()[0].as_int().unwrap());
                 Outcome::Ok(Value::vector(
                     records
                         .as_sequence()
@@ -119,7 +129,10 @@ fn a_log_may_be_fetched_in_parts_but_must_keep_its_records() {
     assert_verdict(run("workload = 'kafka'", log(|_| true)), Valid, "");
     // Two logs in the main phase, and two in the final phase.
     let (validity, reason) = run("workload = 'kafka'", log(|offset| offset != 0));
-    assert!(validity == Invalid && reason.contains("4 × lost") && reason.contains("skipped"), "{reason}");
+    assert!(
+        validity == Invalid && reason.contains("4 × lost") && reason.contains("skipped"),
+        "{reason}"
+    );
     assert_verdict(run("workload = 'kafka'", log(|offset| offset < 20)), Unknown, "may be lost");
 }
 
@@ -141,6 +154,10 @@ fn every_probe_is_answered_each_time() {
     let map = InMemory::new(Breakage::None);
     for (entry, key) in labrys_workloads::WORKLOADS.iter().zip(0..) {
         let probe = (entry.probe)(Value::Int(key));
-        assert!(map.perform(&probe).is_answer() && map.perform(&probe).is_answer(), "{}", entry.name);
+        assert!(
+            map.perform(&probe).is_answer() && map.perform(&probe).is_answer(),
+            "{}",
+            entry.name
+        );
     }
 }

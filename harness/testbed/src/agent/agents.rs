@@ -1,8 +1,9 @@
-//! [`Agents`] broadcasts each fault to all agents in parallel and merges their reports. Each agent applies the part
-//! that concerns its own node; a link fault concerns both ends.
+//! [`Agents`] broadcasts each fault to all agents in parallel and merges their reports. Each agent
+//! applies the part that concerns its own node; a link fault concerns both ends.
 //!
-//! A local journal records the run's machines and the faults that may currently be in effect, for `labrys heal` and for debugging. The
-//! state needed to undo a fault is in each agent's own journal.
+//! A local journal records the run's machines and the faults that may currently be in effect, for
+//! `labrys heal` and for debugging. The state needed to undo a fault is in each agent's own
+//! journal.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -27,7 +28,8 @@ pub struct Agents {
     journal: Mutex<Journal>,
     /// For each fault, the nodes on which it is, or may be, in effect.
     applied: Mutex<BTreeMap<u64, BTreeSet<String>>>,
-    /// Held exclusively during a reboot, which would leave the outcome of any concurrent request unknown.
+    /// Held exclusively during a reboot, which would leave the outcome of any concurrent request
+    /// unknown.
     turn: RwLock<()>,
 }
 
@@ -42,7 +44,8 @@ struct AgentFailure {
 }
 
 impl Agents {
-    /// Opens the local journal, which records `testbed` so that `labrys heal` can reach the agents again.
+    /// Opens the local journal, which records `testbed` so that `labrys heal` can reach the agents
+    /// again.
     pub(crate) fn new(
         agents: impl IntoIterator<Item = AgentConnection>,
         run_tag: &RunTag,
@@ -59,14 +62,16 @@ impl Agents {
         })
     }
 
-    /// Adds to `report` the evidence from those of `nodes` whose agent died while the fault was in effect. On such a node, the
-    /// restarted agent has already undone the fault, earlier than planned.
+    /// Adds to `report` the evidence from those of `nodes` whose agent died while the fault was in
+    /// effect. On such a node, the restarted agent has already undone the fault, earlier than
+    /// planned.
     fn add_early_ends(&self, nodes: &BTreeSet<String>, report: &mut FaultReport) {
         for (node, agent) in self.agents.iter().filter(|(node, _)| nodes.contains(*node)) {
             let Some((known, earlier)) = agent.ended_early(report.fault_id) else { continue };
             merge(report, known);
             let effect = Effect::EndedEarly {
-                by: "a restarted agent, because the agent that applied the fault had exited".to_owned(),
+                by: "a restarted agent, because the agent that applied the fault had exited"
+                    .to_owned(),
                 earlier_ms: u64::try_from(earlier.as_millis()).unwrap_or(u64::MAX),
             };
             report.evidence.extend([Observation { node: node.clone(), effect }]);
@@ -94,15 +99,21 @@ impl Agents {
         in_parallel(agents, |(node, agent)| (node.clone(), ask(agent, step, request)))
     }
 
-    /// Sends a fault to every agent, each of which applies its own part. If any agent fails, the fault is undone wherever it may have
-    /// been applied.
-    pub(super) fn apply(&self, fault_id: u64, resolved: &Fault<Nodes>) -> Result<FaultReport, ClientError> {
+    /// Sends a fault to every agent, each of which applies its own part. If any agent fails, the
+    /// fault is undone wherever it may have been applied.
+    pub(super) fn apply(
+        &self,
+        fault_id: u64,
+        resolved: &Fault<Nodes>,
+    ) -> Result<FaultReport, ClientError> {
         self.journal(&Entry::Intent { fault_id, resolved: resolved.clone() })?;
         let request = Request::Apply { fault_id, resolved: resolved.clone() };
         let result = self.broadcast(&self.all(), InjectionPhase::Apply, &request);
-        let is_applied =
-            |result: &AgentResult| result.as_ref().map_or_else(|error| error.may_be_applied, |_| true);
-        let on_nodes = result.iter().filter(|(_, result)| is_applied(result)).map(|(node, _)| node.clone());
+        let is_applied = |result: &AgentResult| {
+            result.as_ref().map_or_else(|error| error.may_be_applied, |_| true)
+        };
+        let on_nodes =
+            result.iter().filter(|(_, result)| is_applied(result)).map(|(node, _)| node.clone());
         lock(&self.applied).insert(fault_id, on_nodes.collect());
         let (report, failures) = merge_results(fault_id, result);
         if failures.is_empty() {
@@ -110,7 +121,8 @@ impl Agents {
             return Ok(report);
         }
         let undone = self.undo(fault_id);
-        let ending = if undone.is_ok() { "it was undone on all nodes" } else { "undoing it failed too" };
+        let ending =
+            if undone.is_ok() { "it was undone on all nodes" } else { "undoing it failed too" };
         Err(ClientError::Refused(Failure {
             message: format!(
                 "fault {fault_id} ({resolved}) could not be applied on {}; {ending}",
@@ -124,7 +136,8 @@ impl Agents {
     /// Restarts the machines of `nodes` at the same time, and waits until they are back.
     fn reboot(&self, nodes: &Nodes) -> Result<(), ClientError> {
         let agents = nodes.iter().filter_map(|node| self.agents.get(node));
-        let results = in_parallel(agents, |agent| agent.ask::<()>("reboot", agent.reboot_request()));
+        let results =
+            in_parallel(agents, |agent| agent.ask::<()>("reboot", agent.reboot_request()));
         results.into_iter().collect::<Result<(), _>>().map_err(|error| refused(error.to_string()))
     }
 
@@ -151,13 +164,16 @@ impl Agents {
         let result = self.broadcast(&self.all(), InjectionPhase::Undo, &Request::UndoAll);
         let mut applied = lock(&self.applied);
         let mut known: Vec<FaultReport> = Vec::new();
-        // If an agent cannot list the faults it left behind, all faults on its node count as left behind.
+        // If an agent cannot list the faults it left behind, all faults on its node count as left
+        // behind.
         let mut left_behind: BTreeSet<u64> = BTreeSet::new();
         let mut failures = Vec::new();
         for (node, result) in result {
             known.extend(result.unwrap_or_else(|AgentFailure { failure, .. }| {
-                let on_node = applied.iter().filter(|(_, nodes)| nodes.contains(&node)).map(|(id, _)| *id);
-                let is_left = |id: &u64| failure.left_behind.is_empty() || failure.left_behind.contains(id);
+                let on_node =
+                    applied.iter().filter(|(_, nodes)| nodes.contains(&node)).map(|(id, _)| *id);
+                let is_left =
+                    |id: &u64| failure.left_behind.is_empty() || failure.left_behind.contains(id);
                 left_behind.extend(on_node.filter(is_left));
                 failures.push(format!("{node}: {failure}"));
                 failure.faults
@@ -173,7 +189,8 @@ impl Agents {
             let none = FaultReport { fault_id: one.fault_id, ..FaultReport::default() };
             merge(reports.entry(one.fault_id).or_insert(none), one);
         }
-        let undone: Vec<u64> = applied.keys().copied().filter(|id| !left_behind.contains(id)).collect();
+        let undone: Vec<u64> =
+            applied.keys().copied().filter(|id| !left_behind.contains(id)).collect();
         for fault_id in undone {
             applied.remove(&fault_id);
             self.journal(&Entry::Undone { fault_id })?;
@@ -188,9 +205,14 @@ impl Agents {
         }))
     }
 
-    /// Sends all daemon specs to every agent, because every agent also receives the faults that name other nodes.
-    pub(super) fn set_daemons(&self, daemons: BTreeMap<String, DaemonSpec>) -> Result<(), ClientError> {
-        let result = self.broadcast(&self.all(), InjectionPhase::Apply, &Request::SetDaemons { daemons });
+    /// Sends all daemon specs to every agent, because every agent also receives the faults that
+    /// name other nodes.
+    pub(super) fn set_daemons(
+        &self,
+        daemons: BTreeMap<String, DaemonSpec>,
+    ) -> Result<(), ClientError> {
+        let result =
+            self.broadcast(&self.all(), InjectionPhase::Apply, &Request::SetDaemons { daemons });
         let failed = result.into_iter().find_map(|(node, result)| Some((node, result.err()?)));
         failed.map_or(Ok(()), |(node, error)| Err(refused(format!("{node}: {}", error.failure))))
     }
@@ -198,7 +220,8 @@ impl Agents {
 
 impl FaultLink for Agents {
     fn request(&self, request: Request) -> Result<Vec<FaultReport>, ClientError> {
-        if let Request::Apply { fault_id, resolved: resolved @ Fault::Reboot { target } } = &request {
+        if let Request::Apply { fault_id, resolved: resolved @ Fault::Reboot { target } } = &request
+        {
             let _alone = self.turn.write().unwrap_or_else(PoisonError::into_inner);
             let report = self.apply(*fault_id, resolved)?;
             return self.reboot(target).map(|()| vec![report]);
@@ -257,7 +280,8 @@ fn merge_results(fault_id: u64, result: Vec<(String, AgentResult)>) -> (FaultRep
     let mut failures = Vec::new();
     for (node, result) in result {
         let faults = result.unwrap_or_else(|AgentFailure { failure, .. }| {
-            // The report has the details, if there are any. The agent's summary would only repeat ours.
+            // The report has the details, if there are any. The agent's summary would only repeat
+            // ours.
             let has_details = failure.faults.iter().any(|report| !report.failures.is_empty());
             failures.push(if has_details { node } else { format!("{node} ({})", failure.message) });
             failure.faults

@@ -1,8 +1,8 @@
-//! [`attach`]: the remote end of a connection. Finds or starts the agent of a directory, and relays bytes until either
-//! side closes.
+//! [`attach`]: the remote end of a connection. Finds or starts the agent of a directory, and relays
+//! bytes until either side closes.
 //!
-//! The agent receives the listening socket as its standard input, so there is no window in which it is not listening:
-//! connections wait in the backlog until it accepts them.
+//! The agent receives the listening socket as its standard input, so there is no window in which it
+//! is not listening: connections wait in the backlog until it accepts them.
 
 use std::fs::{File, OpenOptions};
 use std::io::{ErrorKind, Read, Write};
@@ -24,8 +24,8 @@ const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Relays standard input and output to the agent of `directory` until either side closes.
 ///
-/// If there is no agent, starts one by running this executable with the command-line arguments in `serve`. The agent gets the listening
-/// socket as its standard input.
+/// If there is no agent, starts one by running this executable with the command-line arguments in
+/// `serve`. The agent gets the listening socket as its standard input.
 pub fn attach(directory: &Path, serve: &[String]) -> Result<()> {
     let stream = find_or_start(directory, serve)?;
     let owned = |fd: std::os::fd::BorrowedFd<'_>| fd.try_clone_to_owned().map(File::from);
@@ -35,8 +35,9 @@ pub fn attach(directory: &Path, serve: &[String]) -> Result<()> {
     relayed.context("relaying the connection")
 }
 
-/// Relays until the agent closes the connection and its final output is flushed. Gives up on that output after `FLUSH_TIMEOUT`:
-/// otherwise a parent process that keeps the pipe open without reading it would keep this process alive forever.
+/// Relays until the agent closes the connection and its final output is flushed. Gives up on that
+/// output after `FLUSH_TIMEOUT`: otherwise a parent process that keeps the pipe open without
+/// reading it would keep this process alive forever.
 fn relay(
     stream: UnixStream,
     input: impl Read + Send + 'static,
@@ -47,8 +48,8 @@ fn relay(
     let (done, is_done) = channel();
     thread::Builder::new().name("to-agent".to_owned()).spawn(move || {
         copy(input, &to_agent);
-        // The harness disconnected. Shutting down the socket ends this process. The agent keeps running and waits for a new
-        // connection.
+        // The harness disconnected. Shutting down the socket ends this process. The agent keeps
+        // running and waits for a new connection.
         let _ = to_agent.shutdown(std::net::Shutdown::Both);
     })?;
     let all_written = done.clone();
@@ -101,13 +102,19 @@ fn find_or_start(directory: &Path, serve: &[String]) -> Result<UnixStream> {
     let socket = directory.join(SOCKET);
     // Remove a stale socket. If that fails, `bind` reports the problem.
     let _ = std::fs::remove_file(&socket);
-    let listener = UnixListener::bind(socket_path(&lock)).with_context(|| socket.display().to_string())?;
+    let listener =
+        UnixListener::bind(socket_path(&lock)).with_context(|| socket.display().to_string())?;
     let log = directory.join(LOG);
     let opened = OpenOptions::new().create(true).append(true).open(&log);
     let opened = opened.and_then(|errors| Ok((errors.try_clone()?, errors)));
     let (output, errors) = opened.with_context(|| log.display().to_string())?;
     let mut command = Command::new("/proc/self/exe");
-    command.args(serve).current_dir("/").stdin(OwnedFd::from(listener)).stdout(output).stderr(errors);
+    command
+        .args(serve)
+        .current_dir("/")
+        .stdin(OwnedFd::from(listener))
+        .stdout(output)
+        .stderr(errors);
     // The agent outlives this process and is reaped by init.
     drop(command.spawn().context("starting the agent")?);
     connect(directory)?.with_context(|| format!("{}: the agent is not listening", socket.display()))
@@ -117,7 +124,11 @@ fn find_or_start(directory: &Path, serve: &[String]) -> Result<UnixStream> {
 pub(super) fn connect(directory: &Path) -> Result<Option<UnixStream>> {
     match File::open(directory).and_then(|handle| UnixStream::connect(socket_path(&handle))) {
         Ok(stream) => Ok(Some(stream)),
-        Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::ConnectionRefused) => Ok(None),
+        Err(error)
+            if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::ConnectionRefused) =>
+        {
+            Ok(None)
+        }
         Err(error) => Err(error).with_context(|| directory.join(SOCKET).display().to_string()),
     }
 }

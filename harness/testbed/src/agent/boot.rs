@@ -9,7 +9,8 @@ use crate::lifecycle::{DAEMON, LIFECYCLE};
 use crate::namespaces::namespace_inode;
 use crate::process;
 
-/// The file in a node's directory that stores the boot ID (see [`current`]) under which its last agent ran.
+/// The file in a node's directory that stores the boot ID (see [`current`]) under which its last
+/// agent ran.
 const FILE: &str = "boot.txt";
 
 /// Returns a text that changes whenever the machine restarts, even if it is a container.
@@ -17,11 +18,12 @@ pub(super) fn current() -> io::Result<String> {
     Ok(format!("{} {}", boot_id()?, process::start_ticks(1).unwrap_or(0)))
 }
 
-/// Returns whether the machine has rebooted since an agent last used `directory`. If so, discards that
-/// agent's process records, because their PIDs may have been reused.
+/// Returns whether the machine has rebooted since an agent last used `directory`. If so, discards
+/// that agent's process records, because their PIDs may have been reused.
 pub(super) fn forget_earlier(directory: &Path) -> io::Result<bool> {
     let current = current()?;
-    let has_restarted = fs::read(directory.join(FILE)).is_ok_and(|earlier| earlier != current.as_bytes());
+    let has_restarted =
+        fs::read(directory.join(FILE)).is_ok_and(|earlier| earlier != current.as_bytes());
     for file in [DAEMON, super::external::WATCHED].map(|name| directory.join(name)) {
         if has_restarted && file.exists() {
             fs::remove_file(file)?;
@@ -30,10 +32,15 @@ pub(super) fn forget_earlier(directory: &Path) -> io::Result<bool> {
     Ok(has_restarted)
 }
 
-/// Records the current boot ID durably, and terminates a line that a reboot may have left incomplete.
+/// Records the current boot ID durably, and terminates a line that a reboot may have left
+/// incomplete.
 pub(super) fn record(directory: &Path, has_restarted: bool) -> io::Result<()> {
     if has_restarted {
-        File::options().create(true).append(true).open(directory.join(LIFECYCLE))?.write_all(b"\n")?;
+        File::options()
+            .create(true)
+            .append(true)
+            .open(directory.join(LIFECYCLE))?
+            .write_all(b"\n")?;
     }
     process::write_atomically(&directory.join(FILE), current()?.as_bytes())?;
     File::open(directory.join(FILE))?.sync_all()

@@ -1,12 +1,15 @@
-//! Cleans up a machine: stops the daemon, undoes faults, kills leftover processes, and reports anything that remains.
+//! Cleans up a machine: stops the daemon, undoes faults, kills leftover processes, and reports
+//! anything that remains.
 //!
-//! The daemon (the node's server process) is stopped first, so that faults on the daemon itself (kill, clock, disk, power cut) need not
-//! be undone. Undoing them would restart or repair a process that is about to be stopped, and would fail on a full disk. Whatever a
-//! fault created, such as a cgroup or a copy of the data, is still removed, but no process is started. The exception is a daemon that
-//! Labrys did not start: it is resumed or restarted, and left running.
+//! The daemon (the node's server process) is stopped first, so that faults on the daemon itself
+//! (kill, clock, disk, power cut) need not be undone. Undoing them would restart or repair a
+//! process that is about to be stopped, and would fail on a full disk. Whatever a fault created,
+//! such as a cgroup or a copy of the data, is still removed, but no process is started. The
+//! exception is a daemon that Labrys did not start: it is resumed or restarted, and left running.
 //!
-//! The machine's clock is restored from its saved state. A fault-injecting disk is a process and a mount, so it is removed together
-//! with the other processes and mounts. None of this needs to write a file.
+//! The machine's clock is restored from its saved state. A fault-injecting disk is a process and a
+//! mount, so it is removed together with the other processes and mounts. None of this needs to
+//! write a file.
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::Ipv4Addr;
@@ -20,8 +23,8 @@ use labrys_nemesis::machine_clock::restore;
 use labrys_nemesis::{Engine, Family, Journal, JournalError, RunTag, Timeouts, firewall_traces};
 
 use super::protocol::{
-    AgentSetup, CleanupReport, FromAgent, HostFailure, MAX_LINE_BYTES, Response, ToAgent, Work, line,
-    read_line,
+    AgentSetup, CleanupReport, FromAgent, HostFailure, MAX_LINE_BYTES, Response, ToAgent, Work,
+    line, read_line,
 };
 use super::{AGENT_MARKER, IDENTITY, JOURNAL, ThisMachine, attach, boot, machine};
 use crate::LocalHost;
@@ -33,8 +36,8 @@ const GRACEFUL_STOP_TIMEOUT: Duration = Duration::from_secs(3);
 /// Time for killed processes to exit. It can be generous, because the wait ends as soon as they do.
 const KILL_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Time for an agent to exit on request before it is killed. The agent may first have to wait for one heartbeat timeout, in case a
-/// harness that just disconnected comes back.
+/// Time for an agent to exit on request before it is killed. The agent may first have to wait for
+/// one heartbeat timeout, in case a harness that just disconnected comes back.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(90);
 
 pub(super) fn clear(engine: &mut Engine, host: &LocalHost, run_tag: &RunTag) -> CleanupReport {
@@ -52,16 +55,18 @@ pub(super) fn clear(engine: &mut Engine, host: &LocalHost, run_tag: &RunTag) -> 
     report
 }
 
-/// Performs the part of the cleanup that needs no nemesis engine: restores the clock, kills the processes that the agent of `directory`
-/// started, removes the mounts below `directory`, and lists what remains.
+/// Performs the part of the cleanup that needs no nemesis engine: restores the clock, kills the
+/// processes that the agent of `directory` started, removes the mounts below `directory`, and lists
+/// what remains.
 fn sweep(host: &LocalHost, run_tag: &RunTag, report: &mut CleanupReport) {
     let directory = host.directory();
     match restore(directory, &mut ThisMachine) {
         Ok(None) => {}
         Ok(Some(off_ns)) => {
-            report
-                .undone
-                .push(format!("the machine's clock, which was off by {:.1} ms", off_ns as f64 / 1e6));
+            report.undone.push(format!(
+                "the machine's clock, which was off by {:.1} ms",
+                off_ns as f64 / 1e6
+            ));
         }
         Err(error) => report.left.push(format!("cannot restore the machine's clock: {error}")),
     }
@@ -74,11 +79,17 @@ fn sweep(host: &LocalHost, run_tag: &RunTag, report: &mut CleanupReport) {
         let _ = Command::new("umount").args(["-l", "--", &mount_point]).output();
     }
     report.left.extend(
-        marked_processes(directory).into_iter().map(|(_, description)| format!("process {description}")),
+        marked_processes(directory)
+            .into_iter()
+            .map(|(_, description)| format!("process {description}")),
     );
-    report.left.extend(mounts_below(directory).into_iter().map(|left| format!("a mount on {left}")));
+    report
+        .left
+        .extend(mounts_below(directory).into_iter().map(|left| format!("a mount on {left}")));
     report.left.extend(
-        firewall_traces(host, Some(run_tag)).into_iter().map(|left| format!("the firewall rules of {left}")),
+        firewall_traces(host, Some(run_tag))
+            .into_iter()
+            .map(|left| format!("the firewall rules of {left}")),
     );
 }
 
@@ -89,11 +100,15 @@ fn stop_daemon(host: &LocalHost) -> Option<String> {
     if is_gone() {
         return None;
     }
-    // Send SIGCONT first, because a paused process does not handle SIGTERM. `Host::signal` logs SIGTERM and SIGKILL before it sends
-    // them, and does not send them if logging fails.
-    let sent =
-        host.signal(daemon, Signal::Continue).and_then(|()| host.signal(daemon, Signal::Terminate)).is_ok();
-    if !(sent && eventually(GRACEFUL_STOP_TIMEOUT, is_gone)) && host.signal(daemon, Signal::Kill).is_err() {
+    // Send SIGCONT first, because a paused process does not handle SIGTERM. `Host::signal` logs
+    // SIGTERM and SIGKILL before it sends them, and does not send them if logging fails.
+    let sent = host
+        .signal(daemon, Signal::Continue)
+        .and_then(|()| host.signal(daemon, Signal::Terminate))
+        .is_ok();
+    if !(sent && eventually(GRACEFUL_STOP_TIMEOUT, is_gone))
+        && host.signal(daemon, Signal::Kill).is_err()
+    {
         // Logging fails on a full disk. Kill the daemon anyway.
         let _ = process::send(daemon, Signal::Kill);
     }
@@ -107,8 +122,8 @@ fn kill_and_wait(leftover: ProcessIdentity) {
     eventually(KILL_TIMEOUT, || process::identify_live(leftover.pid) != Some(leftover));
 }
 
-/// Returns the live processes started by this directory's agent, including descendants, each with a description.
-/// O(processes).
+/// Returns the live processes started by this directory's agent, including descendants, each with a
+/// description. O(processes).
 fn marked_processes(directory: &Path) -> Vec<(ProcessIdentity, String)> {
     let mark = format!("{AGENT_MARKER}={}", directory.display());
     let mut found = Vec::new();
@@ -130,7 +145,8 @@ fn marked_processes(directory: &Path) -> Vec<(ProcessIdentity, String)> {
 /// Mounts strictly below a directory, the innermost first.
 fn mounts_below(directory: &Path) -> Vec<String> {
     let mounts = std::fs::read_to_string("/proc/self/mounts").unwrap_or_default();
-    let points = mounts.lines().filter_map(|line| line.split_ascii_whitespace().nth(1)).map(str::to_owned);
+    let points =
+        mounts.lines().filter_map(|line| line.split_ascii_whitespace().nth(1)).map(str::to_owned);
     let mut below: Vec<String> = points
         .filter(|point| Path::new(point) != directory && Path::new(point).starts_with(directory))
         .collect();
@@ -138,11 +154,11 @@ fn mounts_below(directory: &Path) -> Vec<String> {
     below
 }
 
-/// Cleans up the node in `directory` using only its journal: stops its agent, if any, and then whatever the agent left
-/// behind.
+/// Cleans up the node in `directory` using only its journal: stops its agent, if any, and then
+/// whatever the agent left behind.
 ///
-/// Idempotent. A missing or unused directory counts as clean. Fails while a harness is connected to the agent, unless
-/// `force` is set.
+/// Idempotent. A missing or unused directory counts as clean. Fails while a harness is connected to
+/// the agent, unless `force` is set.
 pub fn heal(directory: &Path, force: bool) -> Result<CleanupReport> {
     let mut report = stop_agent(directory, force)?;
     boot::forget_earlier(directory).with_context(|| directory.display().to_string())?;
@@ -166,8 +182,12 @@ pub fn heal(directory: &Path, force: bool) -> Result<CleanupReport> {
     let setup: AgentSetup =
         serde_json::from_value(run.testbed).with_context(|| path.display().to_string())?;
     let host = machine::local_host(&setup)?;
-    let engine =
-        Engine::new(run.run_tag, machine::hosts(&setup, &host), Timeouts::default(), (journal, state));
+    let engine = Engine::new(
+        run.run_tag,
+        machine::hosts(&setup, &host),
+        Timeouts::default(),
+        (journal, state),
+    );
     let healed = clear(&mut engine.acting_only_on(setup.node.clone()), &host, &setup.run_tag);
     report.undone.extend(healed.undone);
     report.ended.extend(healed.ended);
@@ -175,7 +195,8 @@ pub fn heal(directory: &Path, force: bool) -> Result<CleanupReport> {
     Ok(report)
 }
 
-/// [Heals](heal) a node and writes the report. Then answers requests to read its files and to remove them, until `input` ends.
+/// [Heals](heal) a node and writes the report. Then answers requests to read its files and to
+/// remove them, until `input` ends.
 pub fn serve_healing(
     directory: &Path,
     force: bool,
@@ -183,7 +204,8 @@ pub fn serve_healing(
     mut output: impl Write,
 ) -> Result<()> {
     let report = heal(directory, force)?;
-    let files = LocalHost::of_this_machine("this machine", Ipv4Addr::LOCALHOST.into(), Path::new("/"))?;
+    let files =
+        LocalHost::of_this_machine("this machine", Ipv4Addr::LOCALHOST.into(), Path::new("/"))?;
     let mut response = Response::CleanedUp(report.clone());
     loop {
         output.write_all(line(&response)?.as_bytes())?;
@@ -193,10 +215,12 @@ pub fn serve_healing(
             Work::Host(work) if !work.is_mutating() => {
                 Response::Host(machine::on_machine(&files, work).map_err(HostFailure::from))
             }
-            Work::ShutDown { remove: true } if report.left.is_empty() => Response::CleanedUp(CleanupReport {
-                left: remove_directory(directory).err().into_iter().collect(),
-                ..CleanupReport::default()
-            }),
+            Work::ShutDown { remove: true } if report.left.is_empty() => {
+                Response::CleanedUp(CleanupReport {
+                    left: remove_directory(directory).err().into_iter().collect(),
+                    ..CleanupReport::default()
+                })
+            }
             other => bail!("unexpected request: {other:?}"),
         };
     }
@@ -227,7 +251,8 @@ fn stop_agent(directory: &Path, force: bool) -> Result<CleanupReport> {
             let text = std::fs::read(directory.join(IDENTITY)).unwrap_or_default();
             let agent = serde_json::from_slice::<ProcessIdentity>(&text).ok();
             // In tests the agent is a thread of this process, which must not kill itself.
-            if let Some(agent) = agent.filter(|agent| agent.pid != std::process::id().cast_signed()) {
+            if let Some(agent) = agent.filter(|agent| agent.pid != std::process::id().cast_signed())
+            {
                 kill_and_wait(agent);
             }
             Ok(CleanupReport::default())

@@ -1,4 +1,5 @@
-//! [`DedupTable`]: remembers requests and their responses, so that each request is executed at most once.
+//! [`DedupTable`]: remembers requests and their responses, so that each request is executed at most
+//! once.
 
 use std::collections::BTreeMap;
 
@@ -22,8 +23,8 @@ pub(super) struct DedupTable {
 }
 
 impl DedupTable {
-    /// Returns the status of request `id`, and registers the request if it is new. O(log n) in the remembered requests, plus a copy of
-    /// the response.
+    /// Returns the status of request `id`, and registers the request if it is new. O(log n) in the
+    /// remembered requests, plus a copy of the response.
     pub fn take(&mut self, id: u64) -> RequestStatus {
         match self.taken.get(&id) {
             Some(Some(answer)) => RequestStatus::Answered(Box::new(answer.clone())),
@@ -68,10 +69,17 @@ mod tests {
         assert_eq!(dedup.take(2), RequestStatus::Answered(Box::new(answer())));
         assert_eq!(dedup.take(3), RequestStatus::New);
         dedup.forget(3);
-        assert_eq!(dedup.take(3), RequestStatus::InProgress, "it is forgotten only when it is done");
+        assert_eq!(
+            dedup.take(3),
+            RequestStatus::InProgress,
+            "it is forgotten only when it is done"
+        );
         dedup.answered(3, answer());
         dedup.forget(1);
-        assert_eq!([dedup.take(2), dedup.take(3)], [RequestStatus::Forgotten, RequestStatus::Forgotten]);
+        assert_eq!(
+            [dedup.take(2), dedup.take(3)],
+            [RequestStatus::Forgotten, RequestStatus::Forgotten]
+        );
         assert_eq!(dedup.take(4), RequestStatus::New);
         dedup.abandon(4);
         assert_eq!(dedup.take(4), RequestStatus::New);

@@ -1,4 +1,5 @@
-//! The agent's part of the [preflight](crate::ssh::preflight): what this machine has, and whom it can reach.
+//! The agent's part of the [preflight](crate::ssh::preflight): what this machine has, and whom it
+//! can reach.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, ErrorKind, Read as _, Write as _};
@@ -20,8 +21,8 @@ use crate::namespaces::status_mask;
 use crate::probe::{Probe, ProbeResult, enough, missing, probe};
 use crate::{LocalHost, process, sockets};
 
-/// Minimum free disk space. With less, a full disk could cause a node's errors. etcd allocates this much at a
-/// time.
+/// Minimum free disk space. With less, a full disk could cause a node's errors. etcd allocates this
+/// much at a time.
 pub(super) const MIN_FREE_MIB: u64 = 64;
 
 /// Timeout of a test connection. It allows for two lost SYNs, which take three seconds.
@@ -75,13 +76,13 @@ pub(crate) struct Examination {
 }
 
 pub(super) fn examine(host: &LocalHost, setup: &AgentSetup, needs: &Needs) -> Examination {
-    let mut found = Examination { boot_id: crate::identity::boot_id().ok(), ..Examination::default() };
+    let mut found =
+        Examination { boot_id: crate::identity::boot_id().ok(), ..Examination::default() };
     for name in &needs.programs {
         let path = find_program(name, needs);
-        let fix = needs
-            .install
-            .as_deref()
-            .unwrap_or("install it there, or add its directory to `program-directories` in the description");
+        let fix = needs.install.as_deref().unwrap_or(
+            "install it there, or add its directory to `program-directories` in the description",
+        );
         let result = path
             .as_ref()
             .map(|path| path.display().to_string())
@@ -102,9 +103,21 @@ pub(super) fn examine(host: &LocalHost, setup: &AgentSetup, needs: &Needs) -> Ex
             }
         });
     }
-    found.condition.push(probe("disk-space", "logs and the node's data", true, disk_space(host.directory())));
-    found.condition.push(probe("leftovers", "a run that has only its own faults", true, leftovers(host)));
-    found.condition.extend(needs.ports.iter().map(|port| probe("port", "the node", true, free_port(*port))));
+    found.condition.push(probe(
+        "disk-space",
+        "logs and the node's data",
+        true,
+        disk_space(host.directory()),
+    ));
+    found.condition.push(probe(
+        "leftovers",
+        "a run that has only its own faults",
+        true,
+        leftovers(host),
+    ));
+    found
+        .condition
+        .extend(needs.ports.iter().map(|port| probe("port", "the node", true, free_port(*port))));
     if let Some(process) = &setup.process {
         found.condition.push(probe(
             "process",
@@ -119,7 +132,9 @@ pub(super) fn examine(host: &LocalHost, setup: &AgentSetup, needs: &Needs) -> Ex
 fn find_program(name: &str, needs: &Needs) -> Option<PathBuf> {
     let path = process::path_with_system_directories();
     let directories = needs.program_directories.iter().cloned().chain(std::env::split_paths(&path));
-    directories.map(|directory| directory.join(name)).find(|file| file.is_absolute() && file.is_file())
+    directories
+        .map(|directory| directory.join(name))
+        .find(|file| file.is_absolute() && file.is_file())
 }
 
 fn examine_firewall(host: &LocalHost, needs: &Needs, found: &mut Examination) {
@@ -135,8 +150,11 @@ fn examine_firewall(host: &LocalHost, needs: &Needs, found: &mut Examination) {
     }
     let is_required = kinds.iter().any(|(_, is_required)| *is_required);
     let Ok(firewall) = find_firewall(host) else {
-        let fix =
-            if nix::unistd::geteuid().is_root() { "install iptables or nftables there" } else { BECOME_ROOT };
+        let fix = if nix::unistd::geteuid().is_root() {
+            "install iptables or nftables there"
+        } else {
+            BECOME_ROOT
+        };
         return found.equipment.push(probe(
             "firewall",
             PURPOSE,
@@ -163,7 +181,8 @@ fn examine_firewall(host: &LocalHost, needs: &Needs, found: &mut Examination) {
                     kind.purpose(),
                     error.lines().next().unwrap_or_default()
                 );
-                let fix = format!("install the kernel's modules for {name}, or leave these faults out");
+                let fix =
+                    format!("install the kernel's modules for {name}, or leave these faults out");
                 found.equipment.push(probe(
                     "firewall",
                     kind.purpose(),
@@ -242,7 +261,8 @@ fn free_port(port: u16) -> ProbeResult {
         return Ok(format!("{port} is free"));
     }
     let fix = format!(
-        "stop that server, which `sudo ss -ltnp 'sport = :{port}'` names, or test it with --attach. If an interrupted run has left it: `labrys heal RUN_DIR`"
+        "stop that server, which `sudo ss -ltnp 'sport = :{port}'` names, or test it with \
+         --attach. If an interrupted run has left it: `labrys heal RUN_DIR`"
     );
     Err(missing(format!("another server listens on {port}"), fix))
 }
@@ -251,12 +271,15 @@ fn running(host: &LocalHost, command: &str) -> ProbeResult {
     const FIX: &str = "start the node, or change `process` in hosts.toml";
     match host.daemon() {
         Ok(Some(process)) => Ok(format!("its PID is {}", process.pid)),
-        Ok(None) => Err(missing(format!("`{command}` did not print the PID of a running process"), FIX)),
+        Ok(None) => {
+            Err(missing(format!("`{command}` did not print the PID of a running process"), FIX))
+        }
         Err(error) => Err(missing(error.to_string(), FIX)),
     }
 }
 
-/// Listens in place of the node, and answers each connection with a greeting that no other server would send.
+/// Listens in place of the node, and answers each connection with a greeting that no other server
+/// would send.
 pub(super) struct Greeter {
     listener: TcpListener,
     thread: Option<JoinHandle<()>>,
@@ -264,8 +287,11 @@ pub(super) struct Greeter {
 
 impl Greeter {
     pub fn start(address: SocketAddr, greeting: String) -> io::Result<Greeter> {
-        let any: IpAddr =
-            if address.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
+        let any: IpAddr = if address.is_ipv4() {
+            Ipv4Addr::UNSPECIFIED.into()
+        } else {
+            Ipv6Addr::UNSPECIFIED.into()
+        };
         // A cloud's public address is not on the machine.
         let listener = TcpListener::bind(&[address, SocketAddr::new(any, address.port())][..])?;
         let accepting = listener.try_clone()?;
@@ -294,17 +320,21 @@ impl Drop for Greeter {
     }
 }
 
-/// Connects to `address` and expects `greeting`, which may be empty. Sends nothing. The error completes a sentence about the address.
+/// Connects to `address` and expects `greeting`, which may be empty. Sends nothing. The error
+/// completes a sentence about the address.
 pub(crate) fn reach(address: SocketAddr, greeting: &str) -> Result<(), String> {
     let mut connection =
-        TcpStream::connect_timeout(&address, GREETING_TIMEOUT).map_err(|error| match error.kind() {
-            ErrorKind::TimedOut => "does not answer".to_owned(),
-            ErrorKind::ConnectionRefused => "refuses connections".to_owned(),
-            kind => format!("cannot be reached ({kind})"),
+        TcpStream::connect_timeout(&address, GREETING_TIMEOUT).map_err(|error| {
+            match error.kind() {
+                ErrorKind::TimedOut => "does not answer".to_owned(),
+                ErrorKind::ConnectionRefused => "refuses connections".to_owned(),
+                kind => format!("cannot be reached ({kind})"),
+            }
         })?;
     let mut answer = vec![0; greeting.len()];
-    let read =
-        connection.set_read_timeout(Some(GREETING_TIMEOUT)).and_then(|()| connection.read_exact(&mut answer));
+    let read = connection
+        .set_read_timeout(Some(GREETING_TIMEOUT))
+        .and_then(|()| connection.read_exact(&mut answer));
     if read.is_ok() && answer == greeting.as_bytes() {
         Ok(())
     } else {

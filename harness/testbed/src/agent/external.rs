@@ -1,4 +1,5 @@
-//! Watches a node's process that Labrys did not start. A service manager would hide its crashes, and cut its kills short.
+//! Watches a node's process that Labrys did not start. A service manager would hide its crashes,
+//! and cut its kills short.
 
 use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
 use std::thread::JoinHandle;
@@ -47,7 +48,8 @@ impl Watch {
     }
 }
 
-/// Returns the process that an earlier agent has watched last, which may be gone by now, or else the current one.
+/// Returns the process that an earlier agent has watched last, which may be gone by now, or else
+/// the current one.
 fn resume(host: &LocalHost) -> Result<Option<ProcessIdentity>, HostError> {
     match lines_of(host, &host.directory().join(WATCHED))?.pop() {
         Some(process) => Ok(Some(process)),
@@ -77,7 +79,8 @@ fn poll(host: &LocalHost, watched: &mut Option<ProcessIdentity>) -> Result<(), H
             );
             if !was_killed {
                 let file = host.directory().join(VANISHED);
-                append_json_line(&file, process).map_err(|source| host.file_error(&file, source))?;
+                append_json_line(&file, process)
+                    .map_err(|source| host.file_error(&file, source))?;
             }
             *watched = None;
         }

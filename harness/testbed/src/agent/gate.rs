@@ -1,4 +1,5 @@
-//! [`Gate`]: tracks in-flight actions that change the machine, and rejects new ones once it is closed.
+//! [`Gate`]: tracks in-flight actions that change the machine, and rejects new ones once it is
+//! closed.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -24,13 +25,15 @@ impl Drop for Guard {
 impl Gate {
     /// Returns `None` if the gate is closed.
     pub fn enter(&self) -> Option<Guard> {
-        // Increment before checking: either the check below sees a concurrent `close`, or that `close` waits for this guard.
+        // Increment before checking: either the check below sees a concurrent `close`, or that
+        // `close` waits for this guard.
         self.in_flight.fetch_add(1, Ordering::SeqCst);
         let guard = Guard(Arc::clone(&self.in_flight));
         (!self.is_closed.load(Ordering::SeqCst)).then_some(guard)
     }
 
-    /// Closes the gate and waits for all guards to be dropped. Returns how many remain after `within`.
+    /// Closes the gate and waits for all guards to be dropped. Returns how many remain after
+    /// `within`.
     pub fn close(&self, within: Duration) -> usize {
         self.is_closed.store(true, Ordering::SeqCst);
         self.wait_until_empty(within)

@@ -1,5 +1,5 @@
-//! [`Link`]: the agent's latest connection. A dedicated thread writes queued messages, so a peer that stops reading
-//! blocks neither the reader nor the heartbeat check.
+//! [`Link`]: the agent's latest connection. A dedicated thread writes queued messages, so a peer
+//! that stops reading blocks neither the reader nor the heartbeat check.
 
 use std::io::Write;
 use std::net::Shutdown;
@@ -12,7 +12,8 @@ use super::gate::{Gate, Guard};
 use super::protocol::{FromAgent, line};
 use crate::process::lock;
 
-/// A peer that accepts no data for this long is considered gone. It is below the default heartbeat timeout.
+/// A peer that accepts no data for this long is considered gone. It is below the default heartbeat
+/// timeout.
 pub(super) const WRITE_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Default)]
@@ -35,9 +36,14 @@ struct Line {
 }
 
 impl Link {
-    /// Makes this connection the latest, closes the previous one, and sends `welcome` first. Returns `false` if a newer
-    /// connection has already taken over.
-    pub fn take_over(&self, number: u64, stream: &UnixStream, welcome: &FromAgent) -> std::io::Result<bool> {
+    /// Makes this connection the latest, closes the previous one, and sends `welcome` first.
+    /// Returns `false` if a newer connection has already taken over.
+    pub fn take_over(
+        &self,
+        number: u64,
+        stream: &UnixStream,
+        welcome: &FromAgent,
+    ) -> std::io::Result<bool> {
         let (queue, message) = channel();
         // Cannot fail: the receiver is still in scope.
         let _ = queue.send((line(welcome)?, self.responses.enter()));
@@ -77,24 +83,26 @@ impl Link {
     /// Waits for a connection until `deadline`. Returns whether there is one.
     pub fn wait_for_connection(&self, deadline: Instant) -> bool {
         let within = deadline.saturating_duration_since(Instant::now());
-        let waited =
-            self.changed.wait_timeout_while(lock(&self.latest), within, |latest| latest.line.is_none());
+        let waited = self
+            .changed
+            .wait_timeout_while(lock(&self.latest), within, |latest| latest.line.is_none());
         waited.unwrap_or_else(PoisonError::into_inner).0.line.is_some()
     }
 
-    /// Queues a message for the latest connection. If that connection is lost, the message is dropped; the harness then resends its
-    /// request and gets the response again.
+    /// Queues a message for the latest connection. If that connection is lost, the message is
+    /// dropped; the harness then resends its request and gets the response again.
     pub fn send(&self, what: &FromAgent) {
         let Ok(text) = line(what) else { return };
         if let Some(line) = &lock(&self.latest).line {
-            // Sending fails if the writer thread has exited after a failed write. The message is then dropped.
+            // Sending fails if the writer thread has exited after a failed write. The message is
+            // then dropped.
             let _ = line.queue.send((text, self.responses.enter()));
         }
     }
 }
 
-/// Writes queued messages until the queue closes. Closes the connection if a write fails, because that write may have left a partial
-/// line.
+/// Writes queued messages until the queue closes. Closes the connection if a write fails, because
+/// that write may have left a partial line.
 fn write_all(message: &Receiver<(String, Option<Guard>)>, mut stream: &UnixStream) {
     for (text, _guard) in message {
         if stream.write_all(text.as_bytes()).is_err() {

@@ -27,7 +27,8 @@ pub(super) fn local_host(setup: &AgentSetup) -> anyhow::Result<LocalHost> {
     let host = LocalHost::of_this_machine(&setup.node, address, &setup.directory)?;
     let path = process::path_with_system_directories();
     let mark = setup.directory.to_string_lossy();
-    let host = host.with_variable(AGENT_MARKER, &mark).with_variable("PATH", &path.to_string_lossy());
+    let host =
+        host.with_variable(AGENT_MARKER, &mark).with_variable("PATH", &path.to_string_lossy());
     Ok(host.with_process(setup.process.clone()))
 }
 
@@ -47,7 +48,9 @@ pub(super) fn on_machine(host: &LocalHost, work: HostWork) -> Result<Value, Host
         HostWork::Run { program, args, within_ms } => {
             let args: Vec<&str> = args.iter().map(String::as_str).collect();
             json(match within_ms {
-                Some(within_ms) => host.run_within(Duration::from_millis(within_ms), &program, &args)?,
+                Some(within_ms) => {
+                    host.run_within(Duration::from_millis(within_ms), &program, &args)?
+                }
                 None => host.run(&program, &args)?,
             })
         }
@@ -78,11 +81,14 @@ pub(super) fn on_machine(host: &LocalHost, work: HostWork) -> Result<Value, Host
             written.map_err(|source| host.file_error(&path, source))?;
             Value::Null
         }
-        HostWork::ListFiles { path } => json(list(&path).map_err(|source| host.file_error(&path, source))?),
+        HostWork::ListFiles { path } => {
+            json(list(&path).map_err(|source| host.file_error(&path, source))?)
+        }
     })
 }
 
-/// Converts a response to JSON. This cannot fail, because responses contain only numbers and strings.
+/// Converts a response to JSON. This cannot fail, because responses contain only numbers and
+/// strings.
 pub(super) fn json(answer: impl Serialize) -> Value {
     serde_json::to_value(answer).unwrap_or_default()
 }

@@ -1,5 +1,5 @@
-//! The agent: runs commands and injects faults on a remote machine, and undoes everything if it loses contact with the
-//! harness.
+//! The agent: runs commands and injects faults on a remote machine, and undoes everything if it
+//! loses contact with the harness.
 //!
 //! ```text
 //!   harness ══ ssh ══► attach (copies bytes) ── agent.sock ──► agent ──► nemesis engine, journal
@@ -7,19 +7,20 @@
 //! ```
 //!
 //! - `protocol`: the messages between harness and agent.
-//! - [`serve`]: the agent itself. It survives lost connections, and acts as a dead man's switch: after ten seconds
-//!   without a heartbeat it undoes all faults, stops the daemon and exits. It is built from `link` (writes to the
-//!   latest connection), `dedup` (at-most-once execution), `gate` (rejects work during shutdown) and `machine`
-//!   (executes host operations).
-//! - [`attach`]: the remote command of each connection. It finds or starts the agent, and relays bytes.
-//! - `AgentConnection`: the harness's end, over any `Transport`, with a `Watchdog` that closes idle connections. It
-//!   implements [`Host`].
+//! - [`serve`]: the agent itself. It survives lost connections, and acts as a dead man's switch:
+//!   after ten seconds without a heartbeat it undoes all faults, stops the daemon and exits. It is
+//!   built from `link` (writes to the latest connection), `dedup` (at-most-once execution), `gate`
+//!   (rejects work during shutdown) and `machine` (executes host operations).
+//! - [`attach`]: the remote command of each connection. It finds or starts the agent, and relays
+//!   bytes.
+//! - `AgentConnection`: the harness's end, over any `Transport`, with a `Watchdog` that closes idle
+//!   connections. It implements [`Host`].
 //! - [`Agents`]: all agents of a run, acting as one nemesis.
 //! - [`heal`]: cleans up after an agent that died, using only its journal.
 //!
-//! A node's directory holds all of the agent's state: `journal.jsonl`, `agent.sock`, `agent.log`, and the files of
-//! [`crate::LocalHost`]. Every process that the agent starts has `AGENT_MARKER` in its environment, so leftover processes can always be
-//! found.
+//! A node's directory holds all of the agent's state: `journal.jsonl`, `agent.sock`, `agent.log`,
+//! and the files of [`crate::LocalHost`]. Every process that the agent starts has `AGENT_MARKER` in
+//! its environment, so leftover processes can always be found.
 
 mod agents;
 mod attach;
@@ -51,7 +52,9 @@ pub use agents::Agents;
 pub use attach::{attach, take_listener};
 pub use cleanup::{heal, serve_healing};
 pub use connection::MachineOutage;
-pub(crate) use connection::{AgentConnection, CONNECT_TIMEOUT, CallError, Channel, ConnectError, Transport};
+pub(crate) use connection::{
+    AgentConnection, CONNECT_TIMEOUT, CallError, Channel, ConnectError, Transport,
+};
 pub use external::VANISHED;
 pub use protocol::CleanupReport;
 pub(crate) use remote_host::Caller;
@@ -59,8 +62,8 @@ pub use serve::serve;
 pub use system_clock::ThisMachine;
 pub(crate) use watchdog::Watchdog;
 
-/// An agent cleans up and exits after this long without a heartbeat. A shorter time would undo faults sooner
-/// after the harness dies, but leave less time to reconnect.
+/// An agent cleans up and exits after this long without a heartbeat. A shorter time would undo
+/// faults sooner after the harness dies, but leave less time to reconnect.
 pub(crate) const HEARTBEAT_TIMEOUT_MS: u64 = 10_000;
 
 /// The agent's files in the node's directory.

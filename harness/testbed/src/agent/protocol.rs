@@ -1,9 +1,10 @@
 //! The protocol between the harness and an agent: JSON Lines over any byte stream.
 //!
-//! A request is executed at most once per *incarnation*, that is, per agent process. After a reconnect the harness resends all
-//! unanswered requests, and the agent replies from its cache to those that it has already executed. Each heartbeat from the harness
-//! acknowledges the responses up to the request ID `received`. The agent then discards those responses, and rejects their requests if
-//! they arrive again.
+//! A request is executed at most once per *incarnation*, that is, per agent process. After a
+//! reconnect the harness resends all unanswered requests, and the agent replies from its cache to
+//! those that it has already executed. Each heartbeat from the harness acknowledges the responses
+//! up to the request ID `received`. The agent then discards those responses, and rejects their
+//! requests if they arrive again.
 //!
 //! Neither end buffers a line longer than [`MAX_LINE_BYTES`].
 
@@ -27,8 +28,8 @@ pub const MAX_LINE_BYTES: u64 = 16 << 20;
 /// The settings that the harness sends in the handshake. The agent also stores them in its journal.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AgentSetup {
-    /// The harness's version of Labrys. An agent from the release for another architecture refuses if its own
-    /// differs.
+    /// The harness's version of Labrys. An agent from the release for another architecture refuses
+    /// if its own differs.
     pub version: String,
     pub run_tag: RunTag,
     pub node: String,
@@ -37,11 +38,12 @@ pub struct AgentSetup {
     pub directory: PathBuf,
     /// The agent cleans up and exits after this long without a heartbeat.
     pub silence_ms: u64,
-    /// Whether clock faults change the machine's clock rather than only the clock that the daemon sees.
+    /// Whether clock faults change the machine's clock rather than only the clock that the daemon
+    /// sees.
     #[serde(default)]
     pub real_clock: bool,
-    /// The node's process, if it is managed externally. The agent may pause and kill it, but leaves it running at the
-    /// end.
+    /// The node's process, if it is managed externally. The agent may pause and kill it, but leaves
+    /// it running at the end.
     pub process: Option<RunningProcess>,
 }
 
@@ -57,8 +59,8 @@ impl AgentSetup {
 pub enum ToAgent {
     // The first message of a normal connection.
     Hello(AgentSetup),
-    // The only message of a connection from `labrys heal`: clean up and exit. Unless `force` is set, the agent refuses while its
-    // harness is connected.
+    // The only message of a connection from `labrys heal`: clean up and exit. Unless `force` is
+    // set, the agent refuses while its harness is connected.
     Heal { force: bool },
     // Acknowledges the responses to all requests up to `received`.
     Heartbeat { received: u64 },
@@ -71,10 +73,11 @@ pub enum Work {
     Nemesis(Request),
     Host(HostWork),
     Preflight(PreflightWork),
-    // Reboots the machine if its boot ID is still `boot`. The request is resent after the reboot, and the new
-    // agent responds.
+    // Reboots the machine if its boot ID is still `boot`. The request is resent after the reboot,
+    // and the new agent responds.
     Reboot { boot: String },
-    // Sent by the harness at the end of the run: clean up and exit. With `remove`, also delete the node's directory.
+    // Sent by the harness at the end of the run: clean up and exit. With `remove`, also delete the
+    // node's directory.
     ShutDown { remove: bool },
 }
 
@@ -113,7 +116,8 @@ pub enum HostWork {
 }
 
 impl HostWork {
-    /// Returns whether this operation may change the machine. Read-only operations are allowed during shutdown.
+    /// Returns whether this operation may change the machine. Read-only operations are allowed
+    /// during shutdown.
     pub fn is_mutating(&self) -> bool {
         use HostWork::{Run, Signal, StartDaemon, WriteFile};
         matches!(self, Run { .. } | StartDaemon(_) | Signal { .. } | WriteFile { .. })
@@ -123,8 +127,9 @@ impl HostWork {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum FromAgent {
-    // `incarnation` identifies the agent process: if it has changed, the agent was restarted and has lost its cached responses.
-    // `undone` reports the faults of the previous incarnation, which this one undid at startup. `boot` changes when the machine restarts.
+    // `incarnation` identifies the agent process: if it has changed, the agent was restarted and
+    // has lost its cached responses. `undone` reports the faults of the previous incarnation, which
+    // this one undid at startup. `boot` changes when the machine restarts.
     Welcome { incarnation: ProcessIdentity, boot: String, undone: Vec<FaultReport> },
     // The agent rejects the handshake, or gives up later.
     Refused { reason: String },
@@ -138,7 +143,8 @@ pub enum FromAgent {
 #[serde(rename_all = "kebab-case")]
 pub enum Response {
     Nemesis(Outcome),
-    // The return value of the [`labrys_host::Host`] method, or the result documented on [`HostWork`].
+    // The return value of the [`labrys_host::Host`] method, or the result documented on
+    // [`HostWork`].
     Host(Result<serde_json::Value, HostFailure>),
     // The response to `Work::ShutDown`.
     CleanedUp(CleanupReport),
@@ -215,21 +221,27 @@ impl<'de> Deserialize<'de> for Bytes {
     }
 }
 
-/// Serializes `value` as one line, including the newline. Fails if it contains a path that is not UTF-8.
+/// Serializes `value` as one line, including the newline. Fails if it contains a path that is not
+/// UTF-8.
 pub fn line(value: &impl Serialize) -> std::io::Result<String> {
     let mut line = serde_json::to_string(value)?;
     line.push('\n');
     Ok(line)
 }
 
-/// Reads the next line, without its newline. Returns `None` at end of input, discarding a partial line. Fails with
-/// [`ErrorKind::InvalidData`] if the line is longer than `max_bytes` or not UTF-8.
-pub fn read_line(reader: &mut (impl BufRead + ?Sized), max_bytes: u64) -> std::io::Result<Option<String>> {
+/// Reads the next line, without its newline. Returns `None` at end of input, discarding a partial
+/// line. Fails with [`ErrorKind::InvalidData`] if the line is longer than `max_bytes` or not UTF-8.
+pub fn read_line(
+    reader: &mut (impl BufRead + ?Sized),
+    max_bytes: u64,
+) -> std::io::Result<Option<String>> {
     let invalid = |detail: String| std::io::Error::new(ErrorKind::InvalidData, detail);
     let mut text = Vec::new();
     reader.take(max_bytes + 1).read_until(b'\n', &mut text)?;
     match text.pop() {
-        Some(b'\n') => String::from_utf8(text).map(Some).map_err(|error| invalid(error.to_string())),
+        Some(b'\n') => {
+            String::from_utf8(text).map(Some).map_err(|error| invalid(error.to_string()))
+        }
         Some(_) if text.len() as u64 >= max_bytes => {
             Err(invalid(format!("a line of more than {max_bytes} bytes")))
         }
@@ -237,7 +249,8 @@ pub fn read_line(reader: &mut (impl BufRead + ?Sized), max_bytes: u64) -> std::i
     }
 }
 
-/// A reader that calls `on_activity` whenever data arrives, so that a long line on a slow connection does not cause a timeout.
+/// A reader that calls `on_activity` whenever data arrives, so that a long line on a slow
+/// connection does not cause a timeout.
 pub struct ActivityReader<R, F> {
     pub reader: R,
     pub on_activity: F,
@@ -274,7 +287,10 @@ mod tests {
     #[test]
     fn messages_round_trip_in_the_documented_format() {
         let request = ToAgent::Request { id: 1, work: Work::Host(HostWork::FindDaemon) };
-        assert_eq!(line(&request).unwrap(), "{\"request\":{\"id\":1,\"work\":{\"host\":\"find-daemon\"}}}\n");
+        assert_eq!(
+            line(&request).unwrap(),
+            "{\"request\":{\"id\":1,\"work\":{\"host\":\"find-daemon\"}}}\n"
+        );
         assert_eq!(line(&FromAgent::Heartbeat).unwrap(), "\"heartbeat\"\n");
         let content = serde_json::to_value(Bytes(vec![0, 255, 10])).unwrap();
         let response = FromAgent::Response { id: 1, answer: Response::Host(Ok(content)) };

@@ -11,11 +11,12 @@ use serde::de::DeserializeOwned;
 use super::connection::{AgentConnection, CallError};
 use super::protocol::{Bytes, HostWork, Response, Work};
 
-/// Chunk size for reads. It can be large, because every byte that arrives resets the idle timeout, even on a slow connection.
+/// Chunk size for reads. It can be large, because every byte that arrives resets the idle timeout,
+/// even on a slow connection.
 const READ_CHUNK_BYTES: usize = 1 << 20;
 
-/// Chunk size for writes. It is small to avoid the idle timeout: heartbeats queue behind a chunk, so the agent sends no reply until the
-/// whole chunk has arrived.
+/// Chunk size for writes. It is small to avoid the idle timeout: heartbeats queue behind a chunk,
+/// so the agent sends no reply until the whole chunk has arrived.
 const WRITE_CHUNK_BYTES: usize = 64 << 10;
 
 /// The harness's end of a connection to an agent, or to `agent heal`.
@@ -37,7 +38,11 @@ pub(crate) trait Caller {
         mut take: impl FnMut(&[u8]) -> Result<(), HostError>,
     ) -> Result<(), HostError> {
         loop {
-            let work = HostWork::ReadFile { path: path.to_owned(), offset, limit: READ_CHUNK_BYTES as u64 };
+            let work = HostWork::ReadFile {
+                path: path.to_owned(),
+                offset,
+                limit: READ_CHUNK_BYTES as u64,
+            };
             let Bytes(chunk) = self.call_host("read a file", work)?;
             take(&chunk)?;
             offset += chunk.len() as u64;
@@ -82,9 +87,17 @@ impl Caller for AgentConnection {
 }
 
 impl AgentConnection {
-    fn run_command(&self, within_ms: Option<u64>, program: &str, args: &[&str]) -> Result<String, HostError> {
+    fn run_command(
+        &self,
+        within_ms: Option<u64>,
+        program: &str,
+        args: &[&str],
+    ) -> Result<String, HostError> {
         let args = args.iter().map(|arg| (*arg).to_owned()).collect();
-        self.call_host("run a command", HostWork::Run { program: program.to_owned(), args, within_ms })
+        self.call_host(
+            "run a command",
+            HostWork::Run { program: program.to_owned(), args, within_ms },
+        )
     }
 }
 
@@ -102,7 +115,12 @@ impl Host for AgentConnection {
         self.run_command(None, program, args)
     }
 
-    fn run_within(&self, within: Duration, program: &str, args: &[&str]) -> Result<String, HostError> {
+    fn run_within(
+        &self,
+        within: Duration,
+        program: &str,
+        args: &[&str],
+    ) -> Result<String, HostError> {
         let within_ms = u64::try_from(within.as_millis()).unwrap_or(u64::MAX);
         self.run_command(Some(within_ms), program, args)
     }
@@ -140,7 +158,11 @@ impl Host for AgentConnection {
         // The first chunk creates the file, so it is sent even if it is empty.
         let (first, rest) = content.split_at(content.len().min(WRITE_CHUNK_BYTES));
         let write = |append, chunk: &[u8]| -> Result<(), HostError> {
-            let work = HostWork::WriteFile { path: path.to_owned(), append, content: Bytes(chunk.to_vec()) };
+            let work = HostWork::WriteFile {
+                path: path.to_owned(),
+                append,
+                content: Bytes(chunk.to_vec()),
+            };
             self.call_host("write a file", work)
         };
         write(false, first)?;

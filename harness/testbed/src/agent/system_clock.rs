@@ -7,12 +7,13 @@ use labrys_nemesis::machine_clock::{Machine, Reading};
 use nix::libc;
 use nix::time::{ClockId, clock_gettime};
 
-/// systemd units that synchronize the clock, under their Debian names and those of other distributions.
+/// systemd units that synchronize the clock, under their Debian names and those of other
+/// distributions.
 const TIME_SERVICES: &[&str] =
     &["chronyd", "chrony", "ntpd", "ntp", "ntpsec", "openntpd", "systemd-timesyncd"];
 
-/// Number of samples per reading. Each sample reads the real-time clock between two reads of the raw monotonic clock. The sample whose
-/// two raw reads are closest together is used.
+/// Number of samples per reading. Each sample reads the real-time clock between two reads of the
+/// raw monotonic clock. The sample whose two raw reads are closest together is used.
 const READINGS: usize = 10;
 
 /// The clock of this machine. Changing it requires `CAP_SYS_TIME`.
@@ -58,9 +59,12 @@ impl Machine for ThisMachine {
     }
 
     fn time_services(&self) -> io::Result<Vec<String>> {
-        // One call, because each takes seconds on a slow machine. It lists a service under its own name only, not under its aliases.
+        // One call, because each takes seconds on a slow machine. It lists a service under its own
+        // name only, not under its aliases.
         let mut command = Command::new("systemctl");
-        command.args(["list-units", "--state=active", "--plain", "--no-legend"]).stdin(Stdio::null());
+        command
+            .args(["list-units", "--state=active", "--plain", "--no-legend"])
+            .stdin(Stdio::null());
         match command.args(TIME_SERVICES.iter().map(|name| format!("{name}.service"))).output() {
             Ok(output) => {
                 let listed = String::from_utf8_lossy(&output.stdout);
@@ -69,8 +73,8 @@ impl Machine for ThisMachine {
                     .filter_map(|line| line.split_whitespace().next()?.strip_suffix(".service"));
                 Ok(names.map(str::to_owned).collect())
             }
-            // Without systemd, no service can be found. If a time service is running anyway, it will correct the clock, and the
-            // later check that the fault took effect will fail.
+            // Without systemd, no service can be found. If a time service is running anyway, it
+            // will correct the clock, and the later check that the fault took effect will fail.
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
             Err(error) => Err(error),
         }
@@ -79,7 +83,11 @@ impl Machine for ThisMachine {
     fn keep(&mut self, service: &str, runs: bool) -> io::Result<()> {
         let action = if runs { "start" } else { "stop" };
         let mut command = Command::new("systemctl");
-        command.args([action, service]).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
+        command
+            .args([action, service])
+            .stdin(Stdio::null())
+            .stdout(Stdio::null())
+            .stderr(Stdio::null());
         if command.status()?.success() {
             Ok(())
         } else {

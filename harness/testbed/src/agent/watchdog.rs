@@ -1,7 +1,7 @@
 //! [`Watchdog`]: the idle timeout of one connection, including its handshake.
 //!
-//! A dedicated thread checks the timeout, so blocked I/O never delays the check. Closing the connection unblocks every thread that
-//! waits for an unresponsive peer.
+//! A dedicated thread checks the timeout, so blocked I/O never delays the check. Closing the
+//! connection unblocks every thread that waits for an unresponsive peer.
 
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
@@ -23,7 +23,8 @@ struct State {
 }
 
 impl Watchdog {
-    /// Starts a watchdog with the idle timeout `within`. It runs until it is dropped or the connection is closed.
+    /// Starts a watchdog with the idle timeout `within`. It runs until it is dropped or the
+    /// connection is closed.
     pub fn start(within: Duration) -> std::io::Result<Arc<Watchdog>> {
         let received_at = Instant::now();
         let state = State { received_at, within, cut: None, is_cut: false, idle_for: None };
@@ -44,7 +45,8 @@ impl Watchdog {
         (state.received_at, state.within) = (Instant::now(), within);
     }
 
-    /// Registers the callback that closes the connection. Calls it immediately if the connection is already closed.
+    /// Registers the callback that closes the connection. Calls it immediately if the connection is
+    /// already closed.
     pub fn on_close(&self, cut: impl Fn() + Send + 'static) {
         let mut state = lock(&self.0);
         if state.is_cut {
@@ -107,7 +109,9 @@ mod tests {
         let notify = cut.clone();
         watchdog.on_close(move || notify.send("open").expect("the receiver is alive"));
         assert_eq!(was_cut.recv_timeout(Duration::from_secs(20)), Ok("open"));
-        assert!(watchdog.timed_out_after().is_some_and(|silent| silent > Duration::from_millis(10)));
+        assert!(
+            watchdog.timed_out_after().is_some_and(|silent| silent > Duration::from_millis(10))
+        );
         watchdog.cut();
         watchdog.on_close(move || cut.send("late").expect("the receiver is alive"));
         assert_eq!(was_cut.try_iter().collect::<Vec<_>>(), ["late"]);

@@ -1,8 +1,9 @@
 //! The cache of unpacked images.
 //!
-//! Each image reference, such as `my-db:7`, has a directory under `~/.cache/labrys/images`. That directory holds a subdirectory for each
-//! version, named by the image's ID, and `current.json`, which names the latest version. A run holds a shared lock on the version that it
-//! uses. A fetch that unpacks the image again removes the older versions that no run has locked.
+//! Each image reference, such as `my-db:7`, has a directory under `~/.cache/labrys/images`. That
+//! directory holds a subdirectory for each version, named by the image's ID, and `current.json`,
+//! which names the latest version. A run holds a shared lock on the version that it uses. A fetch
+//! that unpacks the image again removes the older versions that no run has locked.
 
 use std::fs::{self, DirBuilder, File};
 use std::os::unix::fs::DirBuilderExt as _;
@@ -59,7 +60,8 @@ struct ConfigFile {
 }
 
 impl Image {
-    /// Opens an image that [`fetch`] has cached. Locks it, so that no later fetch removes it before this process exits.
+    /// Opens an image that [`fetch`] has cached. Locks it, so that no later fetch removes it before
+    /// this process exits.
     pub fn open(reference: &str, directory: &Path) -> Result<Image> {
         let open = || {
             let cache = cache_of(&Source::parse(reference, directory)?)?;
@@ -69,7 +71,8 @@ impl Image {
             let ConfigFile { config } = serde_json::from_reader(std::io::BufReader::new(&file))?;
             std::mem::forget(file);
             let config = config.unwrap_or_default();
-            let variable = |text: &String| text.split_once('=').map(|(a, b)| (a.to_owned(), b.to_owned()));
+            let variable =
+                |text: &String| text.split_once('=').map(|(a, b)| (a.to_owned(), b.to_owned()));
             anyhow::Ok(Image {
                 root: cache.join(&id).join("rootfs"),
                 id,
@@ -85,12 +88,18 @@ impl Image {
     }
 }
 
-/// Caches the image `reference`, which a system description in `directory` names. If the image has to be downloaded or unpacked, calls
-/// `on_start` first.
+/// Caches the image `reference`, which a system description in `directory` names. If the image has
+/// to be downloaded or unpacked, calls `on_start` first.
 ///
-/// An archive, or an image from a local container engine, is unpacked again when it has changed. An image from a registry is downloaded
-/// only once, unless `refresh` is set. Concurrent calls for the same reference take turns.
-pub fn fetch(reference: &str, directory: &Path, refresh: bool, on_start: impl FnOnce()) -> Result<()> {
+/// An archive, or an image from a local container engine, is unpacked again when it has changed. An
+/// image from a registry is downloaded only once, unless `refresh` is set. Concurrent calls for the
+/// same reference take turns.
+pub fn fetch(
+    reference: &str,
+    directory: &Path,
+    refresh: bool,
+    on_start: impl FnOnce(),
+) -> Result<()> {
     let fetch = || {
         let source = Source::parse(reference, directory)?;
         let cache = cache_of(&source)?;
@@ -125,7 +134,8 @@ fn add_version(source: &Source, cache: &Path, fingerprint: String) -> Result<()>
     Ok(write_atomically(&cache.join(CURRENT), &serde_json::to_vec(&Current { id, fingerprint })?)?)
 }
 
-/// Removes the `draft` directory, in which an image is unpacked, and the earlier versions that no run uses.
+/// Removes the `draft` directory, in which an image is unpacked, and the earlier versions that no
+/// run uses.
 fn remove_unused(cache: &Path) {
     let kept = current(cache).map(|current| cache.join(current.id));
     for path in fs::read_dir(cache).into_iter().flatten().flatten().map(|entry| entry.path()) {
@@ -136,7 +146,8 @@ fn remove_unused(cache: &Path) {
     }
 }
 
-/// Removes a directory if it can. Makes it writable first, because a failed unpacking may leave read-only directories in it.
+/// Removes a directory if it can. Makes it writable first, because a failed unpacking may leave
+/// read-only directories in it.
 fn remove(directory: &Path) {
     let _ = run(Command::new("chmod").args(["-R", "u+rwX"]).arg(directory));
     let _ = fs::remove_dir_all(directory);
@@ -148,10 +159,14 @@ fn current(cache: &Path) -> Option<Current> {
 }
 
 fn cache_of(source: &Source) -> Result<PathBuf> {
-    let variable = |name| std::env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
+    let variable =
+        |name| std::env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
     let caches = variable("XDG_CACHE_HOME").or_else(|| Some(variable("HOME")?.join(".cache")));
-    let caches = caches.context("there is no directory for the cache. Set HOME or XDG_CACHE_HOME")?;
-    Ok(std::path::absolute(caches)?.join("labrys/images").join(&sha256(&format!("{source:?}"))[..32]))
+    let caches =
+        caches.context("there is no directory for the cache. Set HOME or XDG_CACHE_HOME")?;
+    Ok(std::path::absolute(caches)?
+        .join("labrys/images")
+        .join(&sha256(&format!("{source:?}"))[..32]))
 }
 
 fn sha256(text: &str) -> String {

@@ -21,12 +21,12 @@ use crate::namespaces::test_namespaces;
 /// The `labrys` subcommand that interprets a launcher.
 pub const CONTAINER_PROCESS: &str = "container-process";
 
-/// The directory of the writable layers and the launchers. They may hold secrets, so it is in the private `/run` of the test's
-/// namespaces, which vanishes with the run.
+/// The directory of the writable layers and the launchers. They may hold secrets, so it is in the
+/// private `/run` of the test's namespaces, which vanishes with the run.
 const STATE: &str = "/run/labrys-containers";
 
-/// Directories in which programs keep no data that must survive a power cut. `/tmp` is not listed, because Kafka and
-/// ZooKeeper store their data there by default.
+/// Directories in which programs keep no data that must survive a power cut. `/tmp` is not listed,
+/// because Kafka and ZooKeeper store their data there by default.
 const TRANSIENT: [&str; 7] = ["run", "etc", "dev", "var/run", "var/log", "var/cache", "var/lock"];
 
 /// Proof that this process has mounts of its own, which vanish with the run.
@@ -123,19 +123,25 @@ pub struct Container {
 }
 
 impl Container {
-    /// Mounts the writable layer, creates the volumes, and writes the launcher. For [`Launcher::Exec`], only writes the launcher,
-    /// so [`Launcher::Start`] must be installed first.
+    /// Mounts the writable layer, creates the volumes, and writes the launcher. For
+    /// [`Launcher::Exec`], only writes the launcher, so [`Launcher::Start`] must be installed
+    /// first.
     pub fn install(&self, mounts: OwnMounts) -> Result<()> {
         if self.launcher != Launcher::Exec {
-            self.mount_layer(mounts).context("mounting the image; without root, this needs Linux 5.11")?;
+            self.mount_layer(mounts)
+                .context("mounting the image; without root, this needs Linux 5.11")?;
             self.mount_interpreter().context("mounting the program of Labrys")?;
-            // The container can create setuid files in its volumes, so keep the machine's other users out of the node's directory.
+            // The container can create setuid files in its volumes, so keep the machine's other
+            // users out of the node's directory.
             fs::set_permissions(&self.directory, Permissions::from_mode(0o700))?;
             self.create_volumes()?;
         }
         let path = self.launcher.path(&self.node);
         let json = serde_json::to_string(self)?;
-        fs::write(&path, format!("#!{} {CONTAINER_PROCESS}\n{json}\n", self.state("labrys").display()))?;
+        fs::write(
+            &path,
+            format!("#!{} {CONTAINER_PROCESS}\n{json}\n", self.state("labrys").display()),
+        )?;
         Ok(fs::set_permissions(&path, Permissions::from_mode(0o700))?)
     }
 
@@ -144,16 +150,19 @@ impl Container {
         Ok(serde_json::from_str(text.lines().nth(1).unwrap_or_default())?)
     }
 
-    /// Returns the path of the file or directory `name` in the directory of the container's writable layer.
+    /// Returns the path of the file or directory `name` in the directory of the container's
+    /// writable layer.
     pub(super) fn state(&self, name: &str) -> PathBuf {
         self.launcher.layer(&self.node).join(name)
     }
 
-    /// Mounts this program read-only for the launchers. An image whose entrypoint is `/proc/self/exe` gets hold of that file, as in
-    /// runc's CVE-2019-5736.
+    /// Mounts this program read-only for the launchers. An image whose entrypoint is
+    /// `/proc/self/exe` gets hold of that file, as in runc's CVE-2019-5736.
     fn mount_interpreter(&self) -> Result<()> {
         let path = self.state("labrys");
-        let bind = |source: &Path| mount(Some(source), &path, None::<&str>, MsFlags::MS_BIND, None::<&str>);
+        let bind = |source: &Path| {
+            mount(Some(source), &path, None::<&str>, MsFlags::MS_BIND, None::<&str>)
+        };
         fs::write(&path, "")?;
         if bind(&std::env::current_exe()?).is_err() {
             // The program has been replaced, or its directory is closed to this user.
@@ -168,7 +177,8 @@ impl Container {
             fs::create_dir_all(self.state(name))?;
         }
         fs::write(self.state("staged-file"), "")?;
-        // Name the image by a file descriptor, because its path may contain `,` or `:`, which are separators in the mount options.
+        // Name the image by a file descriptor, because its path may contain `,` or `:`, which are
+        // separators in the mount options.
         let image = open_path(&self.image)?;
         let options = format!(
             "lowerdir={},upperdir={},workdir={}{}",
@@ -178,10 +188,17 @@ impl Container {
             if mounts.has_user_namespace { ",userxattr" } else { "" }
         );
         let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV;
-        Ok(mount(Some("overlay"), &self.state("root"), Some("overlay"), flags, Some(options.as_str()))?)
+        Ok(mount(
+            Some("overlay"),
+            &self.state("root"),
+            Some("overlay"),
+            flags,
+            Some(options.as_str()),
+        )?)
     }
 
-    /// Creates the missing volumes, each with the files that the image has at its path, and syncs them.
+    /// Creates the missing volumes, each with the files that the image has at its path, and syncs
+    /// them.
     pub(super) fn create_volumes(&self) -> Result<()> {
         let image = Root::new(&self.image)?;
         for volume in &self.volumes {
@@ -189,7 +206,8 @@ impl Container {
             if path.symlink_metadata().is_ok() {
                 continue;
             }
-            // Build the volume in a draft directory that the container cannot change, so that a symbolic link cannot redirect the copy.
+            // Build the volume in a draft directory that the container cannot change, so that a
+            // symbolic link cannot redirect the copy.
             let draft = self.data.with_file_name("volume-draft");
             let _ = fs::remove_dir_all(&draft);
             let create = || {
@@ -223,11 +241,12 @@ pub(super) fn volume_name(volume: &str) -> String {
     if name.chars().all(|c| c == '.') { format!("_{name}") } else { name }
 }
 
-/// Returns the files, in sorted order, that a node's container has written outside of its volumes and that look like durable data.
+/// Returns the files, in sorted order, that a node's container has written outside of its volumes
+/// and that look like durable data.
 pub fn files_outside_volumes(node: &str) -> Vec<PathBuf> {
     let mut files = Vec::new();
-    for upper in
-        [Launcher::Start, Launcher::StartOtherVersion].map(|launcher| launcher.layer(node).join("upper"))
+    for upper in [Launcher::Start, Launcher::StartOtherVersion]
+        .map(|launcher| launcher.layer(node).join("upper"))
     {
         for entry in WalkDir::new(&upper).sort_by_file_name().into_iter().flatten() {
             let path = entry.path().strip_prefix(&upper).unwrap_or(entry.path());
@@ -236,7 +255,8 @@ pub fn files_outside_volumes(node: &str) -> Vec<PathBuf> {
                 || path.extension().is_some_and(|extension| {
                     ["pyc", "pid", "lock", "so"].iter().any(|known| extension == *known)
                 });
-            if !is_transient && entry.metadata().is_ok_and(|file| file.is_file() && file.len() > 0) {
+            if !is_transient && entry.metadata().is_ok_and(|file| file.is_file() && file.len() > 0)
+            {
                 files.push(Path::new("/").join(path));
             }
         }

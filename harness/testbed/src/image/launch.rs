@@ -1,8 +1,9 @@
 //! [`launch()`]: enters a container and executes a program in it.
 //!
-//! The process gets its own mount, UTS and user namespaces. It stays in the network namespace of its node, and in the PID namespace of
-//! the test, where faults find it like any other daemon. Its user namespace is created last, so it has no privileges over its mounts or
-//! its network: it can neither make a mount writable nor undo a partition.
+//! The process gets its own mount, UTS and user namespaces. It stays in the network namespace of
+//! its node, and in the PID namespace of the test, where faults find it like any other daemon. Its
+//! user namespace is created last, so it has no privileges over its mounts or its network: it can
+//! neither make a mount writable nor undo a partition.
 
 use std::ffi::OsString;
 use std::fs::{self, File};
@@ -36,10 +37,12 @@ const DEVICE_LINKS: [(&str, &str); 4] = [
 
 const NONE: Option<&str> = None;
 
-/// Replaces this process, which must have only one thread, by a program in the launcher's container.
+/// Replaces this process, which must have only one thread, by a program in the launcher's
+/// container.
 ///
-/// Returns only on failure, with an exit code and the error. The code is [`LAUNCH_FAILED`] if the container cannot be entered. As in
-/// a shell, it is 127 if the program is not found, and 126 if it cannot be executed for another reason.
+/// Returns only on failure, with an exit code and the error. The code is [`LAUNCH_FAILED`] if the
+/// container cannot be entered. As in a shell, it is 127 if the program is not found, and 126 if it
+/// cannot be executed for another reason.
 pub fn launch(launcher: &Path, arguments: &[OsString]) -> (u8, anyhow::Error) {
     let container = Container::read(launcher).map(with_output_directory);
     let mut command = match container.and_then(|container| enter(&container, arguments)) {
@@ -51,11 +54,13 @@ pub fn launch(launcher: &Path, arguments: &[OsString]) -> (u8, anyhow::Error) {
     (code, anyhow!("cannot execute `{}` in the image: {error}", command.get_program().display()))
 }
 
-/// Passes on the variables that tell a command of the workload where its results go, and lets it write there.
+/// Passes on the variables that tell a command of the workload where its results go, and lets it
+/// write there.
 fn with_output_directory(mut container: Container) -> Container {
     for name in ["ANTITHESIS_OUTPUT_DIR", "ANTITHESIS_SDK_LOCAL_OUTPUT", "LABRYS_HISTORIES"] {
-        let Some(path) =
-            std::env::var(name).ok().filter(|path| Path::new(path).starts_with(&container.directory))
+        let Some(path) = std::env::var(name)
+            .ok()
+            .filter(|path| Path::new(path).starts_with(&container.directory))
         else {
             continue;
         };
@@ -92,7 +97,8 @@ fn enter(container: &Container, arguments: &[OsString]) -> Result<Command> {
     let root = Root::new(&container.state("root"))?;
     mount_all(container, &root)?;
     root.create(&container.working_directory, true).context("the working directory")?;
-    // `become_user` writes to `/proc/self`. Open it now, because the container's `/proc` is read-only.
+    // `become_user` writes to `/proc/self`. Open it now, because the container's `/proc` is
+    // read-only.
     let process = open_path(Path::new("/proc/self"))?;
     fchdir(&root.0).and_then(|()| pivot_root(".", ".")).context("pivot_root")?;
     umount2(".", MntFlags::MNT_DETACH).context("detaching the machine's files")?;
@@ -101,14 +107,19 @@ fn enter(container: &Container, arguments: &[OsString]) -> Result<Command> {
     become_user(container, &process).context("creating a user namespace")?;
     close_inherited_files().context("closing inherited descriptors; this needs Linux 5.11")?;
     if FileType::from_raw_mode(fstat(io::stdin())?.st_mode) == FileType::CharacterDevice {
-        // Replace the inherited descriptor: through it, root in the container could change the permissions of the machine's device.
+        // Replace the inherited descriptor: through it, root in the container could change the
+        // permissions of the machine's device.
         command.stdin(File::open("/dev/null")?);
     }
     Ok(command)
 }
 
 fn mount_all(container: &Container, root: &Root) -> Result<()> {
-    let at = |source, target: &Path, is_writable| Mount { source, target: target.to_owned(), is_writable };
+    let at = |source, target: &Path, is_writable| Mount {
+        source,
+        target: target.to_owned(),
+        is_writable,
+    };
     let mut mounts = vec![
         Mount::in_place("/proc", false),
         at(container.state("shm"), Path::new("/dev/shm"), true),
@@ -116,7 +127,8 @@ fn mount_all(container: &Container, root: &Root) -> Result<()> {
         Mount::in_place(&container.directory, false),
         Mount::in_place(&container.data, true),
     ];
-    // If the data directory is on a fault-injecting disk, hide the files that back that disk under an empty directory.
+    // If the data directory is on a fault-injecting disk, hide the files that back that disk under
+    // an empty directory.
     let disk = container.data.parent().filter(|parent| *parent != container.directory);
     mounts.extend(disk.map(|disk| at(container.state("cover"), disk, true)));
     mounts.extend(DEVICES.map(|device| Mount::in_place(device, false)));
@@ -127,21 +139,30 @@ fn mount_all(container: &Container, root: &Root) -> Result<()> {
     mounts.extend(container.mounts.iter().cloned());
     let mut opened = Vec::new();
     for Mount { source, target, is_writable } in mounts {
-        opened.push((open_path(&source).with_context(|| source.display().to_string())?, target, is_writable));
+        opened.push((
+            open_path(&source).with_context(|| source.display().to_string())?,
+            target,
+            is_writable,
+        ));
     }
     let data = Root::new(&container.data)?;
     for volume in &container.volumes {
-        let source =
-            data.open(Path::new(&volume_name(volume))).with_context(|| format!("the volume {volume}"))?;
+        let source = data
+            .open(Path::new(&volume_name(volume)))
+            .with_context(|| format!("the volume {volume}"))?;
         opened.push((source, Path::new("/").join(volume), true));
     }
     // Mount a parent directory before the mounts below it, which it would otherwise hide.
     opened.sort_by_key(|(_, target, _)| target.components().count());
-    // Ignore a failure to mount `/sys`. If Labrys itself runs in a container whose `/sys` is partly masked, the kernel refuses.
-    if let Ok(sys) =
-        root.create(Path::new("/sys"), true).map_err(anyhow::Error::from).and_then(|sys| below(root, sys))
+    // Ignore a failure to mount `/sys`. If Labrys itself runs in a container whose `/sys` is partly
+    // masked, the kernel refuses.
+    if let Ok(sys) = root
+        .create(Path::new("/sys"), true)
+        .map_err(anyhow::Error::from)
+        .and_then(|sys| below(root, sys))
     {
-        let flags = MsFlags::MS_RDONLY | MsFlags::MS_NOSUID | MsFlags::MS_NODEV | MsFlags::MS_NOEXEC;
+        let flags =
+            MsFlags::MS_RDONLY | MsFlags::MS_NOSUID | MsFlags::MS_NODEV | MsFlags::MS_NOEXEC;
         let _ = mount(Some("sysfs"), &path_of(&sys), Some("sysfs"), flags, NONE);
     }
     for (source, target, is_writable) in opened {
@@ -156,8 +177,8 @@ fn mount_all(container: &Container, root: &Root) -> Result<()> {
     Ok(())
 }
 
-/// Mounts `source` at `target` in the container. The mount is created and given its flags at a staging path that the container cannot
-/// rename, and is then moved to `target`.
+/// Mounts `source` at `target` in the container. The mount is created and given its flags at a
+/// staging path that the container cannot rename, and is then moved to `target`.
 fn bind(
     container: &Container,
     root: &Root,
@@ -185,18 +206,21 @@ pub(super) fn make_read_only(path: &Path) -> nix::Result<()> {
     // Keep the flags in `KEPT`, because a remount in a user namespace is not allowed to clear them.
     let old = statvfs(path)?.flags();
     let kept = KEPT.into_iter().filter(|(flag, _)| old.contains(*flag)).map(|(_, flag)| flag);
-    let flags = kept.collect::<MsFlags>() | MsFlags::MS_REMOUNT | MsFlags::MS_BIND | MsFlags::MS_RDONLY;
+    let flags =
+        kept.collect::<MsFlags>() | MsFlags::MS_REMOUNT | MsFlags::MS_BIND | MsFlags::MS_RDONLY;
     mount(NONE, path, NONE, flags, NONE)
 }
 
-/// Returns `target`, or an error if it is the container's root directory, which must not be used as a mount point.
+/// Returns `target`, or an error if it is the container's root directory, which must not be used as
+/// a mount point.
 fn below(root: &Root, target: OwnedFd) -> Result<OwnedFd> {
     let identity = |file| fstat(file).map(|status| (status.st_dev, status.st_ino));
     ensure!(identity(&target)? != identity(&root.0)?, "it is the root directory");
     Ok(target)
 }
 
-/// Enters a user namespace whose only user is the container's. `process` is this process's directory in a writable `/proc`.
+/// Enters a user namespace whose only user is the container's. `process` is this process's
+/// directory in a writable `/proc`.
 fn become_user(container: &Container, process: &OwnedFd) -> io::Result<()> {
     let files = [
         ("setgroups", "deny".to_owned()),
@@ -210,16 +234,22 @@ fn become_user(container: &Container, process: &OwnedFd) -> io::Result<()> {
     })
 }
 
-/// Closes all descriptors but the standard ones at the next exec. Whoever started Labrys may have left some open.
+/// Closes all descriptors but the standard ones at the next exec. Whoever started Labrys may have
+/// left some open.
 #[allow(unsafe_code, reason = "close_range(2) has no safe wrapper")]
 fn close_inherited_files() -> nix::Result<()> {
     use nix::libc::{CLOSE_RANGE_CLOEXEC, SYS_close_range, syscall};
     // SAFETY: the call touches no memory, and closes nothing yet.
-    nix::errno::Errno::result(unsafe { syscall(SYS_close_range, 3, u32::MAX, CLOSE_RANGE_CLOEXEC) }).map(drop)
+    nix::errno::Errno::result(unsafe { syscall(SYS_close_range, 3, u32::MAX, CLOSE_RANGE_CLOEXEC) })
+        .map(drop)
 }
 
-#[allow(unsafe_code, reason = "the safe wrappers need a feature of nix or rustix for this one call")]
+#[allow(
+    unsafe_code,
+    reason = "the safe wrappers need a feature of nix or rustix for this one call"
+)]
 fn set_host_name(name: &str) -> nix::Result<()> {
     // SAFETY: the pointer and the length describe a live string, which the kernel only reads.
-    nix::errno::Errno::result(unsafe { nix::libc::sethostname(name.as_ptr().cast(), name.len()) }).map(drop)
+    nix::errno::Errno::result(unsafe { nix::libc::sethostname(name.as_ptr().cast(), name.len()) })
+        .map(drop)
 }

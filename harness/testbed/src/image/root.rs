@@ -8,11 +8,12 @@ use std::path::{Path, PathBuf};
 use rustix::fs::{Mode, OFlags, ResolveFlags, mkdirat, openat, openat2};
 use rustix::io::Errno;
 
-/// The size up to which [`Root::read`] reads a file. It bounds the memory that an untrusted image can make us
-/// use.
+/// The size up to which [`Root::read`] reads a file. It bounds the memory that an untrusted image
+/// can make us use.
 const MAX_READ_BYTES: u64 = 1 << 20;
 
-/// A directory with untrusted content. The kernel resolves `..` and symbolic links in it as if it were `/` (openat2(2)).
+/// A directory with untrusted content. The kernel resolves `..` and symbolic links in it as if it
+/// were `/` (openat2(2)).
 pub(super) struct Root(pub OwnedFd);
 
 impl Root {
@@ -20,7 +21,8 @@ impl Root {
         open_path(directory).map(Root)
     }
 
-    /// Returns an `O_PATH` descriptor, which identifies the file but cannot read or write it. Use [`path_of`] to access the file.
+    /// Returns an `O_PATH` descriptor, which identifies the file but cannot read or write it. Use
+    /// [`path_of`] to access the file.
     pub fn open(&self, path: &Path) -> io::Result<OwnedFd> {
         let path = Path::new("/").join(path);
         let resolve = ResolveFlags::IN_ROOT | ResolveFlags::NO_MAGICLINKS;
@@ -33,9 +35,11 @@ impl Root {
         }
     }
 
-    /// Like [`Root::open`], but if the path is missing, first creates it as a directory or an empty file, along with its parents.
+    /// Like [`Root::open`], but if the path is missing, first creates it as a directory or an empty
+    /// file, along with its parents.
     pub fn create(&self, path: &Path, is_directory: bool) -> io::Result<OwnedFd> {
-        let (Err(_), Some(parent), Some(name)) = (self.open(path), path.parent(), path.file_name()) else {
+        let (Err(_), Some(parent), Some(name)) = (self.open(path), path.parent(), path.file_name())
+        else {
             return self.open(path);
         };
         let parent = self.create(parent, true)?;
@@ -52,7 +56,8 @@ impl Root {
         }
     }
 
-    /// Returns the first `MAX_READ_BYTES` of a regular file. Returns an empty string if the file is missing, special or unreadable.
+    /// Returns the first `MAX_READ_BYTES` of a regular file. Returns an empty string if the file is
+    /// missing, special or unreadable.
     pub fn read(&self, path: &str) -> String {
         let mut content = Vec::new();
         if let Ok(file) = self.open(Path::new(path))
@@ -70,7 +75,8 @@ pub(super) fn open_path(path: &Path) -> io::Result<OwnedFd> {
     Ok(rustix::fs::open(path, OFlags::PATH | OFlags::CLOEXEC, Mode::empty())?)
 }
 
-/// Returns the path of an open file under `/proc`. This path keeps referring to the same file even if the file is renamed.
+/// Returns the path of an open file under `/proc`. This path keeps referring to the same file even
+/// if the file is renamed.
 pub(super) fn path_of(file: &OwnedFd) -> PathBuf {
     format!("/proc/{}/fd/{}", std::process::id(), file.as_raw_fd()).into()
 }

@@ -30,8 +30,10 @@ pub(super) enum Source {
 impl Source {
     /// Parses the `image` of a description in `directory`.
     pub fn parse(reference: &str, directory: &Path) -> Result<Source> {
-        let file = ARCHIVES.iter().find_map(|format| reference.strip_prefix(format)?.strip_prefix(':'));
-        let is_archive = [".tar", ".tar.gz", ".tgz"].iter().any(|ending| reference.ends_with(ending));
+        let file =
+            ARCHIVES.iter().find_map(|format| reference.strip_prefix(format)?.strip_prefix(':'));
+        let is_archive =
+            [".tar", ".tar.gz", ".tgz"].iter().any(|ending| reference.ends_with(ending));
         if let Some(file) = file.or(is_archive.then_some(reference)) {
             return Ok(Source::Archive(labrys_simulator::places::real_path(&std::path::absolute(
                 directory.join(file),
@@ -47,17 +49,21 @@ impl Source {
         Ok(if in_registry.is_some() { Source::Registry } else { Source::Named }(name.to_owned()))
     }
 
-    /// Resolves `Named` to `Engine` if a local engine has the image, and to `Registry` otherwise. Returns other sources unchanged.
+    /// Resolves `Named` to `Engine` if a local engine has the image, and to `Registry` otherwise.
+    /// Returns other sources unchanged.
     pub fn locate(self) -> Source {
         let Source::Named(name) = self else { return self };
         let in_engine = |client: &'static str| {
-            let id = run(Command::new(client).args(["image", "inspect", "--format={{.Id}}", &name])).ok()?;
+            let id =
+                run(Command::new(client).args(["image", "inspect", "--format={{.Id}}", &name]))
+                    .ok()?;
             Some(Source::Engine { client, id: id.trim().to_owned() })
         };
         ENGINES.into_iter().find_map(in_engine).unwrap_or(Source::Registry(name))
     }
 
-    /// Returns a text that changes whenever a local image does. For an image in a registry, the text is constant.
+    /// Returns a text that changes whenever a local image does. For an image in a registry, the
+    /// text is constant.
     pub fn fingerprint(&self) -> Result<String> {
         Ok(match self {
             Source::Archive(file) => {
@@ -69,7 +75,8 @@ impl Source {
         })
     }
 
-    /// Unpacks the image to `rootfs` in the empty directory `into`, and returns its configuration as JSON.
+    /// Unpacks the image to `rootfs` in the empty directory `into`, and returns its configuration
+    /// as JSON.
     pub fn unpack(&self, into: &Path) -> Result<String> {
         const LAYOUT: &str = "layout:image";
         let tool = |name: &str| {
@@ -83,10 +90,12 @@ impl Source {
         };
         match self {
             Source::Archive(file) => {
-                // Pass the archive through a link, because skopeo would cut its real path off at the first colon.
+                // Pass the archive through a link, because skopeo would cut its real path off at
+                // the first colon.
                 std::os::unix::fs::symlink(file, into.join("archive"))?;
                 let [first, second] = ARCHIVES.map(|format| format!("{format}:archive"));
-                copy(&first, &[]).or_else(|one| copy(&second, &[]).map_err(|two| anyhow!("{one}; {two}")))?
+                copy(&first, &[])
+                    .or_else(|one| copy(&second, &[]).map_err(|two| anyhow!("{one}; {two}")))?
             }
             Source::Engine { client, id } => {
                 run(tool(client).args(["save", "--output=archive", id]))?;
@@ -97,30 +106,34 @@ impl Source {
                 copy(&format!("docker://{name}"), plain_http.as_slice())?
             }
         };
-        let config = run(tool("skopeo").args(["inspect", "--config", "--raw", &format!("oci:{LAYOUT}")]))?;
-        // Use `--rootless` even as root: all files then belong to the caller, and device nodes become empty files.
+        let config =
+            run(tool("skopeo").args(["inspect", "--config", "--raw", &format!("oci:{LAYOUT}")]))?;
+        // Use `--rootless` even as root: all files then belong to the caller, and device nodes
+        // become empty files.
         run(tool("umoci").args(["raw", "unpack", "--rootless", "--image", LAYOUT, "rootfs"]))?;
-        // Make everything writable for the owner, because a read-only directory could not be removed later. Clear the setuid and setgid
-        // bits, which are useless when the container's only user owns all files. chmod does not follow symbolic links.
+        // Make everything writable for the owner, because a read-only directory could not be
+        // removed later. Clear the setuid and setgid bits, which are useless when the container's
+        // only user owns all files. chmod does not follow symbolic links.
         run(tool("chmod").args(["-R", "u+rwX,ug-s", "rootfs"]))?;
         run(tool("rm").args(["-rf", "layout", "archive"]))?;
         Ok(config)
     }
 }
 
-/// Returns whether the name's registry is on this machine. Like Docker, we require TLS only from remote registries.
+/// Returns whether the name's registry is on this machine. Like Docker, we require TLS only from
+/// remote registries.
 fn is_on_loopback(name: &str) -> bool {
     let host = name.split_once('/').and_then(|(registry, _)| registry.split(':').next());
     matches!(host, Some("localhost" | "127.0.0.1"))
 }
 
-/// Runs a tool, and returns its standard output. If the tool fails, the error quotes the last line of its standard error.
+/// Runs a tool, and returns its standard output. If the tool fails, the error quotes the last line
+/// of its standard error.
 pub(super) fn run(command: &mut Command) -> Result<String> {
     let name = command.get_program().to_string_lossy().into_owned();
-    let output = command
-        .stdin(Stdio::null())
-        .output()
-        .map_err(|error| anyhow!("cannot run `{name}`: {error}. Images need: {INSTALL_IMAGE_TOOLS}"))?;
+    let output = command.stdin(Stdio::null()).output().map_err(|error| {
+        anyhow!("cannot run `{name}`: {error}. Images need: {INSTALL_IMAGE_TOOLS}")
+    })?;
     let errors = String::from_utf8_lossy(&output.stderr);
     let last = errors.trim_end().lines().last().unwrap_or_default();
     // skopeo logs `time="…" level=fatal msg="…"`.
@@ -139,7 +152,10 @@ mod tests {
         assert_eq!(parse("build/db.tar"), Some(Source::Archive("/db/build/db.tar".into())));
         assert_eq!(parse("oci-archive:/images/db"), Some(Source::Archive("/images/db".into())));
         assert_eq!(parse("docker://my-db:7"), Some(Source::Registry("my-db:7".to_owned())));
-        assert_eq!(parse("quay.io/a/b@sha256:0f"), Some(Source::Named("quay.io/a/b@sha256:0f".to_owned())));
+        assert_eq!(
+            parse("quay.io/a/b@sha256:0f"),
+            Some(Source::Named("quay.io/a/b@sha256:0f".to_owned()))
+        );
         assert_eq!([parse("--help"), parse("a b"), parse("")], [None, None, None]);
     }
 

@@ -13,7 +13,8 @@ pub struct NoNamespaces {
     pub fix: String,
 }
 
-/// Sysctls that can forbid namespaces: name, forbidding value, allowing value, and whether they also apply to root.
+/// Sysctls that can forbid namespaces: name, forbidding value, allowing value, and whether they
+/// also apply to root.
 const SYSCTLS: [(&str, u64, u64, bool); 4] = [
     ("user.max_user_namespaces", 0, 10_000, false),
     ("user.max_net_namespaces", 0, 10_000, true),
@@ -49,13 +50,18 @@ pub(super) fn diagnose(
             format!("Raise `sysctl user.max_user_namespaces` and its siblings, {OR_ROOT}"),
         ),
         Errno::EINVAL => (
-            "this kernel was built without some of the namespaces (user, mount, net, PID, UTS, IPC)".to_owned(),
+            "this kernel was built without some of the namespaces (user, mount, net, PID, UTS, \
+             IPC)"
+                .to_owned(),
             "Use a kernel that has CONFIG_USER_NS, CONFIG_NET_NS and CONFIG_PID_NS".to_owned(),
         ),
         Errno::EPERM => (
-            "a security policy forbids it, such as a container's seccomp filter, or the process is in a chroot".to_owned(),
-            "In a container allow it (docker run --privileged, or --security-opt seccomp=unconfined --security-opt \
-             systempaths=unconfined), or run labrys as root on the machine itself"
+            "a security policy forbids it, such as a container's seccomp filter, or the process \
+             is in a chroot"
+                .to_owned(),
+            "In a container allow it (docker run --privileged, or --security-opt \
+             seccomp=unconfined --security-opt systempaths=unconfined), or run labrys as root on \
+             the machine itself"
                 .to_owned(),
         ),
         _ => ("the kernel refused".to_owned(), "Run `labrys doctor` for details".to_owned()),

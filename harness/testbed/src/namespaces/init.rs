@@ -1,5 +1,5 @@
-//! Init: PID 1 of the test's namespaces. Sets them up, starts the harness, reaps orphans, forwards signals, and exits
-//! with the harness.
+//! Init: PID 1 of the test's namespaces. Sets them up, starts the harness, reaps orphans, forwards
+//! signals, and exits with the harness.
 //!
 //! It is a fork of the parent without an exec, so it uses no threads and no async runtime.
 
@@ -41,7 +41,9 @@ const STARTING: &str = "starting the harness";
 
 /// The signals that the parent and init wait for: termination requests and SIGCHLD.
 pub(super) fn handled_signals() -> SigSet {
-    [Signal::SIGINT, Signal::SIGTERM, Signal::SIGHUP, Signal::SIGQUIT, Signal::SIGCHLD].into_iter().collect()
+    [Signal::SIGINT, Signal::SIGTERM, Signal::SIGHUP, Signal::SIGQUIT, Signal::SIGCHLD]
+        .into_iter()
+        .collect()
 }
 
 /// Runs init. The parent ignores the exit status and reads the report instead.
@@ -62,8 +64,8 @@ pub(super) fn main(config: &InitConfig, parents_end: &UnixStream, report_to: &Un
     0
 }
 
-/// Requests SIGKILL when the parent dies. Returns `false` if it has already died, in which case no signal would
-/// come.
+/// Requests SIGKILL when the parent dies. Returns `false` if it has already died, in which case no
+/// signal would come.
 fn die_with_parent(report_to: &UnixStream) -> bool {
     if set_pdeathsig(Signal::SIGKILL).is_err() || report_to.set_nonblocking(true).is_err() {
         return false;
@@ -84,10 +86,13 @@ fn set_up_namespaces(config: &InitConfig) -> Result<()> {
     mount(none, "/", none, MsFlags::MS_REC | MsFlags::MS_PRIVATE, none)
         .context("making the mounts private")?;
     let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV;
-    mount(Some("proc"), "/proc", Some("proc"), flags | MsFlags::MS_NOEXEC, none).map_err(|errno| {
-        let hint = "; in a container, parts of /proc must not be masked (docker: --security-opt systempaths=unconfined)";
-        anyhow!("mounting /proc: {errno}{}", if errno == Errno::EPERM { hint } else { "" })
-    })?;
+    mount(Some("proc"), "/proc", Some("proc"), flags | MsFlags::MS_NOEXEC, none).map_err(
+        |errno| {
+            let hint = "; in a container, parts of /proc must not be masked (docker: \
+                        --security-opt systempaths=unconfined)";
+            anyhow!("mounting /proc: {errno}{}", if errno == Errno::EPERM { hint } else { "" })
+        },
+    )?;
     // The sandbox has a `/run` of its own, with the files of the run.
     if !labrys_simulator::places::is_in_sandbox() {
         mount_run(flags).context("mounting /run")?;
@@ -96,7 +101,8 @@ fn set_up_namespaces(config: &InitConfig) -> Result<()> {
     crate::ip::set_loopback_up().context("bringing up the loopback device")
 }
 
-/// Maps root inside to the user outside. A process may map its own IDs without `newuidmap` once it denies `setgroups`.
+/// Maps root inside to the user outside. A process may map its own IDs without `newuidmap` once it
+/// denies `setgroups`.
 fn map_user(user: u32, group: u32) -> std::io::Result<()> {
     std::fs::write("/proc/self/setgroups", "deny")?;
     std::fs::write("/proc/self/uid_map", format!("0 {user} 1"))?;
@@ -118,8 +124,8 @@ fn mount_run(flags: MsFlags) -> std::io::Result<()> {
     Ok(())
 }
 
-/// Mounts an empty `/dev/shm`, so that segments left by killed processes neither outlive the run nor collide with
-/// another run that has the same PIDs.
+/// Mounts an empty `/dev/shm`, so that segments left by killed processes neither outlive the run
+/// nor collide with another run that has the same PIDs.
 fn mount_shared_memory(flags: MsFlags) -> nix::Result<()> {
     match mount(Some("tmpfs"), "/dev/shm", Some("tmpfs"), flags, Some("mode=1777")) {
         // This machine has no `/dev/shm`.
@@ -128,8 +134,8 @@ fn mount_shared_memory(flags: MsFlags) -> nix::Result<()> {
     }
 }
 
-/// Moves to a new process group, so that Ctrl-C reaches only the parent, and allows terminal output from the
-/// background.
+/// Moves to a new process group, so that Ctrl-C reaches only the parent, and allows terminal output
+/// from the background.
 #[allow(unsafe_code, reason = "signal(2) has no safe wrapper")]
 fn detach_from_terminal() {
     // Neither call can fail in a new process. At worst, Ctrl-C would be delivered twice.
@@ -178,7 +184,8 @@ fn reap_until_exit(harness: Pid) -> InitReport {
     }
 }
 
-/// Reaps all exited children, because one SIGCHLD may stand for several exits. Returns a report if the harness is among them.
+/// Reaps all exited children, because one SIGCHLD may stand for several exits. Returns a report if
+/// the harness is among them.
 fn reap_all(harness: Pid) -> Option<InitReport> {
     loop {
         // Peek before reaping, while an orphan's start time can still be read.
@@ -189,7 +196,9 @@ fn reap_all(harness: Pid) -> Option<InitReport> {
         if pid == harness {
             return Some(match status {
                 // An exit status has eight bits.
-                WaitStatus::Exited(_, code) => InitReport::Exited(u8::try_from(code).unwrap_or(u8::MAX)),
+                WaitStatus::Exited(_, code) => {
+                    InitReport::Exited(u8::try_from(code).unwrap_or(u8::MAX))
+                }
                 WaitStatus::Signaled(_, signal, _) => InitReport::Signalled(signal as i32),
                 _ => continue,
             });
@@ -200,7 +209,8 @@ fn reap_all(harness: Pid) -> Option<InitReport> {
     }
 }
 
-/// Appends the exit of an orphan to `ORPHANS_FILE`. Ignores write errors: a full `/run` must not abort the test.
+/// Appends the exit of an orphan to `ORPHANS_FILE`. Ignores write errors: a full `/run` must not
+/// abort the test.
 fn log_orphan_exit(pid: Pid, start_ticks: u64, status: WaitStatus) {
     let (exit_code, killed_by) = match status {
         WaitStatus::Exited(_, code) => (Some(code), None),

@@ -1,7 +1,7 @@
 //! Identifies namespaces by the inode numbers of `/proc/PID/ns/*`.
 //!
-//! The kernel reuses an inode number once its namespace is gone. To identify a namespace later, also record something
-//! unique, such as the start time of a process in it.
+//! The kernel reuses an inode number once its namespace is gone. To identify a namespace later,
+//! also record something unique, such as the start time of a process in it.
 
 use std::os::linux::fs::MetadataExt;
 use std::path::Path;
@@ -40,7 +40,8 @@ pub fn namespace_inode(path: &Path) -> std::io::Result<u64> {
     std::fs::metadata(path).map(|metadata| metadata.st_ino())
 }
 
-/// Returns a hexadecimal mask from `/proc/self/status` (`CapEff`, `SigIgn`), or 0 if the field is absent.
+/// Returns a hexadecimal mask from `/proc/self/status` (`CapEff`, `SigIgn`), or 0 if the field is
+/// absent.
 pub(crate) fn status_mask(field: &str) -> Result<u64> {
     const STATUS: &str = "/proc/self/status";
     let text = std::fs::read_to_string(STATUS).context(STATUS)?;

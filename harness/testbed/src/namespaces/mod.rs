@@ -1,4 +1,5 @@
-//! Isolation: the process re-executes itself in new namespaces, so that a test can leave nothing behind.
+//! Isolation: the process re-executes itself in new namespaces, so that a test can leave nothing
+//! behind.
 //!
 //! There are three processes:
 //!
@@ -8,14 +9,17 @@
 //!        └─ harness   /proc/self/exe again, with the same arguments: here `enter` returns `Inside`
 //! ```
 //!
-//! If any of them dies, so do the others. Init asks the kernel to send it SIGKILL when the parent dies (`PR_SET_PDEATHSIG`), and
-//! exits when the harness does. When PID 1 exits, the kernel kills every process in its namespace (`pid_namespaces(7)`), and then frees
-//! the mounts, links, addresses and iptables rules. If the parent is privileged, no user namespace is created.
+//! If any of them dies, so do the others. Init asks the kernel to send it SIGKILL when the parent
+//! dies (`PR_SET_PDEATHSIG`), and exits when the harness does. When PID 1 exits, the kernel kills
+//! every process in its namespace (`pid_namespaces(7)`), and then frees the mounts, links,
+//! addresses and iptables rules. If the parent is privileged, no user namespace is created.
 //!
-//! Init and the harness form their own process group. Ctrl-C therefore reaches only the parent, which forwards it
-//! exactly once. Ctrl-Z stops only the parent, because suspending a test would invalidate it.
+//! Init and the harness form their own process group. Ctrl-C therefore reaches only the parent,
+//! which forwards it exactly once. Ctrl-Z stops only the parent, because suspending a test would
+//! invalidate it.
 //!
-//! This is not a sandbox: the file system and the terminal are the host's, and the code inside is trusted.
+//! This is not a sandbox: the file system and the terminal are the host's, and the code inside is
+//! trusted.
 
 mod error;
 mod init;
@@ -34,7 +38,8 @@ pub use error::NoNamespaces;
 pub(crate) use inodes::status_mask;
 pub use inodes::{Namespaces, namespace_inode};
 
-/// The environment variable that tells the harness it is inside the namespaces. Holds a `Marker` as JSON.
+/// The environment variable that tells the harness it is inside the namespaces. Holds a `Marker` as
+/// JSON.
 pub const MARKER_VARIABLE: &str = "LABRYS_ISOLATION";
 
 /// The result of [`enter`].
@@ -60,8 +65,8 @@ struct Marker {
     outside: Namespaces,
 }
 
-/// Proof that this process is inside the test's namespaces. Code that configures networks or mounts requires it, and
-/// only this module can create it.
+/// Proof that this process is inside the test's namespaces. Code that configures networks or mounts
+/// requires it, and only this module can create it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TestNamespaces {
     marker: Marker,
@@ -91,8 +96,13 @@ impl TestNamespaces {
             .with_context(|| format!("mounting {}", source.display()))
     }
 
-    /// Calls `work`, and meanwhile makes `directories` appear empty. What it writes there is lost. Another process may have removed some of them.
-    pub fn while_covering<T>(&self, directories: &[PathBuf], work: impl FnOnce() -> T) -> Result<T> {
+    /// Calls `work`, and meanwhile makes `directories` appear empty. What it writes there is lost.
+    /// Another process may have removed some of them.
+    pub fn while_covering<T>(
+        &self,
+        directories: &[PathBuf],
+        work: impl FnOnce() -> T,
+    ) -> Result<T> {
         let for_each = |change: fn(&Path) -> nix::Result<()>| {
             directories.iter().try_for_each(|directory| match change(directory) {
                 Err(Errno::ENOENT) => Ok(()),
@@ -110,10 +120,12 @@ impl TestNamespaces {
     }
 }
 
-/// Enters the test's namespaces. Outside, this starts init and the harness, and blocks until they exit. Inside, it
-/// returns immediately. The harness gets `arguments`, or by default this process's arguments.
+/// Enters the test's namespaces. Outside, this starts init and the harness, and blocks until they
+/// exit. Inside, it returns immediately. The harness gets `arguments`, or by default this process's
+/// arguments.
 ///
-/// Call it at the start of `main`, before any thread is spawned. On failure, nothing is left behind.
+/// Call it at the start of `main`, before any thread is spawned. On failure, nothing is left
+/// behind.
 pub fn enter(arguments: Option<Vec<OsString>>) -> Result<Entered> {
     if let Some(namespaces) = test_namespaces()? {
         return Ok(Entered::Inside(namespaces));
@@ -121,16 +133,18 @@ pub fn enter(arguments: Option<Vec<OsString>>) -> Result<Entered> {
     outside::run(arguments)
 }
 
-/// Returns the test's namespaces if this process is inside them. This also works in children of the harness, such as
-/// the nemesis. Fails if the marker variable is set outside them.
+/// Returns the test's namespaces if this process is inside them. This also works in children of the
+/// harness, such as the nemesis. Fails if the marker variable is set outside them.
 pub fn test_namespaces() -> Result<Option<TestNamespaces>> {
     let Some(text) = std::env::var_os(MARKER_VARIABLE) else { return Ok(None) };
     let stale_marker = || {
         format!(
-            "the environment variable {MARKER_VARIABLE} is set, but this process is not inside a test's namespaces. Unset it"
+            "the environment variable {MARKER_VARIABLE} is set, but this process is not inside a \
+             test's namespaces. Unset it"
         )
     };
-    let marker: Marker = serde_json::from_slice(text.as_encoded_bytes()).with_context(stale_marker)?;
+    let marker: Marker =
+        serde_json::from_slice(text.as_encoded_bytes()).with_context(stale_marker)?;
     let inside = Namespaces::of_this_process()?;
     for (what, mine, outer) in [
         ("network", inside.network, marker.outside.network),
@@ -142,7 +156,8 @@ pub fn test_namespaces() -> Result<Option<TestNamespaces>> {
     Ok(Some(TestNamespaces { marker, inside }))
 }
 
-/// Returns whether this process has `CAP_SYS_ADMIN` and `CAP_NET_ADMIN`, and so needs no user namespace.
+/// Returns whether this process has `CAP_SYS_ADMIN` and `CAP_NET_ADMIN`, and so needs no user
+/// namespace.
 pub fn is_privileged() -> Result<bool> {
     const NET_ADMIN: u32 = 12;
     const SYS_ADMIN: u32 = 21;

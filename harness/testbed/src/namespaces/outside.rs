@@ -1,6 +1,8 @@
-//! The parent process: starts init in new namespaces, forwards signals, and relays the harness's exit status.
+//! The parent process: starts init in new namespaces, forwards signals, and relays the harness's
+//! exit status.
 //!
-//! It uses `clone(2)` rather than `unshare(2)`, so that the parent stays outside and init is PID 1 from the start.
+//! It uses `clone(2)` rather than `unshare(2)`, so that the parent stays outside and init is PID 1
+//! from the start.
 
 use std::ffi::OsString;
 use std::io::Read;
@@ -18,7 +20,8 @@ use super::error::{NoNamespaces, diagnose, sysctl};
 use super::init::{self, InitConfig};
 use super::{Entered, Marker, Namespaces, inodes};
 
-/// The exit code for a failure of the parent or init. Such a failure is a problem of the environment, never a violation.
+/// The exit code for a failure of the parent or init. Such a failure is a problem of the
+/// environment, never a violation.
 const ENVIRONMENT_FAILED: u8 = 255;
 
 /// Init's stack size. A small stack suffices, because init only mounts, spawns and waits.
@@ -45,7 +48,8 @@ pub(super) fn run(arguments: Option<Vec<OsString>>) -> Result<Entered> {
     };
     let ignored = inodes::status_mask("SigIgn")?;
     reset_sigchld();
-    // Block the signals before init exists. Init inherits the mask, so a signal that arrives early stays pending instead of being lost.
+    // Block the signals before init exists. Init inherits the mask, so a signal that arrives early
+    // stays pending instead of being lost.
     let signal_mask =
         init::handled_signals().thread_swap_mask(SigmaskHow::SIG_BLOCK).context("sigprocmask")?;
     let config = InitConfig {
@@ -60,11 +64,13 @@ pub(super) fn run(arguments: Option<Vec<OsString>>) -> Result<Entered> {
     result
 }
 
-/// Resets SIGCHLD. If our parent ignored it, children would be reaped automatically and their status lost.
+/// Resets SIGCHLD. If our parent ignored it, children would be reaped automatically and their
+/// status lost.
 #[allow(unsafe_code, reason = "signal(2) has no safe wrapper")]
 fn reset_sigchld() {
     // SAFETY: SIG_DFL installs no handler.
-    let _ = unsafe { nix::sys::signal::signal(Signal::SIGCHLD, nix::sys::signal::SigHandler::SigDfl) };
+    let _ =
+        unsafe { nix::sys::signal::signal(Signal::SIGCHLD, nix::sys::signal::SigHandler::SigDfl) };
 }
 
 fn start_init(config: &InitConfig) -> Result<(Pid, UnixStream)> {
@@ -85,26 +91,37 @@ fn start_init(config: &InitConfig) -> Result<(Pid, UnixStream)> {
     unsafe_code,
     reason = "clone(2) has no safe wrapper: the child runs in a copy of this process's memory"
 )]
-fn clone_init(config: &InitConfig, ours: &UnixStream, theirs: &UnixStream, flags: CloneFlags) -> Result<Pid> {
+fn clone_init(
+    config: &InitConfig,
+    ours: &UnixStream,
+    theirs: &UnixStream,
+    flags: CloneFlags,
+) -> Result<Pid> {
     let count = std::fs::read_dir("/proc/self/task").context("/proc/self/task")?.count();
-    ensure!(count == 1, "the namespaces must be entered before any thread is started; there are {count}");
+    ensure!(
+        count == 1,
+        "the namespaces must be entered before any thread is started; there are {count}"
+    );
     let mut stack = vec![0_u8; INIT_STACK_BYTES];
     let body = Box::new(|| init::main(config, ours, theirs));
-    // SAFETY: without CLONE_VM the child runs on a copy of our memory, including `stack`, so its writes are invisible
-    // here. We have exactly one thread, so the child cannot inherit a lock (such as the allocator's) held by a thread
-    // that does not exist there. The result of `init::main` becomes the child's exit status: it never returns into our
-    // frames or drops our values.
-    let cloned = unsafe { nix::sched::clone(body, &mut stack, flags, Some(Signal::SIGCHLD as i32)) };
+    // SAFETY: without CLONE_VM the child runs on a copy of our memory, including `stack`, so its
+    // writes are invisible here. We have exactly one thread, so the child cannot inherit a lock
+    // (such as the allocator's) held by a thread that does not exist there. The result of
+    // `init::main` becomes the child's exit status: it never returns into our frames or drops our
+    // values.
+    let cloned =
+        unsafe { nix::sched::clone(body, &mut stack, flags, Some(Signal::SIGCHLD as i32)) };
     Ok(cloned.map_err(|errno| {
         let (why, fix) = diagnose(errno, config.user.is_none(), sysctl);
         NoNamespaces { errno, why, fix }
     })?)
 }
 
-/// Waits for init to exit, and forwards termination signals to it, except those in `ignored`, the mask of the signals that this process
-/// already ignored at startup.
+/// Waits for init to exit, and forwards termination signals to it, except those in `ignored`, the
+/// mask of the signals that this process already ignored at startup.
 ///
-/// When this returns, no process of the test is left: the kernel empties the PID namespace before `waitpid` reports init's exit.
+/// When this returns, no process of the test is left: the kernel empties the PID namespace before
+/// `waitpid` reports init's exit.
 fn await_init(init: Pid, mut reports: UnixStream, ignored: u64) -> Result<Entered> {
     let signals = init::handled_signals();
     let mut was_asked_to_end = false;
@@ -114,7 +131,8 @@ fn await_init(init: Pid, mut reports: UnixStream, ignored: u64) -> Result<Entere
             let is_ignored = ignored & (1 << (signal as u32 - 1)) != 0;
             if !is_ignored {
                 was_asked_to_end = true;
-                // Init has not been reaped, so its PID cannot have been reused. It may just have exited.
+                // Init has not been reaped, so its PID cannot have been reused. It may just have
+                // exited.
                 let _ = kill(init, signal);
             }
             continue;
@@ -131,7 +149,11 @@ fn await_init(init: Pid, mut reports: UnixStream, ignored: u64) -> Result<Entere
     finish(status, serde_json::from_slice(&report).ok(), was_asked_to_end)
 }
 
-fn finish(status: WaitStatus, report: Option<InitReport>, was_asked_to_end: bool) -> Result<Entered> {
+fn finish(
+    status: WaitStatus,
+    report: Option<InitReport>,
+    was_asked_to_end: bool,
+) -> Result<Entered> {
     let failed = |message: String| {
         let message = Some(message);
         Ok(Entered::Finished { exit_code: ENVIRONMENT_FAILED, message, was_asked_to_end })
@@ -156,7 +178,8 @@ fn finish(status: WaitStatus, report: Option<InitReport>, was_asked_to_end: bool
 const ALL_GONE: &str = "the kernel has killed every process of the test";
 
 fn signal_name(number: i32) -> String {
-    Signal::try_from(number).map_or_else(|_| format!("signal {number}"), |signal| signal.to_string())
+    Signal::try_from(number)
+        .map_or_else(|_| format!("signal {number}"), |signal| signal.to_string())
 }
 
 #[cfg(test)]
@@ -165,7 +188,9 @@ mod tests {
 
     fn finished(status: WaitStatus, report: Option<InitReport>) -> (u8, Option<String>) {
         match finish(status, report, false) {
-            Ok(Entered::Finished { exit_code, message, was_asked_to_end: false }) => (exit_code, message),
+            Ok(Entered::Finished { exit_code, message, was_asked_to_end: false }) => {
+                (exit_code, message)
+            }
             other => panic!("{other:?}"),
         }
     }
@@ -184,7 +209,9 @@ mod tests {
         assert!(message.is_some_and(|message| message.contains("SIGKILL")));
         let (code, message) = finished(WaitStatus::Signaled(pid, Signal::SIGKILL, false), None);
         assert_eq!(code, 255);
-        assert!(message.is_some_and(|message| message.contains("init process was killed by SIGKILL")));
+        assert!(
+            message.is_some_and(|message| message.contains("init process was killed by SIGKILL"))
+        );
     }
 
     #[test]

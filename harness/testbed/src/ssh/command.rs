@@ -1,7 +1,8 @@
 //! Builds the `ssh` command line and the remote script, and explains failures. No I/O.
 //!
-//! We run the system's `ssh` as a child process, so the user's configuration, keys and agent apply. A background master
-//! connection (as in the `openssh` crate) would outlive a killed harness, whereas the child exits when its pipe closes.
+//! We run the system's `ssh` as a child process, so the user's configuration, keys and agent apply.
+//! A background master connection (as in the `openssh` crate) would outlive a killed harness,
+//! whereas the child exits when its pipe closes.
 
 use std::path::Path;
 
@@ -49,14 +50,15 @@ pub(super) fn options(login: &Login) -> Vec<String> {
     arguments
 }
 
-/// Returns the remote shell script. It prints the platform, receives those of `programs` that the machine lacks, and executes the first
-/// of `programs` with `arguments`.
+/// Returns the remote shell script. It prints the platform, receives those of `programs` that the
+/// machine lacks, and executes the first of `programs` with `arguments`.
 ///
-/// The script first prints a line such as `machine Linux x86_64`, followed by the addresses and ports of the connection.
-/// For each program of that architecture, it then prints either `have NAME` or `need NAME`.
-/// After `need NAME` we send the file, and the script prints `stored NAME`, or prints `corrupt NAME` and exits. Its last line is
-/// `ready`. Each file is installed atomically, under a name that contains its checksum. With `is_verified`, a file that is there is
-/// trusted.
+/// The script first prints a line such as `machine Linux x86_64`, followed by the addresses and
+/// ports of the connection. For each program of that architecture, it then prints either
+/// `have NAME` or `need NAME`. After `need NAME` we send the file, and the script prints
+/// `stored NAME`, or prints `corrupt NAME` and exits. Its last line is `ready`. Each file is
+/// installed atomically, under a name that contains its checksum. With `is_verified`, a file that
+/// is there is trusted.
 pub(super) fn script(
     directory: &Path,
     programs: &[Program],
@@ -67,19 +69,23 @@ pub(super) fn script(
     let programs_directory = directory.join("bin");
     let directory_text = directory.display();
     let programs_directory = programs_directory.display();
-    // Files in this directory may be run as root, so it must be owned by this user and writable by no one else.
+    // Files in this directory may be run as root, so it must be owned by this user and writable by
+    // no one else.
     let mut script = format!(
-        "umask 022; mkdir -p '{programs_directory}' || exit 1; \
-         for d in '{directory_text}' '{programs_directory}'; do if [ -L \"$d\" ] || [ ! -O \"$d\" ]; then \
-         echo \"foreign directory: $d is a symlink or belongs to another user\" >&2; exit 1; fi; chmod go-w \"$d\"; done; echo \"machine $(uname -s) $(uname -m) $SSH_CONNECTION\"; \
-         sum() {{ sha256sum | cut -d ' ' -f 1; }}; "
+        "umask 022; mkdir -p '{programs_directory}' || exit 1; for d in '{directory_text}' \
+         '{programs_directory}'; do if [ -L \"$d\" ] || [ ! -O \"$d\" ]; then echo \"foreign \
+         directory: $d is a symlink or belongs to another user\" >&2; exit 1; fi; chmod go-w \
+         \"$d\"; done; echo \"machine $(uname -s) $(uname -m) $SSH_CONNECTION\"; sum() {{ \
+         sha256sum | cut -d ' ' -f 1; }}; "
     );
     let sudo = if sudo { "sudo -n -- " } else { "" };
-    let quoted = arguments.iter().map(|argument| format!("'{argument}'")).collect::<Vec<_>>().join(" ");
+    let quoted =
+        arguments.iter().map(|argument| format!("'{argument}'")).collect::<Vec<_>>().join(" ");
     for programs in programs.chunk_by(|a, b| a.architecture == b.architecture) {
         let first = programs[0].on(directory).display().to_string();
         script.push_str(&format!(
-            "if [ \"$(uname -m)\" = {} ]; then {}[ -x '{first}' ] || {{ echo noexec; exit 1; }}; echo ready; exec {sudo}'{first}' {quoted}; fi; ",
+            "if [ \"$(uname -m)\" = {} ]; then {}[ -x '{first}' ] || {{ echo noexec; exit 1; }}; \
+             echo ready; exec {sudo}'{first}' {quoted}; fi; ",
             programs[0].architecture,
             installation(directory, programs, is_verified)
         ));
@@ -87,68 +93,77 @@ pub(super) fn script(
     script
 }
 
-/// Returns the part of the script that receives programs. It also removes the partial files of shells that have died.
+/// Returns the part of the script that receives programs. It also removes the partial files of
+/// shells that have died.
 fn installation(directory: &Path, programs: &[Program], is_verified: bool) -> String {
     let mut script = String::new();
     for program @ Program { name, sum, length_bytes, .. } in programs {
         let file = program.on(directory).display().to_string();
-        // Every run checks the cached programs for corruption, so use a CRC, which is many times cheaper than
-        // SHA-256.
+        // Every run checks the cached programs for corruption, so use a CRC, which is many times
+        // cheaper than SHA-256.
         let is_intact = if is_verified {
             "true"
         } else {
             r#"[ -s "$f-crc" ] && [ "$(cksum < "$f")" = "$(cat "$f-crc")" ]"#
         };
         script.push_str(&format!(
-            "f='{file}'; \
-             if [ -f \"$f\" ] && {is_intact}; then echo 'have {name}'; else echo 'need {name}'; \
-             for t in $(find \"${{f%/*}}\" -name \"${{f##*/}}.*\"); do [ -d \"/proc/${{t##*.}}\" ] || rm -f \"$t\"; done; \
-             t=\"$f.$$\"; head -c {length_bytes} > \"$t\" || {{ rm -f \"$t\"; exit 1; }}; \
-             if [ \"$(sum < \"$t\")\" != {sum} ]; then rm -f \"$t\"; echo 'corrupt {name}'; exit 1; fi; \
-             cksum < \"$t\" > \"$f-crc\"; chmod 755 \"$t\" && mv -f \"$t\" \"$f\" && echo 'stored {name}' || exit 1; fi; "
+            "f='{file}'; if [ -f \"$f\" ] && {is_intact}; then echo 'have {name}'; else echo \
+             'need {name}'; for t in $(find \"${{f%/*}}\" -name \"${{f##*/}}.*\"); do [ -d \
+             \"/proc/${{t##*.}}\" ] || rm -f \"$t\"; done; t=\"$f.$$\"; head -c {length_bytes} > \
+             \"$t\" || {{ rm -f \"$t\"; exit 1; }}; if [ \"$(sum < \"$t\")\" != {sum} ]; then rm \
+             -f \"$t\"; echo 'corrupt {name}'; exit 1; fi; cksum < \"$t\" > \"$f-crc\"; chmod 755 \
+             \"$t\" && mv -f \"$t\" \"$f\" && echo 'stored {name}' || exit 1; fi; "
         ));
     }
     script
 }
 
-/// Explains a connection failure from the output of `ssh`, the shell, `sudo` or the agent. Returns a message that
-/// includes the fix, and whether retrying is pointless.
+/// Explains a connection failure from the output of `ssh`, the shell, `sudo` or the agent. Returns
+/// a message that includes the fix, and whether retrying is pointless.
 pub(super) fn explain(login: &Login, stderr: &str) -> (String, bool) {
     let Login { name, target, .. } = login;
     let has = |text: &str| stderr.contains(text);
     let port = login.port.unwrap_or(22);
-    let known_hosts =
-        login.known_hosts.as_deref().unwrap_or(Path::new("~/.ssh/known_hosts")).display().to_string();
-    let last = stderr.lines().map(str::trim).rfind(|line| !line.is_empty()).unwrap_or("no reason given");
+    let known_hosts = login
+        .known_hosts
+        .as_deref()
+        .unwrap_or(Path::new("~/.ssh/known_hosts"))
+        .display()
+        .to_string();
+    let last =
+        stderr.lines().map(str::trim).rfind(|line| !line.is_empty()).unwrap_or("no reason given");
     let mut is_final = true;
     let why = if has("REMOTE HOST IDENTIFICATION HAS CHANGED") {
         format!(
-            "the host key of {target} does not match {known_hosts}: either the machine was reinstalled, or the connection is \
-             being intercepted. If it was reinstalled, remove the old key with `ssh-keygen -R '[{target}]:{port}' -f {known_hosts}` (port 22: \
-             `-R {target}`) and add the new one"
+            "the host key of {target} does not match {known_hosts}: either the machine was \
+             reinstalled, or the connection is being intercepted. If it was reinstalled, remove \
+             the old key with `ssh-keygen -R '[{target}]:{port}' -f {known_hosts}` (port 22: `-R \
+             {target}`) and add the new one"
         )
     } else if has("Host key verification failed") {
         format!(
-            "the host key of {target} is not known. Add it with `ssh-keyscan -p {port} {target} >> {known_hosts}`, and compare \
-             its fingerprint with the machine's"
+            "the host key of {target} is not known. Add it with `ssh-keyscan -p {port} {target} \
+             >> {known_hosts}`, and compare its fingerprint with the machine's"
         )
     } else if has("Permission denied (") {
         let user = login.user.as_ref().map(|user| format!(" for user {user}")).unwrap_or_default();
         let key = login.key.as_ref().map(|key| format!("the key {}", key.display()));
         let key = key.unwrap_or_else(|| "the keys that ssh offers".to_owned());
         format!(
-            "{target} refuses {key}{user}. Add the public key to ~/.ssh/authorized_keys on the machine (ssh-copy-id), or set another \
-             user or key in hosts.toml"
+            "{target} refuses {key}{user}. Add the public key to ~/.ssh/authorized_keys on the \
+             machine (ssh-copy-id), or set another user or key in hosts.toml"
         )
     } else if last.contains("sudo: ") && !last.contains("unable to resolve") {
         format!(
-            "sudo failed ({last}). Allow passwordless sudo on the machine (NOPASSWD in /etc/sudoers.d), or \
-             set sudo = false in hosts.toml and log in as root"
+            "sudo failed ({last}). Allow passwordless sudo on the machine (NOPASSWD in \
+             /etc/sudoers.d), or set sudo = false in hosts.toml and log in as root"
         )
     } else if has("foreign directory: ") {
         format!("{last}. Remove it, or set another `directory` in hosts.toml")
     } else if has("No space left on device") {
-        format!("the disk is full ({last}). Free some space, or set another `directory` in hosts.toml")
+        format!(
+            "the disk is full ({last}). Free some space, or set another `directory` in hosts.toml"
+        )
     } else if has("Permission denied") || has("Read-only file system") {
         format!("{last}. Set `directory` in hosts.toml to one that the user may write to")
     } else if has("GLIBC_") || has("cannot execute") || has("Exec format error") {
@@ -160,9 +175,13 @@ pub(super) fn explain(login: &Login, stderr: &str) -> (String, bool) {
         format!("cannot resolve {target}. Set its IP address in hosts.toml")
     } else {
         is_final = false;
-        if ["Connection refused", "timed out", "No route to host", "unreachable"].into_iter().any(has) {
+        if ["Connection refused", "timed out", "No route to host", "unreachable"]
+            .into_iter()
+            .any(has)
+        {
             format!(
-                "{target} cannot be reached at port {port} ({last}). Is the machine up, and is sshd running?"
+                "{target} cannot be reached at port {port} ({last}). Is the machine up, and is \
+                 sshd running?"
             )
         } else {
             format!("the connection to {target} failed: {last}")
@@ -206,29 +225,53 @@ mod tests {
     #[test]
     fn every_failure_has_one_message_with_the_machine_and_the_fix() {
         for (stderr, expected, is_final) in [
-            ("Host key verification failed.\r\n", "ssh-keyscan -p 2222 10.0.0.3 >> /keys/known", true),
             (
-                "@ WARNING: REMOTE HOST IDENTIFICATION HAS CHANGED! @\nHost key verification failed.",
+                "Host key verification failed.\r\n",
+                "ssh-keyscan -p 2222 10.0.0.3 >> /keys/known",
+                true,
+            ),
+            (
+                "@ WARNING: REMOTE HOST IDENTIFICATION HAS CHANGED! @\n\
+                 Host key verification failed.",
                 "ssh-keygen -R",
                 true,
             ),
-            ("u@10.0.0.3: Permission denied (publickey).", "refuses the key /keys/id for user u", true),
+            (
+                "u@10.0.0.3: Permission denied (publickey).",
+                "refuses the key /keys/id for user u",
+                true,
+            ),
             ("sudo: a password is required\n", "NOPASSWD", true),
             ("head: write error: No space left on device", "the disk is full", true),
             ("mkdir: cannot create directory '/x': Permission denied", "may write to", true),
-            ("labrys: /lib/libc.so.6: version `GLIBC_2.38' not found", "labrys cannot run there", true),
-            ("ssh: Could not resolve hostname x: Name or service not known", "cannot resolve", true),
+            (
+                "labrys: /lib/libc.so.6: version `GLIBC_2.38' not found",
+                "labrys cannot run there",
+                true,
+            ),
+            (
+                "ssh: Could not resolve hostname x: Name or service not known",
+                "cannot resolve",
+                true,
+            ),
             (
                 "ssh: connect to host 10.0.0.3 port 2222: Connection refused",
                 "cannot be reached at port 2222",
                 false,
             ),
-            ("ssh: connect to host 10.0.0.3 port 2222: Connection timed out", "cannot be reached", false),
+            (
+                "ssh: connect to host 10.0.0.3 port 2222: Connection timed out",
+                "cannot be reached",
+                false,
+            ),
             ("Timeout, server 10.0.0.3 not responding.", "failed: Timeout, server", false),
             ("", "no reason given", false),
         ] {
             let (message, final_) = explain(&login(), stderr);
-            assert!(message.starts_with("n3: ") && message.contains(expected), "{stderr}: {message}");
+            assert!(
+                message.starts_with("n3: ") && message.contains(expected),
+                "{stderr}: {message}"
+            );
             assert_eq!(final_, is_final, "{stderr}");
             assert_eq!(message.lines().count(), 1, "{message}");
         }
@@ -246,7 +289,8 @@ mod tests {
         let directory = root.path().join("there");
         let content = std::fs::read(&source).expect("read");
         let run = |programs: &[Program], content: &[u8]| {
-            let text = script(&directory, programs, false, false, &["agent".to_owned(), "x".to_owned()]);
+            let text =
+                script(&directory, programs, false, false, &["agent".to_owned(), "x".to_owned()]);
             let mut shell = Command::new("sh")
                 .args(["-c", &text])
                 .stdin(Stdio::piped())
@@ -255,11 +299,13 @@ mod tests {
                 .expect("sh");
             shell.stdin.take().expect("a pipe").write_all(content).expect("written");
             let output = BufReader::new(shell.stdout.take().expect("a pipe"));
-            let lines: Vec<String> = output.lines().skip(1).map(|line| line.expect("text")).collect();
+            let lines: Vec<String> =
+                output.lines().skip(1).map(|line| line.expect("text")).collect();
             (lines, shell.wait().expect("waited").success())
         };
         let programs = [program.clone()];
-        let lines = |lines: &[&str]| lines.iter().map(|line| (*line).to_owned()).collect::<Vec<_>>();
+        let lines =
+            |lines: &[&str]| lines.iter().map(|line| (*line).to_owned()).collect::<Vec<_>>();
         let corrupt = run(&programs, &[b'x'; 23]);
         assert_eq!(corrupt, (lines(&["need labrys", "corrupt labrys"]), false));
         let first = run(&programs, &content);

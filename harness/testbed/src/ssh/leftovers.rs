@@ -21,13 +21,14 @@ use crate::disks::DATA_DIRECTORIES;
 use crate::process::{free_mib, in_parallel};
 use labrys_inventory::is_shell_safe;
 
-/// Idle timeout while a machine is healed. It is long because it covers two phases. First the agent is asked to exit, and may wait for
-/// its harness to reconnect, for in-flight actions and for slow undos. If the agent takes too long, it is killed, and the cleanup is
-/// then repeated from its journal.
+/// Idle timeout while a machine is healed. It is long because it covers two phases. First the agent
+/// is asked to exit, and may wait for its harness to reconnect, for in-flight actions and for slow
+/// undos. If the agent takes too long, it is killed, and the cleanup is then repeated from its
+/// journal.
 const HEAL_TIMEOUT: Duration = Duration::from_secs(240);
 
-/// A node's data, or one of its logs, may take the local free space divided by this. That leaves room for the
-/// other nodes, which are downloaded at the same time.
+/// A node's data, or one of its logs, may take the local free space divided by this. That leaves
+/// room for the other nodes, which are downloaded at the same time.
 const PARTS_OF_FREE_SPACE: u64 = 10;
 
 /// The local paths at which a run keeps its machines' state and files.
@@ -37,8 +38,8 @@ pub struct LocalFiles {
     pub journal: PathBuf,
     /// The directory with one subdirectory per node.
     pub nodes: PathBuf,
-    /// A directory with a marker file for each node whose machine may still hold files of the run. It is
-    /// removed with the last marker.
+    /// A directory with a marker file for each node whose machine may still hold files of the run.
+    /// It is removed with the last marker.
     pub unfetched: PathBuf,
 }
 
@@ -50,10 +51,12 @@ impl LocalFiles {
 
     /// Removes a node's marker. Errors are ignored, because they only cause another download.
     pub(super) fn mark_fetched(&self, node: &str) {
-        let _ = fs::remove_file(self.unfetched.join(node)).and_then(|()| fs::remove_dir(&self.unfetched));
+        let _ = fs::remove_file(self.unfetched.join(node))
+            .and_then(|()| fs::remove_dir(&self.unfetched));
     }
 
-    /// Copies a node's files, except those that were uploaded. Returns a warning about what was too large.
+    /// Copies a node's files, except those that were uploaded. Returns a warning about what was too
+    /// large.
     pub(super) fn download(
         &self,
         agent: &impl Caller,
@@ -61,7 +64,9 @@ impl LocalFiles {
         with_data: bool,
     ) -> Result<Option<String>> {
         let files = match agent.list_files(directory) {
-            Err(HostError::File { source, .. }) if source.kind() == ErrorKind::NotFound => return Ok(None),
+            Err(HostError::File { source, .. }) if source.kind() == ErrorKind::NotFound => {
+                return Ok(None);
+            }
             files => files?,
         };
         let is_data = |file: &Path| DATA_DIRECTORIES.iter().any(|data| file.starts_with(data));
@@ -89,18 +94,28 @@ impl LocalFiles {
             if start > 0 {
                 left_out.push(format!("the start of {}", file.display()));
             }
-            download_file(agent, &directory.join(file), start, &self.nodes.join(agent.node()).join(file))?;
+            download_file(
+                agent,
+                &directory.join(file),
+                start,
+                &self.nodes.join(agent.node()).join(file),
+            )?;
         }
-        Ok((!left_out.is_empty())
-            .then(|| format!("{}: this disk has no room for {}", agent.node(), left_out.join(", "))))
+        Ok((!left_out.is_empty()).then(|| {
+            format!("{}: this disk has no room for {}", agent.node(), left_out.join(", "))
+        }))
     }
 }
 
 /// Copies a file, with holes for its zeros. Many systems allocate their logs in advance.
 fn download_file(agent: &impl Caller, path: &Path, start: u64, to: &Path) -> Result<(), HostError> {
-    let failed = |source| HostError::File { host: "this machine".to_owned(), path: to.to_owned(), source };
-    let file =
-        to.parent().map_or(Ok(()), fs::create_dir_all).and_then(|()| File::create(to)).map_err(failed)?;
+    let failed =
+        |source| HostError::File { host: "this machine".to_owned(), path: to.to_owned(), source };
+    let file = to
+        .parent()
+        .map_or(Ok(()), fs::create_dir_all)
+        .and_then(|()| File::create(to))
+        .map_err(failed)?;
     let mut length = 0;
     agent.read_chunks(path, start, |chunk| {
         if chunk != vec![0; chunk.len()] {
@@ -161,7 +176,9 @@ fn heal(transport: &dyn Transport, node: &TestbedNode, how: Healing<'_>) -> Resu
         writer: RefCell::new(writer),
         watchdog: &watchdog,
     };
-    let Ok(Response::CleanedUp(mut report)) = healer.receive() else { bail!(explained(close_reason())) };
+    let Ok(Response::CleanedUp(mut report)) = healer.receive() else {
+        bail!(explained(close_reason()))
+    };
     if let Some(files) = how.fetch_to
         && report.left.is_empty()
     {
@@ -189,8 +206,8 @@ struct Healer<'a> {
 
 impl Healer<'_> {
     fn receive(&self) -> io::Result<Response> {
-        let text =
-            read_line(&mut *self.reader.borrow_mut(), MAX_LINE_BYTES)?.ok_or(ErrorKind::ConnectionAborted)?;
+        let text = read_line(&mut *self.reader.borrow_mut(), MAX_LINE_BYTES)?
+            .ok_or(ErrorKind::ConnectionAborted)?;
         self.watchdog.record_activity();
         Ok(serde_json::from_str(&text)?)
     }
@@ -203,7 +220,8 @@ impl Caller for Healer<'_> {
 
     fn request(&self, work: Work) -> Result<Response, CallError> {
         let sent = line(&work).and_then(|line| self.writer.borrow_mut().write_all(line.as_bytes()));
-        sent.and_then(|()| self.receive()).map_err(|error| CallError(format!("{}: {error}", self.node.name)))
+        sent.and_then(|()| self.receive())
+            .map_err(|error| CallError(format!("{}: {error}", self.node.name)))
     }
 }
 
@@ -213,7 +231,8 @@ impl Drop for Healer<'_> {
     }
 }
 
-/// Validates the machines in a journal like user input, because a run directory may come from someone else.
+/// Validates the machines in a journal like user input, because a run directory may come from
+/// someone else.
 fn validate_journal(config: &SshTestbedConfig) -> Result<(), String> {
     config.inventory.check()?;
     let ours = config.inventory.directory();

@@ -1,10 +1,12 @@
 //! [`SshTestbed`]: nodes on remote machines, each with an agent and one ssh connection.
 //!
-//! [`Inventory`] lists the machines. [`heal_machines`] implements `labrys heal`, and the [`preflight`] of each run
-//! is also `labrys doctor --hosts`. Clients reach private networks through a [`tunnel`].
+//! [`Inventory`] lists the machines. [`heal_machines`] implements `labrys heal`, and the
+//! [`preflight`] of each run is also `labrys doctor --hosts`. Clients reach private networks
+//! through a [`tunnel`].
 //!
-//! Each machine has one working directory. `bin/` caches uploaded programs by checksum across runs. `runs/RUN/NODE/` is
-//! removed once the run has ended and its logs are downloaded. See `docs/ssh.md`.
+//! Each machine has one working directory. `bin/` caches uploaded programs by checksum across runs.
+//! `runs/RUN/NODE/` is removed once the run has ended and its logs are downloaded. See
+//! `docs/ssh.md`.
 
 mod command;
 mod leftovers;
@@ -29,7 +31,9 @@ use serde::{Deserialize, Serialize};
 use super::TestbedNode;
 use crate::agent::examine::{Examination, Needs};
 use crate::agent::protocol::{AgentSetup, PreflightWork, Response, Work};
-use crate::agent::{AgentConnection, Agents, Caller, HEARTBEAT_TIMEOUT_MS, MachineOutage, VANISHED};
+use crate::agent::{
+    AgentConnection, Agents, Caller, HEARTBEAT_TIMEOUT_MS, MachineOutage, VANISHED,
+};
 use crate::lifecycle::lines_of;
 use crate::probe::Diagnosis;
 use crate::process::in_parallel;
@@ -68,8 +72,10 @@ impl SshTestbedConfig {
                 directory: runs.join(&machine.name),
             })
         });
-        let nodes = all(nodes)
-            .map_err(|error| Unavailable { obstacle: Obstacle::Unready, message: error.to_string() })?;
+        let nodes = all(nodes).map_err(|error| Unavailable {
+            obstacle: Obstacle::Unready,
+            message: error.to_string(),
+        })?;
         Ok(SshTestbedConfig { inventory, nodes })
     }
 
@@ -116,7 +122,8 @@ impl Remote {
 }
 
 impl SshRequest<'_> {
-    /// Starts an agent on each machine, and performs the preflight. Returns the machines that have answered.
+    /// Starts an agent on each machine, and performs the preflight. Returns the machines that have
+    /// answered.
     fn connect(&self, files: Option<&LocalFiles>) -> Result<(Vec<Remote>, HostChecks)> {
         let SshTestbedConfig { inventory, nodes } = &self.config;
         let programs = Arc::new(programs::programs(inventory, self.upload.program)?);
@@ -124,15 +131,17 @@ impl SshRequest<'_> {
             Journal::open(&files.journal, &self.run_tag, &self.config.for_journal())?;
             nodes.iter().try_for_each(|node| files.mark_unfetched(&node.name))?;
         }
-        let connected =
-            in_parallel(inventory.machines.iter().zip(nodes).zip(&self.needs), |((machine, node), needs)| {
+        let connected = in_parallel(
+            inventory.machines.iter().zip(nodes).zip(&self.needs),
+            |((machine, node), needs)| {
                 let transport = SshTransport::new(
                     inventory,
                     machine,
                     &programs,
                     agent_arguments("attach", &node.directory),
                 );
-                let agent = AgentConnection::open(self.setup(node), Box::new(Arc::clone(&transport)));
+                let agent =
+                    AgentConnection::open(self.setup(node), Box::new(Arc::clone(&transport)));
                 if let Some(files) = files
                     && !transport.has_started()
                 {
@@ -144,7 +153,8 @@ impl SshRequest<'_> {
                     needs: needs.clone(),
                     examination: Examination::default(),
                 })
-            });
+            },
+        );
         Ok(preflight::perform(nodes, connected))
     }
 
@@ -153,7 +163,12 @@ impl SshRequest<'_> {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             run_tag: self.run_tag.clone(),
             node: node.name.clone(),
-            addresses: self.config.nodes.iter().map(|node| (node.name.clone(), node.address)).collect(),
+            addresses: self
+                .config
+                .nodes
+                .iter()
+                .map(|node| (node.name.clone(), node.address))
+                .collect(),
             directory: node.directory.clone(),
             silence_ms: HEARTBEAT_TIMEOUT_MS,
             real_clock: self.config.inventory.real_clock,
@@ -164,7 +179,8 @@ impl SshRequest<'_> {
     /// Performs only the preflight. It leaves nothing on the machines but the programs.
     pub fn examine(&self) -> Result<Diagnosis> {
         let (remotes, checks) = self.connect(None)?;
-        let finished: Result<()> = in_parallel(&remotes, |remote| remote.finish(true)).into_iter().collect();
+        let finished: Result<()> =
+            in_parallel(&remotes, |remote| remote.finish(true)).into_iter().collect();
         let diagnosis = checks.into_diagnosis();
         if diagnosis.can_run_tests() {
             finished?;
@@ -200,7 +216,8 @@ impl SshTestbed {
     pub fn build(request: SshRequest<'_>, files: LocalFiles) -> Result<SshTestbed> {
         let (remotes, checks) = request.connect(Some(&files))?;
         let send = |Remote { agent, .. }: &Remote| {
-            let sent = request.upload.send_files(agent, &agent.setup().directory.join(SYSTEM_DIRECTORY));
+            let sent =
+                request.upload.send_files(agent, &agent.setup().directory.join(SYSTEM_DIRECTORY));
             sent.map_err(|error| {
                 Unavailable { obstacle: Obstacle::Unready, message: error.to_string() }.into()
             })
@@ -224,7 +241,8 @@ impl SshTestbed {
     /// Returns where each machine has its programs.
     pub fn programs(&self) -> Vec<RemotePrograms> {
         let of_remote = |remote: &Remote| {
-            let mut uploaded = remote.transport.programs().map(|it| it.on(self.config.inventory.directory()));
+            let mut uploaded =
+                remote.transport.programs().map(|it| it.on(self.config.inventory.directory()));
             RemotePrograms {
                 labrys: uploaded.next().expect("it runs there"),
                 uploaded: uploaded.next(),
@@ -257,7 +275,8 @@ impl SshTestbed {
                 if let (Some(process), Some(port)) = (&inventory.process, *port) {
                     ensure!(
                         !remote.ask::<bool>(PreflightWork::IsBypassed { port })?,
-                        "{}: `{}` names a process that does not serve port {port}. Change `process` in hosts.toml",
+                        "{}: `{}` names a process that does not serve port {port}. Change \
+                         `process` in hosts.toml",
                         machine.name,
                         process.pid
                     );
@@ -265,21 +284,29 @@ impl SshTestbed {
                 let mut network: SharedNetwork =
                     remote.ask(PreflightWork::Network { port: port.unwrap_or(0) })?;
                 network.firewall = remote.examination.firewall;
-                network.tcp_ports.retain(|port| greetings().all(|greeting| greeting.ssh_port != Some(*port)));
-                network.clients.extend(remote.transport.greeting().and_then(|greeting| greeting.client));
+                network
+                    .tcp_ports
+                    .retain(|port| greetings().all(|greeting| greeting.ssh_port != Some(*port)));
+                network
+                    .clients
+                    .extend(remote.transport.greeting().and_then(|greeting| greeting.client));
                 let address = remote.agent.address();
                 if tunnel::may_end_on(address) == Some(true) {
                     network.clients.insert(address);
                 }
-                // A client may be redirected to any address of the node, and then comes from another address too.
+                // A client may be redirected to any address of the node, and then comes from
+                // another address too.
                 let direct = network
                     .addresses
                     .iter()
                     .chain([&address])
                     .filter(|it| tunnel::may_end_on(**it).is_none());
-                let sources =
-                    direct.flat_map(|it| source_for(SocketAddr::new(*it, 9))).map(|source| source.ip());
-                network.clients.extend(sources.filter(|source| !network.addresses.contains(source)));
+                let sources = direct
+                    .flat_map(|it| source_for(SocketAddr::new(*it, 9)))
+                    .map(|source| source.ip());
+                network
+                    .clients
+                    .extend(sources.filter(|source| !network.addresses.contains(source)));
                 Ok(network)
             },
         );
@@ -288,7 +315,8 @@ impl SshTestbed {
 
     /// Writes what was uploaded to the disks, so that it survives a reboot.
     pub fn sync(&self) -> Result<()> {
-        let sync = |remote: &Remote| Ok(remote.agent.run_within(SYNC_TIMEOUT, "sync", &[]).map(drop)?);
+        let sync =
+            |remote: &Remote| Ok(remote.agent.run_within(SYNC_TIMEOUT, "sync", &[]).map(drop)?);
         in_parallel(&self.remotes, sync).into_iter().collect()
     }
 
@@ -312,25 +340,30 @@ impl SshTestbed {
     pub fn vanished(&self) -> Result<Vec<&str>> {
         let mut nodes = Vec::new();
         for Remote { agent, .. } in &self.remotes {
-            if !lines_of::<ProcessIdentity>(agent, &agent.setup().directory.join(VANISHED))?.is_empty() {
+            if !lines_of::<ProcessIdentity>(agent, &agent.setup().directory.join(VANISHED))?
+                .is_empty()
+            {
                 nodes.push(agent.name());
             }
         }
         Ok(nodes)
     }
 
-    /// Moves each node's files here, including its data only if `with_data`, and shuts down the agents. Returns warnings.
+    /// Moves each node's files here, including its data only if `with_data`, and shuts down the
+    /// agents. Returns warnings.
     pub fn finish(&self, with_data: bool) -> Vec<String> {
         let finish = |remote: &Remote| {
             let name = remote.agent.name();
-            let downloaded = self.files.download(&remote.agent, &remote.agent.setup().directory, with_data);
+            let downloaded =
+                self.files.download(&remote.agent, &remote.agent.setup().directory, with_data);
             match remote.finish(downloaded.is_ok()).and(downloaded) {
                 Ok(warning) => {
                     self.files.mark_fetched(name);
                     warning
                 }
                 Err(error) => Some(format!(
-                    "{name} is not clean yet ({error:#}). A series tries again; otherwise use `labrys heal`"
+                    "{name} is not clean yet ({error:#}). A series tries again; otherwise use \
+                     `labrys heal`"
                 )),
             }
         };

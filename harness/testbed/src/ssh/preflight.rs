@@ -1,7 +1,9 @@
-//! The preflight: before anything is written to a node, finds out through the agents whether the machines can do what a run needs.
+//! The preflight: before anything is written to a node, finds out through the agents whether the
+//! machines can do what a run needs.
 //!
-//! Each agent [examines](crate::agent::examine) its machine. Then it listens on its node's ports, and this machine and the other agents
-//! connect. That finds firewalls, and addresses that lead to somebody else's server.
+//! Each agent [examines](crate::agent::examine) its machine. Then it listens on its node's ports,
+//! and this machine and the other agents connect. That finds firewalls, and addresses that lead to
+//! somebody else's server.
 
 use std::net::SocketAddr;
 
@@ -18,7 +20,8 @@ use crate::lifecycle::unix_ms;
 use crate::probe::{Diagnosis, Probe, ProbeResult, degraded, missing, probe};
 use crate::process::in_parallel;
 
-/// A larger skew makes logs from several machines hard to compare. No checker depends on these clocks.
+/// A larger skew makes logs from several machines hard to compare. No checker depends on these
+/// clocks.
 const MAX_CLOCK_SKEW_MS: u64 = 500;
 
 #[derive(Default)]
@@ -40,7 +43,8 @@ impl HostChecks {
     }
 
     fn add_error(&mut self, remote: &Remote, error: &HostError) {
-        let detail = remote.agent.outages().pop().map_or_else(|| error.to_string(), |outage| outage.reason);
+        let detail =
+            remote.agent.outages().pop().map_or_else(|| error.to_string(), |outage| outage.reason);
         self.add(
             remote.agent.name(),
             Some(Obstacle::Unready),
@@ -53,8 +57,10 @@ impl HostChecks {
     }
 
     pub fn into_diagnosis(self) -> Diagnosis {
-        let named =
-            |HostCheck { node, probe, .. }| Probe { name: format!("{node}: {}", probe.name), ..probe };
+        let named = |HostCheck { node, probe, .. }| Probe {
+            name: format!("{node}: {}", probe.name),
+            ..probe
+        };
         Diagnosis { probes: self.0.into_iter().map(named).collect() }
     }
 
@@ -83,7 +89,9 @@ pub(super) fn perform(
     for (node, result) in nodes.iter().zip(connected) {
         let is_refused = result.as_ref().is_err_and(|error| error.is_final);
         let obstacle = if is_refused { Obstacle::Unready } else { Obstacle::Unreachable };
-        let detail = result.as_ref().map(|_| format!("connected to {}, and started the agent", node.address));
+        let detail = result
+            .as_ref()
+            .map(|_| format!("connected to {}, and started the agent", node.address));
         checks.add(
             &node.name,
             Some(obstacle),
@@ -124,7 +132,8 @@ fn examine(remote: &mut Remote) -> HostChecks {
     checks
 }
 
-/// The machine has read its clock between the question and the answer, so only a reading outside that interval proves a skew.
+/// The machine has read its clock between the question and the answer, so only a reading outside
+/// that interval proves a skew.
 fn clock(asked_ms: u64, read_ms: u64, answered_ms: u64) -> ProbeResult {
     let skew_ms = read_ms.saturating_sub(answered_ms).max(asked_ms.saturating_sub(read_ms));
     if skew_ms <= MAX_CLOCK_SKEW_MS {
@@ -140,7 +149,9 @@ fn clock(asked_ms: u64, read_ms: u64, answered_ms: u64) -> ProbeResult {
 /// A reboot must hit neither this machine nor a second node.
 fn refuse_shared_kernels(remotes: &[Remote], checks: &mut HostChecks) {
     let mut seen: Vec<_> = crate::identity::boot_id().into_iter().collect();
-    for remote in remotes.iter().filter(|remote| remote.needs.features.contains(&(Feature::Reboot, true))) {
+    for remote in
+        remotes.iter().filter(|remote| remote.needs.features.contains(&(Feature::Reboot, true)))
+    {
         let Some(boot_id) = &remote.examination.boot_id else { continue };
         if seen.contains(boot_id) {
             let problem = missing(
@@ -159,14 +170,17 @@ fn refuse_shared_kernels(remotes: &[Remote], checks: &mut HostChecks) {
 
 fn examine_network(remotes: &[Remote], checks: &mut HostChecks) {
     let greet = |checks: &mut HostChecks, ports_of: fn(&Remote) -> Vec<u16>| {
-        let results =
-            in_parallel(remotes, |remote| remote.ask::<()>(PreflightWork::Greet { ports: ports_of(remote) }));
+        let results = in_parallel(remotes, |remote| {
+            remote.ask::<()>(PreflightWork::Greet { ports: ports_of(remote) })
+        });
         for (remote, result) in remotes.iter().zip(results) {
             result.unwrap_or_else(|error| checks.add_error(remote, &error));
         }
     };
     greet(checks, |remote| remote.needs.ports.iter().copied().collect());
-    for (remote, result) in remotes.iter().zip(in_parallel(remotes, |remote| reachability(remote, remotes))) {
+    for (remote, result) in
+        remotes.iter().zip(in_parallel(remotes, |remote| reachability(remote, remotes)))
+    {
         checks.add(
             remote.agent.name(),
             Some(Obstacle::Unready),
@@ -191,13 +205,16 @@ fn reachability(target: &Remote, all: &[Remote]) -> ProbeResult {
     }
     for peer in all.iter().filter(|peer| peer.agent.name() != target.agent.name()) {
         for &port in &target.needs.peer_ports {
-            let asked = peer.ask(PreflightWork::Reach { address: address(port), greeting: greeting.clone() });
-            let reached: Result<(), String> = asked.map_err(|error| missing(error.to_string(), ""))?;
+            let asked = peer
+                .ask(PreflightWork::Reach { address: address(port), greeting: greeting.clone() });
+            let reached: Result<(), String> =
+                asked.map_err(|error| missing(error.to_string(), ""))?;
             reached.map_err(|problem| failed(peer.agent.name(), port, problem))?;
         }
     }
     let peers = if target.needs.peer_ports.is_empty() { "" } else { " and peers" };
-    let tunnel = super::tunnel::may_end_on(target.agent.address()).map_or("", |_| " (through the jump host)");
+    let tunnel = super::tunnel::may_end_on(target.agent.address())
+        .map_or("", |_| " (through the jump host)");
     Ok(format!("clients{tunnel}{peers} can connect"))
 }
 

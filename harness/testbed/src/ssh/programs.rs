@@ -19,10 +19,12 @@ pub(super) struct Program {
     pub architecture: &'static str,
 }
 
-/// Returns Labrys and then `node_program`, for this architecture and then for that of the inventory's release.
+/// Returns Labrys and then `node_program`, for this architecture and then for that of the
+/// inventory's release.
 pub(super) fn programs(inventory: &Inventory, node_program: Option<&Path>) -> Result<Vec<Program>> {
-    let read =
-        |name: &str, path: &Path| Program::read(name, path).with_context(|| path.display().to_string());
+    let read = |name: &str, path: &Path| {
+        Program::read(name, path).with_context(|| path.display().to_string())
+    };
     let mut programs = vec![read("labrys", Path::new("/proc/self/exe"))?];
     if let Some(path) = node_program {
         let name = path.file_name().unwrap_or_default().to_string_lossy();
@@ -35,7 +37,8 @@ pub(super) fn programs(inventory: &Inventory, node_program: Option<&Path>) -> Re
         programs.push(read(&name, path)?);
     }
     if let Some(release) = &inventory.release {
-        let directory = if release.join("bin").is_dir() { release.join("bin") } else { release.clone() };
+        let directory =
+            if release.join("bin").is_dir() { release.join("bin") } else { release.clone() };
         let labrys = directory.join("labrys");
         let architecture = architecture_of(&labrys).with_context(|| {
             format!(
@@ -43,7 +46,9 @@ pub(super) fn programs(inventory: &Inventory, node_program: Option<&Path>) -> Re
                 labrys.display()
             )
         })?;
-        for Program { name, .. } in programs.clone().iter().filter(|own| own.architecture != architecture) {
+        for Program { name, .. } in
+            programs.clone().iter().filter(|own| own.architecture != architecture)
+        {
             programs.push(Program { architecture, ..read(name, &directory.join(name))? });
         }
     }

@@ -1,7 +1,8 @@
 //! Signs journals, to distinguish those that this user wrote on this machine from foreign ones.
 //!
-//! A journal names hosts to which `labrys heal` connects with the user's ssh keys. It therefore carries a keyed hash of these hosts.
-//! The key is random and never leaves `$XDG_STATE_HOME/labrys/`. A host name or machine ID would not do as the key, because anyone who
+//! A journal names hosts to which `labrys heal` connects with the user's ssh keys. It therefore
+//! carries a keyed hash of these hosts. The key is random and never leaves
+//! `$XDG_STATE_HOME/labrys/`. A host name or machine ID would not do as the key, because anyone who
 //! has seen the files of an earlier run could learn it and forge a signature.
 
 use std::fs::{self, File};
@@ -16,7 +17,8 @@ use super::SshTestbedConfig;
 const KEY_BYTES: usize = 32;
 
 impl SshTestbedConfig {
-    /// Returns the signature of this configuration, and creates the key on first use. `None` if the key cannot be stored.
+    /// Returns the signature of this configuration, and creates the key on first use. `None` if the
+    /// key cannot be stored.
     pub(super) fn sign(&self) -> Option<String> {
         create_key().ok()?;
         self.signature()
@@ -37,8 +39,10 @@ impl SshTestbedConfig {
 }
 
 fn key_file() -> Option<PathBuf> {
-    let absolute = |variable| std::env::var_os(variable).map(PathBuf::from).filter(|path| path.is_absolute());
-    let state = absolute("XDG_STATE_HOME").or_else(|| Some(absolute("HOME")?.join(".local/state")))?;
+    let absolute =
+        |variable| std::env::var_os(variable).map(PathBuf::from).filter(|path| path.is_absolute());
+    let state =
+        absolute("XDG_STATE_HOME").or_else(|| Some(absolute("HOME")?.join(".local/state")))?;
     Some(state.join("labrys/journal-key"))
 }
 

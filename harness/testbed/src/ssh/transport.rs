@@ -29,7 +29,8 @@ const GREETING_LINE_BYTES: u64 = 64 << 10;
 /// Time to wait for ssh's standard error after it exits. A child of ssh may keep the pipe open.
 const STDERR_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A busy emulated machine can take a minute for the checksum of an upload. If it dies meanwhile, ssh notices.
+/// A busy emulated machine can take a minute for the checksum of an upload. If it dies meanwhile,
+/// ssh notices.
 const CHECKSUM_TIMEOUT: Duration = Duration::from_secs(180);
 
 /// Upload chunk size. Each chunk resets the watchdog.
@@ -75,7 +76,8 @@ impl SshTransport {
         })
     }
 
-    /// Returns whether Labrys has ever been started on the machine, and may have left something there.
+    /// Returns whether Labrys has ever been started on the machine, and may have left something
+    /// there.
     pub fn has_started(&self) -> bool {
         self.is_verified.load(Ordering::Relaxed)
     }
@@ -86,9 +88,9 @@ impl SshTransport {
 
     /// Returns the programs for the machine's architecture.
     pub fn programs(&self) -> impl Iterator<Item = &Program> {
-        self.programs
-            .iter()
-            .filter(|it| self.greeting().is_some_and(|machine| machine.architecture == it.architecture))
+        self.programs.iter().filter(|it| {
+            self.greeting().is_some_and(|machine| machine.architecture == it.architecture)
+        })
     }
 
     fn fatal_error(&self, problem: &str) -> ConnectError {
@@ -98,11 +100,13 @@ impl SshTransport {
     fn start(&self, script: &str) -> Result<Connection, ConnectError> {
         let mut command = Command::new(SSH);
         command.args(arguments(&self.login, script)).stdin(Stdio::piped()).stdout(Stdio::piped());
-        // Use a separate process group: Ctrl-C is meant for the harness, which needs the connection to clean up.
+        // Use a separate process group: Ctrl-C is meant for the harness, which needs the connection
+        // to clean up.
         let spawned = command.stderr(Stdio::piped()).process_group(0).spawn();
         let mut child = spawned.map_err(|error| {
             self.fatal_error(&format!(
-                "`ssh` cannot be started ({error}): install it (sudo apt-get install openssh-client)"
+                "`ssh` cannot be started ({error}): install it (sudo apt-get install \
+                 openssh-client)"
             ))
         })?;
         let (Some(input), Some(output), Some(errors)) =
@@ -113,19 +117,30 @@ impl SshTransport {
         let (sender, stderr) = channel();
         // The result of `send` is ignored, because the receiver may be gone.
         std::thread::spawn(move || sender.send(final_output(errors)));
-        Ok(Connection { child: Arc::new(Mutex::new(child)), input, output: BufReader::new(output), stderr })
+        Ok(Connection {
+            child: Arc::new(Mutex::new(child)),
+            input,
+            output: BufReader::new(output),
+            stderr,
+        })
     }
 
-    fn upload_programs(&self, connection: &mut Connection, watchdog: &Watchdog) -> Result<(), ConnectError> {
+    fn upload_programs(
+        &self,
+        connection: &mut Connection,
+        watchdog: &Watchdog,
+    ) -> Result<(), ConnectError> {
         let mut greeting_bytes = 0;
         loop {
             let line = match read_line(&mut connection.output, GREETING_LINE_BYTES) {
                 Ok(Some(line)) => line,
                 Err(error) if error.kind() == std::io::ErrorKind::InvalidData => {
-                    return Err(self.fatal_error(&format!("malformed output from the remote shell: {error}")));
+                    return Err(self
+                        .fatal_error(&format!("malformed output from the remote shell: {error}")));
                 }
                 Ok(None) | Err(_) => {
-                    // Read the error output before the caller kills `ssh`, which may not have written all of it yet.
+                    // Read the error output before the caller kills `ssh`, which may not have
+                    // written all of it yet.
                     let stderr = connection.stderr.recv_timeout(STDERR_TIMEOUT).unwrap_or_default();
                     let (reason, is_final) = explain(&self.login, &stderr);
                     return Err(ConnectError { reason, is_final });
@@ -135,8 +150,8 @@ impl SshTransport {
             greeting_bytes += line.len();
             if greeting_bytes > GREETING_BYTES {
                 return Err(self.fatal_error(&format!(
-                    "the remote shell printed more than {GREETING_BYTES} bytes of unexpected output. Check what \
-                     `ssh` prints there (~/.bashrc and the like)"
+                    "the remote shell printed more than {GREETING_BYTES} bytes of unexpected \
+                     output. Check what `ssh` prints there (~/.bashrc and the like)"
                 )));
             }
             let words: Vec<&str> = line.split_ascii_whitespace().collect();
@@ -147,7 +162,8 @@ impl SshTransport {
                 ["noexec"] => {
                     let directory = self.directory.display();
                     let problem = format!(
-                        "programs cannot be executed in {directory}, which is mounted with `noexec`. Set another `directory` in hosts.toml"
+                        "programs cannot be executed in {directory}, which is mounted with \
+                         `noexec`. Set another `directory` in hosts.toml"
                     );
                     return Err(self.fatal_error(&problem));
                 }
@@ -156,7 +172,9 @@ impl SshTransport {
                     watchdog.set_timeout(CHECKSUM_TIMEOUT);
                 }
                 ["corrupt", name] => {
-                    return Err(self.fatal_error(&format!("{name} was corrupted during the upload")));
+                    return Err(
+                        self.fatal_error(&format!("{name} was corrupted during the upload"))
+                    );
                 }
                 ["ready"] if self.greeting().is_some() => return Ok(()),
                 // `have`, `stored`, or a login banner.
@@ -166,25 +184,42 @@ impl SshTransport {
     }
 
     /// `ends` are the words of `SSH_CONNECTION`.
-    fn check_machine(&self, system: &str, architecture: &str, ends: &[&str]) -> Result<(), ConnectError> {
+    fn check_machine(
+        &self,
+        system: &str,
+        architecture: &str,
+        ends: &[&str],
+    ) -> Result<(), ConnectError> {
         self.greeting.get_or_init(|| Greeting {
             architecture: architecture.to_owned(),
             client: ends.first().and_then(|address| address.parse().ok()),
             ssh_port: ends.get(3).and_then(|port| port.parse().ok()),
         });
         if system != "Linux" {
-            return Err(self.fatal_error(&format!("the machine runs {system}, and Labrys needs Linux")));
+            return Err(
+                self.fatal_error(&format!("the machine runs {system}, and Labrys needs Linux"))
+            );
         }
         if self.programs().next().is_none() {
             let release = format!("labrys-{}-{architecture}-linux", env!("CARGO_PKG_VERSION"));
-            return Err(self.fatal_error(&format!("the machine has the architecture {architecture}. Unpack {release}.tar.gz beside hosts.toml, and add `release = \"{release}\"`")));
+            return Err(self.fatal_error(&format!(
+                "the machine has the architecture {architecture}. Unpack {release}.tar.gz beside \
+                 hosts.toml, and add `release = \"{release}\"`"
+            )));
         }
         Ok(())
     }
 
-    fn send(&self, name: &str, connection: &mut Connection, watchdog: &Watchdog) -> Result<(), ConnectError> {
+    fn send(
+        &self,
+        name: &str,
+        connection: &mut Connection,
+        watchdog: &Watchdog,
+    ) -> Result<(), ConnectError> {
         let Some(program) = self.programs().find(|program| program.name == name) else {
-            return Err(self.fatal_error(&format!("the machine requested the unknown program `{name}`")));
+            return Err(
+                self.fatal_error(&format!("the machine requested the unknown program `{name}`"))
+            );
         };
         tracing::info!(node = self.login.name, bytes = program.length_bytes, "uploading {name}");
         let failed = |error: std::io::Error| {
@@ -205,11 +240,13 @@ impl SshTransport {
 }
 
 impl Transport for Arc<SshTransport> {
-    /// The first connection verifies the checksums, and uploads corrupted programs again. Later ones do not, because on a slow machine that
-    /// takes longer than an agent waits for its harness.
+    /// The first connection verifies the checksums, and uploads corrupted programs again. Later
+    /// ones do not, because on a slow machine that takes longer than an agent waits for its
+    /// harness.
     fn open(&self, watchdog: &Watchdog) -> Result<Channel, ConnectError> {
         let is_verified = self.is_verified.load(Ordering::Relaxed);
-        let script = script(&self.directory, &self.programs, is_verified, self.login.sudo, &self.arguments);
+        let script =
+            script(&self.directory, &self.programs, is_verified, self.login.sudo, &self.arguments);
         let mut connection = self.start(&script)?;
         let child = Arc::clone(&connection.child);
         watchdog.on_close(move || end(&child));

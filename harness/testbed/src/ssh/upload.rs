@@ -13,7 +13,8 @@ const PATHS_PER_COMMAND: usize = 256;
 pub struct Upload<'a> {
     /// The program that the nodes run. `None` if it is already installed on the machines.
     pub program: Option<&'a Path>,
-    /// The files and directories beside the description, by their relative paths. The empty path is the description's directory.
+    /// The files and directories beside the description, by their relative paths. The empty path is
+    /// the description's directory.
     pub files: BTreeMap<PathBuf, UploadFile>,
 }
 
@@ -27,7 +28,8 @@ pub struct UploadFile {
 }
 
 impl Upload<'_> {
-    /// Creates the directory `top` on `host`, with the files. It is closed to other users until each file has its mode.
+    /// Creates the directory `top` on `host`, with the files. It is closed to other users until
+    /// each file has its mode.
     pub(super) fn send_files(&self, host: &dyn Host, top: &Path) -> Result<(), HostError> {
         let Some(own) = self.files.get(Path::new("")) else { return Ok(()) };
         let top_text = top.to_string_lossy();

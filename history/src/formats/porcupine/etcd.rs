@@ -1,15 +1,17 @@
 //! Requests to etcd, as in the `operations.json` of its robustness tests.
 //!
-//! The types are in `tests/robustness/model/types.go` of <https://github.com/etcd-io/etcd>: an `Input` is an `EtcdRequest`, an `Output` a
-//! `MaybeEtcdResponse`. Requests are translated to operations on a key-value map:
+//! The types are in `tests/robustness/model/types.go` of <https://github.com/etcd-io/etcd>: an
+//! `Input` is an `EtcdRequest`, an `Output` a `MaybeEtcdResponse`. Requests are translated to
+//! operations on a key-value map:
 //!
-//! - A request with one micro-operation is a `get`, `put` or `delete`; any other request is a `txn`. A range request becomes a read of each
-//!   key that it returned.
+//! - A request with one micro-operation is a `get`, `put` or `delete`; any other request is a
+//!   `txn`. A range request becomes a read of each key that it returned.
 //! - `Error` means an unknown outcome, `ClientError` a failure.
 //! - Revoking a lease may delete each key that was ever put under it.
 //!
-//! A map cannot express revisions, conditions on them, deletion counts, or that a range is complete. If a file has any of these, a
-//! violation among keys and values is still reported, but a `valid` verdict requires `--ignore-field Revision`.
+//! A map cannot express revisions, conditions on them, deletion counts, or that a range is
+//! complete. If a file has any of these, a violation among keys and values is still reported, but a
+//! `valid` verdict requires `--ignore-field Revision`.
 
 use std::collections::BTreeMap;
 
@@ -30,7 +32,8 @@ pub(super) struct Requests {
     leased: BTreeMap<Value, Vec<Value>>,
     /// The offset, call time and lease of each revocation.
     revoked: Vec<(usize, u64, Value)>,
-    /// Whether some request or response has information that is lost in the translation to a key-value map.
+    /// Whether some request or response has information that is lost in the translation to a
+    /// key-value map.
     is_lossy: bool,
 }
 
@@ -54,7 +57,10 @@ impl Requests {
         let (Some(client), Some(call_ns), Some(return_ns)) =
             (unsigned(&operation.client), unsigned(&operation.call), unsigned(&operation.returned))
         else {
-            return Err(Diagnostic::new(offset, "expected `ClientId`, `Call` and `Return`: integers from 0"));
+            return Err(Diagnostic::new(
+                offset,
+                "expected `ClientId`, `Call` and `Return`: integers from 0",
+            ));
         };
         let outcome = outcome(response);
         self.is_lossy |= !is_zero(field(response, "Revision")) || !operation.others.is_empty();
@@ -104,14 +110,16 @@ impl Requests {
             _ if conditions.is_empty() || !writes(failure) => false,
             _ if !writes(success) => true,
             _ => {
-                let expected = "expected a transaction that writes in one of its branches, as the outcome does not show which was taken";
+                let expected = "expected a transaction that writes in one of its branches, as the \
+                    outcome does not show which was taken";
                 return Err(expected.to_owned());
             }
         };
         let mut steps = Vec::new();
         for condition in conditions {
-            let is_new =
-                ["ExpectedRevision", "ExpectedVersion"].iter().all(|name| is_zero(field(condition, name)));
+            let is_new = ["ExpectedRevision", "ExpectedVersion"]
+                .iter()
+                .all(|name| is_zero(field(condition, name)));
             if is_new && !has_failed {
                 steps.push([Value::keyword("r"), field(condition, "Key").clone(), Value::Nil]);
             } else {
@@ -119,13 +127,19 @@ impl Requests {
             }
         }
         let results = elements(response, "Results").iter().chain(std::iter::repeat(&Value::Nil));
-        for (operation, result) in (if has_failed { failure } else { success }).iter().zip(results) {
+        for (operation, result) in (if has_failed { failure } else { success }).iter().zip(results)
+        {
             self.steps_of_operation(operation, result, &mut steps);
         }
         Ok(steps)
     }
 
-    fn steps_of_operation(&mut self, operation: &Value, result: &Value, steps: &mut Vec<EtcdMicroOp>) {
+    fn steps_of_operation(
+        &mut self,
+        operation: &Value,
+        result: &Value,
+        steps: &mut Vec<EtcdMicroOp>,
+    ) {
         match text(operation, "Type") {
             "put-operation" => {
                 let put = field(operation, "Put");
@@ -147,20 +161,24 @@ impl Requests {
         }
     }
 
-    /// Returns a read for each key that a range request returned. A request for a single key always gives one read, of nil if the key is
-    /// absent.
+    /// Returns a read for each key that a range request returned. A request for a single key always
+    /// gives one read, of nil if the key is absent.
     fn steps_of_range(&mut self, range: &Value, response: &Value) -> Vec<EtcdMicroOp> {
         let read = |key: &Value, value: Value| [Value::keyword("r"), key.clone(), value];
         let found = elements(response, "KVs");
         let is_single = text(range, "End").is_empty();
-        self.is_lossy |= !is_single || found.iter().any(|found| !is_zero(field(found, "ModRevision")));
+        self.is_lossy |=
+            !is_single || found.iter().any(|found| !is_zero(field(found, "ModRevision")));
         if is_single {
             return vec![read(
                 field(range, "Start"),
                 found.first().map_or(Value::Nil, |found| contents(field(found, "Value"))),
             )];
         }
-        found.iter().map(|found| read(field(found, "Key"), contents(field(found, "Value")))).collect()
+        found
+            .iter()
+            .map(|found| read(field(found, "Key"), contents(field(found, "Value"))))
+            .collect()
     }
 
     /// Adds the deletions that revoked leases may have caused, and records what was not translated.
@@ -178,8 +196,9 @@ impl Requests {
             }
         }
         if self.is_lossy && !reader.options.ignores("Revision") {
-            let omission = "etcd's revisions, conditions, leases, deletion counts and the completeness of ranges are not checked. To check \
-                            only keys and values, add --ignore-field Revision";
+            let omission = "etcd's revisions, conditions, leases, deletion counts and the \
+                completeness of ranges are not checked. To check only keys and values, add \
+                --ignore-field Revision";
             reader.source.omissions.push(omission.to_owned());
         }
         Ok(())
@@ -188,7 +207,10 @@ impl Requests {
 
 fn outcome(response: &Value) -> (EventKind, Option<Value>) {
     // The request took effect, but its result is lost.
-    if ["Persisted", "PartialResponse"].iter().any(|name| *field(response, name) == Value::Bool(true)) {
+    if ["Persisted", "PartialResponse"]
+        .iter()
+        .any(|name| *field(response, name) == Value::Bool(true))
+    {
         return (EventKind::Info, None);
     }
     match (text(response, "Error"), text(response, "ClientError")) {
@@ -228,7 +250,8 @@ fn record(
     Content::Operation { completion, start: Time::Whole(call_ns), argument, given: Vec::new() }
 }
 
-/// Returns a key's value: its text, or its hash if the file has only the hash. etcd's tests hash long values.
+/// Returns a key's value: its text, or its hash if the file has only the hash. etcd's tests hash
+/// long values.
 fn contents(value: &Value) -> Value {
     match (text(value, "Value"), field(value, "Hash")) {
         ("", hash) if !is_zero(hash) => hash.clone(),

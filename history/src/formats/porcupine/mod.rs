@@ -1,13 +1,15 @@
-//! Porcupine's histories as Go's `encoding/json` writes them: a `[]porcupine.Operation` or a `[]porcupine.Event`.
+//! Porcupine's histories as Go's `encoding/json` writes them: a `[]porcupine.Operation` or a
+//! `[]porcupine.Event`.
 //!
-//! The types are in `model.go` of <https://github.com/anishathalye/porcupine>. `Input` and `Output` are the user's own types, so their
-//! fields are interpreted as those of a [record](crate::record), under names such as `Input.Key`. The conventions of Porcupine's own
-//! examples apply:
+//! The types are in `model.go` of <https://github.com/anishathalye/porcupine>. `Input` and `Output`
+//! are the user's own types, so their fields are interpreted as those of a [record](crate::record),
+//! under names such as `Input.Key`. The conventions of Porcupine's own examples apply:
 //!
-//! - With a key, `Op` 0 is get, 1 is put and 2 is append. Without a key, an `Op` of `true` is a read and `false` is a write.
+//! - With a key, `Op` 0 is get, 1 is put and 2 is append. Without a key, an `Op` of `true` is a
+//!   read and `false` is a write.
 //! - With `Arg1` and `Arg2`, `Op` 0 is read, 1 is write and 2 is cas.
-//! - Go's zero value in a read's input or in an update's output is ignored, except as a count of deleted keys. As the value of a key, `""`
-//!   means that the key is absent.
+//! - Go's zero value in a read's input or in an update's output is ignored, except as a count of
+//!   deleted keys. As the value of a key, `""` means that the key is absent.
 //! - `Unknown: true` marks an unknown outcome.
 
 mod etcd;
@@ -58,7 +60,9 @@ fn read<'a>(reader: &mut Reader<'a>) -> Result<(), Diagnostic> {
         }
         let mut record = Record::default();
         for (name, value) in operation.into_fields(reader.options) {
-            interpreter.add(&mut record, &name, value).map_err(|message| reader.refuse(offset, message))?;
+            interpreter
+                .add(&mut record, &name, value)
+                .map_err(|message| reader.refuse(offset, message))?;
         }
         let mut record = interpreter.interpret(&mut record);
         if let Ok(Content::Operation { argument, completion, .. }) = &mut record
@@ -92,7 +96,9 @@ fn read<'a>(reader: &mut Reader<'a>) -> Result<(), Diagnostic> {
 /// Maps the fields of `Input` and `Output` to standard names.
 pub(crate) fn standard_name(path: &str) -> Option<&str> {
     match path.split_once('.').unwrap_or((path, "value")) {
-        ("Input", name) if name.eq_ignore_ascii_case("kind") || name.eq_ignore_ascii_case("type") => {
+        ("Input", name)
+            if name.eq_ignore_ascii_case("kind") || name.eq_ignore_ascii_case("type") =>
+        {
             Some("f")
         }
         ("Output", name) if name.eq_ignore_ascii_case("value") => Some("result"),
@@ -116,7 +122,8 @@ fn is_zero(value: &Value) -> bool {
 
 fn empty_text_is_absent(argument: &mut Value, completion: &mut crate::foreign::ForeignEvent) {
     if completion.key.is_some() && completion.f.as_deref() != Some("append") {
-        let absent = |value: &Value| if value.as_text() == Some("") { Value::Nil } else { value.clone() };
+        let absent =
+            |value: &Value| if value.as_text() == Some("") { Value::Nil } else { value.clone() };
         for value in [argument, &mut completion.value] {
             *value = match value.as_sequence() {
                 Some(pair) if completion.f.as_deref() == Some("cas") => {
@@ -131,12 +138,16 @@ fn empty_text_is_absent(argument: &mut Value, completion: &mut crate::foreign::F
 impl Operation {
     /// Returns the function that `Op` stands for in Porcupine's examples, unless the user maps it.
     fn conventional_function(&self, options: &ReadOptions) -> Option<&'static str> {
-        let op = field(&self.input, "op").filter(|op| !options.functions.contains_key(&code(op)))?;
+        let op =
+            field(&self.input, "op").filter(|op| !options.functions.contains_key(&code(op)))?;
         match (op, field(&self.input, "key").is_some()) {
             (Value::Int(0), true) => Some("get"),
             (Value::Int(1), true) => Some("put"),
-            // Many programs use 2 for a delete instead. A delete has no value, so 2 means append only if there is a value.
-            (Value::Int(2), true) if field(&self.input, "value").is_some_and(|value| !is_zero(value)) => {
+            // Many programs use 2 for a delete instead. A delete has no value, so 2 means append
+            // only if there is a value.
+            (Value::Int(2), true)
+                if field(&self.input, "value").is_some_and(|value| !is_zero(value)) =>
+            {
                 Some("append")
             }
             (Value::Bool(is_read), false) => Some(if *is_read { "read" } else { "write" }),
@@ -144,11 +155,12 @@ impl Operation {
         }
     }
 
-    /// Translates the types of Porcupine's example for etcd, `{Op, Arg1, Arg2}` and `{Ok, Exists, Value, Unknown}`, to standard fields.
+    /// Translates the types of Porcupine's example for etcd, `{Op, Arg1, Arg2}` and
+    /// `{Ok, Exists, Value, Unknown}`, to standard fields.
     fn as_cas_register(&self) -> Option<(Value, Value)> {
-        let has_length =
-            |payload: &Value, length| matches!(payload, Value::Map(entries) if entries.len() == length);
-        let [op, first, second] = ["op", "arg1", "arg2"].map(|name| field(&self.input, name).cloned());
+        let has_length = |payload: &Value, length| matches!(payload, Value::Map(entries) if entries.len() == length);
+        let [op, first, second] =
+            ["op", "arg1", "arg2"].map(|name| field(&self.input, name).cloned());
         let [ok, exists, value, unknown] =
             ["ok", "exists", "value", "unknown"].map(|name| field(&self.output, name).cloned());
         if !has_length(&self.input, 3) || !has_length(&self.output, 4) {
@@ -159,14 +171,21 @@ impl Operation {
             1 => (vec![("op", "write".into()), ("value", first?)], Vec::new()),
             2 => (
                 vec![("op", "cas".into()), ("value", Value::vector([first?, second?]))],
-                vec![("status", if ok? == Value::Bool(true) { "ok" } else { "precondition-failed" }.into())],
+                vec![(
+                    "status",
+                    if ok? == Value::Bool(true) { "ok" } else { "precondition-failed" }.into(),
+                )],
             ),
             _ => return None,
         };
-        Some((Value::fields(input), Value::fields(output.into_iter().chain([("unknown", unknown?)]))))
+        Some((
+            Value::fields(input),
+            Value::fields(output.into_iter().chain([("unknown", unknown?)])),
+        ))
     }
 
-    /// Flattens the operation into the fields of a record, omitting Go's zero values in fields that the operation's function does not use.
+    /// Flattens the operation into the fields of a record, omitting Go's zero values in fields that
+    /// the operation's function does not use.
     fn into_fields(mut self, options: &ReadOptions) -> Vec<(Text, Value)> {
         if let Some((input, output)) = self.as_cas_register()
             && options.functions.is_empty()
@@ -186,12 +205,19 @@ impl Operation {
                 continue;
             };
             fields.extend(entries.iter().map(|(name, value)| match conventional {
-                Some(f) if part == "Input" && code(name).eq_ignore_ascii_case("op") => ("f".into(), f.into()),
+                Some(f) if part == "Input" && code(name).eq_ignore_ascii_case("op") => {
+                    ("f".into(), f.into())
+                }
                 _ => (format!("{part}.{}", code(name)).into(), value.clone()),
             }));
         }
         let has_role = |path: &str, names: &[&str]| {
-            let name = options.fields.get(path).map(String::as_str).or(standard_name(path)).unwrap_or(path);
+            let name = options
+                .fields
+                .get(path)
+                .map(String::as_str)
+                .or(standard_name(path))
+                .unwrap_or(path);
             names.iter().any(|known| name.eq_ignore_ascii_case(known))
         };
         let f = fields
@@ -199,9 +225,11 @@ impl Operation {
             .find(|(path, _)| has_role(path, &["f", "op", "operation", "function", "method"]))
             .map(|(_, f)| code(f));
         let f = mapped(f.as_deref().unwrap_or_default(), options);
-        // Some models check how many keys a delete removed. A 0 is that count, unless it is in a field for values that are integers.
-        let has_integers =
-            fields.iter().any(|(path, value)| has_role(path, &["value"]) && *value == Value::Int(0));
+        // Some models check how many keys a delete removed. A 0 is that count, unless it is in a
+        // field for values that are integers.
+        let has_integers = fields
+            .iter()
+            .any(|(path, value)| has_role(path, &["value"]) && *value == Value::Int(0));
         let is_count = |path: &str, value: &Value| {
             f == "delete"
                 && !options.model_fields.is_empty()
@@ -209,13 +237,14 @@ impl Operation {
                 && !(has_integers && path.eq_ignore_ascii_case("Output.Value"))
         };
         fields.retain(|(path, value)| {
-            let is_irrelevant = has_role(path, &["result"]) && is_update(f) && !is_count(path, value)
-                || has_role(path, &["value"]) && (only_returns(f) || f == "delete")
-                || has_role(path, &["expected", "new"]) && f != "cas"
-                || path.starts_with("Output.")
-                    && has_role(path, &["version"])
-                    && is_update(f)
-                    && !options.literal;
+            let is_irrelevant =
+                has_role(path, &["result"]) && is_update(f) && !is_count(path, value)
+                    || has_role(path, &["value"]) && (only_returns(f) || f == "delete")
+                    || has_role(path, &["expected", "new"]) && f != "cas"
+                    || path.starts_with("Output.")
+                        && has_role(path, &["version"])
+                        && is_update(f)
+                        && !options.literal;
             !(is_irrelevant && is_zero(value))
         });
         fields.extend(self.others);
@@ -232,8 +261,8 @@ struct Events {
 }
 
 impl Events {
-    /// Accepts the next JSON object. If it is a whole operation, or the return that completes an earlier call, returns that operation and
-    /// its offset. For a call, returns `None`.
+    /// Accepts the next JSON object. If it is a whole operation, or the return that completes an
+    /// earlier call, returns that operation and its offset. For a call, returns `None`.
     fn accept(
         &mut self,
         fields: Vec<(Text, Value)>,
@@ -244,13 +273,15 @@ impl Events {
         let mut operation = Operation { output: payload.clone(), ..Operation::default() };
         let mut kind = None;
         let mut id = None;
-        let is_event = !fields
-            .iter()
-            .any(|(name, _)| name.eq_ignore_ascii_case("call") || name.eq_ignore_ascii_case("input"));
+        let is_event = !fields.iter().any(|(name, _)| {
+            name.eq_ignore_ascii_case("call") || name.eq_ignore_ascii_case("input")
+        });
         for (name, value) in fields {
             match &*name.to_ascii_lowercase() {
                 // Go's `int` may be negative. Such a client gets a name.
-                "clientid" if matches!(value, Value::Int(..0)) => operation.client = value.to_string().into(),
+                "clientid" if matches!(value, Value::Int(..0)) => {
+                    operation.client = value.to_string().into()
+                }
                 "clientid" => operation.client = value,
                 "input" | "request" => operation.input = value,
                 "call" => operation.call = value,
@@ -268,14 +299,20 @@ impl Events {
             return Ok(Some((operation, offset)));
         }
         let (Some(Value::Bool(is_return)), Some(id)) = (kind, id) else {
-            return Err("expected an operation with `Input` and `Call`, or an event with a boolean `Kind` and an `Id`".to_owned());
+            return Err(
+                "expected an operation with `Input` and `Call`, or an event with a boolean `Kind` \
+                 and an `Id`"
+                    .to_owned(),
+            );
         };
         self.position += 1;
         let time = Value::Int(self.position);
         if !is_return {
             let call = Operation { input: payload, call: time, ..operation };
             return match self.open.insert(id.clone(), (call, offset)) {
-                Some(_) => Err(format!("expected the return of Id {} before its next call", visible(id))),
+                Some(_) => {
+                    Err(format!("expected the return of Id {} before its next call", visible(id)))
+                }
                 None => Ok(None),
             };
         }

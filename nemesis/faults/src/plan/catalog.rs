@@ -1,4 +1,5 @@
-//! The kinds of each family: their names, help texts and generators. `docs/faults.md` is the user documentation.
+//! The kinds of each family: their names, help texts and generators. `docs/faults.md` is the user
+//! documentation.
 
 use std::ops::RangeInclusive;
 
@@ -35,12 +36,15 @@ pub(super) fn kinds_of(family: Family) -> &'static [KindSpec] {
 
 const PARTITION: &[KindSpec] = &[
     KindSpec::new("partition", "partitions of a random shape", any_partition),
-    KindSpec::new("partition-halves", "two random halves", |_, chooser| cut(PartitionShape::Halves, chooser)),
+    KindSpec::new("partition-halves", "two random halves", |_, chooser| {
+        cut(PartitionShape::Halves, chooser)
+    }),
     KindSpec::new(
         "partition-one-way",
         "nodes can only send to the others, or only receive",
         |rng, chooser| {
-            let shape = if rng.random() { PartitionShape::Inbound } else { PartitionShape::Outbound };
+            let shape =
+                if rng.random() { PartitionShape::Inbound } else { PartitionShape::Outbound };
             cut(shape(chooser.any(rng)?), chooser)
         },
     ),
@@ -64,7 +68,8 @@ fn shapes(nodes: usize) -> &'static [PartitionShape] {
 fn any_partition(rng: &mut Rng, chooser: &TargetChooser<'_>) -> Option<Fault> {
     let shape = match chooser.target {
         None => shapes(chooser.nodes).choose(rng)?.clone(),
-        // `Apart` would give the same partitions for these three targets, but these shapes name them more plainly.
+        // `Apart` would give the same partitions for these three targets, but these shapes name
+        // them more plainly.
         Some(Target::One) => PartitionShape::One,
         Some(Target::Minority) => PartitionShape::MajorityMinority,
         Some(Target::Leader) => PartitionShape::Leader,
@@ -142,10 +147,14 @@ const NETWORK: &[KindSpec] = &[
         let delay_ms = rng.random_range(range_ms);
         network(LinkFault { delay_ms, ..LinkFault::default() }, rng, chooser)
     }),
-    KindSpec::new("network-reset", "0.2 to 5 % of packets cause a connection reset", |rng, chooser| {
-        let reset_permille = rng.random_range(2..=50);
-        network(LinkFault { reset_permille, ..LinkFault::default() }, rng, chooser)
-    }),
+    KindSpec::new(
+        "network-reset",
+        "0.2 to 5 % of packets cause a connection reset",
+        |rng, chooser| {
+            let reset_permille = rng.random_range(2..=50);
+            network(LinkFault { reset_permille, ..LinkFault::default() }, rng, chooser)
+        },
+    ),
 ];
 
 fn any_network(rng: &mut Rng, chooser: &TargetChooser<'_>) -> Option<Fault> {
@@ -183,13 +192,22 @@ const CLOCK: &[KindSpec] = &[
         "wall clocks are seconds, minutes or hours behind for a while, often across a restart",
         sequences::clock_step,
     ),
-    KindSpec::new("clock-jump", "clocks jump ahead by up to 5 s, which breaks leases", |rng, chooser| {
-        clock_jump(50..=5_000, rng, chooser)
-    }),
-    KindSpec::new("clock-jump-back", "wall clocks are set back by up to 5 s, for good", |rng, chooser| {
-        let target = chooser.any(rng)?;
-        Some(Fault::Clock { target, change: ClockChange::JumpBackMs(rng.random_range(50..=5_000)) })
-    }),
+    KindSpec::new(
+        "clock-jump",
+        "clocks jump ahead by up to 5 s, which breaks leases",
+        |rng, chooser| clock_jump(50..=5_000, rng, chooser),
+    ),
+    KindSpec::new(
+        "clock-jump-back",
+        "wall clocks are set back by up to 5 s, for good",
+        |rng, chooser| {
+            let target = chooser.any(rng)?;
+            Some(Fault::Clock {
+                target,
+                change: ClockChange::JumpBackMs(rng.random_range(50..=5_000)),
+            })
+        },
+    ),
     KindSpec::new(
         "clock-jump-far-back",
         "wall clocks are set back by minutes or hours, for good",
@@ -200,7 +218,8 @@ const CLOCK: &[KindSpec] = &[
     ),
     KindSpec::new(
         "clock-jump-hours",
-        "clocks jump ahead by one to three hours, which breaks leases and ends sessions: even a correct store may fail",
+        "clocks jump ahead by one to three hours, which breaks leases and ends sessions: even a \
+         correct store may fail",
         |rng, chooser| clock_jump(HOUR_MS..=3 * HOUR_MS, rng, chooser),
     ),
     KindSpec::new(
@@ -218,7 +237,8 @@ const CLOCK: &[KindSpec] = &[
     ),
 ];
 
-/// Plans a small drift, which a correct store with leases must tolerate: any two clock rates differ by less than 10 %.
+/// Plans a small drift, which a correct store with leases must tolerate: any two clock rates differ
+/// by less than 10 %.
 fn any_clock(rng: &mut Rng, chooser: &TargetChooser<'_>) -> Option<Fault> {
     let target = chooser.any(rng)?;
     let percent = rng.random_range(1..=4);
@@ -226,7 +246,11 @@ fn any_clock(rng: &mut Rng, chooser: &TargetChooser<'_>) -> Option<Fault> {
     Some(Fault::Clock { target, change })
 }
 
-fn clock_jump(by_ms: RangeInclusive<u64>, rng: &mut Rng, chooser: &TargetChooser<'_>) -> Option<Fault> {
+fn clock_jump(
+    by_ms: RangeInclusive<u64>,
+    rng: &mut Rng,
+    chooser: &TargetChooser<'_>,
+) -> Option<Fault> {
     let target = chooser.any(rng)?;
     Some(Fault::Clock { target, change: ClockChange::JumpMs(rng.random_range(by_ms)) })
 }
@@ -241,12 +265,14 @@ const DISK: &[KindSpec] = &[
         disk(chooser.or_minority(), DiskFault::Full)
     }),
     KindSpec::new("disk-errors", "writes or syncs fail on a minority", |rng, chooser| {
-        // One failed sync, which `disk` has, seldom loses data: the next append dirties the same page again.
+        // One failed sync, which `disk` has, seldom loses data: the next append dirties the same
+        // page again.
         disk(chooser.or_minority(), *[DiskFault::WritesFail, DiskFault::SyncsFail].choose(rng)?)
     }),
     KindSpec::new(
         "disk-corruption",
-        "bits are flipped, chunks stale or swapped on one node's disk; never on a majority in one run",
+        "bits are flipped, chunks stale or swapped on one node's disk; never on a majority in one \
+         run",
         |rng, chooser| {
             let faults = [DiskFault::FlipBit, DiskFault::StaleChunk, DiskFault::SwapChunks];
             disk(chooser.or(Target::One), *faults.choose(rng)?)
@@ -284,7 +310,8 @@ fn disk(target: Target, fault: DiskFault) -> Option<Fault> {
 
 /// Plans a fault whose point is chosen when it starts.
 fn io_point(action: PointAction, rng: &mut Rng, chooser: &TargetChooser<'_>) -> Option<Fault> {
-    let target = if action == PointAction::Error { chooser.or_minority() } else { chooser.any(rng)? };
+    let target =
+        if action == PointAction::Error { chooser.or_minority() } else { chooser.any(rng)? };
     Some(Fault::IoPoint { target, action, point: None, restart_after_ms: None })
 }
 
@@ -294,12 +321,16 @@ const MESSAGE: &[KindSpec] = &[
         "a connection is reset just before or after each kind of message in turn (simulator only)",
         |_, chooser| at_message(MessageAction::Cut, chooser),
     ),
-    KindSpec::new("message-kill", "the sender is killed at that moment (simulator only)", |_, chooser| {
-        at_message(MessageAction::Kill, chooser)
-    }),
-    KindSpec::new("message-stall", "the sender is paused at that moment (simulator only)", |_, chooser| {
-        at_message(MessageAction::Stall, chooser)
-    }),
+    KindSpec::new(
+        "message-kill",
+        "the sender is killed at that moment (simulator only)",
+        |_, chooser| at_message(MessageAction::Kill, chooser),
+    ),
+    KindSpec::new(
+        "message-stall",
+        "the sender is paused at that moment (simulator only)",
+        |_, chooser| at_message(MessageAction::Stall, chooser),
+    ),
 ];
 
 fn at_message(action: MessageAction, chooser: &TargetChooser<'_>) -> Option<Fault> {
@@ -316,22 +347,33 @@ const APPLICATION: &[KindSpec] = &[
         "your own commands: the table `commands` of a campaign file",
         |rng, chooser| application(NodeCommandName::AnyCommand, rng, chooser),
     ),
-    KindSpec::new("application-failpoint", "processes pause, fail or exit at failpoints", |rng, chooser| {
-        application(NodeCommandName::AnyFailpoint, rng, chooser)
-    }),
+    KindSpec::new(
+        "application-failpoint",
+        "processes pause, fail or exit at failpoints",
+        |rng, chooser| application(NodeCommandName::AnyFailpoint, rng, chooser),
+    ),
 ];
 
-/// Plans a fault that runs `command`. Compaction is replicated, so by default it runs on only one node.
-fn application(command: NodeCommandName, rng: &mut Rng, chooser: &TargetChooser<'_>) -> Option<Fault> {
-    let target =
-        if command == NodeCommandName::Compact { chooser.or(Target::One) } else { chooser.any(rng)? };
+/// Plans a fault that runs `command`. Compaction is replicated, so by default it runs on only one
+/// node.
+fn application(
+    command: NodeCommandName,
+    rng: &mut Rng,
+    chooser: &TargetChooser<'_>,
+) -> Option<Fault> {
+    let target = if command == NodeCommandName::Compact {
+        chooser.or(Target::One)
+    } else {
+        chooser.any(rng)?
+    };
     Some(Fault::Application { target, command })
 }
 
 const MEMBERSHIP: &[KindSpec] = &[
     KindSpec::new(
         "membership",
-        "members are removed, demoted, replaced and re-added; leadership is transferred (not over ssh)",
+        "members are removed, demoted, replaced and re-added; leadership is transferred (not over \
+         ssh)",
         |rng, chooser| {
             use MembershipChange::{Demote, Remove, Replace, Transfer};
             membership(*[Remove, Demote, Replace, Transfer].choose(rng)?, rng, chooser)
@@ -342,9 +384,11 @@ const MEMBERSHIP: &[KindSpec] = &[
         "members are removed and re-added with new IDs (not over ssh)",
         |rng, chooser| membership(MembershipChange::Remove, rng, chooser),
     ),
-    KindSpec::new("membership-transfer", "another node becomes the leader (not over ssh)", |rng, chooser| {
-        membership(MembershipChange::Transfer, rng, chooser)
-    }),
+    KindSpec::new(
+        "membership-transfer",
+        "another node becomes the leader (not over ssh)",
+        |rng, chooser| membership(MembershipChange::Transfer, rng, chooser),
+    ),
     KindSpec::sequence(
         "membership-partitioned",
         "members are removed, or leadership is transferred, during a partition (not over ssh)",
@@ -353,7 +397,11 @@ const MEMBERSHIP: &[KindSpec] = &[
 ];
 
 /// Targets at most a minority by default, so that the cluster stays available.
-fn membership(change: MembershipChange, rng: &mut Rng, chooser: &TargetChooser<'_>) -> Option<Fault> {
+fn membership(
+    change: MembershipChange,
+    rng: &mut Rng,
+    chooser: &TargetChooser<'_>,
+) -> Option<Fault> {
     let default_targets: &[Target] = match change {
         _ if chooser.nodes < 3 => return None,
         MembershipChange::Transfer => &[Target::One],
@@ -367,19 +415,27 @@ fn membership(change: MembershipChange, rng: &mut Rng, chooser: &TargetChooser<'
 }
 
 const RESOURCE: &[KindSpec] = &[
-    KindSpec::new("resource", "processes have no file descriptors left (real nodes only)", |_, chooser| {
-        resource(chooser.or_minority(), ResourceFault::Descriptors)
-    }),
+    KindSpec::new(
+        "resource",
+        "processes have no file descriptors left (real nodes only)",
+        |_, chooser| resource(chooser.or_minority(), ResourceFault::Descriptors),
+    ),
     KindSpec::new(
         "resource-processor",
         "processes get 2 to 20 % of a CPU (real nodes only)",
-        |rng, chooser| resource(chooser.any(rng)?, ResourceFault::CpuPercent(rng.random_range(2..=20))),
+        |rng, chooser| {
+            resource(chooser.any(rng)?, ResourceFault::CpuPercent(rng.random_range(2..=20)))
+        },
     ),
     KindSpec::new(
         "resource-memory",
-        "processes of a minority may use 1 to 16 MiB more memory, and may be killed for it (real nodes only)",
+        "processes of a minority may use 1 to 16 MiB more memory, and may be killed for it (real \
+         nodes only)",
         |rng, chooser| {
-            resource(chooser.or_minority(), ResourceFault::MemoryMarginKib(rng.random_range(1_024..=16_384)))
+            resource(
+                chooser.or_minority(),
+                ResourceFault::MemoryMarginKib(rng.random_range(1_024..=16_384)),
+            )
         },
     ),
 ];
@@ -391,22 +447,30 @@ fn resource(target: Target, fault: ResourceFault) -> Option<Fault> {
 const RESTART: &[KindSpec] = &[
     KindSpec::new(
         "restart-empty",
-        "one node restarts without its data: even a correct store may fail; never a majority in one run",
-        |_, chooser| Some(Fault::Restart { target: chooser.or(Target::One), data: RestartData::Empty }),
+        "one node restarts without its data: even a correct store may fail; never a majority in \
+         one run",
+        |_, chooser| {
+            Some(Fault::Restart { target: chooser.or(Target::One), data: RestartData::Empty })
+        },
     ),
     KindSpec::new(
         "restart-stale",
         "one node restarts on old data: even a correct store may fail; never a majority in one run",
-        |_, chooser| Some(Fault::Restart { target: chooser.or(Target::One), data: RestartData::Stale }),
+        |_, chooser| {
+            Some(Fault::Restart { target: chooser.or(Target::One), data: RestartData::Stale })
+        },
     ),
     KindSpec::new(
         "restart-graceful",
         "processes are asked to exit (SIGTERM) and are restarted",
-        |rng, chooser| Some(Fault::Restart { target: chooser.any(rng)?, data: RestartData::Intact }),
+        |rng, chooser| {
+            Some(Fault::Restart { target: chooser.any(rng)?, data: RestartData::Intact })
+        },
     ),
     KindSpec::sequence(
         "upgrade",
-        "every node in turn restarts in its other version: a rolling upgrade, and the next time a downgrade",
+        "every node in turn restarts in its other version: a rolling upgrade, and the next time a \
+         downgrade",
         sequences::rolling_upgrade,
     ),
 ];

@@ -12,9 +12,10 @@ use crate::types::{Group, sequence_groups};
 pub struct PlanConfig {
     /// The fault kinds. Duplicates are ignored.
     pub kinds: Vec<FaultKind>,
-    /// Mean length of the periods in which a kind is active (windows) and inactive (rests). Each length is uniform from 0.5 to 1.5 times
-    /// `interval_ms`. If `interval_ms` is 0 and `failover_ms` is not, lengths are log-uniform from 0.1 to 10 times `failover_ms`,
-    /// except that every second fault is drawn to outlast a failover.
+    /// Mean length of the periods in which a kind is active (windows) and inactive (rests). Each
+    /// length is uniform from 0.5 to 1.5 times `interval_ms`. If `interval_ms` is 0 and
+    /// `failover_ms` is not, lengths are log-uniform from 0.1 to 10 times `failover_ms`, except
+    /// that every second fault is drawn to outlast a failover.
     pub interval_ms: u64,
     /// Typical time to elect a new leader; 0 if unknown.
     pub failover_ms: u64,
@@ -26,7 +27,8 @@ pub struct PlanConfig {
     pub fault_free_start_ms: u64,
     /// Length of the final fault-free period.
     pub fault_free_end_ms: u64,
-    /// Length of a fault period, in which faults may be active. With 0, the run is fault-free only at its start and its end.
+    /// Length of a fault period, in which faults may be active. With 0, the run is fault-free only
+    /// at its start and its end.
     pub fault_period_ms: u64,
     /// Length of the fault-free period between two fault periods.
     pub fault_free_ms: u64,
@@ -34,7 +36,8 @@ pub struct PlanConfig {
     pub node_count: usize,
     /// The replication groups. Empty if the system declares none.
     pub groups: Vec<Group>,
-    /// Maximum share of the time during which faults may leave the cluster without a majority or a leader; 100 for no limit.
+    /// Maximum share of the time during which faults may leave the cluster without a majority or a
+    /// leader; 100 for no limit.
     pub outage_percent: u8,
 }
 
@@ -46,7 +49,12 @@ impl PlanConfig {
     /// - half an interval at the start, but at most a tenth of the run;
     /// - one interval at the end, but at most a fifth of the run;
     /// - one interval after every six intervals of faults.
-    pub fn new(kinds: Vec<FaultKind>, interval_ms: u64, time_limit_ms: u64, node_count: usize) -> PlanConfig {
+    pub fn new(
+        kinds: Vec<FaultKind>,
+        interval_ms: u64,
+        time_limit_ms: u64,
+        node_count: usize,
+    ) -> PlanConfig {
         PlanConfig {
             kinds,
             interval_ms,
@@ -63,17 +71,23 @@ impl PlanConfig {
         }
     }
 
-    /// Returns a window for a kind. Most sequences run within [one replication group](sequence_groups), so their window has the node count
-    /// of that group.
+    /// Returns a window for a kind. Most sequences run within [one replication
+    /// group](sequence_groups), so their window has the node count of that group.
     pub(super) fn window(&self, kind: &FaultKind, duration_ms: u64) -> Window {
-        let group = if kind.stays_in_group() { sequence_groups(&self.groups).first().copied() } else { None };
+        let group = if kind.stays_in_group() {
+            sequence_groups(&self.groups).first().copied()
+        } else {
+            None
+        };
         Window { node_count: group.map_or(self.node_count, |group| group.nodes.len()), duration_ms }
     }
 
     pub(super) fn times(&self, kind: &FaultKind) -> Timing {
         let own_ms = self.intervals_ms.get(&kind.to_string()).copied();
         match own_ms.unwrap_or(self.interval_ms) {
-            0 if self.failover_ms > 0 => Timing::LogUniform(self.failover_ms.max(MINIMUM_INTERVAL_MS)),
+            0 if self.failover_ms > 0 => {
+                Timing::LogUniform(self.failover_ms.max(MINIMUM_INTERVAL_MS))
+            }
             interval_ms => Timing::Uniform(interval_ms.max(MINIMUM_INTERVAL_MS)),
         }
     }

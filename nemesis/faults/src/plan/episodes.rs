@@ -1,15 +1,17 @@
-//! Divides a run into *episodes*, each of which ends with the faults of the kinds that have the prefix `final-`.
+//! Divides a run into *episodes*, each of which ends with the faults of the kinds that have the
+//! prefix `final-`.
 //!
-//! A node that mishandles a failed or torn write goes on from memory, so the damage shows only after further writes and a restart
-//! (Rebello et al., *Can Applications Recover from fsync Failures?*, ATC 2020). Random timelines seldom give that order before a snapshot
-//! or a peer has repaired the damage. So an episode is:
+//! A node that mishandles a failed or torn write goes on from memory, so the damage shows only
+//! after further writes and a restart (Rebello et al., *Can Applications Recover from fsync
+//! Failures?*, ATC 2020). Random timelines seldom give that order before a snapshot or a peer has
+//! repaired the damage. So an episode is:
 //!
 //! ```text
 //! the other kinds, if any | damage | writes | restart | reads
 //! ```
 //!
-//! The restart is the last of the final kinds that ends processes. Those before it in the list are the damage, and take turns. Those after
-//! it come only once, after the last restart.
+//! The restart is the last of the final kinds that ends processes. Those before it in the list are
+//! the damage, and take turns. Those after it come only once, after the last restart.
 
 use labrys_seed::Seed;
 use rand::Rng as _;
@@ -20,7 +22,8 @@ use super::timeline::in_window;
 use super::timing::MINIMUM_INTERVAL_MS;
 use crate::types::{Family, Scheduled};
 
-/// The bounds of the *unit*, which is how long one damage lasts. In a shorter time, a run with few operations may not write at all.
+/// The bounds of the *unit*, which is how long one damage lasts. In a shorter time, a run with few
+/// operations may not write at all.
 const MIN_UNIT_MS: u64 = 300;
 const MAX_UNIT_MS: u64 = 3_000;
 
@@ -29,7 +32,8 @@ const DAMAGE_UNITS: u64 = 4;
 /// The units from the restart on: enough to start, to elect a leader, and to read.
 const RESTART_UNITS: u64 = 4;
 
-/// Beside other kinds, a run has at least so many units, so that two episodes leave half of it to those.
+/// Beside other kinds, a run has at least so many units, so that two episodes leave half of it to
+/// those.
 const MIN_UNITS_OF_MIXED_RUN: u64 = 40;
 
 /// The faults of the final kinds.
@@ -46,9 +50,13 @@ pub(super) fn episodes(kinds: &[(usize, &FaultKind)], seed: Seed, config: &PlanC
     let mut others = config.clone();
     others.kinds.retain(|kind| !kind.is_final());
     let ends_processes = |(_, kind): &(usize, &FaultKind)| {
-        matches!(kind.family(), Some(Family::Kill | Family::PowerCut | Family::Restart | Family::Reboot))
+        matches!(
+            kind.family(),
+            Some(Family::Kill | Family::PowerCut | Family::Restart | Family::Reboot)
+        )
     };
-    let Some(restart) = kinds.iter().rposition(ends_processes).or(kinds.len().checked_sub(1)) else {
+    let Some(restart) = kinds.iter().rposition(ends_processes).or(kinds.len().checked_sub(1))
+    else {
         return Episodes { faults: Vec::new(), last_ms: None, others };
     };
     let damages = &kinds[..restart];
@@ -70,17 +78,17 @@ pub(super) fn episodes(kinds: &[(usize, &FaultKind)], seed: Seed, config: &PlanC
         }
         windows.push((kinds[restart], restart_ms, (unit_ms / 3).max(MINIMUM_INTERVAL_MS)));
         if episode == count {
-            windows.extend(
-                afterwards
-                    .iter()
-                    .map(|kind| (*kind, restart_ms + rng.random_range(2 * unit_ms..=3 * unit_ms), unit_ms)),
-            );
+            windows.extend(afterwards.iter().map(|kind| {
+                (*kind, restart_ms + rng.random_range(2 * unit_ms..=3 * unit_ms), unit_ms)
+            }));
         }
         last_ms = windows.first().map(|(_, at_ms, _)| *at_ms);
         for ((position, kind), at_ms, duration_ms) in windows {
             let duration_ms = if kind.is_sequence() { 3 * duration_ms } else { duration_ms };
             faults.extend(
-                in_window(kind, rng, config, at_ms, duration_ms).into_iter().map(|fault| (position, fault)),
+                in_window(kind, rng, config, at_ms, duration_ms)
+                    .into_iter()
+                    .map(|fault| (position, fault)),
             );
         }
     }
@@ -106,10 +114,14 @@ impl Times {
         const MAX_COUNT: u64 = 100_000;
         let is_mixed = !config.kinds.iter().all(FaultKind::is_final);
         // A single node needs no election.
-        let wanted_ms =
-            (if config.node_count == 1 { config.failover_ms / 4 } else { config.failover_ms / 4 * 3 })
-                .clamp(MIN_UNIT_MS, MAX_UNIT_MS);
-        let min_units = if is_mixed { MIN_UNITS_OF_MIXED_RUN } else { 2 * (DAMAGE_UNITS + RESTART_UNITS) };
+        let wanted_ms = (if config.node_count == 1 {
+            config.failover_ms / 4
+        } else {
+            config.failover_ms / 4 * 3
+        })
+        .clamp(MIN_UNIT_MS, MAX_UNIT_MS);
+        let min_units =
+            if is_mixed { MIN_UNITS_OF_MIXED_RUN } else { 2 * (DAMAGE_UNITS + RESTART_UNITS) };
         let unit_ms = wanted_ms.min(config.time_limit_ms / min_units).max(MINIMUM_INTERVAL_MS);
         let before_restart_ms = unit_ms + if damages > 0 { DAMAGE_UNITS * unit_ms } else { 0 };
         // The last episode leaves its reads to the final phase.
@@ -121,7 +133,10 @@ impl Times {
         let most = (total_ms / (before_restart_ms + RESTART_UNITS * unit_ms)).min(MAX_COUNT);
         let count = if is_mixed {
             let periods = total_ms.checked_div(config.fault_period_ms).unwrap_or(0);
-            periods.max(if unit_ms == wanted_ms { 2 } else { 1 }).max(damages as u64).min(most.div_ceil(2))
+            periods
+                .max(if unit_ms == wanted_ms { 2 } else { 1 })
+                .max(damages as u64)
+                .min(most.div_ceil(2))
         } else {
             most
         };

@@ -14,7 +14,8 @@ pub(crate) struct KindSpec {
 }
 
 pub(crate) enum Generate {
-    /// Generates one fault for the whole window (a period in which the kind is active); `None` if the cluster is too small.
+    /// Generates one fault for the whole window (a period in which the kind is active); `None` if
+    /// the cluster is too small.
     One(fn(&mut Rng, &TargetChooser<'_>) -> Option<Fault>),
     /// Generates several faults with their own times.
     Sequence(fn(&mut Rng, Window) -> Vec<SequenceStep>),
@@ -45,8 +46,9 @@ pub(crate) struct TargetChooser<'a> {
 }
 
 impl TargetChooser<'_> {
-    /// Returns the user's target, or else a random one. In a small cluster, the random choice omits targets that would mean the same as
-    /// another. Returns `None` if there is no node to hit, as with `followers` in a single-node cluster.
+    /// Returns the user's target, or else a random one. In a small cluster, the random choice omits
+    /// targets that would mean the same as another. Returns `None` if there is no node to hit, as
+    /// with `followers` in a single-node cluster.
     pub fn any(&self, rng: &mut Rng) -> Option<Target> {
         use Target::{All, Followers, Leader, Majority, Minority, One};
         let targets: &[Target] = match self.nodes {
@@ -67,7 +69,8 @@ impl TargetChooser<'_> {
         self.target.cloned().unwrap_or(default)
     }
 
-    /// Returns the user's target, or a minority. Used for faults that may make even a correct node exit.
+    /// Returns the user's target, or a minority. Used for faults that may make even a correct node
+    /// exit.
     pub fn or_minority(&self) -> Target {
         self.or(if self.nodes < 3 { Target::One } else { Target::Minority })
     }

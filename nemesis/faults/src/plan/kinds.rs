@@ -1,8 +1,9 @@
-//! The fault kinds that users select by name (`--nemesis partition,pause,kill:leader`). A kind is a [`KindSpec`] of the
-//! [catalog](super::catalog), combined with an optional target.
+//! The fault kinds that users select by name (`--nemesis partition,pause,kill:leader`). A kind is a
+//! [`KindSpec`] of the [catalog](super::catalog), combined with an optional target.
 //!
-//! A kind's generator is pure: it maps a random stream and a cluster size to faults with symbolic targets. [`crate::plan`]
-//! decides when they happen, and `labrys_nemesis::resolve` decides which nodes they hit.
+//! A kind's generator is pure: it maps a random stream and a cluster size to faults with symbolic
+//! targets. [`crate::plan`] decides when they happen, and `labrys_nemesis::resolve` decides which
+//! nodes they hit.
 
 use std::fmt;
 use std::str::FromStr;
@@ -81,7 +82,8 @@ impl FaultKind {
         specs().map(|spec| FaultKind { spec, target: None, style: Style::Plain })
     }
 
-    /// Returns the [name](FaultKind::name) of the kind that `text` denotes, even if that is unknown or has an interval.
+    /// Returns the [name](FaultKind::name) of the kind that `text` denotes, even if that is unknown
+    /// or has an interval.
     pub fn name_in(text: &str) -> &str {
         Style::of(text.split([':', '=']).next().unwrap_or_default()).1
     }
@@ -110,16 +112,19 @@ impl FaultKind {
         self.style.prefix().to_owned() + &plain
     }
 
-    /// Returns the family (partition, kill, disk and so on) that the kind belongs to; `None` for the kind `none`. A sequence may also
-    /// contain faults of other families.
+    /// Returns the family (partition, kill, disk and so on) that the kind belongs to; `None` for
+    /// the kind `none`. A sequence may also contain faults of other families.
     pub fn family(&self) -> Option<Family> {
-        Family::ALL.into_iter().find(|family| kinds_of(*family).iter().any(|kind| kind.name == self.name()))
+        Family::ALL
+            .into_iter()
+            .find(|family| kinds_of(*family).iter().any(|kind| kind.name == self.name()))
     }
 
     /// Returns whether a machine must support this family for it.
     pub fn needs(&self, family: Family) -> bool {
         // That kind drops only data packets, with a kernel module that network faults need too.
-        self.family() == Some(family) || family == Family::Network && self.name() == "membership-partitioned"
+        self.family() == Some(family)
+            || family == Family::Network && self.name() == "membership-partitioned"
     }
 
     /// Returns whether it generates several faults per window.
@@ -162,17 +167,20 @@ impl FaultKind {
         self.family() != Some(Family::Membership)
     }
 
-    /// Returns `false` for the kinds that need more drift than a machine's clock supports, or set it back.
+    /// Returns `false` for the kinds that need more drift than a machine's clock supports, or set
+    /// it back.
     pub fn is_supported_by_machine_clocks(&self) -> bool {
         !["clock-skew", "clock-partitioned"].contains(&self.name()) && !self.needs_libfaketime()
     }
 
-    /// Returns whether it is a sequence about one leader and its majority, rather than one that visits every node.
+    /// Returns whether it is a sequence about one leader and its majority, rather than one that
+    /// visits every node.
     pub(crate) fn stays_in_group(&self) -> bool {
         self.is_sequence() && self.name() != "upgrade"
     }
 
-    /// Generates the faults of one window. The result is empty for the kind `none`, or if the cluster is too small.
+    /// Generates the faults of one window. The result is empty for the kind `none`, or if the
+    /// cluster is too small.
     pub fn generate(&self, rng: &mut Rng, window: Window) -> Vec<SequenceStep> {
         match self.spec.generate {
             _ if window.node_count == 0 => Vec::new(),
@@ -182,8 +190,10 @@ impl FaultKind {
                 })
             }
             Generate::One(generate) => {
-                let chooser = TargetChooser { nodes: window.node_count, target: self.target.as_ref() };
-                let longest_ms = if self.style == Style::Brief { MINIMUM_INTERVAL_MS } else { u64::MAX };
+                let chooser =
+                    TargetChooser { nodes: window.node_count, target: self.target.as_ref() };
+                let longest_ms =
+                    if self.style == Style::Brief { MINIMUM_INTERVAL_MS } else { u64::MAX };
                 let duration_ms = window.duration_ms.min(longest_ms);
                 let part = |fault| SequenceStep { offset_ms: 0, duration_ms, fault };
                 generate(rng, &chooser).map(part).into_iter().collect()
@@ -195,7 +205,8 @@ impl FaultKind {
     /// Returns whether its faults use the user's target rather than choosing their own.
     fn takes_target(&self) -> bool {
         let parts = self.generate(&mut Seed(0).rng(), TYPICAL_WINDOW);
-        !self.is_sequence() && matches!(&parts[..], [part] if part.fault.target() == self.target.as_ref())
+        !self.is_sequence()
+            && matches!(&parts[..], [part] if part.fault.target() == self.target.as_ref())
     }
 }
 
@@ -205,18 +216,21 @@ impl FromStr for FaultKind {
     fn from_str(text: &str) -> Result<Self, String> {
         let text = text.trim();
         let unknown = |problem: &str| format!("unknown fault kind `{text}`; {problem}");
-        let (name, target) = text.split_once(':').map_or((text, None), |(name, target)| (name, Some(target)));
+        let (name, target) =
+            text.split_once(':').map_or((text, None), |(name, target)| (name, Some(target)));
         let (style, name) = Style::of(name);
         let spec = specs().find(|spec| spec.name == name).ok_or_else(|| {
             let similarity = |known: &str| strsim::jaro_winkler(name, known);
-            let closest =
-                specs().map(|spec| spec.name).max_by(|a, b| similarity(a).total_cmp(&similarity(b)));
+            let closest = specs()
+                .map(|spec| spec.name)
+                .max_by(|a, b| similarity(a).total_cmp(&similarity(b)));
             unknown(&format!(
                 "the closest is `{}`, and `labrys test --help` lists all",
                 closest.unwrap_or_default()
             ))
         })?;
-        let target = target.map(str::parse::<Target>).transpose().map_err(|problem| unknown(&problem))?;
+        let target =
+            target.map(str::parse::<Target>).transpose().map_err(|problem| unknown(&problem))?;
         let kind = FaultKind { spec, target, style };
         let is_applicable = match style {
             Style::Plain => true,
@@ -278,11 +292,14 @@ mod tests {
                 kind.name() == "none",
                 "{kind}: every kind but `none` generates faults for five nodes"
             );
-            // The families that a sequence uses besides its own. A testbed that supports the kind's own family supports these too.
+            // The families that a sequence uses besides its own. A testbed that supports the kind's
+            // own family supports these too.
             let supporting = match kind.name() {
                 "pause-partitioned" | "clock-partitioned" => vec![Family::Partition],
                 "membership-partitioned" => vec![Family::Partition, Family::Kill],
-                "power-cut-staggered" | "power-cut-syncing" | "power-cut-loop" => vec![Family::Disk],
+                "power-cut-staggered" | "power-cut-syncing" | "power-cut-loop" => {
+                    vec![Family::Disk]
+                }
                 "clock-step" => vec![Family::Kill],
                 _ => Vec::new(),
             };
@@ -307,7 +324,8 @@ mod tests {
             for (node_count, duration_ms) in
                 (1..8).flat_map(|nodes| [1, 17, 400, 6_000].map(|ms| (nodes, ms)))
             {
-                let parts = kind.generate(&mut Seed(duration_ms).rng(), Window { node_count, duration_ms });
+                let parts =
+                    kind.generate(&mut Seed(duration_ms).rng(), Window { node_count, duration_ms });
                 let longest_ms = if prefix == "brief-" { duration_ms.min(20) } else { duration_ms };
                 assert!(parts.is_sorted_by_key(|part| part.offset_ms), "{name}");
                 assert!(
@@ -325,8 +343,13 @@ mod tests {
             "exposed-kill-election",
             "brief-none",
         ];
-        assert_eq!(names.map(|name| accepted.contains(name)), [true, true, true, false, false, false]);
-        assert!("exposed-kill:leader".parse::<FaultKind>().unwrap_err().contains("takes no target"));
+        assert_eq!(
+            names.map(|name| accepted.contains(name)),
+            [true, true, true, false, false, false]
+        );
+        assert!(
+            "exposed-kill:leader".parse::<FaultKind>().unwrap_err().contains("takes no target")
+        );
     }
 
     #[test]
@@ -335,10 +358,13 @@ mod tests {
         for seed in 0..20 {
             let parts = kind.generate(&mut Seed(seed).rng(), window(5));
             let nodes = |part: &SequenceStep| match part.fault.target() {
-                Some(Target::Numbers(numbers)) => numbers.clone().into_iter().collect::<BTreeSet<_>>(),
+                Some(Target::Numbers(numbers)) => {
+                    numbers.clone().into_iter().collect::<BTreeSet<_>>()
+                }
                 other => panic!("{other:?}"),
             };
-            let [damaged, first, second, others] = &parts.iter().map(nodes).collect::<Vec<_>>()[..] else {
+            let [damaged, first, second, others] = &parts.iter().map(nodes).collect::<Vec<_>>()[..]
+            else {
                 panic!("{parts:?}")
             };
             assert!(damaged.len() <= 2 && first == damaged && second == damaged, "{parts:?}");
@@ -354,7 +380,11 @@ mod tests {
             // After a family's first kind, the others may be listed by suffix only.
             let rest = kind.family().and_then(|family| kind.name().strip_prefix(family.name()));
             let has = |name: &str| !name.is_empty() && page.contains(&format!("`{name}`"));
-            assert!(has(kind.name()) || rest.is_some_and(has), "docs/faults.md has no `{}`", kind.name());
+            assert!(
+                has(kind.name()) || rest.is_some_and(has),
+                "docs/faults.md has no `{}`",
+                kind.name()
+            );
         }
     }
 
@@ -408,7 +438,9 @@ mod tests {
         let mut seen = BTreeSet::new();
         for kind in kinds("partition,pause,kill") {
             for _ in 0..200 {
-                let [part] = &kind.generate(&mut rng, window(5))[..] else { panic!("{kind} is one fault") };
+                let [part] = &kind.generate(&mut rng, window(5))[..] else {
+                    panic!("{kind} is one fault")
+                };
                 assert_eq!((part.offset_ms, part.duration_ms), (0, window(5).duration_ms));
                 seen.insert(format!("{:?}", part.fault));
             }

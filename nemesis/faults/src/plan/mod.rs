@@ -1,4 +1,5 @@
-//! The second layer: decides from a seed which faults happen and when. Targets stay symbolic, and everything here is pure.
+//! The second layer: decides from a seed which faults happen and when. Targets stay symbolic, and
+//! everything here is pure.
 
 mod catalog;
 mod config;

@@ -1,47 +1,55 @@
 //! [`Outages`]: a budget for the time during which planned faults make the cluster unavailable.
 //!
-//! An *outage* is a period without a majority or a leader. Every system stalls then, so a run that is mostly outage exercises little.
-//! Targets are resolved only at run time, so the planner assumes the worst: each target is as large as possible, and concurrent faults hit
-//! different nodes. Two faults count as hitting the same nodes only if they start together and both target the leader or the same node
-//! numbers.
+//! An *outage* is a period without a majority or a leader. Every system stalls then, so a run that
+//! is mostly outage exercises little. Targets are resolved only at run time, so the planner assumes
+//! the worst: each target is as large as possible, and concurrent faults hit different nodes. Two
+//! faults count as hitting the same nodes only if they start together and both target the leader or
+//! the same node numbers.
 //!
-//! A sequence (a window of several coordinated faults) is useful only if it is complete and the cluster can react to its steps. It is
-//! therefore planned whole or not at all, and no other fault takes a node down while it runs. The exception is a very long sequence, whose
-//! steps are treated as single faults.
+//! A sequence (a window of several coordinated faults) is useful only if it is complete and the
+//! cluster can react to its steps. It is therefore planned whole or not at all, and no other fault
+//! takes a node down while it runs. The exception is a very long sequence, whose steps are treated
+//! as single faults.
 //!
-//! In a system with roles, each group has its own budget, and a fault must fit those of all groups that it may hit. A group of one or
-//! two nodes has no majority that a plan could preserve, so only faults that name it, or hit all nodes, count against it.
+//! In a system with roles, each group has its own budget, and a fault must fit those of all groups
+//! that it may hit. A group of one or two nodes has no majority that a plan could preserve, so only
+//! faults that name it, or hit all nodes, count against it.
 //!
-//! Pure. O(n²) per fault and group, where n is the number of faults that are active at the same time.
+//! Pure. O(n²) per fault and group, where n is the number of faults that are active at the same
+//! time.
 
 use super::config::{NO_LIMIT, PlanConfig};
 use super::timing::MINIMUM_INTERVAL_MS;
 use crate::types::{
-    ClockChange, DiskFault, Fault, Group, LinkFault, Operator, PartitionShape, Quantity, Scheduled, Target,
-    largest_minority,
+    ClockChange, DiskFault, Fault, Group, LinkFault, Operator, PartitionShape, Quantity, Scheduled,
+    Target, largest_minority,
 };
 
-/// A network delay is assumed to prevent elections if it is at least `failover_ms / SEVERE_DELAY_DIVISOR`.
+/// A network delay is assumed to prevent elections if it is at least
+/// `failover_ms / SEVERE_DELAY_DIVISOR`.
 const SEVERE_DELAY_DIVISOR: u64 = 4;
 
-/// A sequence longer than `time_limit_ms / EXCLUSIVE_DIVISOR` is treated as single faults. If it ran exclusively, it would crowd out other
-/// faults, or never fit the budget.
+/// A sequence longer than `time_limit_ms / EXCLUSIVE_DIVISOR` is treated as single faults. If it
+/// ran exclusively, it would crowd out other faults, or never fit the budget.
 const EXCLUSIVE_DIVISOR: u64 = 5;
 
 /// The loss rate at which a cluster barely works.
 const SEVERE_LOSS_PERMILLE: u16 = 200;
 
-/// Returns the faults that fit the budget, unordered, each with its window's label. `windows` must be sorted by start time, and
-/// each must be one fault or an [exclusive](is_exclusive) sequence.
+/// Returns the faults that fit the budget, unordered, each with its window's label. `windows` must
+/// be sorted by start time, and each must be one fault or an [exclusive](is_exclusive) sequence.
 pub(crate) fn within_budget<L: Copy>(
     windows: Vec<(L, Vec<Scheduled>)>,
     config: &PlanConfig,
 ) -> Vec<(L, Scheduled)> {
     let mut outages = Outages::new(config);
     let mut sequence_ends_ms = 0;
-    let limited =
-        || windows.iter().filter(|(_, window)| window.iter().any(|one| is_limited(&one.fault, config)));
-    if limited().any(|(_, window)| window.len() > 1) && limited().any(|(_, window)| window.len() == 1) {
+    let limited = || {
+        windows.iter().filter(|(_, window)| window.iter().any(|one| is_limited(&one.fault, config)))
+    };
+    if limited().any(|(_, window)| window.len() > 1)
+        && limited().any(|(_, window)| window.len() == 1)
+    {
         outages = outages.shared();
     }
     // `singles` may still be shortened by the next sequence; `faults` are final.
@@ -84,7 +92,8 @@ pub(crate) fn longest_exclusive_ms(config: &PlanConfig) -> u64 {
     config.time_limit_ms / EXCLUSIVE_DIVISOR
 }
 
-/// Returns whether the budget applies to the fault: a limit is set, and the fault takes a node down or leaves clients without a leader.
+/// Returns whether the budget applies to the fault: a limit is set, and the fault takes a node down
+/// or leaves clients without a leader.
 fn is_limited(fault: &Fault, config: &PlanConfig) -> bool {
     config.outage_percent < NO_LIMIT
         && (nodes_lost(fault, config, None) > 0 || leaderless_ms(fault, 1, 1) > 0)
@@ -124,7 +133,8 @@ enum Category {
 struct Loss {
     ends_ms: u64,
     nodes: usize,
-    /// The fault's start time and target, if they determine its nodes: two faults with the same pair hit the same nodes.
+    /// The fault's start time and target, if they determine its nodes: two faults with the same
+    /// pair hit the same nodes.
     nodes_key: Option<(u64, Target)>,
 }
 
@@ -132,12 +142,19 @@ impl Outages<'_> {
     pub(crate) fn new(config: &PlanConfig) -> Outages<'_> {
         let groups = config.groups.iter().map(Some).chain(config.groups.is_empty().then_some(None));
         let each_percent = config.outage_percent.into();
-        let budget =
-            |group| Budget { config, group, each_percent, spent_ms: [0; 2], until_ms: 0, active: Vec::new() };
+        let budget = |group| Budget {
+            config,
+            group,
+            each_percent,
+            spent_ms: [0; 2],
+            until_ms: 0,
+            active: Vec::new(),
+        };
         Outages(groups.map(budget).collect())
     }
 
-    /// Caps single faults and sequences at three quarters of the budget each, so that neither starves the other.
+    /// Caps single faults and sequences at three quarters of the budget each, so that neither
+    /// starves the other.
     pub(crate) fn shared(mut self) -> Self {
         self.0.iter_mut().for_each(|budget| budget.each_percent = budget.each_percent * 3 / 4);
         self
@@ -163,7 +180,8 @@ impl Outages<'_> {
         Some(fault)
     }
 
-    /// Returns whether a whole sequence fits the budget. If it does, ends the active faults and adds the sequence.
+    /// Returns whether a whole sequence fits the budget. If it does, ends the active faults and
+    /// adds the sequence.
     pub(crate) fn add_sequence(&mut self, faults: &[Scheduled]) -> bool {
         let mut trial = self.clone();
         trial.0.iter_mut().for_each(|budget| budget.active.clear());
@@ -183,8 +201,10 @@ impl Outages<'_> {
     /// Adds a fault to the budgets of all groups that it may hit, or to none.
     fn add(&mut self, fault: &Scheduled, category: Category) -> bool {
         let mut trial = self.clone();
-        let fits =
-            trial.0.iter_mut().all(|budget| !budget.counts(&fault.fault) || budget.add(fault, category));
+        let fits = trial
+            .0
+            .iter_mut()
+            .all(|budget| !budget.counts(&fault.fault) || budget.add(fault, category));
         if fits {
             *self = trial;
         }
@@ -197,7 +217,8 @@ impl Budget<'_> {
         self.group.map_or(self.config.node_count, |group| group.nodes.len())
     }
 
-    /// Returns how many nodes may be down without an outage. Two nodes of a role are taken to be spares of each other.
+    /// Returns how many nodes may be down without an outage. Two nodes of a role are taken to be
+    /// spares of each other.
     fn tolerated_losses(&self) -> usize {
         let others = self.node_count().saturating_sub(1);
         if self.group.is_some() && others == 1 { 1 } else { others / 2 }
@@ -216,20 +237,24 @@ impl Budget<'_> {
         }
     }
 
-    /// Adds a fault and returns `true` if it fits the budget. The budget grows with time: when this fault's outage ends, the total outage
-    /// must not exceed the allowed share of the time elapsed by then.
+    /// Adds a fault and returns `true` if it fits the budget. The budget grows with time: when this
+    /// fault's outage ends, the total outage must not exceed the allowed share of the time elapsed
+    /// by then.
     fn add(&mut self, fault: &Scheduled, category: Category) -> bool {
         let at_ms = fault.at_ms;
         self.active.retain(|loss| loss.ends_ms > at_ms);
-        // A membership step of a sequence takes no further node down: it either removes members that are already partitioned, or is
-        // sent to a leader that has no majority. If the request also reaches the new leader, the cluster stalls until the partition
-        // heals. That outage is not counted, because a fifth of all plans would otherwise have no room for the sequence.
+        // A membership step of a sequence takes no further node down: it either removes members
+        // that are already partitioned, or is sent to a leader that has no majority. If the request
+        // also reaches the new leader, the cluster stalls until the partition heals. That outage is
+        // not counted, because a fifth of all plans would otherwise have no room for the sequence.
         let is_membership_step =
             matches!((category, &fault.fault), (Category::Sequence, Fault::Membership { .. }));
-        let nodes = if is_membership_step { 0 } else { nodes_lost(&fault.fault, self.config, self.group) };
+        let nodes =
+            if is_membership_step { 0 } else { nodes_lost(&fault.fault, self.config, self.group) };
         let determines_nodes =
             |target: &&Target| nodes > 0 && matches!(target, Target::Leader | Target::Numbers(_));
-        let nodes_key = fault.fault.target().filter(determines_nodes).map(|target| (at_ms, target.clone()));
+        let nodes_key =
+            fault.fault.target().filter(determines_nodes).map(|target| (at_ms, target.clone()));
         self.active.push(Loss { ends_ms: ends_ms(fault), nodes, nodes_key });
         let without_leader_ms = if nodes > 0 && begins_sequence_at_leader(fault) {
             self.config.failover_ms
@@ -241,8 +266,9 @@ impl Budget<'_> {
             _ => at_ms.saturating_add(without_leader_ms),
         };
         let added_ms = ends_ms.saturating_sub(self.until_ms.max(at_ms));
-        let exceeds =
-            |spent_ms: u64, percent: u64| spent_ms.saturating_add(added_ms) > ends_ms / 100 * percent;
+        let exceeds = |spent_ms: u64, percent: u64| {
+            spent_ms.saturating_add(added_ms) > ends_ms / 100 * percent
+        };
         let is_too_much = exceeds(self.spent_ms.iter().sum(), self.config.outage_percent.into())
             || exceeds(self.spent_ms[category as usize], self.each_percent);
         if added_ms > 0 && is_too_much {
@@ -253,7 +279,8 @@ impl Budget<'_> {
         true
     }
 
-    /// Returns the time at which a majority is available again; `at_ms` if a majority is available at that time.
+    /// Returns the time at which a majority is available again; `at_ms` if a majority is available
+    /// at that time.
     fn majority_is_back_ms(&self, at_ms: u64) -> u64 {
         let mut losses = self.active.clone();
         losses.sort_by_key(|loss| (loss.ends_ms, loss.nodes));
@@ -277,7 +304,8 @@ impl Budget<'_> {
     }
 }
 
-/// Returns the maximum number of nodes that a fault makes unavailable in a group, or in the whole cluster.
+/// Returns the maximum number of nodes that a fault makes unavailable in a group, or in the whole
+/// cluster.
 fn nodes_lost(fault: &Fault, config: &PlanConfig, group: Option<&Group>) -> usize {
     let count = group.map_or(config.node_count, |group| group.nodes.len());
     let target = fault.target().map_or(0, |target| max_nodes(target, count, group));
@@ -290,9 +318,13 @@ fn nodes_lost(fault: &Fault, config: &PlanConfig, group: Option<&Group>) -> usiz
             | PartitionShape::OneWay
             | PartitionShape::Links(_)
             | PartitionShape::DataLinks(_) => count / 2,
-            PartitionShape::MinorityThird | PartitionShape::LeaderMinority => largest_minority(count),
+            PartitionShape::MinorityThird | PartitionShape::LeaderMinority => {
+                largest_minority(count)
+            }
             // The whole group is cut off from the other groups.
-            _ if group.is_some() && target == count && fault.target() != Some(&Target::All) => count,
+            _ if group.is_some() && target == count && fault.target() != Some(&Target::All) => {
+                count
+            }
             // The smaller side is lost.
             _ => target.min(count - target),
         },
@@ -307,7 +339,8 @@ fn nodes_lost(fault: &Fault, config: &PlanConfig, group: Option<&Group>) -> usiz
 }
 
 fn is_severe(fault: &LinkFault, failover_ms: u64) -> bool {
-    fault.delay_ms * SEVERE_DELAY_DIVISOR >= failover_ms || fault.loss_permille >= SEVERE_LOSS_PERMILLE
+    fault.delay_ms * SEVERE_DELAY_DIVISOR >= failover_ms
+        || fault.loss_permille >= SEVERE_LOSS_PERMILLE
 }
 
 /// Returns how long clients have no leader because of a fault, given that a majority is available.
@@ -322,14 +355,16 @@ fn leaderless_ms(fault: &Fault, duration_ms: u64, failover_ms: u64) -> u64 {
         // The leader keeps its role, so there is no failover.
         Fault::Partition(cut) if cut.shape.cuts_client_links() => duration_ms,
         // The old leader returns as a follower.
-        Fault::Kill { .. } | Fault::Reboot { .. } | Fault::PowerCut { .. } | Fault::Membership { .. } => {
-            failover_ms
-        }
+        Fault::Kill { .. }
+        | Fault::Reboot { .. }
+        | Fault::PowerCut { .. }
+        | Fault::Membership { .. } => failover_ms,
         _ => duration_ms.min(failover_ms),
     }
 }
 
-/// Returns whether the fault starts at the beginning of its sequence and targets node `#1`, which is the leader at that time.
+/// Returns whether the fault starts at the beginning of its sequence and targets node `#1`, which
+/// is the leader at that time.
 fn begins_sequence_at_leader(fault: &Scheduled) -> bool {
     fault.sequence_at_ms == Some(fault.at_ms)
         && matches!(fault.fault.target(), Some(Target::Numbers(numbers)) if numbers.contains(&1))
@@ -368,7 +403,9 @@ fn max_nodes(target: &Target, count: usize, group: Option<&Group>) -> usize {
             Quantity::All => count,
         }),
         Target::Combined(first, Operator::Union, second) => max_of(first) + max_of(second),
-        Target::Combined(first, Operator::Intersection, second) => max_of(first).min(max_of(second)),
+        Target::Combined(first, Operator::Intersection, second) => {
+            max_of(first).min(max_of(second))
+        }
         Target::Combined(first, Operator::Without, _) => max_of(first),
     };
     nodes.min(count)
@@ -402,7 +439,9 @@ mod tests {
         for fault in faults {
             let nodes = nodes_lost(&fault.fault, config, None);
             let without_leader_ms = leaderless_ms(&fault.fault, fault.duration_ms, FAILOVER_MS);
-            for now_ms in fault.at_ms..LIMIT_MS.min(fault.at_ms + fault.duration_ms.max(without_leader_ms)) {
+            for now_ms in
+                fault.at_ms..LIMIT_MS.min(fault.at_ms + fault.duration_ms.max(without_leader_ms))
+            {
                 let since_ms = now_ms - fault.at_ms;
                 lost[now_ms as usize] += if since_ms < fault.duration_ms { nodes } else { 0 };
                 has_no_leader[now_ms as usize] |= since_ms < without_leader_ms;
@@ -411,7 +450,9 @@ mod tests {
         let mut total_ms = 0;
         let mut recovers_ms = 0;
         for now_ms in 0..LIMIT_MS {
-            if 2 * (config.node_count - lost[now_ms as usize].min(config.node_count)) <= config.node_count {
+            if 2 * (config.node_count - lost[now_ms as usize].min(config.node_count))
+                <= config.node_count
+            {
                 recovers_ms = now_ms + FAILOVER_MS;
             }
             let recovers = now_ms <= recovers_ms && recovers_ms > 0;
@@ -422,8 +463,8 @@ mod tests {
 
     #[test]
     fn a_plan_uses_its_outage_budget_without_exceeding_it() {
-        let names =
-            "kill:all,kill:leader,pause:majority,partition:leader,partition-halves,power-cut:one,network";
+        let names = "kill:all,kill:leader,pause:majority,partition:leader,partition-halves,\
+                     power-cut:one,network";
         let mut max_ms = 0;
         for (seed, nodes) in (0..10).flat_map(|seed| [(seed, 3), (seed, 4), (seed, 5)]) {
             let config = config(names, nodes);
@@ -439,8 +480,10 @@ mod tests {
 
     #[test]
     fn most_plans_keep_every_kind_even_one_that_hits_all_nodes() {
-        for kind in ["kill:all", "kill:leader", "pause:majority", "partition-client-replies:leader"] {
-            let with = (0..50).filter(|seed| !plan(Seed(*seed), &config(kind, 5)).schedule.faults.is_empty());
+        for kind in ["kill:all", "kill:leader", "pause:majority", "partition-client-replies:leader"]
+        {
+            let with = (0..50)
+                .filter(|seed| !plan(Seed(*seed), &config(kind, 5)).schedule.faults.is_empty());
             assert!(with.count() > 45, "{kind}");
         }
     }
@@ -448,14 +491,17 @@ mod tests {
     #[test]
     fn a_leader_that_is_paused_and_cut_off_at_once_is_one_lost_node() {
         let config = config("none", 3);
-        let faults = [Fault::Pause { target: Target::Leader }, Fault::partition(PartitionShape::Leader)];
+        let faults =
+            [Fault::Pause { target: Target::Leader }, Fault::partition(PartitionShape::Leader)];
         let faults = faults.map(|fault| Scheduled::at(2_000, 9_000, fault));
         let mut outages = Outages::new(&config);
         assert!(outages.add_sequence(&faults));
         assert_eq!(outages.spent_ms(), [[0, FAILOVER_MS]]);
-        // If the pause and the partition counted as two lost nodes, the pauses would be outages and be limited by the budget.
-        let planned =
-            plan(Seed(1), &PlanConfig { kinds: kinds("pause-partitioned"), ..config }).schedule.faults;
+        // If the pause and the partition counted as two lost nodes, the pauses would be outages and
+        // be limited by the budget.
+        let planned = plan(Seed(1), &PlanConfig { kinds: kinds("pause-partitioned"), ..config })
+            .schedule
+            .faults;
         let pauses = planned.iter().filter(|fault| matches!(fault.fault, Fault::Pause { .. }));
         let paused_ms: u64 = pauses.map(|fault| fault.duration_ms).sum();
         assert!(planned.len() > 20 && paused_ms > LIMIT_MS * 40 / 100, "{planned:?}");
@@ -468,7 +514,9 @@ mod tests {
             let faults = plan(Seed(*seed), &config).schedule.faults;
             let is_kill = |fault: &&Scheduled| matches!(fault.fault, Fault::Kill { .. });
             let (kills, cuts): (Vec<_>, Vec<_>) = faults.iter().partition(is_kill);
-            kills.iter().any(|kill| cuts.iter().any(|cut| (kill.at_ms..ends_ms(kill)).contains(&cut.at_ms)))
+            kills
+                .iter()
+                .any(|kill| cuts.iter().any(|cut| (kill.at_ms..ends_ms(kill)).contains(&cut.at_ms)))
         });
         assert!(with_both.count() > 15);
     }
@@ -482,15 +530,25 @@ mod tests {
             let faults = plan(Seed(seed), &config).schedule.faults;
             assert!(outage_ms(&faults, &config) <= LIMIT_MS * 30 / 100, "seed {seed}");
             let of = |families: [&str; 2]| -> Vec<&Scheduled> {
-                faults.iter().filter(|fault| families.contains(&fault.fault.family().name())).collect()
+                faults
+                    .iter()
+                    .filter(|fault| families.contains(&fault.fault.family().name()))
+                    .collect()
             };
             for parts in of(["disk", "power-cut"]).chunks(4) {
                 let [slow, first, next, last] = parts else { panic!("seed {seed}: {parts:?}") };
-                assert!([first, next].iter().all(|part| ends_ms(part) == ends_ms(slow)), "{parts:?}");
+                assert!(
+                    [first, next].iter().all(|part| ends_ms(part) == ends_ms(slow)),
+                    "{parts:?}"
+                );
                 assert!(next.at_ms == last.at_ms && ends_ms(last) > ends_ms(slow), "{parts:?}");
                 let overlaps =
                     |fault: &&Scheduled| fault.at_ms < ends_ms(last) && ends_ms(fault) > slow.at_ms;
-                assert_eq!(of(["kill", "pause"]).into_iter().find(overlaps), None, "seed {seed}: {parts:?}");
+                assert_eq!(
+                    of(["kill", "pause"]).into_iter().find(overlaps),
+                    None,
+                    "seed {seed}: {parts:?}"
+                );
                 sequences += 1;
                 others += of(["clock"; 2]).into_iter().filter(overlaps).count();
             }
@@ -520,14 +578,17 @@ mod tests {
     }
 
     #[test]
-    fn a_sequence_that_cuts_off_a_minority_and_removes_others_costs_an_election_if_the_leader_is_cut_off() {
+    fn a_sequence_that_cuts_off_a_minority_and_removes_others_costs_an_election_if_the_leader_is_cut_off()
+     {
         let config = config("none", 5);
         let spent_ms = |apart: [usize; 2]| {
             let cut = Fault::partition(PartitionShape::Apart(Target::Numbers(apart.to_vec())));
             let change = crate::types::MembershipChange::Remove;
             let removal = Fault::Membership { target: Target::Numbers(vec![3, 4]), change };
-            let step =
-                |fault| Scheduled { sequence_at_ms: Some(2_000), ..Scheduled::at(2_000, 9_000, fault) };
+            let step = |fault| Scheduled {
+                sequence_at_ms: Some(2_000),
+                ..Scheduled::at(2_000, 9_000, fault)
+            };
             let mut outages = Outages::new(&config);
             assert!(outages.add_sequence(&[cut, removal].map(step)));
             outages.spent_ms()[0]
@@ -539,11 +600,12 @@ mod tests {
     fn nodes_of_two_faults_are_lost_until_the_longer_one_ends() {
         let config = config("none", 3);
         let mut outages = Outages::new(&config);
-        let durations_ms =
-            [(4_000, 1_000, 1), (4_000, 6_000, 1), (6_000, 4_000, 2)].map(|(at_ms, duration_ms, node)| {
+        let durations_ms = [(4_000, 1_000, 1), (4_000, 6_000, 1), (6_000, 4_000, 2)].map(
+            |(at_ms, duration_ms, node)| {
                 let fault = Fault::Pause { target: Target::Numbers(vec![node]) };
                 outages.fit(Scheduled::at(at_ms, duration_ms, fault)).map(|fault| fault.duration_ms)
-            });
+            },
+        );
         assert_eq!(durations_ms, [Some(1_000), Some(6_000), Some(2_000)]);
     }
 
@@ -553,15 +615,20 @@ mod tests {
         // Each pause lasts 4 s if it is no outage, and must otherwise be shortened.
         let durations_ms = |targets: &[&str]| -> Vec<u64> {
             let mut outages = Outages::new(&config);
-            let pause =
-                |target: &&str| Scheduled::at(4_000, 4_000, Fault::Pause { target: target.parse().unwrap() });
+            let pause = |target: &&str| {
+                Scheduled::at(4_000, 4_000, Fault::Pause { target: target.parse().unwrap() })
+            };
             targets
                 .iter()
                 .map(|target| outages.fit(pause(target)).map_or(0, |fault| fault.duration_ms))
                 .collect()
         };
         assert_eq!(durations_ms(&["n1", "one of shard-2"]), [4_000, 4_000]);
-        assert_eq!(durations_ms(&["n1", "one of shard-1"]), [4_000, 1_000], "two of seven, but two of three");
+        assert_eq!(
+            durations_ms(&["n1", "one of shard-1"]),
+            [4_000, 1_000],
+            "two of seven, but two of three"
+        );
         assert_eq!(durations_ms(&["one", "one"]), [4_000, 1_000], "they may be in the same shard");
         assert_eq!(durations_ms(&["shard-2", "gateway", "n1"]), [1_000, 1_000, 4_000]);
     }

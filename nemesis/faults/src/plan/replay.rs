@@ -1,4 +1,5 @@
-//! [`FaultList`]: an explicit schedule of faults, written by hand or taken from a recorded run, for real nodes or the simulator.
+//! [`FaultList`]: an explicit schedule of faults, written by hand or taken from a recorded run, for
+//! real nodes or the simulator.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -49,8 +50,8 @@ impl TimedFault {
     }
 }
 
-/// The conversion drops the id, because a list identifies faults by position. A list cannot express sequences, so the caller must first
-/// resolve the targets of a sequence's steps.
+/// The conversion drops the id, because a list identifies faults by position. A list cannot express
+/// sequences, so the caller must first resolve the targets of a sequence's steps.
 impl From<Scheduled> for TimedFault {
     fn from(planned: Scheduled) -> TimedFault {
         let (after, during) = match planned.trigger {
@@ -93,14 +94,15 @@ impl FaultList {
         let text = std::fs::read_to_string(path).map_err(|error| FileError::new(path, error))?;
         let file: File = toml::from_str(&text).map_err(|error| {
             let error = error.to_string();
-            let expected = "expected a run's schedule.jsonl, or TOML with `faults = [{ at-ms = …, duration-ms = …, kind = … }, …]`";
+            let expected = "expected a run's schedule.jsonl, or TOML with `faults = [{ at-ms = …, \
+                duration-ms = …, kind = … }, …]`";
             FileError::new(path, format!("{}; {expected}", error.trim_end()))
         })?;
         Ok(file.faults)
     }
 
-    /// Converts recorded faults, with the nodes that they hit and the times at which they were due. Skips those that were never
-    /// applied. Those that had no effect are optional.
+    /// Converts recorded faults, with the nodes that they hit and the times at which they were due.
+    /// Skips those that were never applied. Those that had no effect are optional.
     fn from_record(mut faults: Vec<InjectedFault>) -> FaultList {
         // `schedule.jsonl` is ordered by end time, but a list numbers its faults by position.
         faults.sort_by_key(|fault| fault.id);
@@ -111,10 +113,14 @@ impl FaultList {
             let (at_ms, end_ms) = fault.due_ms.unwrap_or((applied_ms, undone_ms));
             let duration_ms = end_ms.saturating_sub(at_ms);
             let mut listed: Fault = fault.resolved.clone().into();
-            if let (Fault::Partition(listed), Fault::Partition(cut)) = (&mut listed, fault.resolved) {
+            if let (Fault::Partition(listed), Fault::Partition(cut)) = (&mut listed, fault.resolved)
+            {
                 listed.description = Some(cut.description);
             }
-            Some(TimedFault { optional: !fault.took_effect, ..TimedFault::at(at_ms, duration_ms, listed) })
+            Some(TimedFault {
+                optional: !fault.took_effect,
+                ..TimedFault::at(at_ms, duration_ms, listed)
+            })
         });
         FaultList(timed.collect())
     }
@@ -122,8 +128,13 @@ impl FaultList {
     /// Returns a message for the first invalid fault, with its position and field.
     pub fn first_out_of_range(&self) -> Option<String> {
         let problem = |(position, timed): (usize, &TimedFault)| {
-            let problem = timed.fault.out_of_range().or_else(|| self.invalid_trigger(position, timed))?;
-            Some(format!("fault {position} ({} at {} ms): {problem}", timed.fault.family(), timed.at_ms))
+            let problem =
+                timed.fault.out_of_range().or_else(|| self.invalid_trigger(position, timed))?;
+            Some(format!(
+                "fault {position} ({} at {} ms): {problem}",
+                timed.fault.family(),
+                timed.at_ms
+            ))
         };
         (1..).zip(&self.0).find_map(problem)
     }
@@ -133,13 +144,18 @@ impl FaultList {
         if timed.after.is_some() && timed.during.is_some() {
             return Some("after, while: a fault can have only one of them".to_owned());
         }
-        let (TriggerEvent::FaultApplied(other) | TriggerEvent::FaultUndone(other)) = *timed.after.as_ref()?
+        let (TriggerEvent::FaultApplied(other) | TriggerEvent::FaultUndone(other)) =
+            *timed.after.as_ref()?
         else {
             return None;
         };
-        let exists = usize::try_from(other).is_ok_and(|other| other != position && other <= self.0.len());
+        let exists =
+            usize::try_from(other).is_ok_and(|other| other != position && other <= self.0.len());
         (!exists).then(|| {
-            format!("after: fault {other} is not one of the other faults (the list has {})", self.0.len())
+            format!(
+                "after: fault {other} is not one of the other faults (the list has {})",
+                self.0.len()
+            )
         })
     }
 
@@ -150,7 +166,8 @@ impl FaultList {
 
     /// Returns the largest node number in any target; 0 if there is none.
     pub fn largest_number(&self) -> usize {
-        let numbers = self.0.iter().filter_map(|timed| Some(timed.fault.target()?.largest_number()));
+        let numbers =
+            self.0.iter().filter_map(|timed| Some(timed.fault.target()?.largest_number()));
         numbers.max().unwrap_or(0)
     }
 
@@ -169,15 +186,16 @@ impl FaultList {
     }
 }
 
-/// The conversion sorts the faults by start time. Each fault's id is its 1-based position in the list. Faults with the same start time stay
-/// in list order.
+/// The conversion sorts the faults by start time. Each fault's id is its 1-based position in the
+/// list. Faults with the same start time stay in list order.
 impl From<FaultList> for Schedule {
     fn from(FaultList(timed): FaultList) -> Schedule {
         let number = |(position, timed): (u64, TimedFault)| Scheduled {
             id: position,
             trigger: timed.trigger(),
             at_ms: timed.at_ms,
-            // At equal times, ends precede starts, so a zero-length fault would be undone before it is applied.
+            // At equal times, ends precede starts, so a zero-length fault would be undone before it
+            // is applied.
             duration_ms: timed.duration_ms.max(1),
             fault: timed.fault,
             sequence_at_ms: None,
@@ -250,7 +268,8 @@ drift-percent = -50
         assert_eq!((read.first_out_of_range(), read.named_nodes()), (None, BTreeSet::from(["n2"])));
         let schedule = Schedule::from(read.clone());
         let describe = |fault: &Scheduled| {
-            let trigger = fault.trigger.as_ref().map_or_else(String::new, |trigger| trigger.to_string());
+            let trigger =
+                fault.trigger.as_ref().map_or_else(String::new, |trigger| trigger.to_string());
             format!("{} at {}: {trigger}", fault.id, fault.at_ms)
         };
         let descriptions: Vec<String> = schedule.faults.iter().map(describe).collect();
@@ -260,7 +279,10 @@ drift-percent = -50
             "3 at 10: after fault 1 undone",
             "1 at 100: ",
         ];
-        assert_eq!(descriptions, expected, "in order of time, with the numbers that they have in the file");
+        assert_eq!(
+            descriptions, expected,
+            "in order of time, with the numbers that they have in the file"
+        );
         let mut numbered = schedule.faults;
         numbered.sort_by_key(|fault| fault.id);
         assert_eq!(numbered.into_iter().map(TimedFault::from).collect::<Vec<_>>(), read.0);
@@ -272,9 +294,13 @@ drift-percent = -50
         assert_eq!(list.first_out_of_range(), None);
         let nobody = Fault::Kill { target: Target::Named(Vec::new()) };
         list.0.push(TimedFault::at(70, 5, nobody));
-        assert_eq!(list.first_out_of_range().unwrap(), "fault 3 (kill at 70 ms): target: it selects no node");
+        assert_eq!(
+            list.first_out_of_range().unwrap(),
+            "fault 3 (kill at 70 ms): target: it selects no node"
+        );
         let after = Some(TriggerEvent::FaultUndone(3));
-        list.0[2] = TimedFault { after, ..TimedFault::at(70, 5, Fault::Kill { target: Target::All }) };
+        list.0[2] =
+            TimedFault { after, ..TimedFault::at(70, 5, Fault::Kill { target: Target::All }) };
         let problem = list.first_out_of_range().unwrap();
         assert!(
             problem.contains("after: fault 3 is not one of the other faults (the list has 3)"),
@@ -303,14 +329,20 @@ drift-percent = -50
     fn a_file_without_faults_is_refused_with_its_name_and_what_was_expected() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("faults.toml");
-        for text in ["seed = 7", "faults = [{ at-ms = 1, kind = \"kill\", target = \"all\" }]", "faults = ["]
-        {
+        for text in [
+            "seed = 7",
+            "faults = [{ at-ms = 1, kind = \"kill\", target = \"all\" }]",
+            "faults = [",
+        ] {
             std::fs::write(&path, text).unwrap();
             let error = FaultList::read(&path).unwrap_err().to_string();
             assert!(error.contains("faults.toml: ") && error.contains("schedule.jsonl"), "{error}");
         }
         assert!(
-            FaultList::read(Path::new("/missing.jsonl")).unwrap_err().to_string().contains("/missing.jsonl")
+            FaultList::read(Path::new("/missing.jsonl"))
+                .unwrap_err()
+                .to_string()
+                .contains("/missing.jsonl")
         );
     }
 }

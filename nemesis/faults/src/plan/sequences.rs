@@ -1,13 +1,14 @@
 //! Fault kinds that generate a sequence of faults.
 //!
-//! Each fault of a sequence has an offset and a duration within a *window*, which is a period in which the kind is active. Nodes are
-//! usually chosen here by number ([`Target::Numbers`]), so that all steps hit the same ones. Number 1 is the node that leads at the start
-//! of the window, which is also the [`Target::Leader`] of all steps. Other targets are resolved anew for each step.
+//! Each fault of a sequence has an offset and a duration within a *window*, which is a period in
+//! which the kind is active. Nodes are usually chosen here by number ([`Target::Numbers`]), so that
+//! all steps hit the same ones. Number 1 is the node that leads at the start of the window, which
+//! is also the [`Target::Leader`] of all steps. Other targets are resolved anew for each step.
 //!
 //! Generators are pure, and return nothing if the cluster is too small.
 //!
-//! Invariants (property-tested): faults are sorted by offset, have a positive duration, and end within the window. There are at
-//! most [`MAX_STEPS`].
+//! Invariants (property-tested): faults are sorted by offset, have a positive duration, and end
+//! within the window. There are at most [`MAX_STEPS`].
 
 use labrys_seed::Rng;
 use rand::Rng as _;
@@ -15,8 +16,8 @@ use rand::seq::SliceRandom;
 
 use super::timing::MINIMUM_INTERVAL_MS;
 use crate::types::{
-    ClockChange, DiskFault, Fault, HOUR_MS, MembershipChange, PartitionShape, PowerLoss, RestartData, Target,
-    largest_minority,
+    ClockChange, DiskFault, Fault, HOUR_MS, MembershipChange, PartitionShape, PowerLoss,
+    RestartData, Target, largest_minority,
 };
 
 /// Maximum number of faults in a sequence.
@@ -42,7 +43,8 @@ pub struct SequenceStep {
     pub fault: Fault,
 }
 
-/// Restarts every node in its other version, in random order. Each is down for half of its turn, and has the other half to catch up.
+/// Restarts every node in its other version, in random order. Each is down for half of its turn,
+/// and has the other half to catch up.
 pub(crate) fn rolling_upgrade(rng: &mut Rng, window: Window) -> Vec<SequenceStep> {
     let count = window.node_count as u64;
     let nodes = random_nodes(rng, window.node_count..=window.node_count, window.node_count);
@@ -59,8 +61,9 @@ pub(crate) fn rolling_upgrade(rng: &mut Rng, window: Window) -> Vec<SequenceStep
     turns.filter(|part| part.offset_ms + part.duration_ms <= window.duration_ms).collect()
 }
 
-/// Kills the leader to force an election, and briefly kills other nodes meanwhile, to test that votes are durable. The time of
-/// the election is unknown, so there are several kills at random times.
+/// Kills the leader to force an election, and briefly kills other nodes meanwhile, to test that
+/// votes are durable. The time of the election is unknown, so there are several kills at random
+/// times.
 pub(crate) fn kills_in_election(rng: &mut Rng, window: Window) -> Vec<SequenceStep> {
     let brief_ms = (window.duration_ms / 20).max(1);
     let leader = Fault::Kill { target: Target::Leader };
@@ -75,8 +78,8 @@ pub(crate) fn kills_in_election(rng: &mut Rng, window: Window) -> Vec<SequenceSt
     parts
 }
 
-/// Pauses and isolates the leader, and resumes it while it is still isolated. It then has pending requests and does not know
-/// about its successor.
+/// Pauses and isolates the leader, and resumes it while it is still isolated. It then has pending
+/// requests and does not know about its successor.
 pub(crate) fn partitioned_pause(_: &mut Rng, window: Window) -> Vec<SequenceStep> {
     if window.node_count < 2 {
         return Vec::new();
@@ -88,9 +91,10 @@ pub(crate) fn partitioned_pause(_: &mut Rng, window: Window) -> Vec<SequenceStep
     ]
 }
 
-/// Cuts the power of a minority, which falls behind, and later the power of all other nodes. The minority then restarts first,
-/// together with the one or two nodes that it needs for a majority, so every acknowledged write must be durable on those extra nodes.
-/// Only the extra nodes have slow disks, which makes them the last to sync, whether they are leaders or followers.
+/// Cuts the power of a minority, which falls behind, and later the power of all other nodes. The
+/// minority then restarts first, together with the one or two nodes that it needs for a majority,
+/// so every acknowledged write must be durable on those extra nodes. Only the extra nodes have slow
+/// disks, which makes them the last to sync, whether they are leaders or followers.
 pub(crate) fn staggered_power_cut(rng: &mut Rng, window: Window) -> Vec<SequenceStep> {
     let Window { node_count, duration_ms } = window;
     let mut nodes = leader_first(rng, node_count);
@@ -102,15 +106,23 @@ pub(crate) fn staggered_power_cut(rng: &mut Rng, window: Window) -> Vec<Sequence
     let back_ms = duration_ms.div_ceil(2);
     let slow = slow_syncs(Target::Numbers(next.to_vec()), window);
     let loss = PowerLoss::Everything;
-    let cuts = [(first, 0, back_ms), (next, all_down_ms, back_ms), (last, all_down_ms, duration_ms)];
-    let cuts = cuts.into_iter().filter(|(nodes, ..)| !nodes.is_empty()).map(|(nodes, from_ms, until_ms)| {
-        part(from_ms, until_ms - from_ms, Fault::PowerCut { target: Target::Numbers(nodes.to_vec()), loss })
-    });
+    let cuts =
+        [(first, 0, back_ms), (next, all_down_ms, back_ms), (last, all_down_ms, duration_ms)];
+    let cuts = cuts.into_iter().filter(|(nodes, ..)| !nodes.is_empty()).map(
+        |(nodes, from_ms, until_ms)| {
+            part(
+                from_ms,
+                until_ms - from_ms,
+                Fault::PowerCut { target: Target::Numbers(nodes.to_vec()), loss },
+            )
+        },
+    );
     std::iter::once(part(0, back_ms, slow)).chain(cuts).collect()
 }
 
-/// Slows down the syncs of all nodes, then cuts their power, keeping random sectors of their last writes. If syncs were fast, writes would
-/// rarely be in flight at the cut, and would be too small to tear.
+/// Slows down the syncs of all nodes, then cuts their power, keeping random sectors of their last
+/// writes. If syncs were fast, writes would rarely be in flight at the cut, and would be too small
+/// to tear.
 pub(crate) fn power_cut_in_syncs(_: &mut Rng, window: Window) -> Vec<SequenceStep> {
     let cut_ms = window.duration_ms / 3;
     let down_ms = window.duration_ms.div_ceil(10);
@@ -120,11 +132,15 @@ pub(crate) fn power_cut_in_syncs(_: &mut Rng, window: Window) -> Vec<SequenceSte
     ]
 }
 
-/// Slows down the syncs of at most a minority, and repeatedly cuts the power of those nodes. The rest of the cluster runs at full speed, so
-/// the slow nodes lag behind when they restart. They lose power again after a few syncs: during recovery, catch-up or a snapshot transfer.
+/// Slows down the syncs of at most a minority, and repeatedly cuts the power of those nodes. The
+/// rest of the cluster runs at full speed, so the slow nodes lag behind when they restart. They
+/// lose power again after a few syncs: during recovery, catch-up or a snapshot transfer.
 pub(crate) fn power_cut_loop(rng: &mut Rng, window: Window) -> Vec<SequenceStep> {
-    let target =
-        Target::Numbers(random_nodes(rng, 1..=largest_minority(window.node_count), window.node_count));
+    let target = Target::Numbers(random_nodes(
+        rng,
+        1..=largest_minority(window.node_count),
+        window.node_count,
+    ));
     let sync_ms = (window.duration_ms / 27).clamp(20, 300);
     let slow = Fault::Disk { target: target.clone(), fault: DiskFault::SlowSyncMs(sync_ms) };
     let cut = Fault::PowerCut { target, loss: PowerLoss::Reordered };
@@ -139,9 +155,11 @@ pub(crate) fn power_cut_loop(rng: &mut Rng, window: Window) -> Vec<SequenceStep>
     parts
 }
 
-/// Lets `damage` hit a minority, and then makes those nodes matter, because a correct majority hides what is wrong with them. They restart
-/// twice: the first recovery may write what only the second one reads. Then the other nodes are killed for about one election. The damaged
-/// nodes campaign meanwhile, so one of them usually leads next, and serves the clients from its own state.
+/// Lets `damage` hit a minority, and then makes those nodes matter, because a correct majority
+/// hides what is wrong with them. They restart twice: the first recovery may write what only the
+/// second one reads. Then the other nodes are killed for about one election. The damaged nodes
+/// campaign meanwhile, so one of them usually leads next, and serves the clients from its own
+/// state.
 pub(crate) fn exposed(
     rng: &mut Rng,
     window: Window,
@@ -160,20 +178,25 @@ pub(crate) fn exposed(
         part(9 * step_ms, brief_ms, restart),
     ];
     if !others.is_empty() {
-        parts.push(part(13 * step_ms, 3 * step_ms, Fault::Kill { target: Target::Numbers(others) }));
+        parts.push(part(
+            13 * step_ms,
+            3 * step_ms,
+            Fault::Kill { target: Target::Numbers(others) },
+        ));
     }
     parts.retain(|part| part.duration_ms > 0);
     parts
 }
 
-/// Returns a fault that delays syncs. The delay is long enough that writes queue up, and short enough that several syncs fit into a third
-/// of the window.
+/// Returns a fault that delays syncs. The delay is long enough that writes queue up, and short
+/// enough that several syncs fit into a third of the window.
 fn slow_syncs(target: Target, window: Window) -> Fault {
     Fault::Disk { target, fault: DiskFault::SlowSyncMs((window.duration_ms / 10).clamp(5, 300)) }
 }
 
-/// Changes the membership or the leader while some nodes cannot learn of it (Ongaro, *Consensus: Bridging Theory and Practice*,
-/// 2014, sections 3.10, 4.1 and 4.2.3). Undoing the change needs a majority, so the partition heals first.
+/// Changes the membership or the leader while some nodes cannot learn of it (Ongaro, *Consensus:
+/// Bridging Theory and Practice*, 2014, sections 3.10, 4.1 and 4.2.3). Undoing the change needs a
+/// majority, so the partition heals first.
 pub(crate) fn partitioned_change(rng: &mut Rng, window: Window) -> Vec<SequenceStep> {
     use MembershipChange::{Remove, Transfer};
     if window.node_count < 3 {
@@ -182,14 +205,15 @@ pub(crate) fn partitioned_change(rng: &mut Rng, window: Window) -> Vec<SequenceS
     let nodes = leader_first(rng, window.node_count);
     let minority_size = largest_minority(window.node_count);
     let numbers = |range: std::ops::Range<usize>| Target::Numbers(nodes[range].to_vec());
-    // Most ways to get two disjoint majorities require removing two nodes, so a cluster whose minority is one node has fewer scenarios.
+    // Most ways to get two disjoint majorities require removing two nodes, so a cluster whose
+    // minority is one node has fewer scenarios.
     let scenarios = if minority_size > 1 { 5 } else { 2 };
     let (shape, target, change) = match rng.random_range(0..scenarios) {
         0 => (PartitionShape::InboundData(Target::Leader), numbers(1..2), Transfer),
         1 | 2 if minority_size > 1 => return restart_among_removed(&nodes, window),
         1 => (PartitionShape::Apart(numbers(1..2)), numbers(1..2), Remove),
-        // Cut off the leader with a minority, and make it remove as many nodes from the other side as its own side has. If that removal
-        // took effect, the leader's side would be a majority.
+        // Cut off the leader with a minority, and make it remove as many nodes from the other side
+        // as its own side has. If that removal took effect, the leader's side would be a majority.
         _ => (
             PartitionShape::Apart(numbers(0..minority_size)),
             numbers(minority_size..2 * minority_size),
@@ -202,9 +226,10 @@ pub(crate) fn partitioned_change(rng: &mut Rng, window: Window) -> Vec<SequenceS
     ]
 }
 
-/// Cuts off a minority and removes it from the cluster. Then moves some members to the removed nodes' side of the partition, just enough
-/// that this side is a majority of the old configuration, and restarts those members. They know of the removal only from their logs, and
-/// must still respect it (Ongaro 2014, section 4.1). `nodes[0]` stays on the other side.
+/// Cuts off a minority and removes it from the cluster. Then moves some members to the removed
+/// nodes' side of the partition, just enough that this side is a majority of the old configuration,
+/// and restarts those members. They know of the removal only from their logs, and must still
+/// respect it (Ongaro 2014, section 4.1). `nodes[0]` stays on the other side.
 fn restart_among_removed(nodes: &[usize], window: Window) -> Vec<SequenceStep> {
     let duration_ms = window.duration_ms;
     let minority_size = largest_minority(window.node_count);
@@ -226,27 +251,29 @@ fn restart_among_removed(nodes: &[usize], window: Window) -> Vec<SequenceStep> {
     ]
 }
 
-/// Isolates the leader while its clock has almost stopped, as can happen in a virtual machine. Its timeouts then fire long after
-/// the others', so only messages can tell it about a successor.
+/// Isolates the leader while its clock has almost stopped, as can happen in a virtual machine. Its
+/// timeouts then fire long after the others', so only messages can tell it about a successor.
 pub(crate) fn partitioned_slow_clock(_: &mut Rng, window: Window) -> Vec<SequenceStep> {
     if window.node_count < 2 {
         return Vec::new();
     }
-    // The clock runs at 1 % of the normal rate. At 5 %, the old leader's next heartbeat was often still due before a successor had
-    // been elected.
+    // The clock runs at 1 % of the normal rate. At 5 %, the old leader's next heartbeat was often
+    // still due before a successor had been elected.
     let slow = Fault::Clock { target: Target::Leader, change: ClockChange::DriftPercent(-99) };
     // Long enough for an election and some operations.
     let duration_ms = window.duration_ms - window.duration_ms / 3;
     vec![part(0, duration_ms, slow), part(0, duration_ms, Fault::partition(PartitionShape::Leader))]
 }
 
-/// Sets wall clocks back, and ahead again at the end of the window. A small step repeats times that the run has already seen, and a large
-/// one outlasts any tolerance. The nodes often restart meanwhile, and so forget the latest time that they had seen.
+/// Sets wall clocks back, and ahead again at the end of the window. A small step repeats times that
+/// the run has already seen, and a large one outlasts any tolerance. The nodes often restart
+/// meanwhile, and so forget the latest time that they had seen.
 pub(crate) fn clock_step(rng: &mut Rng, window: Window) -> Vec<SequenceStep> {
     let target = if rng.random() { Target::All } else { Target::Leader };
     let unit_ms = [1_000, 60_000, HOUR_MS][rng.random_range(0..3)];
     let change = ClockChange::BehindMs(unit_ms * rng.random_range(2..=9));
-    let mut parts = vec![part(0, window.duration_ms, Fault::Clock { target: target.clone(), change })];
+    let mut parts =
+        vec![part(0, window.duration_ms, Fault::Clock { target: target.clone(), change })];
     if rng.random_ratio(2, 3) {
         let offset_ms = rng.random_range(0..=window.duration_ms / 4);
         parts.push(part(offset_ms, window.duration_ms.div_ceil(50), Fault::Kill { target }));
@@ -266,7 +293,11 @@ fn leader_first(rng: &mut Rng, node_count: usize) -> Vec<usize> {
 }
 
 /// Returns the 1-based numbers of some random nodes, in random order.
-fn random_nodes(rng: &mut Rng, how_many: std::ops::RangeInclusive<usize>, node_count: usize) -> Vec<usize> {
+fn random_nodes(
+    rng: &mut Rng,
+    how_many: std::ops::RangeInclusive<usize>,
+    node_count: usize,
+) -> Vec<usize> {
     let mut numbers: Vec<usize> = (1..=node_count).collect();
     numbers.shuffle(rng);
     numbers.truncate(rng.random_range(how_many));
@@ -282,7 +313,8 @@ mod tests {
     use crate::plan::generate::Generate;
     use crate::plan::kinds::specs;
 
-    fn sequences() -> impl Iterator<Item = (&'static str, fn(&mut Rng, Window) -> Vec<SequenceStep>)> {
+    fn sequences() -> impl Iterator<Item = (&'static str, fn(&mut Rng, Window) -> Vec<SequenceStep>)>
+    {
         specs().filter_map(|spec| match spec.generate {
             Generate::Sequence(generate) => Some((spec.name, generate)),
             Generate::One(_) => None,
@@ -372,8 +404,9 @@ mod tests {
     #[test]
     fn sequences_handle_a_single_node_and_a_one_millisecond_window() {
         for (name, generate) in sequences() {
-            let of =
-                |node_count, duration_ms| generate(&mut Seed(1).rng(), Window { node_count, duration_ms });
+            let of = |node_count, duration_ms| {
+                generate(&mut Seed(1).rng(), Window { node_count, duration_ms })
+            };
             assert_eq!(of(1, 1_000).is_empty(), name.contains("partition"), "{name}");
             assert!(of(5, 1).iter().all(|part| part.duration_ms == 1), "{name}");
         }

@@ -19,9 +19,12 @@ pub(super) fn plan_kind(kind: &FaultKind, seed: Seed, config: &PlanConfig) -> Ve
     let interval_ms = times.typical_ms();
     let mut windows = Vec::new();
     // A random initial rest keeps the kinds from starting together.
-    let mut free_from_ms = config.fault_free_start_ms.saturating_add(rng.random_range(0..interval_ms));
+    let mut free_from_ms =
+        config.fault_free_start_ms.saturating_add(rng.random_range(0..interval_ms));
     for _ in 0..MAXIMUM_STEPS_PER_KIND {
-        let Some((period_from_ms, period_until_ms)) = config.fault_period_at(free_from_ms) else { break };
+        let Some((period_from_ms, period_until_ms)) = config.fault_period_at(free_from_ms) else {
+            break;
+        };
         // For the same reason, there is a random rest after each fault-free period.
         let at_ms = if period_from_ms > free_from_ms {
             period_from_ms.saturating_add(rng.random_range(0..interval_ms))
@@ -48,7 +51,8 @@ pub(super) fn plan_kind(kind: &FaultKind, seed: Seed, config: &PlanConfig) -> Ve
     windows
 }
 
-/// Places a single window in the first fault period, which is the longest, for a kind that would otherwise have no window.
+/// Places a single window in the first fault period, which is the longest, for a kind that would
+/// otherwise have no window.
 pub(super) fn fallback_window(
     kind: &FaultKind,
     rng: &mut Rng,
@@ -70,9 +74,10 @@ pub(super) fn in_window(
     duration_ms: u64,
 ) -> Vec<Scheduled> {
     let parts = kind.generate(rng, config.window(kind, duration_ms));
-    let scheduled = parts.into_iter().map(|SequenceStep { offset_ms, duration_ms, fault }| Scheduled {
-        sequence_at_ms: kind.is_sequence().then_some(at_ms),
-        ..Scheduled::at(at_ms.saturating_add(offset_ms), duration_ms, fault)
-    });
+    let scheduled =
+        parts.into_iter().map(|SequenceStep { offset_ms, duration_ms, fault }| Scheduled {
+            sequence_at_ms: kind.is_sequence().then_some(at_ms),
+            ..Scheduled::at(at_ms.saturating_add(offset_ms), duration_ms, fault)
+        });
     scheduled.collect()
 }

@@ -16,7 +16,8 @@ pub enum ClockChange {
     DriftPercent(i32),
     /// The clock jumps ahead once, as after a suspend.
     JumpMs(u64),
-    /// The wall clock is set back once, as by a time service. On real nodes, only libfaketime can do that.
+    /// The wall clock is set back once, as by a time service. On real nodes, only libfaketime can
+    /// do that.
     JumpBackMs(u64),
     /// The wall clock is set back, and ahead again when the fault ends.
     BehindMs(u64),
@@ -101,9 +102,9 @@ pub fn why_unsupported_by_machine_clock(change: ClockChange) -> Option<String> {
     match change {
         ClockChange::JumpMs(_) => None,
         ClockChange::DriftPercent(percent) if percent.abs() <= MAX_DRIFT_PERCENT => None,
-        ClockChange::DriftPercent(_) => {
-            Some(format!("a machine's own clock can run {MAX_DRIFT_PERCENT} percent fast or slow at most"))
-        }
+        ClockChange::DriftPercent(_) => Some(format!(
+            "a machine's own clock can run {MAX_DRIFT_PERCENT} percent fast or slow at most"
+        )),
         ClockChange::JumpBackMs(_) | ClockChange::BehindMs(_) => {
             Some("a machine's own clock cannot be set back".to_owned())
         }

@@ -74,19 +74,22 @@ impl fmt::Display for DiskFault {
 }
 
 /// What happens at an I/O point.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema)]
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema,
+)]
 #[serde(rename_all = "kebab-case")]
 pub enum PointAction {
     /// The daemon is killed before the operation returns to it.
     Kill,
-    /// The daemon is killed, and the disk loses a random part of its unsynced data. A sync at the point does not complete.
+    /// The daemon is killed, and the disk loses a random part of its unsynced data. A sync at the
+    /// point does not complete.
     PowerCut,
     /// The operation fails with `EIO`.
     Error,
     /// The disk stalls for half a second before the operation.
     Delay,
-    /// A bit is flipped in one of the files that match the point's path. This happens at once, without waiting for the daemon to reach
-    /// the point.
+    /// A bit is flipped in one of the files that match the point's path. This happens at once,
+    /// without waiting for the daemon to reach the point.
     Corrupt,
 }
 
@@ -115,10 +118,11 @@ impl fmt::Display for PointAction {
 pub enum PowerLoss {
     /// All unsynced data is lost.
     Everything,
-    /// Each file keeps a prefix of its unsynced changes, and the leading sectors of the first change after that prefix.
+    /// Each file keeps a prefix of its unsynced changes, and the leading sectors of the first
+    /// change after that prefix.
     Torn,
-    /// Each file keeps a random subset of its unsynced sectors, as if the disk had reordered writes. The other sectors keep their old
-    /// content, or read as zeros if they had none.
+    /// Each file keeps a random subset of its unsynced sectors, as if the disk had reordered
+    /// writes. The other sectors keep their old content, or read as zeros if they had none.
     #[default]
     Reordered,
 }
@@ -133,7 +137,8 @@ impl fmt::Display for PowerLoss {
     }
 }
 
-/// The result of a power cut. ext4 does not report surviving unsynced changes, so `kept_names` is 0 there.
+/// The result of a power cut. ext4 does not report surviving unsynced changes, so `kept_names` is 0
+/// there.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Lost {
     /// The files that lost data, relative to the disk's root.
@@ -153,7 +158,8 @@ pub enum DiskKind {
     /// A FUSE file system with the weakest durability that POSIX allows. Supports all disk faults.
     #[default]
     Fuse,
-    /// Like [`DiskKind::Fuse`], but syncing any file also makes earlier directory changes durable, as the journals of ext4 and XFS do.
+    /// Like [`DiskKind::Fuse`], but syncing any file also makes earlier directory changes durable,
+    /// as the journals of ext4 and XFS do.
     Journaled,
     /// A real ext4 on a loop device. Requires root and supports only power cuts.
     Ext4,
@@ -180,7 +186,10 @@ impl FromStr for DiskKind {
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let known = DiskKind::ALL.into_iter().find(|kind| kind.to_string() == text);
         known.ok_or_else(|| {
-            format!("unknown disk `{text}`; known: {}", DiskKind::ALL.map(|kind| kind.to_string()).join(", "))
+            format!(
+                "unknown disk `{text}`; known: {}",
+                DiskKind::ALL.map(|kind| kind.to_string()).join(", ")
+            )
         })
     }
 }

@@ -1,7 +1,8 @@
 //! Evidence of what each fault did, and the failures of applying or undoing it.
 //!
-//! A fault can be applied successfully and still have no effect: no packet crossed the cut link, or the process was already dead.
-//! Each fault therefore carries per-node observations, and a flag that says whether they show an effect.
+//! A fault can be applied successfully and still have no effect: no packet crossed the cut link, or
+//! the process was already dead. Each fault therefore carries per-node observations, and a flag
+//! that says whether they show an effect.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -38,18 +39,22 @@ pub struct Limit {
     pub back_to: Option<String>,
 }
 
-/// An observation on a node. Clock offsets are relative to the machine's clock; positive means ahead.
+/// An observation on a node. Clock offsets are relative to the machine's clock; positive means
+/// ahead.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "effect", rename_all = "kebab-case")]
 #[allow(missing_docs, reason = "self-explanatory fields")]
 pub enum Effect {
-    /// The rules for a sender's packets are installed. This does not count as an effect until a packet matches them.
+    /// The rules for a sender's packets are installed. This does not count as an effect until a
+    /// packet matches them.
     LinkAffected { from: String },
     /// The counters of the rules that dropped a sender's packets, read at removal.
     PacketsDropped { from: String, packets: u64, bytes: u64 },
-    /// The counter of a rule that did something other than drop a sender's packets. `how` says what, e.g. `duplicated`.
+    /// The counter of a rule that did something other than drop a sender's packets. `how` says
+    /// what, e.g. `duplicated`.
     PacketsChanged { from: String, how: String, packets: u64 },
-    /// When the rules were installed in a network that other programs share, on the machine's monotonic clock.
+    /// When the rules were installed in a network that other programs share, on the machine's
+    /// monotonic clock.
     RulesInstalled { at_us: u64 },
     /// Another program has removed the rules, or put its own before them. This disproves the fault.
     RulesDisturbed,
@@ -65,8 +70,8 @@ pub enum Effect {
     MessagesAffected { messages: u64 },
     /// The process was seen in state `T`.
     ProcessStopped { process: ProcessIdentity },
-    /// A pause ended. `found` is the process's state just before the end. It is normally stopped, but running if something else resumed
-    /// the process, and gone if the process was killed.
+    /// A pause ended. `found` is the process's state just before the end. It is normally stopped,
+    /// but running if something else resumed the process, and gone if the process was killed.
     PauseEnded { process: ProcessIdentity, found: ProcessState },
     /// The process was alive, was sent SIGKILL, and exited.
     ProcessKilled { process: ProcessIdentity },
@@ -78,21 +83,23 @@ pub enum Effect {
     Restarted { process: ProcessIdentity },
     /// The daemon was already running and needed no restart.
     AlreadyRunning { process: ProcessIdentity },
-    /// This fault was undone, but an overlapping fault still keeps the node down, or keeps its process stopped or limited.
+    /// This fault was undone, but an overlapping fault still keeps the node down, or keeps its
+    /// process stopped or limited.
     StillHeld,
     /// A simulated clock was changed.
     ClockChanged,
-    /// The clock's offset went from `from_us` to `to_us` while `within_us` passed on the machine's clock. `within_us` is 0 for a jump.
+    /// The clock's offset went from `from_us` to `to_us` while `within_us` passed on the machine's
+    /// clock. `within_us` is 0 for a jump.
     ClockWrong { from_us: i64, to_us: i64, within_us: u64 },
-    /// The change of the clock could not be observed. Either the process is dead or stopped, so that the change is still pending, or
-    /// the machine was too busy to measure a small drift.
+    /// The change of the clock could not be observed. Either the process is dead or stopped, so
+    /// that the change is still pending, or the machine was too busy to measure a small drift.
     ClockUnread,
     /// The clock runs at the normal rate again. Its offset remains.
     ClockRight { offset_us: i64 },
     /// An overlapping fault still determines the clock's rate.
     ClockStillWrong { offset_us: i64 },
-    /// The command succeeded, and awaits verification. `before` is the state that the `verify` command read beforehand, if it could be
-    /// read; `output` is the start of the command's output.
+    /// The command succeeded, and awaits verification. `before` is the state that the `verify`
+    /// command read beforehand, if it could be read; `output` is the start of the command's output.
     CommandAccepted {
         command: String,
         before: Option<String>,
@@ -123,14 +130,16 @@ pub enum Effect {
     LimitPlanned(Limit),
     /// The limit on open files was changed from `usual` to `limit`.
     DescriptorsLimited { process: ProcessIdentity, limit: u64, usual: u64 },
-    /// The CPU limit is active. `times` (the number of stops), `used_ms` (CPU time) and `at_ms` (the machine's clock) are the
-    /// baseline for `CpuThrottled`. This does not count as an effect until the process is throttled.
+    /// The CPU limit is active. `times` (the number of stops), `used_ms` (CPU time) and `at_ms`
+    /// (the machine's clock) are the baseline for `CpuThrottled`. This does not count as an effect
+    /// until the process is throttled.
     CpuLimited { process: ProcessIdentity, percent: u32, times: u64, used_ms: u64, at_ms: u64 },
-    /// The limiter stopped the process, or kept it stopped, in `times` periods of 100 ms, and the process used `used_ms` of CPU time in
-    /// `within_ms`.
+    /// The limiter stopped the process, or kept it stopped, in `times` periods of 100 ms, and the
+    /// process used `used_ms` of CPU time in `within_ms`.
     CpuThrottled { process: ProcessIdentity, times: u64, used_ms: u64, within_ms: u64 },
-    /// The memory limit is active. A cgroup limits only new allocations; an rlimit limits the whole data segment. `times` is how
-    /// often the limit had been hit before. This does not count as an effect until the limit is hit.
+    /// The memory limit is active. A cgroup limits only new allocations; an rlimit limits the whole
+    /// data segment. `times` is how often the limit had been hit before. This does not count as an
+    /// effect until the limit is hit.
     MemoryLimited { process: ProcessIdentity, by: LimitMechanism, limit_kib: u64, times: u64 },
     /// How often the process hit its memory limit.
     MemoryRefused { process: ProcessIdentity, times: u64 },
@@ -144,7 +153,8 @@ pub enum Effect {
         lost: Lost,
         disk: DiskKind,
     },
-    /// The power was cut, but no file on the disk has ever had content, so nothing could be lost. This does not count as an effect.
+    /// The power was cut, but no file on the disk has ever had content, so nothing could be lost.
+    /// This does not count as an effect.
     DiskNeverWritten,
     /// A range of a file was corrupted. This does not count as an effect until the range is read.
     DiskCorrupted { file: String, offset: u64, bytes: u64 },
@@ -206,7 +216,9 @@ impl Observation {
         let node = &self.node;
         Some(match &self.effect {
             Effect::MemberChanged { before, after } => format!("{node}: {before}, then {after}"),
-            Effect::LeadershipMoved { from, to } if from != to => format!("leadership from {from} to {to}"),
+            Effect::LeadershipMoved { from, to } if from != to => {
+                format!("leadership from {from} to {to}")
+            }
             Effect::CpuThrottled { times, used_ms, within_ms, .. } => {
                 format!("{node}: {used_ms} ms of a CPU in {within_ms} ms, throttled {times} times")
             }
@@ -214,7 +226,8 @@ impl Observation {
                 format!("{node}: refused memory {times} times")
             }
             Effect::DiskNeverWritten => format!(
-                "{node} wrote almost nothing to its disk: keep its files in {{data}}, or cut the power later"
+                "{node} wrote almost nothing to its disk: keep its files in {{data}}, or cut the \
+                 power later"
             ),
             Effect::RulesDisturbed => format!("another program changed the firewall of {node}"),
             Effect::CutCrossed { from } => {
@@ -224,7 +237,9 @@ impl Observation {
             Effect::FailpointCleared { failpoint, hits: times @ 1.. } => {
                 format!("{node}: {failpoint}, {times} times")
             }
-            Effect::FailpointEnded { failpoint, .. } => format!("{node} exited at failpoint {failpoint}"),
+            Effect::FailpointEnded { failpoint, .. } => {
+                format!("{node} exited at failpoint {failpoint}")
+            }
             Effect::Other { description, .. } => format!("{node} {description}"),
             _ => return None,
         })
@@ -245,8 +260,9 @@ impl Evidence {
     pub fn extend(&mut self, details: impl IntoIterator<Item = Observation>) {
         self.details.extend(details);
         let mut effects = self.details.iter().map(|observation| &observation.effect);
-        let is_disproved =
-            effects.clone().any(|it| matches!(it, Effect::RulesDisturbed | Effect::CutCrossed { .. }));
+        let is_disproved = effects
+            .clone()
+            .any(|it| matches!(it, Effect::RulesDisturbed | Effect::CutCrossed { .. }));
         self.took_effect = !is_disproved && effects.any(Effect::shows_effect);
     }
 
@@ -278,7 +294,10 @@ impl Evidence {
     }
 
     fn sum(&self, count: fn(&Effect) -> u64) -> u64 {
-        self.details.iter().map(|observation| count(&observation.effect)).fold(0, u64::saturating_add)
+        self.details
+            .iter()
+            .map(|observation| count(&observation.effect))
+            .fold(0, u64::saturating_add)
     }
 }
 
@@ -296,7 +315,8 @@ const VERBS: [(&str, fn(&Effect) -> bool); 7] = [
     }),
 ];
 
-/// A short summary: `12 packets dropped`, `stopped n2`, `killed n1 n3`, or `no affected packet, process or file was observed`.
+/// A short summary: `12 packets dropped`, `stopped n2`, `killed n1 n3`, or
+/// `no affected packet, process or file was observed`.
 impl fmt::Display for Evidence {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut parts = Vec::new();
@@ -304,7 +324,8 @@ impl fmt::Display for Evidence {
             self.details.iter().any(|it| matches!(it.effect, Effect::ForeignPacketsDropped { .. }));
         match self.packets_dropped() {
             0 if has_foreign => parts.push(
-                "no dropped packet had a port of the system; `process` in hosts.toml says whose ports count"
+                "no dropped packet had a port of the system; `process` in hosts.toml says whose \
+                 ports count"
                     .to_owned(),
             ),
             0 => {}
@@ -325,7 +346,9 @@ impl fmt::Display for Evidence {
             }
         }
         let offsets = self.clock_offsets_us();
-        parts.extend(offsets.iter().map(|(node, us)| format!("clock of {node} {:+.1} ms", *us as f64 / 1e3)));
+        parts.extend(
+            offsets.iter().map(|(node, us)| format!("clock of {node} {:+.1} ms", *us as f64 / 1e3)),
+        );
         let is_ext4 = |observation: &Observation| {
             matches!(observation.effect, Effect::UnsyncedLost { disk: DiskKind::Ext4, .. })
         };
@@ -353,15 +376,19 @@ impl fmt::Display for Evidence {
             parts.push(format!("{lost} unsynced bytes lost{where_lost}"));
         }
         parts.extend(self.details.iter().filter_map(|observation| match &observation.effect {
-            Effect::EndedEarly { by, earlier_ms } => {
-                Some(format!("ended {:.1} s early on {} by {by}", *earlier_ms as f64 / 1e3, observation.node))
-            }
+            Effect::EndedEarly { by, earlier_ms } => Some(format!(
+                "ended {:.1} s early on {} by {by}",
+                *earlier_ms as f64 / 1e3,
+                observation.node
+            )),
             Effect::CommandFailed { detail, .. } => Some(detail.clone()),
             _ => None,
         }));
         if !parts.is_empty() {
             formatter.write_str(&parts.join(", "))
-        } else if !self.details.is_empty() && self.details.iter().all(|it| it.effect == Effect::NoProcess) {
+        } else if !self.details.is_empty()
+            && self.details.iter().all(|it| it.effect == Effect::NoProcess)
+        {
             formatter.write_str("its nodes were already down")
         } else {
             formatter.write_str("no affected packet, process or file was observed")
@@ -416,8 +443,11 @@ mod tests {
     #[test]
     fn evidence_is_summarized_and_classified() {
         let process = ProcessIdentity { pid: 7, start_ticks: 99 };
-        let dropped =
-            |packets| Effect::PacketsDropped { from: "n2".to_owned(), packets, bytes: 84 * packets };
+        let dropped = |packets| Effect::PacketsDropped {
+            from: "n2".to_owned(),
+            packets,
+            bytes: 84 * packets,
+        };
         let clock = |to_us| Effect::ClockWrong { from_us: 7, to_us, within_us: 10 };
         let early = Effect::EndedEarly { by: "somebody".to_owned(), earlier_ms: 4_200 };
         for (observation, took_effect, summary) in [
@@ -451,18 +481,27 @@ mod tests {
         ] {
             let mut evidence = Evidence::default();
             evidence.extend(
-                observation.into_iter().map(|(node, effect)| Observation { node: node.to_owned(), effect }),
+                observation
+                    .into_iter()
+                    .map(|(node, effect)| Observation { node: node.to_owned(), effect }),
             );
-            assert_eq!((evidence.took_effect, evidence.to_string().as_str()), (took_effect, summary));
+            assert_eq!(
+                (evidence.took_effect, evidence.to_string().as_str()),
+                (took_effect, summary)
+            );
         }
     }
 
     #[test]
     fn observations_are_flat_json() {
         let process = ProcessIdentity { pid: 7, start_ticks: 99 };
-        let observation = Observation { node: "n1".to_owned(), effect: Effect::ProcessStopped { process } };
+        let observation =
+            Observation { node: "n1".to_owned(), effect: Effect::ProcessStopped { process } };
         let text = serde_json::to_string(&observation).unwrap();
-        assert_eq!(text, r#"{"node":"n1","effect":"process-stopped","process":{"pid":7,"start_ticks":99}}"#);
+        assert_eq!(
+            text,
+            r#"{"node":"n1","effect":"process-stopped","process":{"pid":7,"start_ticks":99}}"#
+        );
         assert_eq!(serde_json::from_str::<Observation>(&text).unwrap(), observation);
     }
 }

@@ -1,8 +1,8 @@
 //! [`Fault`], and the families of faults.
 //!
-//! A *family* is a type of fault, such as partitions or clock faults. To add one, add a variant to [`Fault`] and to [`Family`]. The
-//! compiler then points out everything else that must be updated, except [`Family::ALL`], [`Family::can_be_simulated`] and
-//! [`Fault::holds_down`].
+//! A *family* is a type of fault, such as partitions or clock faults. To add one, add a variant to
+//! [`Fault`] and to [`Family`]. The compiler then points out everything else that must be updated,
+//! except [`Family::ALL`], [`Family::can_be_simulated`] and [`Fault::holds_down`].
 
 use std::fmt;
 use std::hash::Hash;
@@ -39,8 +39,8 @@ impl Stage for Nodes {
     type Cut = Cut;
 }
 
-/// A fault. `labrys_nemesis::resolve` turns a planned `Fault<Target>` into the `Fault<Nodes>` that is applied, journalled, recorded and
-/// replayed.
+/// A fault. `labrys_nemesis::resolve` turns a planned `Fault<Target>` into the `Fault<Nodes>` that
+/// is applied, journalled, recorded and replayed.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
 #[serde(tag = "kind", rename_all = "kebab-case", bound = "")]
 #[allow(missing_docs, reason = "the fields are documented at their types")]
@@ -58,7 +58,8 @@ pub enum Fault<On: Stage = Target> {
         #[serde(default)]
         loss: PowerLoss,
     },
-    /// Remote machines restart at once, without syncing their disks. The duration counts from their return, and their nodes stay down for it.
+    /// Remote machines restart at once, without syncing their disks. The duration counts from their
+    /// return, and their nodes stay down for it.
     Reboot { target: On },
     /// Messages from and to nodes are lost, duplicated, reordered, delayed or corrupted.
     Network { target: On, fault: LinkFault },
@@ -66,21 +67,24 @@ pub enum Fault<On: Stage = Target> {
     Clock { target: On, change: ClockChange },
     /// Disks fail, fill up, slow down or corrupt data.
     Disk { target: On, fault: DiskFault },
-    /// A kill, power cut, error or delay at one I/O operation of the daemon, such as `rename snap/#.snap`, or a corruption of the file
-    /// that the operation names. If `point` is absent, the harness chooses one.
+    /// A kill, power cut, error or delay at one I/O operation of the daemon, such as
+    /// `rename snap/#.snap`, or a corruption of the file that the operation names. If `point` is
+    /// absent, the harness chooses one.
     IoPoint {
         target: On,
         action: PointAction,
         /// The operation, e.g. `sync data/log`.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         point: Option<String>,
-        /// If set, the node is first killed, and restarted after this many milliseconds (at most 2,000). The fault can then hit the I/O
-        /// that the node performs while it starts up and catches up.
+        /// If set, the node is first killed, and restarted after this many milliseconds (at most
+        /// 2,000). The fault can then hit the I/O that the node performs while it starts up and
+        /// catches up.
         #[serde(default, rename = "restart-after-ms", skip_serializing_if = "Option::is_none")]
         restart_after_ms: Option<u64>,
     },
-    /// In the simulator, the first of the nodes to send a certain kind of message to another role is killed or stalled, or loses that
-    /// connection. If `point` is absent, the harness chooses one.
+    /// In the simulator, the first of the nodes to send a certain kind of message to another role
+    /// is killed or stalled, or loses that connection. If `point` is absent, the harness chooses
+    /// one.
     Message {
         target: On,
         action: MessageAction,
@@ -95,12 +99,15 @@ pub enum Fault<On: Stage = Target> {
     Membership { target: On, change: MembershipChange },
     /// Processes run short of a resource.
     Resource { target: On, fault: ResourceFault },
-    /// Nodes restart under the same identity: gracefully, in another version, or with empty or stale data.
+    /// Nodes restart under the same identity: gracefully, in another version, or with empty or
+    /// stale data.
     Restart { target: On, data: RestartData },
 }
 
 /// A family of faults. Faults at the I/O points of files belong to `disk`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
+)]
 #[serde(rename_all = "kebab-case")]
 #[allow(missing_docs, reason = "documented at `Fault`")]
 pub enum Family {
@@ -119,7 +126,8 @@ pub enum Family {
     Reboot,
 }
 
-/// What a fault changes. Faults of different lanes do not depend on each other, so they can be applied and undone at the same time.
+/// What a fault changes. Faults of different lanes do not depend on each other, so they can be
+/// applied and undone at the same time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Lane {
     /// The nodes' processes and files.
@@ -153,7 +161,8 @@ impl Family {
         Family::Reboot,
     ];
 
-    /// Returns the family's name. The names of its kinds begin with it, except for the `upgrade` kinds of restarts.
+    /// Returns the family's name. The names of its kinds begin with it, except for the `upgrade`
+    /// kinds of restarts.
     pub fn name(self) -> &'static str {
         match self {
             Family::Partition => "partition",
@@ -190,7 +199,8 @@ impl Family {
         }
     }
 
-    /// Returns whether the family works under the deterministic supervisor, where CPU time, memory and machines are not real.
+    /// Returns whether the family works under the deterministic supervisor, where CPU time, memory
+    /// and machines are not real.
     pub fn can_be_simulated(self) -> bool {
         !matches!(self, Family::Resource | Family::Reboot)
     }
@@ -260,14 +270,21 @@ impl<On: Stage> Fault<On> {
     ///
     /// # Errors
     /// A partition has no target field to map, so its cut is returned as the error.
-    pub fn map_target<To: Stage>(self, map_target: impl FnOnce(On) -> To) -> Result<Fault<To>, On::Cut> {
+    pub fn map_target<To: Stage>(
+        self,
+        map_target: impl FnOnce(On) -> To,
+    ) -> Result<Fault<To>, On::Cut> {
         Ok(match self {
             Fault::Partition(cut) => return Err(cut),
             Fault::Pause { target } => Fault::Pause { target: map_target(target) },
             Fault::Kill { target } => Fault::Kill { target: map_target(target) },
             Fault::Reboot { target } => Fault::Reboot { target: map_target(target) },
-            Fault::PowerCut { target, loss } => Fault::PowerCut { target: map_target(target), loss },
-            Fault::Network { target, fault } => Fault::Network { target: map_target(target), fault },
+            Fault::PowerCut { target, loss } => {
+                Fault::PowerCut { target: map_target(target), loss }
+            }
+            Fault::Network { target, fault } => {
+                Fault::Network { target: map_target(target), fault }
+            }
             Fault::Clock { target, change } => Fault::Clock { target: map_target(target), change },
             Fault::Disk { target, fault } => Fault::Disk { target: map_target(target), fault },
             Fault::IoPoint { target, action, point, restart_after_ms } => {
@@ -279,8 +296,12 @@ impl<On: Stage> Fault<On> {
             Fault::Application { target, command } => {
                 Fault::Application { target: map_target(target), command }
             }
-            Fault::Membership { target, change } => Fault::Membership { target: map_target(target), change },
-            Fault::Resource { target, fault } => Fault::Resource { target: map_target(target), fault },
+            Fault::Membership { target, change } => {
+                Fault::Membership { target: map_target(target), change }
+            }
+            Fault::Resource { target, fault } => {
+                Fault::Resource { target: map_target(target), fault }
+            }
             Fault::Restart { target, data } => Fault::Restart { target: map_target(target), data },
         })
     }
@@ -326,7 +347,8 @@ impl Fault {
             .unwrap_or_else(|cut| Fault::partition(cut.shape.with_target(target)))
     }
 
-    /// Returns a message if a field is out of range, so that the fault can be rejected before the run.
+    /// Returns a message if a field is out of range, so that the fault can be rejected before the
+    /// run.
     pub fn out_of_range(&self) -> Option<String> {
         let own = match self {
             Fault::Partition(cut) => cut.shape.out_of_range(),
@@ -342,7 +364,8 @@ impl Fault {
 }
 
 impl Fault<Nodes> {
-    /// Returns the sorted, distinct nodes on which the fault is applied. A partition is applied on the receiver of each cut link.
+    /// Returns the sorted, distinct nodes on which the fault is applied. A partition is applied on
+    /// the receiver of each cut link.
     pub fn nodes(&self) -> Vec<&str> {
         let mut nodes: Vec<&str> = match self {
             Fault::Partition(cut) => cut.links.iter().map(|link| link.to.as_str()).collect(),
@@ -404,7 +427,8 @@ impl fmt::Display for Fault<Nodes> {
 impl From<Fault<Nodes>> for Fault {
     fn from(applied: Fault<Nodes>) -> Fault {
         applied.map_target(Target::Named).unwrap_or_else(|cut| {
-            let shape = if cut.payload_only { PartitionShape::DataLinks } else { PartitionShape::Links };
+            let shape =
+                if cut.payload_only { PartitionShape::DataLinks } else { PartitionShape::Links };
             Fault::partition(shape(cut.links))
         })
     }
@@ -422,19 +446,28 @@ mod tests {
         let resource = |fault| Fault::Resource { target: Target::One, fault };
         let link = Link { from: "n1".to_owned(), to: "n1".to_owned() };
         for (fault, expected) in [
-            (clock(ClockChange::DriftPercent(9_901)), "drift-percent: 9901 is not between -100 and 9900"),
+            (
+                clock(ClockChange::DriftPercent(9_901)),
+                "drift-percent: 9901 is not between -100 and 9900",
+            ),
             (clock(ClockChange::DriftPercent(-101)), "drift-percent: -101"),
             (clock(ClockChange::DriftPercent(0)), "drift-percent: 0 is not a drift"),
             (clock(ClockChange::JumpMs(0)), "jump-ms: 0 is not between"),
             (clock(ClockChange::JumpMs(u64::MAX)), "jump-ms: "),
             (network(LinkFault::default()), "fault: it is empty"),
-            (network(LinkFault { loss_permille: 1_001, ..LinkFault::default() }), "loss-permille: 1001"),
+            (
+                network(LinkFault { loss_permille: 1_001, ..LinkFault::default() }),
+                "loss-permille: 1001",
+            ),
             (network(LinkFault { delay_ms: 600_001, ..LinkFault::default() }), "delay-ms: 600001"),
             (network(LinkFault { growth_ms: 5, ..LinkFault::default() }), "fault: it is empty"),
             (resource(ResourceFault::CpuPercent(0)), "cpu-percent: 0 is not between 1 and 100"),
             (resource(ResourceFault::CpuPercent(101)), "cpu-percent: 101"),
             (resource(ResourceFault::MemoryMarginKib(63)), "memory-margin-kib: 63"),
-            (Fault::partition(PartitionShape::Links(vec![link])), "links: n1 is not cut off from itself"),
+            (
+                Fault::partition(PartitionShape::Links(vec![link])),
+                "links: n1 is not cut off from itself",
+            ),
             (Fault::Kill { target: Target::Named(Vec::new()) }, "target: it selects no node"),
         ] {
             let problem = fault.out_of_range().unwrap_or_default();

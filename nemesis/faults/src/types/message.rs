@@ -10,7 +10,9 @@ use serde::{Deserialize, Serialize};
 use crate::lines::serde_as_string;
 
 /// What happens to the sender of a message.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema)]
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema,
+)]
 #[serde(rename_all = "kebab-case")]
 pub enum MessageAction {
     /// Its connection is reset.
@@ -31,8 +33,9 @@ impl fmt::Display for MessageAction {
     }
 }
 
-/// The moment just before or just after a kind of message is sent, such as `after app to db: COMMIT`. With `COMMIT #3` it is the
-/// third such message from the start of the fault.
+/// The moment just before or just after a kind of message is sent, such as
+/// `after app to db: COMMIT`. With `COMMIT #3` it is the third such message from the start of the
+/// fault.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct MessagePoint {
     /// Whether the message is still sent.
@@ -52,15 +55,18 @@ impl FromStr for MessagePoint {
         match text.split_once(' ') {
             Some((moment @ ("before" | "after"), message)) => {
                 let (message, number) = message.rsplit_once(" #").unwrap_or((message, "1"));
-                let number: NonZeroU32 =
-                    number.parse().map_err(|_| format!("`{text}`: expected a number from 1 after `#`"))?;
+                let number: NonZeroU32 = number
+                    .parse()
+                    .map_err(|_| format!("`{text}`: expected a number from 1 after `#`"))?;
                 Ok(MessagePoint {
                     is_after: moment == "after",
                     message: message.to_owned(),
                     skipped: number.get() - 1,
                 })
             }
-            _ => Err(format!("`{text}` must be `before` or `after`, and a line of a node's `messages.txt`")),
+            _ => Err(format!(
+                "`{text}` must be `before` or `after`, and a line of a node's `messages.txt`"
+            )),
         }
     }
 }
@@ -125,7 +131,8 @@ impl FromStr for SweepPoint {
         let actions = [SweepAction::Cut, SweepAction::Kill, SweepAction::Delay, SweepAction::Stall];
         let action = actions.into_iter().find(|action| action.name() == name);
         Ok(SweepPoint {
-            action: action.ok_or_else(|| format!("`{text}` must begin with cut, kill, delay or stall"))?,
+            action: action
+                .ok_or_else(|| format!("`{text}` must begin with cut, kill, delay or stall"))?,
             at: at.parse()?,
         })
     }

@@ -1,4 +1,5 @@
-//! The first layer: faults, targets, schedules and evidence as data. Nothing here decides or does anything.
+//! The first layer: faults, targets, schedules and evidence as data. Nothing here decides or does
+//! anything.
 
 mod clock;
 mod disk;
@@ -20,7 +21,9 @@ mod trigger;
 
 pub use clock::{ClockChange, HOUR_MS, MAX_DRIFT_PERCENT, why_unsupported_by_machine_clock};
 pub use disk::{DiskFault, DiskKind, Lost, PointAction, PowerLoss};
-pub use evidence::{Effect, Evidence, InjectionPhase, Limit, LimitMechanism, NodeFailure, Observation};
+pub use evidence::{
+    Effect, Evidence, InjectionPhase, Limit, LimitMechanism, NodeFailure, Observation,
+};
 pub use fault::{Family, Fault, Lane, Nodes};
 pub use group::{Group, largest_minority, sequence_groups};
 pub use membership::MembershipChange;

@@ -19,15 +19,17 @@ pub struct LinkFault {
     pub reorder_permille: u16,
     /// Base delay. A random jitter of up to the same amount is added.
     pub delay_ms: u64,
-    /// Ramp-up time of the delay. If nonzero, the delay grows from 0 to `delay_ms` without jitter. Packets then stay in order and keep
-    /// arriving steadily, although each is later than the one before.
+    /// Ramp-up time of the delay. If nonzero, the delay grows from 0 to `delay_ms` without jitter.
+    /// Packets then stay in order and keep arriving steadily, although each is later than the one
+    /// before.
     pub growth_ms: u64,
-    /// Probability that a bit is flipped. The checksum is unchanged, so the receiver's kernel drops the packet.
+    /// Probability that a bit is flipped. The checksum is unchanged, so the receiver's kernel drops
+    /// the packet.
     pub corrupt_permille: u16,
     /// Probability that a TCP packet is answered with a reset instead of being delivered.
     pub reset_permille: u16,
-    /// Bandwidth limit of each receiver over all its affected links, in kbit/s; 0 for none. Packets that would queue for more
-    /// than 500 ms are dropped, as in a router.
+    /// Bandwidth limit of each receiver over all its affected links, in kbit/s; 0 for none. Packets
+    /// that would queue for more than 500 ms are dropped, as in a router.
     pub bandwidth_kbit: u64,
 }
 
@@ -39,7 +41,9 @@ impl LinkFault {
 
     pub(super) fn out_of_range(&self) -> Option<String> {
         if (LinkFault { growth_ms: 0, ..*self }) == LinkFault::default() {
-            return Some("fault: it is empty; set loss-permille or another of its fields".to_owned());
+            return Some(
+                "fault: it is empty; set loss-permille or another of its fields".to_owned(),
+            );
         }
         let permilles = [
             ("loss-permille", self.loss_permille),
@@ -48,10 +52,12 @@ impl LinkFault {
             ("corrupt-permille", self.corrupt_permille),
             ("reset-permille", self.reset_permille),
         ];
-        let problems =
-            permilles.into_iter().filter_map(|(field, permille)| not_in(field, permille, 0..=1_000));
+        let problems = permilles
+            .into_iter()
+            .filter_map(|(field, permille)| not_in(field, permille, 0..=1_000));
         let times = [("delay-ms", self.delay_ms), ("growth-ms", self.growth_ms)];
-        let of_times = times.into_iter().filter_map(|(field, ms)| not_in(field, ms, 0..=MAX_DELAY_MS));
+        let of_times =
+            times.into_iter().filter_map(|(field, ms)| not_in(field, ms, 0..=MAX_DELAY_MS));
         problems.chain(of_times).next()
     }
 }
@@ -66,9 +72,13 @@ impl fmt::Display for LinkFault {
             (self.reset_permille, "answered by a reset"),
         ];
         let chances = chances.into_iter().filter(|(permille, _)| *permille > 0);
-        let chances = chances.map(|(permille, what)| format!("{} % {what}", f64::from(permille) / 10.0));
-        let others =
-            [(self.delay_ms, "ms late"), (self.growth_ms, "ms of growth"), (self.bandwidth_kbit, "kbit/s")];
+        let chances =
+            chances.map(|(permille, what)| format!("{} % {what}", f64::from(permille) / 10.0));
+        let others = [
+            (self.delay_ms, "ms late"),
+            (self.growth_ms, "ms of growth"),
+            (self.bandwidth_kbit, "kbit/s"),
+        ];
         let others = others.into_iter().filter(|(number, _)| *number > 0);
         let others = others.map(|(number, unit)| format!("{number} {unit}"));
         formatter.write_str(&chances.chain(others).collect::<Vec<_>>().join(", "))

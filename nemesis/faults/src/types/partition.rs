@@ -24,9 +24,11 @@ pub enum PartitionShape {
     MajoritiesRing,
     /// Packets from one random side to the other are dropped; the reverse direction works.
     OneWay,
-    /// Fewer than a third of the nodes, but at least one, are disconnected. A Byzantine fault-tolerant system tolerates this.
+    /// Fewer than a third of the nodes, but at least one, are disconnected. A Byzantine
+    /// fault-tolerant system tolerates this.
     MinorityThird,
-    /// The largest minority that includes the leader is disconnected. With fewer than five nodes, that is the leader alone.
+    /// The largest minority that includes the leader is disconnected. With fewer than five nodes,
+    /// that is the leader alone.
     LeaderMinority,
     /// The target nodes are disconnected from the others, but not from each other.
     Apart(Target),
@@ -34,8 +36,9 @@ pub enum PartitionShape {
     Inbound(Target),
     /// The target nodes can receive from the others but not send to them.
     Outbound(Target),
-    /// The target nodes receive no data, but bare TCP acknowledgements pass. They can thus keep sending. With
-    /// [`PartitionShape::Inbound`], in contrast, a node soon cannot send either, for lack of acknowledgements.
+    /// The target nodes receive no data, but bare TCP acknowledgements pass. They can thus keep
+    /// sending. With [`PartitionShape::Inbound`], in contrast, a node soon cannot send either, for
+    /// lack of acknowledgements.
     InboundData(Target),
     /// Exactly these links drop data, as in [`PartitionShape::InboundData`].
     DataLinks(Vec<Link>),
@@ -50,7 +53,9 @@ pub enum PartitionShape {
 }
 
 /// A directed link between two nodes, or between a node and [`CLIENTS`].
-#[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[derive(
+    Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
+)]
 pub struct Link {
     /// Sender.
     pub from: String,

@@ -1,4 +1,5 @@
-//! The protocol between the harness and the nemesis process: JSON Lines, each [`Request`] followed by its [`Outcome`].
+//! The protocol between the harness and the nemesis process: JSON Lines, each [`Request`] followed
+//! by its [`Outcome`].
 //!
 //! ```text
 //! {"apply":{"fault_id":0,"resolved":{"kind":"pause","target":["n2"]}}}
@@ -6,8 +7,8 @@
 //! "undo-all"
 //! ```
 //!
-//! The nemesis process handles requests sequentially. This module has only the types; `labrys_nemesis::serve` and
-//! `labrys_nemesis::NemesisClient` are the two ends.
+//! The nemesis process handles requests sequentially. This module has only the types;
+//! `labrys_nemesis::serve` and `labrys_nemesis::NemesisClient` are the two ends.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -29,8 +30,8 @@ pub enum Request {
     Undo { fault_id: u64 },
     /// Undoes all faults.
     UndoAll,
-    /// Sets the daemon specifications of these nodes. A kill is refused on a node that has no specification, because the daemon could
-    /// not be restarted.
+    /// Sets the daemon specifications of these nodes. A kill is refused on a node that has no
+    /// specification, because the daemon could not be restarted.
     SetDaemons { daemons: BTreeMap<String, DaemonSpec> },
 }
 
@@ -44,7 +45,8 @@ pub struct FaultReport {
     pub fault_id: u64,
     /// The accumulated evidence.
     pub evidence: Evidence,
-    /// The accumulated failures. In a successful response, the nemesis has recovered from all of them.
+    /// The accumulated failures. In a successful response, the nemesis has recovered from all of
+    /// them.
     pub failures: Vec<NodeFailure>,
 }
 
@@ -64,8 +66,8 @@ pub struct Failure {
     pub message: String,
     /// The reports of the faults concerned.
     pub faults: Vec<FaultReport>,
-    /// Ids of the faults that may still be active. They stay in the journal. Undoing them is tried again on an `undo` or `undo-all`
-    /// request, when the nemesis exits, and by `labrys heal`.
+    /// Ids of the faults that may still be active. They stay in the journal. Undoing them is tried
+    /// again on an `undo` or `undo-all` request, when the nemesis exits, and by `labrys heal`.
     pub left_behind: Vec<u64>,
 }
 
@@ -75,7 +77,10 @@ impl fmt::Display for Failure {
         // Nodes that failed in the same way are named together.
         let mut merged: Vec<NodeFailure> = Vec::new();
         for failure in self.faults.iter().flat_map(|report| &report.failures) {
-            match merged.iter_mut().find(|it| (it.step, &it.detail) == (failure.step, &failure.detail)) {
+            match merged
+                .iter_mut()
+                .find(|it| (it.step, &it.detail) == (failure.step, &failure.detail))
+            {
                 Some(same) if same.node.split(", ").any(|node| node == failure.node) => {}
                 Some(same) => same.node = format!("{}, {}", same.node, failure.node),
                 None => merged.push(failure.clone()),

@@ -12,6 +12,7 @@ pub(super) fn not_in<N: PartialOrd + fmt::Display>(
     number: N,
     range: RangeInclusive<N>,
 ) -> Option<String> {
-    let problem = || format!("{field}: {number} is not between {} and {}", range.start(), range.end());
+    let problem =
+        || format!("{field}: {number} is not between {} and {}", range.start(), range.end());
     (!range.contains(&number)).then(problem)
 }

@@ -1,7 +1,8 @@
-//! `schedule.jsonl`: the injected faults of a run, one JSON object per line, in the order in which they ended.
+//! `schedule.jsonl`: the injected faults of a run, one JSON object per line, in the order in which
+//! they ended.
 //!
-//! The harness writes it; reports, statistics and replays read it. A torn last line is ignored. Any other malformed line is an
-//! error.
+//! The harness writes it; reports, statistics and replays read it. A torn last line is ignored. Any
+//! other malformed line is an error.
 
 use std::fs::{File, OpenOptions};
 use std::io::Write;
@@ -23,10 +24,12 @@ pub struct InjectedFault {
     pub planned: Option<Scheduled>,
     /// The fault, with its target resolved to nodes or links.
     pub resolved: Fault<Nodes>,
-    /// When its first step and its last were due, in milliseconds since the start of the run. The steps themselves take time.
+    /// When its first step and its last were due, in milliseconds since the start of the run. The
+    /// steps themselves take time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub due_ms: Option<(u64, u64)>,
-    /// When it was verified to be applied, in milliseconds since the start of the run; `None` if never.
+    /// When it was verified to be applied, in milliseconds since the start of the run; `None` if
+    /// never.
     pub applied_at_ms: Option<u64>,
     /// When it was verified to be undone; `None` if never.
     pub undone_at_ms: Option<u64>,

@@ -41,7 +41,9 @@ impl fmt::Display for ResourceFault {
         match self {
             ResourceFault::Descriptors => formatter.write_str("no more descriptors"),
             ResourceFault::CpuPercent(percent) => write!(formatter, "{percent} % of a CPU"),
-            ResourceFault::MemoryMarginKib(kib) => write!(formatter, "{kib} KiB more memory at most"),
+            ResourceFault::MemoryMarginKib(kib) => {
+                write!(formatter, "{kib} KiB more memory at most")
+            }
         }
     }
 }

@@ -19,8 +19,8 @@ pub struct Scheduled {
     /// The trigger that the fault waits for after `at_ms`, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub trigger: Option<Trigger>,
-    /// If the fault is a step of a sequence, the start time of that sequence. The target `leader` means the same node in all steps; see
-    /// `labrys_nemesis::resolve`.
+    /// If the fault is a step of a sequence, the start time of that sequence. The target `leader`
+    /// means the same node in all steps; see `labrys_nemesis::resolve`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sequence_at_ms: Option<u64>,
 }

@@ -7,8 +7,9 @@
 //! word     = quantity | "followers" | "not-leader" | "primaries"
 //! ```
 //!
-//! Examples: `leader + one of followers`, `minority without leader`, `n1 + n2`, `#3` (the third node), `leader of shard-2`. A name is that
-//! of a node, a role or a group. `labrys_nemesis::resolve` defines what each target selects.
+//! Examples: `leader + one of followers`, `minority without leader`, `n1 + n2`, `#3` (the third
+//! node), `leader of shard-2`. A name is that of a node, a role or a group.
+//! `labrys_nemesis::resolve` defines what each target selects.
 //!
 //! In files, a plain list of names can also be written as `{ named = ["n1"] }`.
 
@@ -31,7 +32,8 @@ pub enum Target {
     NotLeader,
     Primaries,
     Named(Vec<String>),
-    /// Nodes by 1-based position. In a sequence, position 1 is the leader at the start of the sequence.
+    /// Nodes by 1-based position. In a sequence, position 1 is the leader at the start of the
+    /// sequence.
     Numbers(Vec<usize>),
     /// A random subset of a target.
     Of(Quantity, Box<Target>),
@@ -48,15 +50,16 @@ impl schemars::JsonSchema for Target {
         schemars::json_schema!({
             "description": "The nodes that a fault hits, chosen when it starts.",
             "anyOf": [
-                { "type": "string", "description": "An expression, e.g. `leader`, `n1 + n3`, `#2` (the second node) or `one of followers`." },
+                { "type": "string", "description": "An expression, e.g. `leader`, `n1 + n3`, `#2` \
+                    (the second node) or `one of followers`." },
                 { "type": "object", "description": "Nodes by name.", "required": ["named"], "properties": { "named": { "type": "array", "items": { "type": "string" } } } },
             ],
         })
     }
 }
 
-/// The size of a subset. If all nodes of the target belong to one replication group, minority and majority are relative to that group.
-/// Otherwise they are relative to the whole cluster.
+/// The size of a subset. If all nodes of the target belong to one replication group, minority and
+/// majority are relative to that group. Otherwise they are relative to the whole cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[allow(missing_docs, reason = "self-explanatory variants")]
 pub enum Quantity {
@@ -64,7 +67,8 @@ pub enum Quantity {
     Minority,
     Majority,
     All,
-    /// One node of the target that claims to be leader, or a random node of the target if none does.
+    /// One node of the target that claims to be leader, or a random node of the target if none
+    /// does.
     Leader,
 }
 
@@ -125,7 +129,9 @@ impl Target {
         match self {
             Target::Numbers(numbers) => numbers.iter().copied().max().unwrap_or(0),
             Target::Of(_, inner) => inner.largest_number(),
-            Target::Combined(first, _, second) => first.largest_number().max(second.largest_number()),
+            Target::Combined(first, _, second) => {
+                first.largest_number().max(second.largest_number())
+            }
             _ => 0,
         }
     }
@@ -153,14 +159,17 @@ impl Target {
 
 impl fmt::Display for Target {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let part =
-            |target: &Target| if target.is_composite() { format!("({target})") } else { target.to_string() };
+        let part = |target: &Target| {
+            if target.is_composite() { format!("({target})") } else { target.to_string() }
+        };
         let text = match self {
             Target::Named(names) => names.join(" + "),
             Target::Numbers(numbers) => {
                 numbers.iter().map(|number| format!("#{number}")).collect::<Vec<_>>().join(" + ")
             }
-            Target::Of(quantity, inner) => format!("{} of {}", word_of(&QUANTITIES, quantity), part(inner)),
+            Target::Of(quantity, inner) => {
+                format!("{} of {}", word_of(&QUANTITIES, quantity), part(inner))
+            }
             Target::Combined(first, operator, second) => {
                 format!("{first} {} {}", word_of(&OPERATORS, operator), part(second))
             }
@@ -183,8 +192,9 @@ impl FromStr for Target {
 
     fn from_str(text: &str) -> Result<Target, String> {
         const EXAMPLES: &str = "leader, one of followers, minority without leader, n1 + n2";
-        let failed =
-            |problem: String| format!("`{text}` is not a target: {problem} (for example: {EXAMPLES})");
+        let failed = |problem: String| {
+            format!("`{text}` is not a target: {problem} (for example: {EXAMPLES})")
+        };
         let mut tokens = Tokens { tokens: tokens_of(text).map_err(failed)?, depth: 0 };
         let target = tokens.target().map_err(failed)?;
         match tokens.tokens.pop() {
@@ -221,7 +231,9 @@ struct Tokens {
 impl Tokens {
     fn target(&mut self) -> Result<Target, String> {
         let mut target = self.part()?;
-        while let Some(operator) = self.tokens.last().and_then(|token| meaning_of(&OPERATORS, token)) {
+        while let Some(operator) =
+            self.tokens.last().and_then(|token| meaning_of(&OPERATORS, token))
+        {
             self.tokens.pop();
             let second = self.part()?;
             target = match (target, operator, second) {
@@ -231,7 +243,9 @@ impl Tokens {
                 (Target::Numbers(numbers), Operator::Union, Target::Numbers(more)) => {
                     Target::Numbers([numbers, more].concat())
                 }
-                (first, operator, second) => Target::Combined(Box::new(first), operator, Box::new(second)),
+                (first, operator, second) => {
+                    Target::Combined(Box::new(first), operator, Box::new(second))
+                }
             };
         }
         Ok(target)
@@ -329,7 +343,10 @@ mod tests {
     fn words_names_and_numbers_are_combined_from_left_to_right() {
         use Operator::{Intersection, Union, Without};
         let one_follower = Target::Of(Quantity::One, Box::new(Target::Followers));
-        assert_eq!(parsed("leader+one of followers"), combined(Target::Leader, Union, one_follower));
+        assert_eq!(
+            parsed("leader+one of followers"),
+            combined(Target::Leader, Union, one_follower)
+        );
         assert_eq!(
             parsed("minority without leader & n1"),
             combined(
@@ -348,7 +365,11 @@ mod tests {
             parsed("one of (primaries without n1)"),
             Target::Of(
                 Quantity::One,
-                Box::new(combined(Target::Primaries, Without, Target::Named(vec!["n1".to_owned()])))
+                Box::new(combined(
+                    Target::Primaries,
+                    Without,
+                    Target::Named(vec!["n1".to_owned()])
+                ))
             )
         );
     }
@@ -367,7 +388,10 @@ mod tests {
             ("one of", "unexpected end of input"),
         ] {
             let error = text.parse::<Target>().unwrap_err();
-            assert!(error.contains(expected) && error.contains(&format!("`{text}`")), "{text}: {error}");
+            assert!(
+                error.contains(expected) && error.contains(&format!("`{text}`")),
+                "{text}: {error}"
+            );
         }
         let deep = format!("{}leader{}", "(".repeat(100), ")".repeat(100));
         assert!(deep.parse::<Target>().unwrap_err().contains("deeper"));

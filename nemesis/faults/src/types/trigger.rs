@@ -1,8 +1,9 @@
 //! [`Trigger`]: events and conditions that start a fault, and their syntax.
 //!
-//! With `after = "new leader elected"`, the fault starts when the event occurs. With `while = "snapshot in flight"`, it starts
-//! when the condition holds, and ends when the condition stops holding or the fault's duration is over. Both kinds of trigger are evaluated
-//! from the fault's `at-ms` on, by the harness or the simulator.
+//! With `after = "new leader elected"`, the fault starts when the event occurs. With
+//! `while = "snapshot in flight"`, it starts when the condition holds, and ends when the condition
+//! stops holding or the fault's duration is over. Both kinds of trigger are evaluated from the
+//! fault's `at-ms` on, by the harness or the simulator.
 
 use std::fmt;
 use std::str::FromStr;
@@ -52,15 +53,20 @@ pub enum Condition {
 serde_as_string!(TriggerEvent);
 serde_as_string!(Condition);
 
-const EVENTS: &str = "`new leader elected`, `100 operations failed`, `100 operations completed`, `fault 1 applied` or `fault 1 undone`";
+const EVENTS: &str = "`new leader elected`, `100 operations failed`, `100 operations completed`, \
+    `fault 1 applied` or `fault 1 undone`";
 const CONDITIONS: &str = "`snapshot in flight` or `no leader`";
 
 impl fmt::Display for TriggerEvent {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             TriggerEvent::NewLeader => formatter.write_str("new leader elected"),
-            TriggerEvent::OperationsFailed(number) => write!(formatter, "{number} operations failed"),
-            TriggerEvent::OperationsCompleted(number) => write!(formatter, "{number} operations completed"),
+            TriggerEvent::OperationsFailed(number) => {
+                write!(formatter, "{number} operations failed")
+            }
+            TriggerEvent::OperationsCompleted(number) => {
+                write!(formatter, "{number} operations completed")
+            }
             TriggerEvent::FaultApplied(number) => write!(formatter, "fault {number} applied"),
             TriggerEvent::FaultUndone(number) => write!(formatter, "fault {number} undone"),
             TriggerEvent::State(name) => formatter.write_str(name),
@@ -96,7 +102,9 @@ impl FromStr for TriggerEvent {
         let event = match words[..] {
             ["new", "leader", "elected"] => Some(TriggerEvent::NewLeader),
             [many, "operations", "failed"] => number(many).map(TriggerEvent::OperationsFailed),
-            [many, "operations", "completed"] => number(many).map(TriggerEvent::OperationsCompleted),
+            [many, "operations", "completed"] => {
+                number(many).map(TriggerEvent::OperationsCompleted)
+            }
             ["fault", which, "applied"] => number(which).map(TriggerEvent::FaultApplied),
             ["fault", which, "undone"] => number(which).map(TriggerEvent::FaultUndone),
             [] => None,
@@ -119,7 +127,10 @@ impl FromStr for Condition {
 
 impl Trigger {
     /// Returns an error message if the trigger waits for a state that is not among `states`.
-    pub fn unknown_state<'s>(&self, states: impl Iterator<Item = &'s str> + Clone) -> Option<String> {
+    pub fn unknown_state<'s>(
+        &self,
+        states: impl Iterator<Item = &'s str> + Clone,
+    ) -> Option<String> {
         let (name, built_in) = match self {
             Trigger::After(TriggerEvent::State(name)) => (name, EVENTS),
             Trigger::While(Condition::State(name)) => (name, CONDITIONS),
@@ -168,6 +179,9 @@ mod tests {
         let trigger = Trigger::While("snapshot".parse().unwrap());
         assert_eq!(trigger.unknown_state(["snapshot"].into_iter()), None);
         let error = trigger.unknown_state(["compaction"].into_iter()).unwrap();
-        assert!(error.contains("`snapshot in flight`") && error.contains("`compaction`"), "{error}");
+        assert!(
+            error.contains("`snapshot in flight`") && error.contains("`compaction`"),
+            "{error}"
+        );
     }
 }

@@ -4,7 +4,8 @@ use crate::inject::injector::{StepError, StepResult};
 
 /// Controls and observes a daemon's clock.
 pub(super) trait DaemonClock {
-    /// Returns whether a running process reads this clock. Fails if the daemon is alive but does not use this clock.
+    /// Returns whether a running process reads this clock. Fails if the daemon is alive but does
+    /// not use this clock.
     fn is_read(&self) -> Result<bool, StepError>;
     /// Sets the rate, and adds or removes this fault's jump.
     fn set(&self, rate_permille: u64, jump_ms: Option<i64>) -> StepResult;
@@ -12,7 +13,8 @@ pub(super) trait DaemonClock {
     fn check(&self, rate_permille: u64) -> StepResult;
     /// Verifies this fault's jump. Returns `None` if no process reads the clock.
     fn jumped(&self, by_ms: i64) -> Result<Option<Measurement>, StepError>;
-    /// Measures and verifies the rate. Returns `None` if no process reads the clock, or if the machine is too busy to measure it.
+    /// Measures and verifies the rate. Returns `None` if no process reads the clock, or if the
+    /// machine is too busy to measure it.
     fn watch(&self, rate_permille: u64) -> Result<Option<Measurement>, StepError>;
 }
 

@@ -11,7 +11,9 @@ use crate::types::{ClockChange, Effect};
 fn clock_of<'a>(node: &'a Node<'_>) -> Result<Box<dyn DaemonClock + 'a>, StepError> {
     match &node.daemon()?.clock {
         Some(ClockMechanism::File(file)) => Ok(Box::new(file::Clock { node, file })),
-        Some(ClockMechanism::Libfaketime(libfaketime)) => Ok(Box::new(faketime::Clock { node, libfaketime })),
+        Some(ClockMechanism::Libfaketime(libfaketime)) => {
+            Ok(Box::new(faketime::Clock { node, libfaketime }))
+        }
         None => Err("the daemon was not started with a controllable clock".into()),
     }
 }

@@ -1,11 +1,13 @@
 //! Clock faults for daemons that run under libfaketime ([`crate::faketime`]).
 //!
-//! Verification checks that the daemon has mapped the library and that its environment names the timestamp file. It then runs `date`
-//! under the same library and file, so that `date` sees the same clock as the daemon. Each reading is bracketed by two readings of the
-//! machine's clock, and must match the expected fake time (the `FakeTime`) at some moment in between. To verify a rate, readings are
-//! taken until the drift between two of them exceeds their uncertainty.
+//! Verification checks that the daemon has mapped the library and that its environment names the
+//! timestamp file. It then runs `date` under the same library and file, so that `date` sees the
+//! same clock as the daemon. Each reading is bracketed by two readings of the machine's clock, and
+//! must match the expected fake time (the `FakeTime`) at some moment in between. To verify a rate,
+//! readings are taken until the drift between two of them exceeds their uncertainty.
 //!
-//! Like a machine's clock, the fake clock outlives the process: a restarted daemon sees the earlier jumps.
+//! Like a machine's clock, the fake clock outlives the process: a restarted daemon sees the earlier
+//! jumps.
 
 use labrys_host::{FakeTime, Libfaketime, ProcessState, is_go};
 
@@ -20,8 +22,9 @@ const MEASUREMENT_NS: i64 = 100_000_000;
 /// Tolerance for the library's floating-point arithmetic.
 const PRECISION_NS: i64 = 1_000;
 
-/// Reads the machine's clock, the fake clock, and the machine's clock again. A busy machine may delay a reading, so the script does
-/// this three times. The round in which the two readings of the machine's clock are closest together is used.
+/// Reads the machine's clock, the fake clock, and the machine's clock again. A busy machine may
+/// delay a reading, so the script does this three times. The round in which the two readings of the
+/// machine's clock are closest together is used.
 const SAMPLE_SCRIPT: &str =
     "for again in 1 2 3; do date +%s%N && env \"$@\" date +%s%N && date +%s%N || exit; done";
 
@@ -48,7 +51,8 @@ impl DaemonClock for Clock<'_> {
             let Some((process, state)) = self.node.live_daemon()? else { return Ok(Some(false)) };
             last = Some(process.pid);
             let has = |what: &str, wanted: &str, separators: &[u8]| {
-                let content = self.node.host.read_file(format!("/proc/{}/{what}", process.pid).as_ref());
+                let content =
+                    self.node.host.read_file(format!("/proc/{}/{what}", process.pid).as_ref());
                 // Fails if the process has died, which the next poll detects.
                 content.is_ok_and(|content| {
                     let mut parts = content.split(|byte| separators.contains(byte));
@@ -60,17 +64,21 @@ impl DaemonClock for Clock<'_> {
         })?;
         let not_loaded = || {
             format!(
-                "libfaketime ({library}) is not loaded in process {}, so its clock cannot be moved: is the program linked statically, setuid, or a \
-                 script that resets its environment?",
+                "libfaketime ({library}) is not loaded in process {}, so its clock cannot be \
+                 moved: is the program linked statically, setuid, or a script that resets its \
+                 environment?",
                 last.unwrap_or_default()
             )
         };
         let is_read = seen.ok_or_else(not_loaded)?;
         // Behind a script or in an image, the program is known only now.
-        let head = last
-            .and_then(|pid| self.node.host.run("head", &["-c", "4096", &format!("/proc/{pid}/exe")]).ok());
+        let head = last.and_then(|pid| {
+            self.node.host.run("head", &["-c", "4096", &format!("/proc/{pid}/exe")]).ok()
+        });
         if head.is_some_and(|head| is_go(head.as_bytes())) {
-            return Err("its program is written in Go, so libfaketime cannot change its clock. Leave out the clock faults".into());
+            return Err("its program is written in Go, so libfaketime cannot change its clock. \
+                        Leave out the clock faults"
+                .into());
         }
         Ok(is_read)
     }
@@ -83,8 +91,8 @@ impl DaemonClock for Clock<'_> {
             Some(by_ms) => next = next.jumped(self.node.fault_id(), by_ms),
             None => {
                 if next.jumps.remove(&self.node.fault_id()).is_some() {
-                    next.ahead_ns +=
-                        change(&self.node.fault.resolved).map_or(0, |it| it.correction_ms() * 1_000_000);
+                    next.ahead_ns += change(&self.node.fault.resolved)
+                        .map_or(0, |it| it.correction_ms() * 1_000_000);
                 }
             }
         }
@@ -114,12 +122,14 @@ impl DaemonClock for Clock<'_> {
         let setting = self.setting()?;
         if setting.rate_permille != rate_permille {
             let detail = format!(
-                "its clock is set to run at {} per mille of the machine's rate instead of {rate_permille}",
+                "its clock is set to run at {} per mille of the machine's rate instead of \
+                 {rate_permille}",
                 setting.rate_permille
             );
             return Err(detail.into());
         }
-        let off_permille = i64::try_from(rate_permille.abs_diff(NORMAL_PERMILLE)).unwrap_or(i64::MAX);
+        let off_permille =
+            i64::try_from(rate_permille.abs_diff(NORMAL_PERMILLE)).unwrap_or(i64::MAX);
         let mut samples = vec![self.sample(&setting)?];
         let watched = self.node.run.timeouts.wait_for(|| {
             let later = self.sample(&setting)?;
@@ -127,16 +137,16 @@ impl DaemonClock for Clock<'_> {
                 let passed_ns = later.before_ns - first.after_ns;
                 // The combined uncertainty of both samples.
                 let uncertainty_ns = first.uncertainty_ns() + later.uncertainty_ns();
-                let is_measurable =
-                    passed_ns.saturating_mul(off_permille) / 1000 > uncertainty_ns || off_permille == 0;
+                let is_measurable = passed_ns.saturating_mul(off_permille) / 1000 > uncertainty_ns
+                    || off_permille == 0;
                 passed_ns >= MEASUREMENT_NS && is_measurable
             };
             let pair = samples.iter().find(shows_drift).map(|first| (*first, later));
             samples.push(later);
             Ok::<_, StepError>(pair)
         })?;
-        // If no pair of samples was far enough apart, the result is `None`: the samples match the setting, but are too imprecise to show
-        // a drift.
+        // If no pair of samples was far enough apart, the result is `None`: the samples match the
+        // setting, but are too imprecise to show a drift.
         Ok(watched.map(|(first, later)| Measurement {
             from_ns: setting.ahead_ns(first.after_ns),
             to_ns: setting.ahead_ns(later.before_ns),
@@ -149,15 +159,22 @@ impl Clock<'_> {
     /// Reads the current setting. Without a file, the clock is unmodified.
     fn setting(&self) -> Result<FakeTime, StepError> {
         let file = &self.libfaketime.file;
-        let Some(content) = files::read(self.node.host, file)? else { return Ok(FakeTime::accurate(0)) };
+        let Some(content) = files::read(self.node.host, file)? else {
+            return Ok(FakeTime::accurate(0));
+        };
         let malformed = || format!("{} is malformed. Remove it to reset the clock", file.display());
         Ok(FakeTime::read(&String::from_utf8_lossy(&content)).ok_or_else(malformed)?)
     }
 
     fn sample(&self, setting: &FakeTime) -> Result<Sample, StepError> {
-        let pairs = self.libfaketime.environment().into_iter().map(|(name, value)| format!("{name}={value}"));
+        let pairs = self
+            .libfaketime
+            .environment()
+            .into_iter()
+            .map(|(name, value)| format!("{name}={value}"));
         let pairs: Vec<String> = pairs.collect();
-        let arguments = ["-c", SAMPLE_SCRIPT, "sh"].into_iter().chain(pairs.iter().map(String::as_str));
+        let arguments =
+            ["-c", SAMPLE_SCRIPT, "sh"].into_iter().chain(pairs.iter().map(String::as_str));
         let output = self.node.host.run("sh", &arguments.collect::<Vec<_>>())?;
         let numbers = output.lines().map(number).collect::<Result<Vec<_>, _>>()?;
         let samples = numbers.chunks_exact(3).map(|one| Sample {
@@ -167,7 +184,10 @@ impl Clock<'_> {
         });
         let samples: Vec<Sample> = samples.collect();
         samples.iter().try_for_each(|sample| sample.check(setting))?;
-        Ok(samples.into_iter().min_by_key(Sample::uncertainty_ns).ok_or("`date` printed nothing")?)
+        Ok(samples
+            .into_iter()
+            .min_by_key(Sample::uncertainty_ns)
+            .ok_or("`date` printed nothing")?)
     }
 }
 
@@ -184,8 +204,8 @@ impl Sample {
             return Ok(());
         }
         let detail = format!(
-            "under libfaketime the clock reads {reading_ns} ns, which is not between {earliest_ns} and {latest_ns}, as it should at {} \
-             thousandths of the machine's rate",
+            "under libfaketime the clock reads {reading_ns} ns, which is not between \
+             {earliest_ns} and {latest_ns}, as it should at {} thousandths of the machine's rate",
             setting.rate_permille
         );
         Err(detail.into())

@@ -1,12 +1,14 @@
-//! Clock faults for the reference store, which reads clock commands from a file (`labrys-store --clock-file`).
+//! Clock faults for the reference store, which reads clock commands from a file
+//! (`labrys-store --clock-file`).
 //!
-//! `store/server/src/server/clock/injected.rs` defines the protocol. The file holds one command, with a serial number, a rate and the
-//! jumps to make. It is replaced atomically. The node responds in `FILE.reading` with the machine's time, and with the time of its
-//! lease clock before and after the command.
+//! `store/server/src/server/clock/injected.rs` defines the protocol. The file holds one command,
+//! with a serial number, a rate and the jumps to make. It is replaced atomically. The node responds
+//! in `FILE.reading` with the machine's time, and with the time of its lease clock before and after
+//! the command.
 //!
-//! Verification uses those readings, not the command file. A jump must have exactly the requested size, and the drift over at
-//! least [`MEASUREMENT_NS`] must match the rate to a microsecond. Both checks are arithmetic on the responses and do not depend on
-//! timing.
+//! Verification uses those readings, not the command file. A jump must have exactly the requested
+//! size, and the drift over at least [`MEASUREMENT_NS`] must match the rate to a microsecond. Both
+//! checks are arithmetic on the responses and do not depend on timing.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -19,7 +21,8 @@ use super::rate::NORMAL_PERMILLE;
 use crate::files::{read_json, with_suffix};
 use crate::inject::injector::{Node, StepError, StepResult};
 
-/// Minimum time over which a rate is measured. The smallest drift, 1 %, amounts to 100 µs over that time.
+/// Minimum time over which a rate is measured. The smallest drift, 1 %, amounts to 100 µs over that
+/// time.
 const MEASUREMENT_NS: u64 = 10_000_000;
 
 /// Tolerance: the node rounds down to nanoseconds twice.
@@ -67,7 +70,8 @@ impl DaemonClock for Clock<'_> {
         let mut jumps_ms = self.command()?.jumps_ms;
         jumps_ms.remove(&self.node.fault_id());
         if let Some(ms) = jump_ms {
-            let ms = u64::try_from(ms).map_err(|_| "its clock is monotonic, and cannot be set back")?;
+            let ms =
+                u64::try_from(ms).map_err(|_| "its clock is monotonic, and cannot be set back")?;
             jumps_ms.insert(self.node.fault_id(), ms);
         }
         self.send(rate_permille, jumps_ms)
@@ -75,15 +79,20 @@ impl DaemonClock for Clock<'_> {
 
     fn check(&self, rate_permille: u64) -> StepResult {
         let command = self.command()?;
-        if command.rate_permille != rate_permille || command.jumps_ms.contains_key(&self.node.fault_id()) {
+        if command.rate_permille != rate_permille
+            || command.jumps_ms.contains_key(&self.node.fault_id())
+        {
             return Err("the clock file still has this fault's command".into());
         }
         Ok(())
     }
 
     fn jumped(&self, by_ms: i64) -> Result<Option<Measurement>, StepError> {
-        // A starting process ignores the jumps in its first command: it assumes that they were meant for an earlier process.
-        let Some(reading) = self.answer()?.filter(|reading| !reading.is_first) else { return Ok(None) };
+        // A starting process ignores the jumps in its first command: it assumes that they were
+        // meant for an earlier process.
+        let Some(reading) = self.answer()?.filter(|reading| !reading.is_first) else {
+            return Ok(None);
+        };
         let jumped_ns = reading.after_ns.saturating_sub(reading.before_ns);
         if jumped_ns != by_ms.unsigned_abs().saturating_mul(1_000_000) {
             return Err(format!("its clock jumped by {jumped_ns} ns instead of {by_ms} ms").into());
@@ -106,13 +115,16 @@ impl DaemonClock for Clock<'_> {
             let is_enough = later.machine_ns - first.machine_ns >= MEASUREMENT_NS;
             Ok::<_, StepError>(is_enough.then_some(Some(later)))
         })?;
-        let Some(later) = watched.ok_or("timed out measuring the clock's rate")? else { return Ok(None) };
+        let Some(later) = watched.ok_or("timed out measuring the clock's rate")? else {
+            return Ok(None);
+        };
         let within_ns = later.machine_ns - first.machine_ns;
         let gained_ns = i128::from(later.before_ns) - i128::from(first.after_ns);
         let error_ns = gained_ns - i128::from(within_ns) * i128::from(rate_permille) / 1000;
         if error_ns.abs() > PRECISION_NS {
             let detail = format!(
-                "its clock gained {gained_ns} ns in {within_ns} ns, which is not {rate_permille} thousandths of that"
+                "its clock gained {gained_ns} ns in {within_ns} ns, which is not {rate_permille} \
+                 thousandths of that"
             );
             return Err(detail.into());
         }
@@ -125,7 +137,8 @@ impl DaemonClock for Clock<'_> {
 impl Clock<'_> {
     /// Reads the current command. A missing or malformed file means an unmodified clock.
     fn command(&self) -> Result<ClockCommand, StepError> {
-        let none = ClockCommand { serial: 0, rate_permille: NORMAL_PERMILLE, jumps_ms: BTreeMap::new() };
+        let none =
+            ClockCommand { serial: 0, rate_permille: NORMAL_PERMILLE, jumps_ms: BTreeMap::new() };
         Ok(read_json(self.node.host, self.file)?.unwrap_or(none))
     }
 
@@ -149,6 +162,7 @@ impl Clock<'_> {
             Ok::<_, StepError>((!runs).then_some(None))
         })?;
         let waited_ms = self.node.run.timeouts.settle_ms;
-        Ok(waited.ok_or_else(|| format!("the daemon did not report its clock within {waited_ms} ms"))?)
+        Ok(waited
+            .ok_or_else(|| format!("the daemon did not report its clock within {waited_ms} ms"))?)
     }
 }

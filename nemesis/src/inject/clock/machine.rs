@@ -1,11 +1,13 @@
-//! Clock faults that change the machine's own clock ([`crate::machine_clock`]). They are used if the engine is configured with a
-//! clock program.
+//! Clock faults that change the machine's own clock ([`crate::machine_clock`]). They are used if
+//! the engine is configured with a clock program.
 //!
-//! When faults overlap, jumps add up and the largest drift wins, so the clock's state is a function of the set of active faults.
-//! Undoing the last active fault restores both the clock's rate and its offset.
+//! When faults overlap, jumps add up and the largest drift wins, so the clock's state is a function
+//! of the set of active faults. Undoing the last active fault restores both the clock's rate and
+//! its offset.
 //!
-//! Verification compares the clock with `CLOCK_MONOTONIC_RAW`. A jump must have the requested size to within about a millisecond. The
-//! rate is measured over [`MEASUREMENT_NS`], and must be right to within [`RATE_PRECISION_PPM`].
+//! Verification compares the clock with `CLOCK_MONOTONIC_RAW`. A jump must have the requested size
+//! to within about a millisecond. The rate is measured over [`MEASUREMENT_NS`], and must be right
+//! to within [`RATE_PRECISION_PPM`].
 
 use std::time::Duration;
 
@@ -19,11 +21,12 @@ use crate::types::{ClockChange, Effect, why_unsupported_by_machine_clock};
 /// Time for the clock program, which may have to stop or start a time service.
 const PROGRAM_TIMEOUT: Duration = Duration::from_secs(40);
 
-/// Minimum time over which a rate is measured. The smallest drift, 1 %, amounts to 0.5 ms over that time.
+/// Minimum time over which a rate is measured. The smallest drift, 1 %, amounts to 0.5 ms over that
+/// time.
 const MEASUREMENT_NS: i64 = 50_000_000;
 
-/// Tolerance of the rate. It is above the 500 ppm by which a time service can adjust the frequency with `adjtimex`, and well below the
-/// smallest drift, 10 000 ppm.
+/// Tolerance of the rate. It is above the 500 ppm by which a time service can adjust the frequency
+/// with `adjtimex`, and well below the smallest drift, 10 000 ppm.
 const RATE_PRECISION_PPM: i64 = 2_000;
 const READING_PRECISION_NS: i64 = 50_000;
 const JUMP_PRECISION_NS: i64 = 1_000_000;
@@ -48,9 +51,15 @@ impl Injector for MachineClock {
         let tolerated_ns = JUMP_PRECISION_NS + passed_ns / 5;
         if to_ns.saturating_sub(from_ns).saturating_sub(wanted_ns).abs() > tolerated_ns {
             let jumped_ns = to_ns - from_ns;
-            return Err(format!("the machine's clock jumped by {jumped_ns} ns instead of {ms} ms").into());
+            return Err(
+                format!("the machine's clock jumped by {jumped_ns} ns instead of {ms} ms").into()
+            );
         }
-        node.record(Effect::ClockWrong { from_us: from_ns / 1_000, to_us: to_ns / 1_000, within_us: 0 });
+        node.record(Effect::ClockWrong {
+            from_us: from_ns / 1_000,
+            to_us: to_ns / 1_000,
+            within_us: 0,
+        });
         Ok(())
     }
 
@@ -81,7 +90,8 @@ impl Injector for MachineClock {
     }
 
     fn verify_undone(&self, node: &Node<'_>) -> StepResult {
-        // Restoring has checked the rate. Since then the time services have been running again, and they may change it.
+        // Restoring has checked the rate. Since then the time services have been running again, and
+        // they may change it.
         let later: ClockStatus = match others(node).next() {
             Some(_) => watch(node, command(node, None).drift_percent)?.1,
             None => run_clock_program(node, &["read"])?,
@@ -89,7 +99,11 @@ impl Injector for MachineClock {
         node.record(match (later.off_ns, others(node).next()) {
             (None, None) => Effect::ClockRight { offset_us: 0 },
             (Some(off_ns), Some(_)) => Effect::ClockStillWrong { offset_us: off_ns / 1_000 },
-            _ => return Err("the state file of the machine's clock does not match the active faults".into()),
+            _ => {
+                return Err(
+                    "the state file of the machine's clock does not match the active faults".into(),
+                );
+            }
         });
         Ok(())
     }
@@ -124,9 +138,12 @@ fn watch(node: &Node<'_>, drift_percent: i32) -> Result<(ClockStatus, ClockStatu
     let passed_ns = later.reading.raw_ns - first.reading.raw_ns;
     let gained_ns = (later.reading.real_ns - first.reading.real_ns) - passed_ns;
     let expected_ns = passed_ns / 100 * i64::from(drift_percent);
-    if (gained_ns - expected_ns).abs() > passed_ns / 1_000_000 * RATE_PRECISION_PPM + READING_PRECISION_NS {
+    if (gained_ns - expected_ns).abs()
+        > passed_ns / 1_000_000 * RATE_PRECISION_PPM + READING_PRECISION_NS
+    {
         let detail = format!(
-            "the machine's clock gained {gained_ns} ns in {passed_ns} ns, which is not {drift_percent} percent of that: is an unknown time service adjusting it?"
+            "the machine's clock gained {gained_ns} ns in {passed_ns} ns, which is not \
+             {drift_percent} percent of that: is an unknown time service adjusting it?"
         );
         return Err(detail.into());
     }
@@ -135,14 +152,18 @@ fn watch(node: &Node<'_>, drift_percent: i32) -> Result<(ClockStatus, ClockStatu
 
 /// Applies the command, and returns the readings just before and after.
 fn hold(node: &Node<'_>, command: ClockCommand) -> Result<(ClockStatus, ClockStatus), StepError> {
-    run_clock_program(node, &["hold", &command.ahead_ms.to_string(), &command.drift_percent.to_string()])
+    run_clock_program(
+        node,
+        &["hold", &command.ahead_ms.to_string(), &command.drift_percent.to_string()],
+    )
 }
 
 fn run_clock_program<T: DeserializeOwned>(node: &Node<'_>, words: &[&str]) -> Result<T, StepError> {
     let [program, first @ ..] = &node.run.programs.clock[..] else {
         return Err("no program for changing the machine's clock is configured".into());
     };
-    let arguments: Vec<&str> = first.iter().map(String::as_str).chain(words.iter().copied()).collect();
+    let arguments: Vec<&str> =
+        first.iter().map(String::as_str).chain(words.iter().copied()).collect();
     let output = node.host.run_within(PROGRAM_TIMEOUT, program, &arguments)?;
     let response = output.trim();
     Ok(serde_json::from_str(response)

@@ -16,8 +16,9 @@ pub(super) fn others(node: &Node<'_>) -> impl Iterator<Item = ClockChange> {
     node.others().filter_map(|other| change(&other.resolved))
 }
 
-/// Returns the largest deviation from the normal rate. If two deviations are equally large, the one that slows the clock wins. That
-/// choice is arbitrary; it only must not depend on the order of the faults.
+/// Returns the largest deviation from the normal rate. If two deviations are equally large, the one
+/// that slows the clock wins. That choice is arbitrary; it only must not depend on the order of the
+/// faults.
 pub(super) fn max_deviation_permille(changes: impl Iterator<Item = ClockChange>) -> i64 {
     let deviations = changes.map(ClockChange::deviation_permille);
     deviations.max_by_key(|deviation| (deviation.abs(), -deviation)).unwrap_or(0)

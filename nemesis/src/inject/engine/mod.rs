@@ -1,10 +1,12 @@
 //! The engine: applies and undoes faults, and keeps the journal consistent with them.
 //!
-//! To apply a fault, the engine journals the *intent*, looks up and journals the state needed for undo, applies and verifies the
-//! fault, and journals *applied*. To undo a fault, it reverts the fault, verifies that it is gone, and journals *undone*. If any of
-//! these steps fails, the fault stays active, in memory and in the journal, until its undo has been verified on every node.
+//! To apply a fault, the engine journals the *intent*, looks up and journals the state needed for
+//! undo, applies and verifies the fault, and journals *applied*. To undo a fault, it reverts the
+//! fault, verifies that it is gone, and journals *undone*. If any of these steps fails, the fault
+//! stays active, in memory and in the journal, until its undo has been verified on every node.
 //!
-//! An engine runs one step at a time, and a [`SharedEngine`] one for each lane. Within a step, nodes are handled in parallel.
+//! An engine runs one step at a time, and a [`SharedEngine`] one for each lane. Within a step,
+//! nodes are handled in parallel.
 
 mod shared;
 
@@ -22,11 +24,12 @@ use super::state::{Programs, RunState};
 use super::step;
 use crate::poll::{Timeouts, machine_us};
 use crate::types::{
-    ActiveFault, Failure, Family, Fault, FaultReport, InjectionPhase, NodeFailure, Nodes, Outcome, Request,
+    ActiveFault, Failure, Family, Fault, FaultReport, InjectionPhase, NodeFailure, Nodes, Outcome,
+    Request,
 };
 
-/// Owns the active faults of a run. It normally acts on all nodes. In an agent, which is a nemesis process that runs on a node's own
-/// machine, it acts only on that node.
+/// Owns the active faults of a run. It normally acts on all nodes. In an agent, which is a nemesis
+/// process that runs on a node's own machine, it acts only on that node.
 #[derive(Clone)]
 pub struct Engine {
     run: RunState,
@@ -56,8 +59,8 @@ impl Engine {
         Engine { run: RunState { programs, ..self.run }, ..self }
     }
 
-    /// Restricts the engine to one node; the other nodes have their own engines. This engine uses only the names and addresses of the
-    /// other nodes' hosts.
+    /// Restricts the engine to one node; the other nodes have their own engines. This engine uses
+    /// only the names and addresses of the other nodes' hosts.
     pub fn acting_only_on(self, node: String) -> Engine {
         Engine { run: RunState { only: Some(node), ..self.run }, ..self }
     }
@@ -81,8 +84,12 @@ impl Engine {
 
     /// Sets and journals the daemon specifications.
     pub fn set_daemons(&mut self, daemons: BTreeMap<String, DaemonSpec>) -> Result<(), Failure> {
-        if daemons.iter().any(|(node, specification)| self.run.daemons.get(node) != Some(specification)) {
-            self.append_to_journal(&Entry::Daemons { daemons: daemons.clone() }).map_err(journal_failure)?;
+        if daemons
+            .iter()
+            .any(|(node, specification)| self.run.daemons.get(node) != Some(specification))
+        {
+            self.append_to_journal(&Entry::Daemons { daemons: daemons.clone() })
+                .map_err(journal_failure)?;
             self.run.daemons.extend(daemons);
         }
         Ok(())
@@ -91,12 +98,14 @@ impl Engine {
     /// Applies and verifies a fault. Rolls it back on failure.
     ///
     /// # Errors
-    /// The fault could not be applied. [`Failure::left_behind`] says whether it may still be active.
+    /// The fault could not be applied. [`Failure::left_behind`] says whether it may still be
+    /// active.
     pub fn apply(&mut self, fault_id: u64, resolved: Fault<Nodes>) -> Result<FaultReport, Failure> {
         if self.run.active.contains_key(&fault_id) || self.undone.contains(&fault_id) {
             return Err(failure_without_faults(format!("duplicate fault id {fault_id}")));
         }
-        let mut fault = ActiveFault { resolved, report: FaultReport { fault_id, ..FaultReport::default() } };
+        let mut fault =
+            ActiveFault { resolved, report: FaultReport { fault_id, ..FaultReport::default() } };
         let failures = step::check_preconditions(&self.run, &fault);
         if !failures.is_empty() {
             fault.report.failures = failures;
@@ -108,8 +117,8 @@ impl Engine {
         self.run.active.insert(fault_id, fault);
 
         self.prepare(fault_id)?;
-        let mut is_applied =
-            self.step(fault_id, InjectionPhase::Apply) && self.step(fault_id, InjectionPhase::Verify);
+        let mut is_applied = self.step(fault_id, InjectionPhase::Apply)
+            && self.step(fault_id, InjectionPhase::Verify);
         let evidence = self.report(fault_id).evidence;
         if let Err(error) = self.append_to_journal(&Entry::Applied { fault_id, evidence }) {
             self.record_journal_failure(fault_id, &error);
@@ -118,8 +127,8 @@ impl Engine {
         if is_applied { Ok(self.report(fault_id)) } else { Err(self.roll_back(fault_id)) }
     }
 
-    /// Like [`Engine::undo`], but uses a shorter timeout if an earlier undo of this fault has failed, so that the retries do not delay
-    /// other faults.
+    /// Like [`Engine::undo`], but uses a shorter timeout if an earlier undo of this fault has
+    /// failed, so that the retries do not delay other faults.
     fn undo_scheduled(&mut self, fault_id: u64) -> Result<FaultReport, Failure> {
         let timeouts = self.run.timeouts;
         if self.failed_undos.contains(&fault_id) {
@@ -159,9 +168,11 @@ impl Engine {
         if !self.run.active.contains_key(&fault_id) {
             return Err(failure_without_faults(format!("fault {fault_id} was never applied")));
         }
-        if self.step(fault_id, InjectionPhase::Undo) && self.step(fault_id, InjectionPhase::VerifyUndone) {
-            // The undo has succeeded even if it cannot be journalled. At worst, `heal` later tries to undo the fault again, which is
-            // harmless.
+        if self.step(fault_id, InjectionPhase::Undo)
+            && self.step(fault_id, InjectionPhase::VerifyUndone)
+        {
+            // The undo has succeeded even if it cannot be journalled. At worst, `heal` later tries
+            // to undo the fault again, which is harmless.
             if let Err(error) = self.append_to_journal(&Entry::Undone { fault_id }) {
                 self.record_journal_failure(fault_id, &error);
             }
@@ -177,14 +188,14 @@ impl Engine {
         })
     }
 
-    /// Undoes all faults ahead of schedule, with retries. Skips actions that a fault performs only at its scheduled end, such as
-    /// restoring old data.
+    /// Undoes all faults ahead of schedule, with retries. Skips actions that a fault performs only
+    /// at its scheduled end, such as restoring old data.
     pub fn undo_all(&mut self) -> Result<Vec<FaultReport>, Failure> {
         self.ahead_of_schedule(Engine::undo_all_with_retries)
     }
 
-    /// Undoes what an earlier process has left, and returns the reports of the faults that are gone. A reboot stays, and keeps the node down
-    /// for its duration.
+    /// Undoes what an earlier process has left, and returns the reports of the faults that are
+    /// gone. A reboot stays, and keeps the node down for its duration.
     pub fn undo_inherited(&mut self) -> Vec<FaultReport> {
         let ids: Vec<_> = self
             .active()
@@ -197,7 +208,9 @@ impl Engine {
             for &fault_id in &ids {
                 match self.ahead_of_schedule(|engine| engine.undo(fault_id)) {
                     Ok(report) => drop(reports.entry(fault_id).or_insert(report)),
-                    Err(failure) => tracing::warn!(%failure, "cannot undo a fault of the previous process"),
+                    Err(failure) => {
+                        tracing::warn!(%failure, "cannot undo a fault of the previous process")
+                    }
                 }
             }
             reports.len() == ids.len()
@@ -238,12 +251,17 @@ impl Engine {
         self.run.is_shut_down = true;
     }
 
-    /// Marks the faults of these families as undone without touching the hosts. For use after [`Engine::shut_down_nodes`], when there
-    /// is nothing to restore.
+    /// Marks the faults of these families as undone without touching the hosts. For use after
+    /// [`Engine::shut_down_nodes`], when there is nothing to restore.
     pub fn settle(&mut self, families: &[Family]) {
         let is_settled = |fault: &ActiveFault| families.contains(&fault.resolved.family());
-        let ids: Vec<u64> =
-            self.run.active.iter().filter(|(_, fault)| is_settled(fault)).map(|(id, _)| *id).collect();
+        let ids: Vec<u64> = self
+            .run
+            .active
+            .iter()
+            .filter(|(_, fault)| is_settled(fault))
+            .map(|(id, _)| *id)
+            .collect();
         for fault_id in ids {
             // As in `undo`, a journal failure is harmless, because the fault is already gone.
             if let Err(error) = self.append_to_journal(&Entry::Undone { fault_id }) {
@@ -255,17 +273,23 @@ impl Engine {
     }
 
     fn roll_back(&mut self, fault_id: u64) -> Failure {
-        let resolved =
-            self.run.active.get(&fault_id).map(|fault| fault.resolved.to_string()).unwrap_or_default();
-        let (report, outcome, left_behind) = match self.ahead_of_schedule(|engine| engine.undo(fault_id)) {
-            Ok(report) => (report, "it was rolled back", Vec::new()),
-            Err(_) => (self.report(fault_id), "the rollback failed too", vec![fault_id]),
-        };
+        let resolved = self
+            .run
+            .active
+            .get(&fault_id)
+            .map(|fault| fault.resolved.to_string())
+            .unwrap_or_default();
+        let (report, outcome, left_behind) =
+            match self.ahead_of_schedule(|engine| engine.undo(fault_id)) {
+                Ok(report) => (report, "it was rolled back", Vec::new()),
+                Err(_) => (self.report(fault_id), "the rollback failed too", vec![fault_id]),
+            };
         let message = format!("fault {fault_id} ({resolved}) could not be applied; {outcome}");
         Failure { message, faults: vec![report], left_behind }
     }
 
-    /// Runs one step of an active fault and records its observations. Returns whether it succeeded on all nodes.
+    /// Runs one step of an active fault and records its observations. Returns whether it succeeded
+    /// on all nodes.
     fn step(&mut self, fault_id: u64, step: InjectionPhase) -> bool {
         self.run.step_began_us = machine_us();
         let Some(fault) = self.run.active.get(&fault_id) else { return false };
@@ -302,18 +326,19 @@ impl Engine {
     }
 }
 
-/// Undoes and verifies all outstanding faults of a journal, after the run's nemesis has died. Idempotent. `hosts` must be those
-/// of the run; [`crate::read_journal`] identifies its testbed.
+/// Undoes and verifies all outstanding faults of a journal, after the run's nemesis has died.
+/// Idempotent. `hosts` must be those of the run; [`crate::read_journal`] identifies its testbed.
 ///
 /// # Errors
-/// The journal is unusable or locked by a live nemesis, or a fault could not be undone and remains outstanding.
+/// The journal is unusable or locked by a live nemesis, or a fault could not be undone and remains
+/// outstanding.
 pub fn heal(
     hosts: Vec<Arc<dyn Host>>,
     journal: &Path,
     timeouts: Timeouts,
 ) -> Result<Vec<FaultReport>, Failure> {
-    let opened =
-        Journal::open_existing(journal).map_err(|error| failure_without_faults(error.to_string()))?;
+    let opened = Journal::open_existing(journal)
+        .map_err(|error| failure_without_faults(error.to_string()))?;
     let Some(run) = opened.1.run.clone() else { return Ok(Vec::new()) };
     Engine::new(run.run_tag, hosts, timeouts, opened).undo_all()
 }

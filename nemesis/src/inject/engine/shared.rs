@@ -7,11 +7,12 @@ use super::Engine;
 use crate::inject::step;
 use crate::types::{Lane, Outcome, Request};
 
-/// An engine that serves several threads. Requests about faults of one lane take turns, and a request about all faults waits for every lane.
-/// A request about a fault on other nodes waits for none.
+/// An engine that serves several threads. Requests about faults of one lane take turns, and a
+/// request about all faults waits for every lane. A request about a fault on other nodes waits for
+/// none.
 ///
-/// A step works on a copy of the engine, and its results are copied back. That is sound because an injector depends only on the other
-/// faults of its own lane.
+/// A step works on a copy of the engine, and its results are copied back. That is sound because an
+/// injector depends only on the other faults of its own lane.
 pub struct SharedEngine {
     /// `None` after [`SharedEngine::take`].
     engine: Mutex<Option<Engine>>,
@@ -33,7 +34,8 @@ impl SharedEngine {
         };
         let _turn = lock(&self.turns[lane as usize]);
         let mut copy = lock(&self.engine).clone()?;
-        // After a panic the fault may be partly applied, so the engine must learn of it all the same.
+        // After a panic the fault may be partly applied, so the engine must learn of it all the
+        // same.
         let outcome = catch_unwind(AssertUnwindSafe(|| copy.answer(request)));
         lock(&self.engine).as_mut()?.copy_back(copy, fault_id, lane);
         Some(outcome.unwrap_or_else(|panic| resume_unwind(panic)))
@@ -61,7 +63,9 @@ impl Engine {
             Request::Undo { fault_id } if self.run.active.contains_key(fault_id) => {
                 (*fault_id, &self.run.active[fault_id].resolved)
             }
-            Request::Undo { .. } | Request::UndoAll | Request::SetDaemons { .. } => return Scope::AllLanes,
+            Request::Undo { .. } | Request::UndoAll | Request::SetDaemons { .. } => {
+                return Scope::AllLanes;
+            }
         };
         let is_elsewhere = |node: &str| !step::nodes_of(&self.run, fault).contains(&node);
         if self.run.only.as_deref().is_some_and(is_elsewhere) {

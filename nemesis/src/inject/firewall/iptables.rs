@@ -1,7 +1,8 @@
 //! Reads `iptables-save -c`, and writes the input of `iptables-restore --noflush`.
 //!
-//! In each table, all rules of a run are in one chain. The first rule of each hook jumps to it, so that established connections are affected
-//! too. Declaring an existing chain flushes it even with `--noflush`, so the chain is declared only if it is missing.
+//! In each table, all rules of a run are in one chain. The first rule of each hook jumps to it, so
+//! that established connections are affected too. Declaring an existing chain flushes it even with
+//! `--noflush`, so the chain is declared only if it is missing.
 
 use labrys_host::HostError;
 
@@ -19,7 +20,8 @@ pub(super) fn restore_command(table: Table) -> String {
 }
 
 pub(super) fn list(rules: &Rules<'_>, table: Table) -> Result<Listing, HostError> {
-    let text = rules.host.run(&format!("{}-save", program(table)), &["-c", "-t", table.stage.name()])?;
+    let text =
+        rules.host.run(&format!("{}-save", program(table)), &["-c", "-t", table.stage.name()])?;
     Ok(Saved::parse(rules, table, &text).listing())
 }
 
@@ -127,7 +129,9 @@ impl<'a> Saved<'a> {
     fn to_remove(&self) -> Vec<String> {
         let mut commands: Vec<_> = self.own().map(|(_, line)| deletion(line)).collect();
         if self.has_chain && commands.len() == self.of_chain(&self.chain).count() {
-            commands.extend(self.rules.hooks(self.table).iter().flat_map(|hook| self.to_remove_jumps(hook)));
+            commands.extend(
+                self.rules.hooks(self.table).iter().flat_map(|hook| self.to_remove_jumps(hook)),
+            );
             commands.push(format!("-X {}", self.chain));
         }
         commands
@@ -212,7 +216,9 @@ mod tests {
         assert_eq!(own.counters, [(0, Counter { packets: 3, bytes: 252 })].into());
         assert_eq!(own.to_install, None);
         assert!(
-            own.to_remove.unwrap().ends_with("3.0\" -j DROP\n-D INPUT -j LABRYS-t\n-X LABRYS-t\nCOMMIT\n")
+            own.to_remove
+                .unwrap()
+                .ends_with("3.0\" -j DROP\n-D INPUT -j LABRYS-t\n-X LABRYS-t\nCOMMIT\n")
         );
 
         let other = listing(SAVED, 30);

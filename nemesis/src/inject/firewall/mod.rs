@@ -1,6 +1,7 @@
 //! Packet rules as data, and the two programs that install them: [`iptables`] and [`nft`].
 //!
-//! A rule is known by its position among the rules of its fault, which it carries in a comment. Nothing else is ever deleted or flushed.
+//! A rule is known by its position among the rules of its fault, which it carries in a comment.
+//! Nothing else is ever deleted or flushed.
 
 mod iptables;
 mod nft;
@@ -101,8 +102,8 @@ impl Rule {
         }
     }
 
-    /// Returns whether it would match ICMPv6, which is spared as ARP is. Without neighbour discovery, a cut would act in both directions,
-    /// and outlast its rules.
+    /// Returns whether it would match ICMPv6, which is spared as ARP is. Without neighbour
+    /// discovery, a cut would act in both directions, and outlast its rules.
     fn meets_icmpv6(&self) -> bool {
         self.table().is_ipv6 && self.protocol().is_none()
     }
@@ -178,14 +179,17 @@ pub(super) struct Rules<'a> {
 impl Rules<'_> {
     /// Adds the missing rules. This costs two commands for each table.
     pub fn install(&self) -> Result<(), HostError> {
-        self.tables().into_iter().try_for_each(|table| self.change(table, self.list(table)?.to_install))
+        self.tables()
+            .into_iter()
+            .try_for_each(|table| self.change(table, self.list(table)?.to_install))
     }
 
     pub fn are_installed(&self) -> Result<bool, HostError> {
         Ok(self.listings()?.iter().all(|listing| listing.to_install.is_none()))
     }
 
-    /// Removes the rules. Their counters vanish with them, so `removed` gets those even if a later table fails.
+    /// Removes the rules. Their counters vanish with them, so `removed` gets those even if a later
+    /// table fails.
     pub fn remove(&self, removed: &mut Removed) -> Result<(), HostError> {
         for table in self.tables() {
             let listing = self.list(table)?;
@@ -208,7 +212,8 @@ impl Rules<'_> {
         self.rules.iter().enumerate().filter(move |(_, rule)| rule.table() == table)
     }
 
-    /// Returns where packets meet the rules. Those of a container are forwarded, and replies to clients are dropped as they leave.
+    /// Returns where packets meet the rules. Those of a container are forwarded, and replies to
+    /// clients are dropped as they leave.
     fn hooks(&self, table: Table) -> &'static [&'static str] {
         match (self.shared, table.stage) {
             (None, _) => &["INPUT"],
@@ -246,7 +251,10 @@ impl Rules<'_> {
 
 /// Returns the word that follows `key` in a line of a listing, without quotes.
 fn word_after<'l>(line: &'l str, key: &str) -> Option<&'l str> {
-    line.split_ascii_whitespace().skip_while(|word| *word != key).nth(1).map(|word| word.trim_matches('"'))
+    line.split_ascii_whitespace()
+        .skip_while(|word| *word != key)
+        .nth(1)
+        .map(|word| word.trim_matches('"'))
 }
 
 /// Returns the firewall of a machine: iptables if that works, and otherwise nft.
@@ -261,12 +269,18 @@ pub fn find_firewall(host: &dyn Host) -> Result<Firewall, HostError> {
     }
 }
 
-/// Returns the chains and tables that one run has on a machine, or that all have. A program that cannot list any cannot have created any.
+/// Returns the chains and tables that one run has on a machine, or that all have. A program that
+/// cannot list any cannot have created any.
 pub fn firewall_traces(host: &dyn Host, run_tag: Option<&RunTag>) -> BTreeSet<String> {
     let listed = host.run("sh", &["-c", "iptables-save; ip6tables-save; nft list tables; true"]);
     let is_ours = |word: &&str| {
         let tag = word.strip_prefix(PREFIX).and_then(|rest| rest.split('.').next());
         tag.is_some_and(|tag| run_tag.is_none_or(|own| own.to_string() == tag))
     };
-    listed.iter().flat_map(|text| text.split([' ', ':', '\n'])).filter(is_ours).map(str::to_owned).collect()
+    listed
+        .iter()
+        .flat_map(|text| text.split([' ', ':', '\n']))
+        .filter(is_ours)
+        .map(str::to_owned)
+        .collect()
 }

@@ -1,4 +1,5 @@
-//! Reads and writes the rules of `nft`. Each fault has tables of its own. No other table can accept what these drop, so order does not matter.
+//! Reads and writes the rules of `nft`. Each fault has tables of its own. No other table can accept
+//! what these drop, so order does not matter.
 
 use std::collections::BTreeMap;
 
@@ -20,8 +21,9 @@ pub(super) fn list(rules: &Rules<'_>, table: Table) -> Result<Listing, HostError
     let is_complete = rules.of_table(table).all(|(position, _)| counters.contains_key(&position));
     Ok(Listing {
         counters,
-        to_install: (!is_complete)
-            .then(|| format!("add {name}\ndelete {name}\n{name} {{\n{}\n}}\n", chains(rules, table))),
+        to_install: (!is_complete).then(|| {
+            format!("add {name}\ndelete {name}\n{name} {{\n{}\n}}\n", chains(rules, table))
+        }),
         to_remove: exists.then(|| format!("delete {name}\n")),
     })
 }
@@ -46,7 +48,11 @@ fn chains(rules: &Rules<'_>, table: Table) -> String {
     };
     let mut lines = vec!["chain faults {".to_owned()];
     for (position, rule) in rules.of_table(table) {
-        lines.push(format!("{} counter {} comment \"{position}\"", matches(rule), statement(rule.action)));
+        lines.push(format!(
+            "{} counter {} comment \"{position}\"",
+            matches(rule),
+            statement(rule.action)
+        ));
     }
     lines.push("}".to_owned());
     for hook in rules.hooks(table) {

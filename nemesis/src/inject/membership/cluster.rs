@@ -36,7 +36,8 @@ pub(super) enum ChangeMode {
     SingleStep,
     /// Always use joint configurations.
     Joint,
-    /// Send the first removals concurrently to every node that claims to be leader, and then continue as in `SingleStep`.
+    /// Send the first removals concurrently to every node that claims to be leader, and then
+    /// continue as in `SingleStep`.
     Concurrent,
 }
 
@@ -50,12 +51,13 @@ const NO_LEADER: &str = "no node claims to be leader";
 
 impl<'a> Cluster<'a> {
     pub fn new(node: &'a Node<'_>) -> Cluster<'a> {
-        let daemons = node.run.daemons.iter().filter(|(name, _)| node.run.hosts.contains_key(*name));
+        let daemons =
+            node.run.daemons.iter().filter(|(name, _)| node.run.hosts.contains_key(*name));
         let nodes = daemons.filter_map(|(name, daemon)| {
             Some((name.as_str(), daemon.commands.as_ref()?.membership.as_deref()?))
         });
-        // Use a shorter timeout while faults of other families are active. Those faults may be what blocks the change, and they cannot
-        // be undone until this wait is over.
+        // Use a shorter timeout while faults of other families are active. Those faults may be what
+        // blocks the change, and they cannot be undone until this wait is over.
         let mut others = node.run.active_except(node.fault_id());
         let has_other_faults = others.any(|other| other.resolved.family() != Family::Membership);
         let settle_ms = node.run.timeouts.settle_ms / if has_other_faults { 10 } else { 2 };
@@ -76,7 +78,8 @@ impl<'a> Cluster<'a> {
 
     pub fn commands(&self, node: &str) -> Result<&'a MembershipCommands, StepError> {
         let commands = self.nodes.get(node).copied();
-        Ok(commands.ok_or_else(|| format!("the system does not define membership commands for {node}"))?)
+        Ok(commands
+            .ok_or_else(|| format!("the system does not define membership commands for {node}"))?)
     }
 
     /// Takes steps until the nodes in `wanted` have their roles. Other nodes are left unchanged.
@@ -84,7 +87,8 @@ impl<'a> Cluster<'a> {
     /// # Errors
     /// The roles were not reached in time. The error describes the change that is missing.
     pub fn settle(&self, wanted: &BTreeMap<String, Role>, mut mode: ChangeMode) -> StepResult {
-        // Each round of steps has a short timeout. Start another round as long as the last one made progress, up to this deadline.
+        // Each round of steps has a short timeout. Start another round as long as the last one made
+        // progress, up to this deadline.
         let ends_us = machine_us() + self.node.run.timeouts.settle_ms / 2 * 1_000;
         loop {
             let mut has_progressed = false;
@@ -110,7 +114,8 @@ impl<'a> Cluster<'a> {
                 return Ok::<_, StepError>(None);
             };
             self.reported.borrow_mut().push(members.clone());
-            let step = steps::next(members, &self.seen(members, wanted)).unless_newer(members, &lists);
+            let step =
+                steps::next(members, &self.seen(members, wanted)).unless_newer(members, &lists);
             missing = step.missing();
             let taken = match &step {
                 MembershipStep::Settled => return Ok(Some(())),
@@ -120,7 +125,9 @@ impl<'a> Cluster<'a> {
                     *mode = ChangeMode::SingleStep;
                     self.send_to_all_leaders(&leaders, change)
                 }
-                step => self.take(leader, step, *mode == ChangeMode::Joint).map(|()| *has_progressed = true),
+                step => self
+                    .take(leader, step, *mode == ChangeMode::Joint)
+                    .map(|()| *has_progressed = true),
             };
             if let Err(problem) = taken {
                 missing = problem.to_string();
@@ -136,10 +143,13 @@ impl<'a> Cluster<'a> {
         let (Some(first), Some(last)) = (reported.first(), reported.last()) else { return };
         for name in self.node.fault.resolved.nodes() {
             let describe = |members: &Members| {
-                let member =
-                    members.member_at(self.nodes.get(name).map_or("", |commands| commands.address.as_str()));
-                member
-                    .map_or_else(|| "no member".to_owned(), |member| format!("{} {}", member.role, member.id))
+                let member = members.member_at(
+                    self.nodes.get(name).map_or("", |commands| commands.address.as_str()),
+                );
+                member.map_or_else(
+                    || "no member".to_owned(),
+                    |member| format!("{} {}", member.role, member.id),
+                )
             };
             let before = describe(first);
             let after = describe(last);
@@ -153,18 +163,22 @@ impl<'a> Cluster<'a> {
     pub fn transfer(&self) -> Result<Effect, StepError> {
         let pending = |detail: &str| Ok(Effect::MembershipPending { detail: detail.to_owned() });
         let leaders = self.leaders(&self.lists());
-        let mut leading: BTreeSet<String> = leaders.iter().map(|(leader, _)| leader.clone()).collect();
+        let mut leading: BTreeSet<String> =
+            leaders.iter().map(|(leader, _)| leader.clone()).collect();
         let Some((from, members)) = leaders.into_iter().next() else { return pending(NO_LEADER) };
         let target = members.member_at(&self.commands(self.node.name)?.address);
         let voters = members.members.iter().filter(|member| member.role == "voter");
-        let Some(next) = target.into_iter().chain(voters).find(|member| member.id != members.node) else {
+        let Some(next) = target.into_iter().chain(voters).find(|member| member.id != members.node)
+        else {
             return pending("no other node can lead");
         };
         let line = self.commands(&from)?.transfer.filled(&[("id", &next.id.to_string())]);
         let transferred = run_on(self.node.run, &from, &line);
-        // Look for a new leader even if the command failed. Deposed leaders may still claim to lead, so only a new claim counts.
+        // Look for a new leader even if the command failed. Deposed leaders may still claim to
+        // lead, so only a new claim counts.
         let seen_leader = || {
-            let leaders = self.leaders(&self.lists()).into_iter().map(|(leader, _)| leader).collect();
+            let leaders =
+                self.leaders(&self.lists()).into_iter().map(|(leader, _)| leader).collect();
             Ok::<_, StepError>(steps::new_among(&mut leading, leaders))
         };
         match (self.timeouts.wait_for(seen_leader)?, transferred) {
@@ -182,18 +196,23 @@ impl<'a> Cluster<'a> {
             serde_json::from_str(&query((run, fault), name, &commands.list)?).ok()
         };
         std::thread::scope(|threads| {
-            let queries =
-                self.nodes.iter().map(|(name, commands)| threads.spawn(move || list(name, commands)));
+            let queries = self
+                .nodes
+                .iter()
+                .map(|(name, commands)| threads.spawn(move || list(name, commands)));
             let queries: Vec<_> = queries.collect();
             queries.into_iter().filter_map(|thread| thread.join().ok().flatten()).collect()
         })
     }
 
-    /// Returns the nodes that claim to be leader, with their member lists. Committed lists come first, and among those the newest.
+    /// Returns the nodes that claim to be leader, with their member lists. Committed lists come
+    /// first, and among those the newest.
     fn leaders(&self, lists: &[Members]) -> Vec<(String, Members)> {
-        // A follower may forward its leader's response, so the same leader can appear several times. Duplicates are removed below.
+        // A follower may forward its leader's response, so the same leader can appear several
+        // times. Duplicates are removed below.
         let leader_lists = lists.iter().filter(|members| members.leader == Some(members.node));
-        let named = leader_lists.filter_map(|members| Some((self.name_of(members)?, members.clone())));
+        let named =
+            leader_lists.filter_map(|members| Some((self.name_of(members)?, members.clone())));
         let mut leaders: Vec<(String, Members)> = named.collect();
         leaders.sort_by_key(|(_, members)| Reverse((members.committed, members.index)));
         let mut seen = BTreeSet::new();
@@ -208,18 +227,27 @@ impl<'a> Cluster<'a> {
         node.map(|(name, _)| (*name).to_owned())
     }
 
-    /// Describes the nodes in `wanted` in the form that `steps::next` needs. The nodes that must be added or promoted are asked for
-    /// their member id.
-    fn seen(&self, members: &Members, wanted: &BTreeMap<String, Role>) -> BTreeMap<String, steps::Node> {
+    /// Describes the nodes in `wanted` in the form that `steps::next` needs. The nodes that must be
+    /// added or promoted are asked for their member id.
+    fn seen(
+        &self,
+        members: &Members,
+        wanted: &BTreeMap<String, Role>,
+    ) -> BTreeMap<String, steps::Node> {
         let node = |(name, commands): (&&str, &&MembershipCommands)| {
             let wanted = *wanted.get(*name)?;
             let needs_promotion = members.role_at(&commands.address) < wanted;
-            let reported = || query((self.node.run, self.node.fault), name, &commands.identify.command);
+            let reported =
+                || query((self.node.run, self.node.fault), name, &commands.identify.command);
             let reported = needs_promotion.then(reported).flatten();
-            let reported = reported.and_then(|reported| commands.identify.find(&reported)?.parse().ok());
+            let reported =
+                reported.and_then(|reported| commands.identify.find(&reported)?.parse().ok());
             // A process that was just started does not respond yet.
             let identity = reported.or_else(|| self.started.borrow().get(*name).copied());
-            Some(((*name).to_owned(), steps::Node { address: commands.address.clone(), wanted, identity }))
+            Some((
+                (*name).to_owned(),
+                steps::Node { address: commands.address.clone(), wanted, identity },
+            ))
         };
         self.nodes.iter().filter_map(node).collect()
     }
@@ -287,7 +315,11 @@ fn run_on(state: &RunState, node: &str, line: &CommandLine) -> Result<String, St
 }
 
 /// Runs a command on a node whose daemon is running or merely throttled.
-fn query((state, fault): (&RunState, &ActiveFault), node: &str, line: &CommandLine) -> Option<String> {
+fn query(
+    (state, fault): (&RunState, &ActiveFault),
+    node: &str,
+    line: &CommandLine,
+) -> Option<String> {
     let node = Node::new(state, fault, node).ok()?;
     let daemon = node.live_daemon().ok()??;
     (!is_suspended(&node, daemon)).then(|| run(node.host, line).ok())?
@@ -305,8 +337,11 @@ fn line(commands: &MembershipCommands, change: &Change, joint: bool) -> CommandL
     {
         return line.filled(&[("id", &id.to_string())]);
     }
-    let parts =
-        [("{promoted}", &change.promote), ("{removed}", &change.remove), ("{demoted}", &change.demote)];
+    let parts = [
+        ("{promoted}", &change.promote),
+        ("{removed}", &change.remove),
+        ("{demoted}", &change.demote),
+    ];
     let list = |ids: &[u64]| ids.iter().map(u64::to_string).collect::<Vec<_>>().join(",");
     let mut words = commands.joint.0.clone();
     for (placeholder, ids) in parts {
@@ -334,7 +369,8 @@ mod tests {
         let host = fake_host(1);
         let process = host.daemon().unwrap().unwrap();
         let target = || vec!["n1".to_owned()];
-        let pause = observed_fault(Fault::Pause { target: target() }, Effect::ProcessStopped { process });
+        let pause =
+            observed_fault(Fault::Pause { target: target() }, Effect::ProcessStopped { process });
         let place = "/var/store/processor.json".to_owned();
         let limit = Limit { process, by: LimitMechanism::Signals, place, back_to: None };
         let throttle = Fault::Resource { target: target(), fault: ResourceFault::CpuPercent(5) };
@@ -343,7 +379,8 @@ mod tests {
             let directory = tempfile::tempdir().unwrap();
             let tag = "cluster".parse().unwrap();
             let journal = directory.path().join("journal.jsonl");
-            let (journal, mut state) = Journal::open(&journal, &tag, &serde_json::Value::Null).unwrap();
+            let (journal, mut state) =
+                Journal::open(&journal, &tag, &serde_json::Value::Null).unwrap();
             state.outstanding = (1..).zip(others.iter().map(|other| (*other).clone())).collect();
             let run = RunState::new(
                 tag,

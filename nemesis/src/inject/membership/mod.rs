@@ -1,20 +1,27 @@
 //! Membership changes and leadership transfers, through commands that run on the nodes.
 //!
-//! A fault specifies the roles of its nodes while it is active: non-member or learner. All other nodes should be voters, and the
-//! fault's nodes should be voters again when it ends. A reconciliation loop ([`steps`]) reads the cluster's state and takes one step
-//! after another until every node has its role, so a change with an unknown outcome is neither repeated blindly nor forgotten.
+//! A fault specifies the roles of its nodes while it is active: non-member or learner. All other
+//! nodes should be voters, and the fault's nodes should be voters again when it ends. A
+//! reconciliation loop ([`steps`]) reads the cluster's state and takes one step after another until
+//! every node has its role, so a change with an unknown outcome is neither repeated blindly nor
+//! forgotten.
 //!
-//! - *remove*: the node is removed. Its process keeps running, like a machine that has not been switched off yet.
+//! - *remove*: the node is removed. Its process keeps running, like a machine that has not been
+//!   switched off yet.
 //! - *demote*: the node becomes a learner, through a joint configuration.
-//! - *replace*: the node is removed and rejoins at once as a new member with an empty disk, through joint configurations.
-//! - *transfer*: the node becomes leader; if it is the leader already, another node takes over. There is nothing to undo.
+//! - *replace*: the node is removed and rejoins at once as a new member with an empty disk, through
+//!   joint configurations.
+//! - *transfer*: the node becomes leader; if it is the leader already, another node takes over.
+//!   There is nothing to undo.
 //!
-//! If the cluster does not complete a change in time, e.g. without a leader, that is not an error: the fault has no effect yet.
-//! Failing to restore the members is an error, and is retried later and at the end of the run. A fault is skipped if, together with
-//! the other active membership faults, it would leave fewer voters than a majority of all nodes.
+//! If the cluster does not complete a change in time, e.g. without a leader, that is not an error:
+//! the fault has no effect yet. Failing to restore the members is an error, and is retried later
+//! and at the end of the run. A fault is skipped if, together with the other active membership
+//! faults, it would leave fewer voters than a majority of all nodes.
 //!
-//! Each node is queried on its own machine, so partitions do not interfere. Of the member lists that leaders report, the newest
-//! committed one is trusted. A change counts as complete only if none of the members on the trusted list reports a newer list.
+//! Each node is queried on its own machine, so partitions do not interfere. Of the member lists
+//! that leaders report, the newest committed one is trusted. A change counts as complete only if
+//! none of the members on the trusted list reports a newer list.
 
 mod cluster;
 mod steps;
@@ -34,7 +41,9 @@ pub(super) struct Membership;
 impl Injector for Membership {
     fn check(&self, node: &Node<'_>) -> StepResult {
         if node.run.only.is_some() {
-            return Err("membership faults need access to all nodes, which an agent does not have".into());
+            return Err(
+                "membership faults need access to all nodes, which an agent does not have".into()
+            );
         }
         let cluster = Cluster::new(node);
         cluster_nodes(node.run).try_for_each(|name| cluster.commands(name).map(drop))
@@ -56,9 +65,11 @@ impl Injector for Membership {
         );
         let is_replaced = |name: &String| {
             let mut others = node.run.active_except(node.fault_id());
-            others.any(|other| is_replacing(other) && other.resolved.nodes().contains(&name.as_str()))
+            others
+                .any(|other| is_replacing(other) && other.resolved.nodes().contains(&name.as_str()))
         };
-        let has_vote = |(name, role): &(&String, &Role)| **role == Role::Voter && !is_replaced(name);
+        let has_vote =
+            |(name, role): &(&String, &Role)| **role == Role::Voter && !is_replaced(name);
         let voters = wanted.iter().filter(has_vote).count();
         if voters <= wanted.len() / 2 {
             let detail = format!("only {voters} of {} nodes would have a vote", wanted.len());
@@ -125,7 +136,8 @@ fn has_effect(fault: &ActiveFault, matches: fn(&Effect) -> bool) -> bool {
     fault.report.evidence.details.iter().any(|seen| matches(&seen.effect))
 }
 
-/// Returns the role of each node under the other active faults. The result does not depend on the order of those faults.
+/// Returns the role of each node under the other active faults. The result does not depend on the
+/// order of those faults.
 fn wanted(node: &Node<'_>) -> BTreeMap<String, Role> {
     let mut wanted = cluster_nodes(node.run).map(|node| (node.clone(), Role::Voter)).collect();
     for other in node.run.active_except(node.fault_id()).filter(|other| !was_refused(other)) {
@@ -160,7 +172,8 @@ mod tests {
             observed_fault(Fault::Membership { target: vec!["n1".to_owned()], change }, effect)
         };
         let pending = || Effect::MembershipPending { detail: "no node leads".to_owned() };
-        let done = Effect::MemberChanged { before: "voter 2".to_owned(), after: "voter 6".to_owned() };
+        let done =
+            Effect::MemberChanged { before: "voter 2".to_owned(), after: "voter 6".to_owned() };
         assert!(is_replacing(&fault(MembershipChange::Replace, pending())));
         assert!(!is_replacing(&fault(MembershipChange::Replace, done)));
         // A pending removal already counts as a non-member.

@@ -1,10 +1,12 @@
 //! Computes the next step towards the desired membership. Pure and stateless.
 //!
-//! The step depends only on the cluster's reported state, so a change with an unknown outcome (a timeout, a dead nemesis) is
-//! resolved by the next poll. While a change is joint or uncommitted, the next step is to wait.
+//! The step depends only on the cluster's reported state, so a change with an unknown outcome (a
+//! timeout, a dead nemesis) is resolved by the next poll. While a change is joint or uncommitted,
+//! the next step is to wait.
 //!
-//! A removed node rejoins as a new member, with a never-used id and an empty disk (`docs/decisions/004`): its process is
-//! restarted under that id, added as a learner, and then promoted. Each process reports its own member id.
+//! A removed node rejoins as a new member, with a never-used id and an empty disk
+//! (`docs/decisions/004`): its process is restarted under that id, added as a learner, and then
+//! promoted. Each process reports its own member id.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -71,13 +73,15 @@ pub(super) enum MembershipStep {
 }
 
 impl MembershipStep {
-    /// Turns `Settled` into `Wait` if a member on the trusted list `believed` reports a newer list. In that case `believed` may come
-    /// from a deposed leader, and the newer change may still commit. The lists of non-members are ignored, because no leader will ever
-    /// correct them.
+    /// Turns `Settled` into `Wait` if a member on the trusted list `believed` reports a newer list.
+    /// In that case `believed` may come from a deposed leader, and the newer change may still
+    /// commit. The lists of non-members are ignored, because no leader will ever correct them.
     pub fn unless_newer(self, believed: &Members, lists: &[Members]) -> MembershipStep {
-        let is_of_member = |list: &&Members| believed.members.iter().any(|member| member.id == list.node);
+        let is_of_member =
+            |list: &&Members| believed.members.iter().any(|member| member.id == list.node);
         // A snapshot can give an unchanged list a higher index.
-        let is_newer = |list: &&Members| list.index > believed.index && list.members != believed.members;
+        let is_newer =
+            |list: &&Members| list.index > believed.index && list.members != believed.members;
         match lists.iter().filter(is_of_member).find(is_newer) {
             Some(newer) if self == MembershipStep::Settled => MembershipStep::in_progress(newer),
             _ => self,
@@ -141,12 +145,17 @@ pub(super) fn next(members: &Members, nodes: &BTreeMap<String, Node>) -> Members
             (None, Role::Out) => {}
             (None, _) => newcomers.push((name, node)),
             (Some(member), Role::Out) => change.remove.push(member.id),
-            (Some(member), Role::Learner) if current_role == Role::Voter => change.demote.push(member.id),
+            (Some(member), Role::Learner) if current_role == Role::Voter => {
+                change.demote.push(member.id)
+            }
             (Some(member), Role::Voter) if current_role == Role::Learner => match node.identity {
                 Some(id) if id == member.id => change.promote.push(member.id),
                 Some(_) => return MembershipStep::Start { node: name.clone(), id: member.id },
                 None => {
-                    return MembershipStep::Wait(format!("{name} does not identify as member {}", member.id));
+                    return MembershipStep::Wait(format!(
+                        "{name} does not identify as member {}",
+                        member.id
+                    ));
                 }
             },
             (Some(_), _) => {}
@@ -164,8 +173,9 @@ pub(super) fn next(members: &Members, nodes: &BTreeMap<String, Node>) -> Members
     }
 }
 
-/// Returns the first of `leaders` that is not in `leading`, the set of nodes that have claimed leadership continuously since the
-/// first poll. A node that stepped down and was re-elected counts as a new leader.
+/// Returns the first of `leaders` that is not in `leading`, the set of nodes that have claimed
+/// leadership continuously since the first poll. A node that stepped down and was re-elected counts
+/// as a new leader.
 pub(super) fn new_among(leading: &mut BTreeSet<String>, leaders: Vec<String>) -> Option<String> {
     leading.retain(|leader| leaders.contains(leader));
     leaders.into_iter().find(|leader| !leading.contains(leader))
@@ -200,8 +210,12 @@ mod tests {
             committed: true,
             last_id: count,
         };
-        let node =
-            |id| (format!("n{id}"), Node { address: address(id), wanted: Role::Voter, identity: Some(id) });
+        let node = |id| {
+            (
+                format!("n{id}"),
+                Node { address: address(id), wanted: Role::Voter, identity: Some(id) },
+            )
+        };
         Cluster { members, nodes: (1..=count).map(node).collect() }
     }
 
@@ -217,11 +231,17 @@ mod tests {
         fn apply(&mut self, step: &MembershipStep) {
             match step {
                 MembershipStep::Settled | MembershipStep::Wait(_) => {}
-                MembershipStep::Start { node, id } => self.nodes.get_mut(node).unwrap().identity = Some(*id),
+                MembershipStep::Start { node, id } => {
+                    self.nodes.get_mut(node).unwrap().identity = Some(*id)
+                }
                 MembershipStep::Add { node, id } => {
                     assert!(*id > self.members.last_id, "an id is used again");
                     let address = self.nodes[node].address.clone();
-                    self.members.members.push(Member { id: *id, address, role: "learner".to_owned() });
+                    self.members.members.push(Member {
+                        id: *id,
+                        address,
+                        role: "learner".to_owned(),
+                    });
                     self.members.last_id = *id;
                 }
                 MembershipStep::Change(change) => {
@@ -247,14 +267,20 @@ mod tests {
     #[test]
     fn a_deposed_leader_settles_nothing_while_the_others_remove_a_member() {
         let mut old = cluster(3);
-        let mut new = Members { node: 2, leader: None, index: 9, committed: false, ..old.members.clone() };
+        let mut new =
+            Members { node: 2, leader: None, index: 9, committed: false, ..old.members.clone() };
         new.members.pop();
         let step = |old: &Cluster, other: &Members| {
-            next(&old.members, &old.nodes).unless_newer(&old.members, &[old.members.clone(), other.clone()])
+            next(&old.members, &old.nodes)
+                .unless_newer(&old.members, &[old.members.clone(), other.clone()])
         };
         assert_eq!(step(&old, &new), MembershipStep::in_progress(&new));
         assert_eq!(step(&old, &Members { index: 1, ..new.clone() }), MembershipStep::Settled);
-        assert_eq!(step(&old, &Members { node: 4, ..new.clone() }), MembershipStep::Settled, "not a member");
+        assert_eq!(
+            step(&old, &Members { node: 4, ..new.clone() }),
+            MembershipStep::Settled,
+            "not a member"
+        );
         assert_eq!(
             step(&old, &Members { index: 9, ..old.members.clone() }),
             MembershipStep::Settled,

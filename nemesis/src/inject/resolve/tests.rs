@@ -16,7 +16,8 @@ fn view(count: usize, leaders: &[&str]) -> View {
 }
 
 fn links_of(shape: PartitionShape, view: &View, seed: u64) -> BTreeSet<Link> {
-    let Fault::Partition(Cut { links, .. }) = resolve(&Fault::partition(shape), view, &mut Seed(seed).rng())
+    let Fault::Partition(Cut { links, .. }) =
+        resolve(&Fault::partition(shape), view, &mut Seed(seed).rng())
     else {
         panic!("a partition is resolved to links")
     };
@@ -29,7 +30,8 @@ fn links_of(shape: PartitionShape, view: &View, seed: u64) -> BTreeSet<Link> {
 
 fn nodes_of(target: Target, view: &View, seed: u64) -> Vec<String> {
     let mut rng = Seed(seed).rng();
-    let Fault::Kill { target: nodes } = resolve(&Fault::Kill { target: target.clone() }, view, &mut rng)
+    let Fault::Kill { target: nodes } =
+        resolve(&Fault::Kill { target: target.clone() }, view, &mut rng)
     else {
         panic!("a kill is resolved to nodes")
     };
@@ -58,12 +60,16 @@ fn a_standard_command_that_the_system_lacks_resolves_to_one_that_it_has() {
     let view = View { standard_commands: vec![NodeCommandName::Snapshot], ..view(3, &[]) };
     let defrag = Fault::Application { target: Target::All, command: NodeCommandName::Defrag };
     let resolved = resolve(&defrag, &view, &mut Seed(1).rng());
-    assert!(matches!(resolved, Fault::Application { command: NodeCommandName::Snapshot, .. }), "{resolved}");
+    assert!(
+        matches!(resolved, Fault::Application { command: NodeCommandName::Snapshot, .. }),
+        "{resolved}"
+    );
 }
 
 /// Returns the nodes from which `node` receives, including itself.
 fn received_by(node: &str, view: &View, cut: &BTreeSet<Link>) -> BTreeSet<String> {
-    let receives = |from: &&String| !cut.contains(&Link { from: (*from).clone(), to: node.to_owned() });
+    let receives =
+        |from: &&String| !cut.contains(&Link { from: (*from).clone(), to: node.to_owned() });
     view.nodes.iter().filter(receives).cloned().collect()
 }
 
@@ -71,10 +77,12 @@ fn is_symmetric(cut: &BTreeSet<Link>) -> bool {
     cut.iter().all(|link| cut.contains(&Link { from: link.to.clone(), to: link.from.clone() }))
 }
 
-/// Returns the sorted sizes of the connected components. Panics unless the cut splits the nodes into disjoint cliques.
+/// Returns the sorted sizes of the connected components. Panics unless the cut splits the nodes
+/// into disjoint cliques.
 fn group_sizes(view: &View, cut: &BTreeSet<Link>) -> Vec<usize> {
     assert!(is_symmetric(cut));
-    let groups: BTreeSet<BTreeSet<String>> = view.nodes.iter().map(|n| received_by(n, view, cut)).collect();
+    let groups: BTreeSet<BTreeSet<String>> =
+        view.nodes.iter().map(|n| received_by(n, view, cut)).collect();
     let mut sizes: Vec<usize> = groups.iter().map(BTreeSet::len).collect();
     assert_eq!(sizes.iter().sum::<usize>(), view.nodes.len(), "groups overlap: {groups:?}");
     sizes.sort_unstable();
@@ -262,7 +270,8 @@ fn a_single_node_has_no_links_and_no_nodes_have_no_targets() {
         }
     }
     let no_nodes = View::default();
-    for target in ["one", "minority", "majority", "all", "leader", "followers", "not-leader", "one of leader"]
+    for target in
+        ["one", "minority", "majority", "all", "leader", "followers", "not-leader", "one of leader"]
     {
         assert!(nodes_of(target.parse().unwrap(), &no_nodes, 1).is_empty());
     }
@@ -341,7 +350,8 @@ fn the_steps_of_a_sequence_count_from_the_node_that_led_when_it_began() {
     assert_eq!(paused("leader", Some(10), &["n1"]), "n4");
     assert_eq!(paused("#1 + #3", Some(10), &[]), "n1 n4");
     assert_eq!(paused("#1 + #3", None, &["n4"]), "n1 n3", "a single fault");
-    let without_leader: BTreeSet<String> = (0..20).map(|_| paused("leader", Some(30), &[])).collect();
+    let without_leader: BTreeSet<String> =
+        (0..20).map(|_| paused("leader", Some(30), &[])).collect();
     assert_eq!(without_leader.len(), 1, "{without_leader:?}");
 }
 
@@ -366,7 +376,9 @@ fn a_sequence_runs_in_one_group_and_counts_from_its_leader() {
         if let Fault::PowerCut { target, .. } | Fault::Restart { target, .. } =
             resolver.resolve(&step, sharded_view())
         {
-            hit.entry((step.fault.family().name(), step.sequence_at_ms)).or_default().extend(target);
+            hit.entry((step.fault.family().name(), step.sequence_at_ms))
+                .or_default()
+                .extend(target);
         }
     }
     let outcomes: BTreeSet<String> = hit
@@ -377,18 +389,25 @@ fn a_sequence_runs_in_one_group_and_counts_from_its_leader() {
         Vec::from_iter(outcomes),
         ["power-cut n1 n2 n3", "power-cut n4 n5 n6", "restart n1 n2 n3 n4 n5 n6 n7"]
     );
-    assert_eq!(View { leader_of_sequence: Some(5), ..sharded_view() }.numbered(), [5, 3, 4, 6, 0, 1, 2]);
+    assert_eq!(
+        View { leader_of_sequence: Some(5), ..sharded_view() }.numbered(),
+        [5, 3, 4, 6, 0, 1, 2]
+    );
 }
 
 #[test]
 fn data_is_lost_only_on_a_minority_of_each_group() {
-    let wipe =
-        Scheduled::at(0, 1, Fault::Restart { target: Target::One, data: crate::types::RestartData::Empty });
+    let wipe = Scheduled::at(
+        0,
+        1,
+        Fault::Restart { target: Target::One, data: crate::types::RestartData::Empty },
+    );
     for seed in 0..20 {
         let mut resolver = Resolver::new(Seed(seed));
         (0..100).for_each(|_| drop(resolver.resolve(&wipe, sharded_view())));
-        let lost =
-            |group: &Group| group.nodes.iter().filter(|node| resolver.corrupted.contains(*node)).count();
+        let lost = |group: &Group| {
+            group.nodes.iter().filter(|node| resolver.corrupted.contains(*node)).count()
+        };
         assert_eq!(Vec::from_iter(crate::fake::groups().iter().map(lost)), [1, 1, 0]);
     }
 }
@@ -397,7 +416,8 @@ fn data_is_lost_only_on_a_minority_of_each_group() {
 fn targets_name_roles_and_groups_and_majorities_are_those_of_a_group() {
     let view = sharded_view();
     let outcomes = |target: &str| {
-        let chosen = |seed| chosen_nodes(&target.parse().unwrap(), &view, &mut Seed(seed).rng()).join(" ");
+        let chosen =
+            |seed| chosen_nodes(&target.parse().unwrap(), &view, &mut Seed(seed).rng()).join(" ");
         (0..200).map(chosen).collect::<BTreeSet<String>>().into_iter().collect::<Vec<_>>()
     };
     assert_eq!(outcomes("gateway"), ["n7"]);

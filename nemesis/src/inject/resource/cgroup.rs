@@ -1,11 +1,13 @@
 //! Creates, populates and removes the memory cgroups (cgroups(7)) of single processes.
 //!
-//! Each cgroup's name contains the run tag, the PID namespace and the process identity, so cgroups that are not ours are never touched.
-//! With cgroup v1, the new cgroup is a child of the process's current cgroup, whose limits still apply. With v2 the new cgroup is a
-//! sibling of the current one, because a cgroup that contains processes cannot delegate controllers to children. The sibling is created
-//! only if the parent already delegates the memory controller.
+//! Each cgroup's name contains the run tag, the PID namespace and the process identity, so cgroups
+//! that are not ours are never touched. With cgroup v1, the new cgroup is a child of the process's
+//! current cgroup, whose limits still apply. With v2 the new cgroup is a sibling of the current
+//! one, because a cgroup that contains processes cannot delegate controllers to children. The
+//! sibling is created only if the parent already delegates the memory controller.
 //!
-//! Control files are written through a shell, because they must be written in place rather than replaced.
+//! Control files are written through a shell, because they must be written in place rather than
+//! replaced.
 
 use std::io::ErrorKind;
 use std::path::PathBuf;
@@ -34,12 +36,14 @@ pub(super) fn find(node: &Node<'_>, process: ProcessIdentity) -> Result<Option<L
     let ProcessIdentity { pid, start_ticks } = process;
     let run_tag = &node.run.run_tag;
     let namespace = pid_namespace(node.host)?;
-    let place = format!("{parent_cgroup}/labrys-{run_tag}-{}-{namespace}-{pid}-{start_ticks}", node.name);
+    let place =
+        format!("{parent_cgroup}/labrys-{run_tag}-{}-{namespace}-{pid}-{start_ticks}", node.name);
     Ok(Some(Limit { process, by, place, back_to: Some(directory) }))
 }
 
-/// Returns the inode of the host's PID namespace. PID namespaces share the cgroups, and concurrent runs of one seed have the same tag
-/// and the same PIDs. If their nodes also start in the same clock tick, only the namespace tells them apart.
+/// Returns the inode of the host's PID namespace. PID namespaces share the cgroups, and concurrent
+/// runs of one seed have the same tag and the same PIDs. If their nodes also start in the same
+/// clock tick, only the namespace tells them apart.
 fn pid_namespace(host: &dyn Host) -> Result<u64, StepError> {
     Ok(host.run("stat", &["-L", "-c", "%i", "/proc/self/ns/pid"])?.trim().parse()?)
 }
@@ -52,7 +56,8 @@ fn parent(directory: &str) -> &str {
     directory.rsplit_once('/').map_or("", |(parent_cgroup, _)| parent_cgroup)
 }
 
-/// Finds a process's memory cgroup from `/proc/self/mountinfo` (proc(5)) and `/proc/PID/cgroup` (cgroups(7)).
+/// Finds a process's memory cgroup from `/proc/self/mountinfo` (proc(5)) and `/proc/PID/cgroup`
+/// (cgroups(7)).
 fn current(mounts: &str, groups: &str) -> Option<(LimitMechanism, String)> {
     let has_memory = |list: &str| list.split(',').any(|name| name == "memory");
     let line = |matches: fn(&str) -> bool| {
@@ -82,7 +87,10 @@ fn mount<'m>(mounts: &'m str, kind: &str, has: fn(&str) -> bool) -> Option<(&'m 
 }
 
 pub(super) fn set(host: &dyn Host, cgroup: &str, file: &str, text: &str) -> StepResult {
-    host.run("sh", &["-c", "printf '%s\\n' \"$2\" > \"$1\"", "sh", &format!("{cgroup}/{file}"), text])?;
+    host.run(
+        "sh",
+        &["-c", "printf '%s\\n' \"$2\" > \"$1\"", "sh", &format!("{cgroup}/{file}"), text],
+    )?;
     Ok(())
 }
 
@@ -91,7 +99,12 @@ pub(super) fn get(host: &dyn Host, cgroup: &str, file: &str) -> Result<String, S
 }
 
 /// Reads a named counter from a cgroup's file.
-pub(super) fn count(host: &dyn Host, cgroup: &str, file: &str, name: &str) -> Result<u64, StepError> {
+pub(super) fn count(
+    host: &dyn Host,
+    cgroup: &str,
+    file: &str,
+    name: &str,
+) -> Result<u64, StepError> {
     let number = number_after(&get(host, cgroup, file)?, name);
     Ok(number.ok_or_else(|| format!("{cgroup}/{file} has no `{name}`"))?)
 }
@@ -111,7 +124,8 @@ pub(super) fn number_after(text: &str, name: &str) -> Option<u64> {
     lines.find(|(key, _)| *key == name).and_then(|(_, number)| number.trim().parse().ok())
 }
 
-/// Moves all processes, including new children, back to the original cgroup, and removes this one if it exists.
+/// Moves all processes, including new children, back to the original cgroup, and removes this one
+/// if it exists.
 pub(super) fn remove(node: &Node<'_>, limit: &Limit) -> StepResult {
     let back_to = limit.back_to.as_deref().unwrap_or_else(|| parent(&limit.place));
     let mut last_error = String::new();
@@ -124,20 +138,25 @@ pub(super) fn remove(node: &Node<'_>, limit: &Limit) -> StepResult {
     Ok(removed.ok_or_else(|| format!("its control group cannot be removed: {last_error}"))?)
 }
 
-const REMOVE: &str = "[ -d \"$1\" ] || exit 0; \
-    while read -r process; do echo \"$process\" > \"$2/cgroup.procs\" || :; done < \"$1/cgroup.procs\"; rmdir -- \"$1\"";
+const REMOVE: &str = "[ -d \"$1\" ] || exit 0; while read -r process; do echo \"$process\" > \
+    \"$2/cgroup.procs\" || :; done < \"$1/cgroup.procs\"; rmdir -- \"$1\"";
 
-/// Removes the cgroups of the faults that the journal lists as outstanding, and returns those that existed. Call it after the run's
-/// processes have died. Idempotent. Ignores paths whose name lacks the run tag.
+/// Removes the cgroups of the faults that the journal lists as outstanding, and returns those that
+/// existed. Call it after the run's processes have died. Idempotent. Ignores paths whose name lacks
+/// the run tag.
 ///
 /// # Errors
 /// A cgroup could not be removed within `within`: it still has processes, or permission is denied.
-pub fn remove_control_groups(state: &JournalState, within: Duration) -> std::io::Result<Vec<PathBuf>> {
+pub fn remove_control_groups(
+    state: &JournalState,
+    within: Duration,
+) -> std::io::Result<Vec<PathBuf>> {
     let Some(run) = &state.run else { return Ok(Vec::new()) };
     let ours = format!("labrys-{}-", run.run_tag);
     let effects = state.outstanding.values().flat_map(|fault| &fault.report.evidence.details);
     let limits = effects.filter_map(|seen| limit_in(&seen.effect));
-    let is_group = |limit: &&Limit| matches!(limit.by, LimitMechanism::CgroupV1 | LimitMechanism::CgroupV2);
+    let is_group =
+        |limit: &&Limit| matches!(limit.by, LimitMechanism::CgroupV1 | LimitMechanism::CgroupV2);
     let groups = limits.filter(is_group).map(|limit| PathBuf::from(&limit.place));
     let is_ours = |group: &PathBuf| {
         let name = group.file_name().map(|name| name.to_string_lossy());
@@ -183,7 +202,12 @@ mod tests {
             std::fs::create_dir(group).unwrap();
             let process = ProcessIdentity { pid: 7, start_ticks: 9 };
             let place = group.to_string_lossy().into_owned();
-            let limit = Limit { process, by: LimitMechanism::CgroupV1, place, back_to: Some("/".to_owned()) };
+            let limit = Limit {
+                process,
+                by: LimitMechanism::CgroupV1,
+                place,
+                back_to: Some("/".to_owned()),
+            };
             let fault = ResourceFault::MemoryMarginKib(64);
             let fault = Fault::Resource { target: vec!["n1".to_owned()], fault };
             observed_fault(fault, Effect::LimitPlanned(limit))
@@ -191,7 +215,10 @@ mod tests {
         let run = RunIdentity { run_tag: "t".parse().unwrap(), testbed: serde_json::Value::Null };
         let outstanding = [(3, fault(&ours)), (4, fault(&theirs))].into();
         let state = JournalState { run: Some(run), outstanding, ..JournalState::default() };
-        assert_eq!(remove_control_groups(&state, Duration::ZERO).unwrap(), std::slice::from_ref(&ours));
+        assert_eq!(
+            remove_control_groups(&state, Duration::ZERO).unwrap(),
+            std::slice::from_ref(&ours)
+        );
         assert_eq!(remove_control_groups(&state, Duration::ZERO).unwrap(), Vec::<PathBuf>::new());
         assert!(theirs.exists());
         std::fs::create_dir(&ours).unwrap();
@@ -200,10 +227,10 @@ mod tests {
         assert!(error.to_string().contains("labrys-t-n1-7-9"), "{error}");
     }
 
-    const MOUNTS: &str = "\
-        24 23 0:21 / /sys rw - sysfs sysfs rw\n\
+    const MOUNTS: &str = "24 23 0:21 / /sys rw - sysfs sysfs rw\n\
         33 32 0:30 / /sys/fs/cgroup/cpu rw,relatime - cgroup cgroup rw,cpu,cpuacct\n\
-        34 32 0:31 /docker/7f /sys/fs/cgroup/memory ro,relatime master:9 - cgroup cgroup rw,memory\n\
+        34 32 0:31 /docker/7f /sys/fs/cgroup/memory ro,relatime master:9 - cgroup cgroup \
+        rw,memory\n\
         35 32 0:32 / /sys/fs/cgroup/unified rw,relatime - cgroup2 cgroup2 rw,nsdelegate\n";
 
     fn cgroup_of(groups: &str) -> Option<(LimitMechanism, String)> {
@@ -217,7 +244,8 @@ mod tests {
             cgroup_of(groups),
             Some((LimitMechanism::CgroupV1, "/sys/fs/cgroup/memory/a b/c:d".to_owned()))
         );
-        let second = Some((LimitMechanism::CgroupV2, "/sys/fs/cgroup/unified/user.slice".to_owned()));
+        let second =
+            Some((LimitMechanism::CgroupV2, "/sys/fs/cgroup/unified/user.slice".to_owned()));
         assert_eq!(cgroup_of("3:cpu,cpuacct:/e\n0::/user.slice\n"), second);
     }
 

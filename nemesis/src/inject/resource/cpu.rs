@@ -1,13 +1,16 @@
-//! CPU faults: each process of the node gets a percentage of one CPU, and is stopped for the rest of every 100 ms.
+//! CPU faults: each process of the node gets a percentage of one CPU, and is stopped for the rest
+//! of every 100 ms.
 //!
-//! An unprivileged helper process does the throttling ([`crate::limit_cpu`]). A process that stays below its share is unaffected.
-//! The evidence is the number of stops and the CPU time used.
+//! An unprivileged helper process does the throttling ([`crate::limit_cpu`]). A process that stays
+//! below its share is unaffected. The evidence is the number of stops and the CPU time used.
 //!
-//! When faults overlap, the lowest share applies, so the limit is a function of the set of active faults.
+//! When faults overlap, the lowest share applies, so the limit is a function of the set of active
+//! faults.
 //!
-//! The limiter must not resume a process that a *pause* has stopped. A pause therefore notifies the limiter before stopping the
-//! process, waits for the acknowledgement, and notifies it again at the end; see [`notify_cpu_limiters`]. A limiter that dies may leave
-//! the process stopped, so undoing the CPU fault resumes the process, unless a pause is active.
+//! The limiter must not resume a process that a *pause* has stopped. A pause therefore notifies the
+//! limiter before stopping the process, waits for the acknowledgement, and notifies it again at the
+//! end; see [`notify_cpu_limiters`]. A limiter that dies may leave the process stopped, so undoing
+//! the CPU fault resumes the process, unless a pause is active.
 
 use std::path::PathBuf;
 
@@ -56,7 +59,9 @@ impl Injector for Cpu {
                 Effect::CpuLimited { process, percent, times, used_ms, at_ms }
             }
             None => {
-                return Err(format!("it is not limited to {expected:?} % of a CPU: {answer:?}").into());
+                return Err(
+                    format!("it is not limited to {expected:?} % of a CPU: {answer:?}").into()
+                );
             }
         });
         Ok(())
@@ -105,7 +110,8 @@ fn record_usage(node: &Node<'_>, cpu_limiter: &CpuLimiter<'_>) -> StepResult {
     let Some((times, used_ms, at_ms)) = before else { return Ok(()) };
     let process = cpu_limiter.process;
     if cpu_limiter.live_status()?.is_some() {
-        // A command makes the limiter take a new sample. If the limiter has died, its last response is used.
+        // A command makes the limiter take a new sample. If the limiter has died, its last response
+        // is used.
         cpu_limiter.send(None, is_paused(node, process))?;
     }
     if let Some(now) = cpu_limiter.answer()? {
@@ -119,7 +125,8 @@ fn record_usage(node: &Node<'_>, cpu_limiter: &CpuLimiter<'_>) -> StepResult {
     Ok(())
 }
 
-/// Tells a process's CPU limiters whether the process is paused, and waits for their acknowledgement.
+/// Tells a process's CPU limiters whether the process is paused, and waits for their
+/// acknowledgement.
 pub(in crate::inject) fn notify_cpu_limiters(
     node: &Node<'_>,
     process: ProcessIdentity,
@@ -128,8 +135,9 @@ pub(in crate::inject) fn notify_cpu_limiters(
     cpu_limiters(node, process).try_for_each(|cpu_limiter| cpu_limiter.send(None, is_held))
 }
 
-/// Returns whether the process is stopped and will stay so until a fault ends. A process that is only throttled does not count: it is
-/// usually seen stopped too, but the limiter keeps resuming it.
+/// Returns whether the process is stopped and will stay so until a fault ends. A process that is
+/// only throttled does not count: it is usually seen stopped too, but the limiter keeps resuming
+/// it.
 pub(in crate::inject) fn is_suspended(
     node: &Node<'_>,
     (process, state): (ProcessIdentity, ProcessState),
@@ -138,9 +146,13 @@ pub(in crate::inject) fn is_suspended(
     state == ProcessState::Stopped && (is_paused(node, process) || !is_limited())
 }
 
-fn cpu_limiters<'a>(node: &'a Node<'_>, process: ProcessIdentity) -> impl Iterator<Item = CpuLimiter<'a>> {
+fn cpu_limiters<'a>(
+    node: &'a Node<'_>,
+    process: ProcessIdentity,
+) -> impl Iterator<Item = CpuLimiter<'a>> {
     let limits = node.effects_of_others().filter_map(limit_in);
-    let own = limits.filter(move |limit| limit.process == process && limit.by == LimitMechanism::Signals);
+    let own =
+        limits.filter(move |limit| limit.process == process && limit.by == LimitMechanism::Signals);
     own.map(move |limit| CpuLimiter::new(node, limit))
 }
 
@@ -156,8 +168,9 @@ impl<'a> CpuLimiter<'a> {
         CpuLimiter { node, process: limit.process, file: PathBuf::from(&limit.place) }
     }
 
-    /// Sends a command and waits for its acknowledgement, starting the limiter if necessary. If `percent` is `None`, the command
-    /// repeats the current share; if no share has been set, nothing is sent.
+    /// Sends a command and waits for its acknowledgement, starting the limiter if necessary. If
+    /// `percent` is `None`, the command repeats the current share; if no share has been set,
+    /// nothing is sent.
     fn send(&self, percent: Option<u32>, is_held: bool) -> StepResult {
         let host = self.node.host;
         let last: Option<CpuLimitCommand> = read_json(host, &self.file)?;
@@ -168,7 +181,8 @@ impl<'a> CpuLimiter<'a> {
         host.write_file(&self.file, &serde_json::to_vec(&command)?)?;
         if self.live_status()?.is_none() {
             if self.node.run.programs.cpu.is_empty() {
-                // No limiter is running, and none can be started: `heal` runs without a limiter program.
+                // No limiter is running, and none can be started: `heal` runs without a limiter
+                // program.
                 return Ok(());
             }
             start_process(host, &self.node.run.programs.cpu, &self.file)?;
@@ -177,14 +191,16 @@ impl<'a> CpuLimiter<'a> {
             let answer = self.answer()?;
             Ok::<_, StepError>(answer.filter(|answer| answer.serial == serial).map(|_| ()))
         })?;
-        Ok(acknowledged.ok_or_else(|| format!("no process reads the commands in {}", self.file.display()))?)
+        Ok(acknowledged
+            .ok_or_else(|| format!("no process reads the commands in {}", self.file.display()))?)
     }
 
     /// Removes the command file and waits until the limiter has exited.
     fn end(&self) -> StepResult {
         remove(self.node.host, &self.file)?;
         let timeouts = self.node.run.timeouts;
-        let ended = timeouts.wait_for(|| Ok::<_, StepError>(self.live_status()?.is_none().then_some(())))?;
+        let ended = timeouts
+            .wait_for(|| Ok::<_, StepError>(self.live_status()?.is_none().then_some(())))?;
         ended.ok_or("the CPU limiter did not exit")?;
         Ok(remove_answer(self.node.host, &self.file)?)
     }

@@ -33,8 +33,9 @@ pub(super) fn plan(
     plan_for(node, daemon, new_plan)
 }
 
-/// Plans the limit of one process. If an overlapping fault already limits the same resource of this process, its plan is reused,
-/// because only that plan records the original limit. Without such a fault, calls `new_plan`.
+/// Plans the limit of one process. If an overlapping fault already limits the same resource of this
+/// process, its plan is reused, because only that plan records the original limit. Without such a
+/// fault, calls `new_plan`.
 pub(super) fn plan_for(
     node: &Node<'_>,
     process: ProcessIdentity,
@@ -58,9 +59,13 @@ pub(super) fn planned<'a>(node: &Node<'a>) -> Option<&'a Limit> {
 }
 
 /// Returns the other faults that share this limit.
-pub(super) fn others_with<'n>(node: &'n Node<'_>, limit: &'n Limit) -> impl Iterator<Item = ResourceFault> {
+pub(super) fn others_with<'n>(
+    node: &'n Node<'_>,
+    limit: &'n Limit,
+) -> impl Iterator<Item = ResourceFault> {
     let is_same_limit = move |effect: &Effect| limit_in(effect) == Some(limit);
-    let others = node.others().filter(move |other| other.report.evidence.on(node.name).any(is_same_limit));
+    let others =
+        node.others().filter(move |other| other.report.evidence.on(node.name).any(is_same_limit));
     others.filter_map(|other| fault_of(&other.resolved))
 }
 

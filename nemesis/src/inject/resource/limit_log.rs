@@ -1,8 +1,9 @@
-//! A per-node log of memory limits, which lets the harness attribute a process's exit to a memory fault.
+//! A per-node log of memory limits, which lets the harness attribute a process's exit to a memory
+//! fault.
 //!
-//! One line is written before a limit is applied, and another when it is lifted. An exit after the limit was lifted is attributed to
-//! the limit only if it happens within [`GRACE_PERIOD_MS`]. If a cgroup counted neither a limit hit nor an OOM kill, the limit explains
-//! no exit at all.
+//! One line is written before a limit is applied, and another when it is lifted. An exit after the
+//! limit was lifted is attributed to the limit only if it happens within [`GRACE_PERIOD_MS`]. If a
+//! cgroup counted neither a limit hit nor an OOM kill, the limit explains no exit at all.
 
 use std::path::{Path, PathBuf};
 
@@ -19,9 +20,11 @@ pub struct MemoryLimitRecord {
     /// The limited process.
     #[serde(flatten)]
     pub process: ProcessIdentity,
-    /// The limit, if a cgroup enforces it. The cgroup's counters show whether it was hit. `None` for an rlimit, which has no counters.
+    /// The limit, if a cgroup enforces it. The cgroup's counters show whether it was hit. `None`
+    /// for an rlimit, which has no counters.
     pub counted_by: Option<Limit>,
-    /// Unix time on the node's machine at which the limit was lifted; 0 if it was never hit; `None` while it is active.
+    /// Unix time on the node's machine at which the limit was lifted; 0 if it was never hit; `None`
+    /// while it is active.
     pub until_unix_ms: Option<u64>,
 }
 
@@ -33,8 +36,8 @@ pub fn memory_limits_file(directory: &Path) -> PathBuf {
     directory.join("memory-limits.jsonl")
 }
 
-/// Returns whether a memory fault may explain a process's exit, given the lines of its node's [`memory_limits_file`]. Reads the
-/// cgroup's counters if the limit is still active.
+/// Returns whether a memory fault may explain a process's exit, given the lines of its node's
+/// [`memory_limits_file`]. Reads the cgroup's counters if the limit is still active.
 pub fn may_have_run_out_of_memory(
     lines: &[MemoryLimitRecord],
     host: &dyn Host,
@@ -57,8 +60,9 @@ pub(super) fn was_limit_hit(host: &dyn Host, limit: &Limit) -> bool {
         || was_killed(host, limit)
 }
 
-/// Returns whether the cgroup has had an OOM kill. Returns `true` if there is no counter that could rule one out. Returns `false` if
-/// the cgroup is gone, because any kill was already reported before the cgroup was removed.
+/// Returns whether the cgroup has had an OOM kill. Returns `true` if there is no counter that could
+/// rule one out. Returns `false` if the cgroup is gone, because any kill was already reported
+/// before the cgroup was removed.
 pub(super) fn was_killed(host: &dyn Host, limit: &Limit) -> bool {
     let file = match limit.by {
         LimitMechanism::CgroupV1 => "memory.oom_control",
@@ -70,13 +74,14 @@ pub(super) fn was_killed(host: &dyn Host, limit: &Limit) -> bool {
     cgroup::number_after(&text, "oom_kill").is_none_or(|times| times > 0)
 }
 
-/// Appends the end of a limit to the node's log of memory limits. A failure only produces a warning: at worst, a later exit is wrongly
-/// attributed to the limit.
+/// Appends the end of a limit to the node's log of memory limits. A failure only produces a
+/// warning: at worst, a later exit is wrongly attributed to the limit.
 pub(super) fn log_end(node: &Node<'_>, limit: &Limit, is_alive: bool, was_limit_hit: bool) {
     let logged = match (is_alive, was_limit_hit) {
         (_, false) => log(node, limit, Some(0)),
         (true, true) => now_unix_ms(node.host).and_then(|now| log(node, limit, Some(now))),
-        // The limit may have killed the process, so the limit stays logged as active, and can explain the exit.
+        // The limit may have killed the process, so the limit stays logged as active, and can
+        // explain the exit.
         (false, true) => Ok(()),
     };
     if let Err(error) = logged {
@@ -86,8 +91,11 @@ pub(super) fn log_end(node: &Node<'_>, limit: &Limit, is_alive: bool, was_limit_
 
 pub(super) fn log(node: &Node<'_>, limit: &Limit, until_unix_ms: Option<u64>) -> StepResult {
     let counted_by = Some(limit.clone()).filter(|limit| limit.by != LimitMechanism::Rlimit);
-    let line =
-        serde_json::to_string(&MemoryLimitRecord { process: limit.process, counted_by, until_unix_ms })?;
+    let line = serde_json::to_string(&MemoryLimitRecord {
+        process: limit.process,
+        counted_by,
+        until_unix_ms,
+    })?;
     let file = memory_limits_file(&node.daemon()?.directory).to_string_lossy().into_owned();
     node.host.run("sh", &["-c", "printf '%s\\n' \"$2\" >> \"$1\"", "sh", &file, &line])?;
     Ok(())
@@ -96,5 +104,8 @@ pub(super) fn log(node: &Node<'_>, limit: &Limit, until_unix_ms: Option<u64>) ->
 /// Reads the node's clock, which also timestamps daemon exits.
 fn now_unix_ms(host: &dyn Host) -> Result<u64, StepError> {
     let output = host.run("date", &["+%s%3N"])?;
-    Ok(output.trim().parse().map_err(|_| format!("`date` printed {output:?}, which is not a number"))?)
+    Ok(output
+        .trim()
+        .parse()
+        .map_err(|_| format!("`date` printed {output:?}, which is not a number"))?)
 }

@@ -1,13 +1,15 @@
-//! Memory faults: the daemon may allocate only a small margin beyond its current use. Its existing child processes are not
-//! limited.
+//! Memory faults: the daemon may allocate only a small margin beyond its current use. Its existing
+//! child processes are not limited.
 //!
-//! A cgroup is used if one can be created ([`super::cgroup`]). Only new allocations are charged to it; at the limit the kernel
-//! reclaims page cache and then kills the process. If no cgroup can be created, RLIMIT_DATA is lowered with `prlimit` instead.
-//! Allocations then fail, which makes most programs abort. The evidence records which mechanism was used.
+//! A cgroup is used if one can be created ([`super::cgroup`]). Only new allocations are charged to
+//! it; at the limit the kernel reclaims page cache and then kills the process. If no cgroup can be
+//! created, RLIMIT_DATA is lowered with `prlimit` instead. Allocations then fail, which makes most
+//! programs abort. The evidence records which mechanism was used.
 //!
-//! A daemon that dies under the limit is restarted when the fault ends. To distinguish such an exit from a crash or an external
-//! kill, the injector writes a log entry that names the process before it sets the limit, and another when it lifts the limit
-//! ([`super::limit_log`]). If the cgroup counts OOM kills, an exit is attributed to the fault only if there has been one.
+//! A daemon that dies under the limit is restarted when the fault ends. To distinguish such an exit
+//! from a crash or an external kill, the injector writes a log entry that names the process before
+//! it sets the limit, and another when it lifts the limit ([`super::limit_log`]). If the cgroup
+//! counts OOM kills, an exit is attributed to the fault only if there has been one.
 //!
 //! When faults overlap, the lowest limit applies until the last of them ends.
 
@@ -45,10 +47,16 @@ impl Injector for Memory {
 
     fn verify(&self, node: &Node<'_>) -> StepResult {
         let Some(limit) = planned(node) else { return Ok(()) };
-        let read = limit_kib(node.host, limit).and_then(|kib| Ok((kib, cgroup::refusals(node.host, limit)?)));
+        let read = limit_kib(node.host, limit)
+            .and_then(|kib| Ok((kib, cgroup::refusals(node.host, limit)?)));
         match node.unless_gone(limit.process, read)? {
             Some((Some(limit_kib), times)) => {
-                node.record(Effect::MemoryLimited { process: limit.process, by: limit.by, limit_kib, times });
+                node.record(Effect::MemoryLimited {
+                    process: limit.process,
+                    by: limit.by,
+                    limit_kib,
+                    times,
+                });
             }
             Some((None, _)) => return Err("its memory has no limit".into()),
             // The process has already exited; undo reports the cause.
@@ -136,7 +144,8 @@ fn limit_kib(host: &dyn Host, limit: &Limit) -> Result<Option<u64>, StepError> {
         LimitMechanism::Rlimit => DATA.limit(host, limit.process)?,
         by => cgroup::get(host, &limit.place, files(by).0)?,
     };
-    // Without a limit, cgroup v1 reports a huge number, whereas cgroup v2 reports `max` and an rlimit `unlimited`.
+    // Without a limit, cgroup v1 reports a huge number, whereas cgroup v2 reports `max` and an
+    // rlimit `unlimited`.
     Ok(text.parse::<u64>().ok().filter(|bytes| *bytes < 1 << 60).map(|bytes| bytes / 1024))
 }
 

@@ -1,7 +1,8 @@
 //! Resource faults, with one module per resource.
 //!
-//! Like pauses, they apply to *processes*: a daemon that is restarted during the fault is not limited. On a dead daemon they have
-//! no effect and are not an error. Overlapping faults of one resource share a limit, which is removed when the last of them ends.
+//! Like pauses, they apply to *processes*: a daemon that is restarted during the fault is not
+//! limited. On a dead daemon they have no effect and are not an error. Overlapping faults of one
+//! resource share a limit, which is removed when the last of them ends.
 
 mod cgroup;
 mod cpu;

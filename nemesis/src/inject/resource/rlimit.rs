@@ -1,7 +1,8 @@
-//! Changes soft resource limits of running processes with `prlimit`, and implements the descriptor fault. Hard limits are left
-//! alone, because raising them again needs privileges.
+//! Changes soft resource limits of running processes with `prlimit`, and implements the descriptor
+//! fault. Hard limits are left alone, because raising them again needs privileges.
 //!
-//! The original limit is journalled and restored, because it may differ from the node's current default.
+//! The original limit is journalled and restored, because it may differ from the node's current
+//! default.
 
 use labrys_host::{Host, ProcessIdentity};
 
@@ -27,11 +28,17 @@ impl Resource {
     pub fn limit(self, host: &dyn Host, process: ProcessIdentity) -> Result<String, StepError> {
         let limits = cat(host, &format!("/proc/{}/limits", process.pid))?;
         let line = limits.lines().find_map(|line| line.strip_prefix(self.line));
-        Ok(line.and_then(|line| line.split_whitespace().next()).ok_or("its limits are unknown")?.to_owned())
+        Ok(line
+            .and_then(|line| line.split_whitespace().next())
+            .ok_or("its limits are unknown")?
+            .to_owned())
     }
 
     pub fn set(self, host: &dyn Host, process: ProcessIdentity, limit: &str) -> StepResult {
-        host.run("prlimit", &["--pid", &process.pid.to_string(), &format!("--{}={limit}:", self.option)])?;
+        host.run(
+            "prlimit",
+            &["--pid", &process.pid.to_string(), &format!("--{}={limit}:", self.option)],
+        )?;
         Ok(())
     }
 
@@ -44,8 +51,9 @@ impl Resource {
     }
 }
 
-/// Lowers each process's limit to just above its highest open descriptor, so that it cannot open files or accept connections.
-/// Open descriptors keep working, and free descriptor numbers below the limit can still be used.
+/// Lowers each process's limit to just above its highest open descriptor, so that it cannot open
+/// files or accept connections. Open descriptors keep working, and free descriptor numbers below
+/// the limit can still be used.
 pub(in crate::inject) struct Descriptors;
 
 const OPEN_FILES: Resource = Resource { option: "nofile", line: "Max open files" };
@@ -54,15 +62,18 @@ impl Injector for Descriptors {
     fn prepare(&self, node: &Node<'_>) -> StepResult {
         let new_plan = |process| OPEN_FILES.plan(node.host, process);
         plan(node, new_plan)?;
-        let others =
-            node.live_daemon()?.map(|(daemon, _)| node.host.other_processes(daemon)).unwrap_or_default();
+        let others = node
+            .live_daemon()?
+            .map(|(daemon, _)| node.host.other_processes(daemon))
+            .unwrap_or_default();
         others.into_iter().try_for_each(|process| plan_for(node, process, new_plan))
     }
 
     fn apply(&self, node: &Node<'_>) -> StepResult {
         for limit in node.earlier().filter_map(limit_in) {
-            let lowered = highest_descriptor(node.host, limit.process)
-                .and_then(|highest| OPEN_FILES.set(node.host, limit.process, &(highest + 1).to_string()));
+            let lowered = highest_descriptor(node.host, limit.process).and_then(|highest| {
+                OPEN_FILES.set(node.host, limit.process, &(highest + 1).to_string())
+            });
             node.unless_gone(limit.process, lowered)?;
         }
         Ok(())
@@ -75,7 +86,11 @@ impl Injector for Descriptors {
             let read = OPEN_FILES.limit(node.host, limit.process);
             let Some(now) = node.unless_gone(limit.process, read)? else { continue };
             let usual = limit.back_to.as_deref().map_or(u64::MAX, number);
-            node.record(Effect::DescriptorsLimited { process: limit.process, limit: number(&now), usual });
+            node.record(Effect::DescriptorsLimited {
+                process: limit.process,
+                limit: number(&now),
+                usual,
+            });
         }
         Ok(())
     }
@@ -94,7 +109,8 @@ impl Injector for Descriptors {
     fn verify_undone(&self, node: &Node<'_>) -> StepResult {
         let limits = node.earlier().filter_map(limit_in);
         for limit in limits.filter(|limit| others_with(node, limit).next().is_none()) {
-            if node.unless_gone(limit.process, OPEN_FILES.is_restored(node, limit))? == Some(false) {
+            if node.unless_gone(limit.process, OPEN_FILES.is_restored(node, limit))? == Some(false)
+            {
                 return Err("its limit of open files has not been restored".into());
             }
         }

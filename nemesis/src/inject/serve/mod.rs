@@ -1,10 +1,12 @@
 //! The nemesis process: a request loop that undoes all faults when it exits, for whatever reason.
 //!
-//! It is a separate process, so that no fault is left behind when the harness dies. It exits at the end of its input, on a
-//! malformed line, on a write error and on a panic, and always first undoes all faults and verifies that they are gone. Faults that cannot
-//! be undone stay in the journal for [`crate::heal`]. When restarted on the same journal, it first undoes its predecessor's faults.
+//! It is a separate process, so that no fault is left behind when the harness dies. It exits at the
+//! end of its input, on a malformed line, on a write error and on a panic, and always first undoes
+//! all faults and verifies that they are gone. Faults that cannot be undone stay in the journal for
+//! [`crate::heal`]. When restarted on the same journal, it first undoes its predecessor's faults.
 //!
-//! Call [`ignore_terminal_signals`] first: Ctrl-C signals the whole foreground process group, and the nemesis must exit last.
+//! Call [`ignore_terminal_signals`] first: Ctrl-C signals the whole foreground process group, and
+//! the nemesis must exit last.
 
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Read, Write};
@@ -26,7 +28,8 @@ use crate::lines;
 use crate::poll::Timeouts;
 use crate::types::{Failure, Request};
 
-/// Maximum size of a request: about a hundred times the request for the largest partition of a hundred nodes.
+/// Maximum size of a request: about a hundred times the request for the largest partition of a
+/// hundred nodes.
 const MAXIMUM_LINE_BYTES: u64 = 16 * 1024 * 1024;
 
 /// The configuration of a nemesis.
@@ -36,7 +39,8 @@ pub struct ServeConfig {
     pub run_tag: RunTag,
     /// Path of the journal.
     pub journal: PathBuf,
-    /// The testbed's configuration, stored in the journal so that `labrys heal` can reach the hosts.
+    /// The testbed's configuration, stored in the journal so that `labrys heal` can reach the
+    /// hosts.
     pub testbed: serde_json::Value,
     /// The initial daemon specifications; see [`Request::SetDaemons`].
     #[serde(default)]
@@ -61,7 +65,8 @@ pub enum ServeError {
     Connection(#[from] std::io::Error),
     #[error("the nemesis panicked")]
     Panicked,
-    /// Some faults could not be undone, and remain in the journal. `cause` is the error that ended the loop, if any.
+    /// Some faults could not be undone, and remain in the journal. `cause` is the error that ended
+    /// the loop, if any.
     #[error("{failure}{}", cause_suffix(.cause))]
     LeftBehind { failure: Failure, cause: Option<Box<ServeError>> },
 }
@@ -70,9 +75,10 @@ fn cause_suffix(cause: &Option<Box<ServeError>>) -> String {
     cause.as_ref().map(|cause| format!(" (after: {cause})")).unwrap_or_default()
 }
 
-/// Starts a new session with a raised scheduling priority, so that faults are on time on a busy machine. The priority needs root
-/// and autogroups (sched(7), "The autogroup feature"); otherwise this is a plain `setsid`. Sessions started from it, such as
-/// those of nodes, have normal priority.
+/// Starts a new session with a raised scheduling priority, so that faults are on time on a busy
+/// machine. The priority needs root and autogroups (sched(7), "The autogroup feature"); otherwise
+/// this is a plain `setsid`. Sessions started from it, such as those of nodes, have normal
+/// priority.
 ///
 /// Async-signal-safe, so it may be called between fork and exec.
 ///
@@ -80,18 +86,23 @@ fn cause_suffix(cause: &Option<Box<ServeError>>) -> String {
 /// This process is a process group leader.
 pub fn start_high_priority_session() -> nix::Result<()> {
     nix::unistd::setsid()?;
-    if let Ok(niceness) = open(c"/proc/self/autogroup", OFlag::O_WRONLY | OFlag::O_CLOEXEC, Mode::empty()) {
+    if let Ok(niceness) =
+        open(c"/proc/self/autogroup", OFlag::O_WRONLY | OFlag::O_CLOEXEC, Mode::empty())
+    {
         let _ = nix::unistd::write(niceness, b"-10");
     }
     Ok(())
 }
 
-/// Detaches from the terminal's session and survives SIGINT, SIGTERM and SIGHUP. The signals are caught rather than ignored,
-/// because the daemons that this process starts would otherwise ignore them too.
+/// Detaches from the terminal's session and survives SIGINT, SIGTERM and SIGHUP. The signals are
+/// caught rather than ignored, because the daemons that this process starts would otherwise ignore
+/// them too.
 pub fn ignore_terminal_signals() -> std::io::Result<()> {
     // Fails only for a process group leader, e.g. when started by a shell.
     let _ = nix::unistd::setsid();
-    for signal in [signal_hook::consts::SIGINT, signal_hook::consts::SIGTERM, signal_hook::consts::SIGHUP] {
+    for signal in
+        [signal_hook::consts::SIGINT, signal_hook::consts::SIGTERM, signal_hook::consts::SIGHUP]
+    {
         signal_hook::flag::register(signal, Arc::new(AtomicBool::new(false)))?;
     }
     Ok(())
@@ -100,7 +111,8 @@ pub fn ignore_terminal_signals() -> std::io::Result<()> {
 /// Serves requests until the input ends, then undoes all faults.
 ///
 /// # Errors
-/// The loop ended abnormally. All faults are undone unless the error lists some that are left behind.
+/// The loop ended abnormally. All faults are undone unless the error lists some that are left
+/// behind.
 pub fn serve(
     config: ServeConfig,
     hosts: Vec<Arc<dyn Host>>,
@@ -140,7 +152,12 @@ fn handle_requests(
         // A line without a newline means that the harness died while writing it.
         let request: Request = match serde_json::from_slice(&text) {
             Ok(request) if text.ends_with(b"\n") => request,
-            Ok(_) => return Err(ServeError::Malformed { line, detail: "the line is truncated".to_owned() }),
+            Ok(_) => {
+                return Err(ServeError::Malformed {
+                    line,
+                    detail: "the line is truncated".to_owned(),
+                });
+            }
             Err(error) => return Err(ServeError::Malformed { line, detail: error.to_string() }),
         };
         let outcome = engine.answer(request);

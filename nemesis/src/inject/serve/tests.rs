@@ -17,7 +17,10 @@ fn config(directory: &Path) -> ServeConfig {
         run_tag: "test".parse().unwrap(),
         journal: directory.join("journal.jsonl"),
         testbed: serde_json::Value::Null,
-        daemons: BTreeMap::from([("n1".to_owned(), daemon_spec()), ("n2".to_owned(), daemon_spec())]),
+        daemons: BTreeMap::from([
+            ("n1".to_owned(), daemon_spec()),
+            ("n2".to_owned(), daemon_spec()),
+        ]),
         programs: Programs::default(),
         timeouts: SHORT_TIMEOUTS,
     }
@@ -65,7 +68,8 @@ impl Read for AssertFaulty<'_> {
 #[test]
 fn the_end_of_the_input_undoes_everything() {
     let hosts = [fake_host(1), fake_host(2)];
-    let (result, responses) = run_over(&hosts, Cursor::new(two_faults()).chain(AssertFaulty(&hosts)));
+    let (result, responses) =
+        run_over(&hosts, Cursor::new(two_faults()).chain(AssertFaulty(&hosts)));
     result.unwrap();
     assert_eq!(responses.len(), 2);
     assert!(responses.iter().all(|response| matches!(response, Ok(faults) if faults.len() == 1)));
@@ -77,7 +81,9 @@ fn a_malformed_truncated_or_endless_line_undoes_everything() {
     let whole = lines_of(&[Request::UndoAll]);
     let endless = "x".repeat(usize::try_from(MAXIMUM_LINE_BYTES).unwrap() + 1);
     let cut_off = &whole[..whole.len() - 1];
-    for malformed in ["nonsense\n", "{\"undo\":1}\n", "\n", "\u{0}\n", cut_off, &whole[..5], &endless] {
+    for malformed in
+        ["nonsense\n", "{\"undo\":1}\n", "\n", "\u{0}\n", cut_off, &whole[..5], &endless]
+    {
         let hosts = [fake_host(1), fake_host(2)];
         let (result, responses) = run_over(&hosts, Cursor::new(two_faults() + malformed));
         assert!(matches!(result, Err(ServeError::Malformed { line: 3, .. })), "{result:?}");
@@ -122,7 +128,8 @@ fn a_broken_connection_undoes_everything() {
     assert_clean(&hosts);
 
     let directory = tempfile::tempdir().unwrap();
-    let result = serve(config(directory.path()), as_hosts(&hosts), Cursor::new(two_faults()), Broken);
+    let result =
+        serve(config(directory.path()), as_hosts(&hosts), Cursor::new(two_faults()), Broken);
     assert!(matches!(result, Err(ServeError::Connection(_))), "{result:?}");
     assert!(hosts[0].done().iter().any(|done| done == "signal Stop 100"), "the fault was applied");
     assert_clean(&hosts);
@@ -141,8 +148,12 @@ fn a_fault_that_cannot_be_undone_at_the_end_is_reported_and_stays_in_the_journal
     let hosts = [fake_host(1), fake_host(2)];
     let directory = tempfile::tempdir().unwrap();
     hosts[0].state().ignored_signals.push(labrys_host::Signal::Continue);
-    let result =
-        serve(config(directory.path()), as_hosts(&hosts), Cursor::new(two_faults() + "?\n"), Vec::new());
+    let result = serve(
+        config(directory.path()),
+        as_hosts(&hosts),
+        Cursor::new(two_faults() + "?\n"),
+        Vec::new(),
+    );
     let Err(ServeError::LeftBehind { failure, cause }) = result else { panic!("{result:?}") };
     assert_eq!(failure.left_behind, [0]);
     assert!(matches!(cause.as_deref(), Some(ServeError::Malformed { .. })));

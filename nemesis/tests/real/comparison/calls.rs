@@ -1,4 +1,5 @@
-//! Random system calls, and a player that makes them and records what a program could see after each.
+//! Random system calls, and a player that makes them and records what a program could see after
+//! each.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File, OpenOptions};
@@ -60,7 +61,8 @@ impl Call {
         let directory = pick(&DIRECTORIES);
         let synced = pick(&[".", "d", "d/e"]);
         let [one, other] = [(); 2].map(|()| pick(&[&FILES[..], &DIRECTORIES].concat()));
-        let open_flags = [0, 0, libc::O_TRUNC, libc::O_EXCL, libc::O_APPEND, libc::O_DSYNC, libc::O_SYNC];
+        let open_flags =
+            [0, 0, libc::O_TRUNC, libc::O_EXCL, libc::O_APPEND, libc::O_DSYNC, libc::O_SYNC];
         let rename_flags = [RenameFlags::empty(), RenameFlags::NOREPLACE, RenameFlags::EXCHANGE];
         match rng.random_range(0..50) {
             0..7 => Call::Open(file, libc::O_CREAT | open_flags.choose(rng).unwrap()),
@@ -87,7 +89,8 @@ impl FileCall {
         let length = rng.random_range(1..scale);
         let keep = FallocateFlags::KEEP_SIZE;
         let zero = FallocateFlags::ZERO_RANGE;
-        let modes = [FallocateFlags::empty(), keep, keep | FallocateFlags::PUNCH_HOLE, zero, zero | keep];
+        let modes =
+            [FallocateFlags::empty(), keep, keep | FallocateFlags::PUNCH_HOLE, zero, zero | keep];
         match rng.random_range(0..24) {
             0..14 => FileCall::Write(offset, length as usize, rng.random_range(1..=255)),
             14..16 => FileCall::Truncate(offset),
@@ -106,7 +109,8 @@ pub struct Player {
     command_file: PathBuf,
     /// The open files and their flags.
     files: Vec<(File, i32)>,
-    /// Inodes are numbered in the order in which they appear, which is the same on every file system.
+    /// Inodes are numbered in the order in which they appear, which is the same on every file
+    /// system.
     ids: BTreeMap<u64, Id>,
     /// A descriptor for each inode, so that its number is not reused.
     pinned: Vec<File>,
@@ -151,12 +155,18 @@ impl Player {
         let path = |name: Name| self.root.join(name);
         match *call {
             Call::Open(name, flags) => {
-                let file = OpenOptions::new().read(true).write(true).custom_flags(flags).open(path(name))?;
+                let file = OpenOptions::new()
+                    .read(true)
+                    .write(true)
+                    .custom_flags(flags)
+                    .open(path(name))?;
                 self.identify(&path_of(&file), 0);
                 self.files.push((file, flags));
             }
             Call::MakeDirectory(name) => fs::create_dir(path(name))?,
-            Call::MakeSocket(name) => rustix::fs::mknodat(CWD, path(name), FileType::Socket, Mode::RWXU, 0)?,
+            Call::MakeSocket(name) => {
+                rustix::fs::mknodat(CWD, path(name), FileType::Socket, Mode::RWXU, 0)?
+            }
             Call::Symlink(target, name) => symlink(target, path(name))?,
             Call::Link(target, name) => fs::hard_link(path(target), path(name))?,
             Call::Rename(from, to, flags) => {
@@ -165,8 +175,10 @@ impl Player {
             Call::Unlink(name) => fs::remove_file(path(name))?,
             Call::RemoveDirectory(name) => fs::remove_dir(path(name))?,
             Call::SyncDirectory(name) => {
-                let directory =
-                    OpenOptions::new().read(true).custom_flags(libc::O_DIRECTORY).open(path(name))?;
+                let directory = OpenOptions::new()
+                    .read(true)
+                    .custom_flags(libc::O_DIRECTORY)
+                    .open(path(name))?;
                 directory.sync_all()?;
                 return Ok(Some(Synced::Directory(self.ids[&directory.metadata()?.ino()])));
             }
@@ -190,14 +202,24 @@ impl Player {
         match *call {
             FileCall::Write(offset, length, byte) => {
                 file.write_all_at(&vec![byte; length], offset)?;
-                let offset = if flags & libc::O_APPEND == 0 { offset } else { before.len() } as usize;
-                return Ok((flags & libc::O_DSYNC != 0).then_some(Synced::Data(id, offset..offset + length)));
+                let offset =
+                    if flags & libc::O_APPEND == 0 { offset } else { before.len() } as usize;
+                return Ok((flags & libc::O_DSYNC != 0)
+                    .then_some(Synced::Data(id, offset..offset + length)));
             }
             FileCall::Truncate(length) => file.set_len(length)?,
-            FileCall::Allocate(offset, length, mode) => rustix::fs::fallocate(file, mode, offset, length)?,
+            FileCall::Allocate(offset, length, mode) => {
+                rustix::fs::fallocate(file, mode, offset, length)?
+            }
             FileCall::SetMode(mode) => file.set_permissions(PermissionsExt::from_mode(mode))?,
             FileCall::Link(name) => {
-                rustix::fs::linkat(CWD, path_of(file), CWD, self.root.join(name), AtFlags::SYMLINK_FOLLOW)?;
+                rustix::fs::linkat(
+                    CWD,
+                    path_of(file),
+                    CWD,
+                    self.root.join(name),
+                    AtFlags::SYMLINK_FOLLOW,
+                )?;
             }
             FileCall::Sync => return file.sync_all().map(|()| Some(Synced::File(id))),
             FileCall::SyncData => return file.sync_data().map(|()| Some(Synced::File(id))),
@@ -211,7 +233,8 @@ impl Player {
     }
 
     fn identify(&mut self, path: &Path, flags: i32) -> Id {
-        let file = OpenOptions::new().read(true).custom_flags(libc::O_PATH | flags).open(path).unwrap();
+        let file =
+            OpenOptions::new().read(true).custom_flags(libc::O_PATH | flags).open(path).unwrap();
         let next = self.ids.len();
         *self.ids.entry(file.metadata().unwrap().ino()).or_insert_with(|| {
             self.pinned.push(file);
@@ -231,10 +254,12 @@ impl Player {
         let known = self.ids.get(&metadata.ino()).copied();
         let id = known.unwrap_or_else(|| self.identify(path, libc::O_NOFOLLOW));
         if metadata.is_dir() {
-            let mut names: Vec<_> = fs::read_dir(path).unwrap().map(|it| it.unwrap().file_name()).collect();
+            let mut names: Vec<_> =
+                fs::read_dir(path).unwrap().map(|it| it.unwrap().file_name()).collect();
             names.sort();
-            let entries =
-                names.into_iter().map(|name| (name.clone(), self.read_inode(&path.join(name), state)));
+            let entries = names
+                .into_iter()
+                .map(|name| (name.clone(), self.read_inode(&path.join(name), state)));
             let entries = entries.collect();
             state.directories.insert(id, entries);
         } else if metadata.is_file() {

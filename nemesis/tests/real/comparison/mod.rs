@@ -1,5 +1,6 @@
-//! Random sequences of system calls on the FUSE disks and on a real ext4. Without a power cut, all must behave alike. After one, each must
-//! be in a state that the [`specification`] allows; that ext4 is, shows that the specification demands no more than Linux gives.
+//! Random sequences of system calls on the FUSE disks and on a real ext4. Without a power cut, all
+//! must behave alike. After one, each must be in a state that the [`specification`] allows; that
+//! ext4 is, shows that the specification demands no more than Linux gives.
 
 mod calls;
 mod specification;
@@ -21,7 +22,8 @@ fn cases() -> u64 {
     std::env::var("LABRYS_DISK_CASES").map_or(12, |cases| cases.parse().unwrap())
 }
 
-/// Plays each sequence, cuts the power, and checks what is left. Returns the result of each call and the state after it.
+/// Plays each sequence, cuts the power, and checks what is left. Returns the result of each call
+/// and the state after it.
 fn play_and_cut(kind: DiskKind, losses: &[PowerLoss]) -> Vec<(String, State)> {
     let mut seen = Vec::new();
     let mut cuts_with_loss = 0;
@@ -29,7 +31,8 @@ fn play_and_cut(kind: DiskKind, losses: &[PowerLoss]) -> Vec<(String, State)> {
         for (seed, loss) in (0..cases()).zip(losses.iter().cycle()) {
             let mut rng = Seed(seed).rng();
             let mut player = Player::new(stage.path(&seed.to_string()), stage.command_file());
-            let results: Vec<String> = (0..CALLS).map(|_| player.play(&Call::random(&mut rng))).collect();
+            let results: Vec<String> =
+                (0..CALLS).map(|_| player.play(&Call::random(&mut rng))).collect();
             let visible = player.read_state();
             player.close_all();
             stage.cut_power(seed, *loss);
@@ -58,13 +61,18 @@ fn a_power_cut_leaves_only_allowed_states() {
 #[requires("root", "mkfs.ext4", "loop devices")]
 #[test]
 fn ext4_gives_the_same_results_and_leaves_only_allowed_states() {
-    inside_root_namespaces("comparison::ext4_gives_the_same_results_and_leaves_only_allowed_states", || {
-        let [ours, real] =
-            [DiskKind::Fuse, DiskKind::Ext4].map(|kind| play_and_cut(kind, &[PowerLoss::Everything]));
-        for (number, ((our_result, our_state), (result, state))) in ours.iter().zip(&real).enumerate() {
-            let place = format!("seed {}, call {}", number / CALLS, number % CALLS);
-            assert_eq!(our_result, result, "{place}");
-            assert!(our_state == state, "{place}: the names or contents differ after {result}");
-        }
-    });
+    inside_root_namespaces(
+        "comparison::ext4_gives_the_same_results_and_leaves_only_allowed_states",
+        || {
+            let [ours, real] = [DiskKind::Fuse, DiskKind::Ext4]
+                .map(|kind| play_and_cut(kind, &[PowerLoss::Everything]));
+            for (number, ((our_result, our_state), (result, state))) in
+                ours.iter().zip(&real).enumerate()
+            {
+                let place = format!("seed {}, call {}", number / CALLS, number % CALLS);
+                assert_eq!(our_result, result, "{place}");
+                assert!(our_state == state, "{place}: the names or contents differ after {result}");
+            }
+        },
+    );
 }

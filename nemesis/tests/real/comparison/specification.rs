@@ -1,7 +1,7 @@
 //! The states that a power cut may leave, as `docs/faults.md` describes them.
 //!
-//! The specification knows only what a program saw: the state after each call, and which syncs returned. A *moment* is an index into
-//! those states.
+//! The specification knows only what a program saw: the state after each call, and which syncs
+//! returned. A *moment* is an index into those states.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -43,7 +43,8 @@ impl History {
         match left.files.iter().find(|(file, content)| !self.allows_content(**file, content)) {
             None => Ok(()),
             Some((file, content)) => {
-                let runs: Vec<_> = content.chunk_by(u8::eq).map(|run| (run[0], run.len())).collect();
+                let runs: Vec<_> =
+                    content.chunk_by(u8::eq).map(|run| (run[0], run.len())).collect();
                 Err(format!("file {file} may not hold these runs of bytes: {runs:?}"))
             }
         }
@@ -51,21 +52,27 @@ impl History {
 
     /// Returns the moments since the last sync that `covers` accepts or that covers everything.
     fn since(&self, covers: impl Fn(&Synced) -> bool) -> Range<usize> {
-        let last = self.syncs.iter().rfind(|(_, synced)| *synced == Synced::Everything || covers(synced));
+        let last =
+            self.syncs.iter().rfind(|(_, synced)| *synced == Synced::Everything || covers(synced));
         last.map_or(0, |(moment, _)| *moment)..self.states.len()
     }
 
-    /// Each directory has the entries of some moment since its last sync. With a journal, that is one moment for all directories.
+    /// Each directory has the entries of some moment since its last sync. With a journal, that is
+    /// one moment for all directories.
     fn allows_names(&self, kind: DiskKind, left: &State) -> bool {
         let is_tree_of = |moment: usize| self.states[moment].directories == left.directories;
         match kind {
             DiskKind::Fuse => left.directories.iter().all(|(id, entries)| {
                 let mut moments = self.since(|synced| *synced == Synced::Directory(*id));
-                moments.any(|at| self.states[at].directories.get(id).unwrap_or(&BTreeMap::new()) == entries)
+                moments.any(|at| {
+                    self.states[at].directories.get(id).unwrap_or(&BTreeMap::new()) == entries
+                })
             }),
             DiskKind::Journaled => self.since(|_| true).any(is_tree_of),
             // ext4 does not commit its journal for a file whose metadata is already durable.
-            DiskKind::Ext4 => self.since(|synced| matches!(synced, Synced::Directory(_))).any(is_tree_of),
+            DiskKind::Ext4 => {
+                self.since(|synced| matches!(synced, Synced::Directory(_))).any(is_tree_of)
+            }
         }
     }
 
@@ -73,7 +80,8 @@ impl History {
         self.states[moment].files.get(&file).map_or(&[], Vec::as_slice)
     }
 
-    /// The length is that of some moment since the file's last sync, and each sector fits that moment.
+    /// The length is that of some moment since the file's last sync, and each sector fits that
+    /// moment.
     fn allows_content(&self, file: Id, left: &[u8]) -> bool {
         self.since(|synced| *synced == Synced::File(file)).any(|moment| {
             let mut sectors = left.chunks(SECTOR).zip((0..).step_by(SECTOR));
@@ -82,37 +90,56 @@ impl History {
         })
     }
 
-    /// A growth may have got only part of the way: ext4 records the end of a page that it has written, or of a range that it has zeroed.
-    /// Synced data is not cut off, except by a later truncation.
+    /// A growth may have got only part of the way: ext4 records the end of a page that it has
+    /// written, or of a range that it has zeroed. Synced data is not cut off, except by a later
+    /// truncation.
     fn allows_length(&self, file: Id, moment: usize, length: usize) -> bool {
-        let [before, after] = [moment.saturating_sub(1), moment].map(|at| self.content(file, at).len());
+        let [before, after] =
+            [moment.saturating_sub(1), moment].map(|at| self.content(file, at).len());
         let is_unsynced = moment > self.since(|synced| *synced == Synced::File(file)).start;
         let is_partial = is_unsynced && (before..after).contains(&length);
         let keeps = |(at, synced): &(usize, Synced)| match synced {
-            Synced::Data(id, range) if *id == file && range.start < self.content(file, *at).len() => {
-                length >= range.end.min(self.content(file, *at).len()).min(self.shortest(file, *at, moment))
+            Synced::Data(id, range)
+                if *id == file && range.start < self.content(file, *at).len() =>
+            {
+                length
+                    >= range
+                        .end
+                        .min(self.content(file, *at).len())
+                        .min(self.shortest(file, *at, moment))
             }
             Synced::Data(..) | Synced::File(_) | Synced::Directory(_) | Synced::Everything => true,
         };
         (length == after || is_partial) && self.syncs.iter().all(keeps)
     }
 
-    /// A sector is whole: it holds what it held at some moment since its last sync. Truncations up to the moment of the length apply to
-    /// it, and what lay beyond the end of the file reads as zero.
-    fn allows_sector(&self, file: Id, moment_of_length: usize, offset: usize, sector: &[u8]) -> bool {
+    /// A sector is whole: it holds what it held at some moment since its last sync. Truncations up
+    /// to the moment of the length apply to it, and what lay beyond the end of the file reads as
+    /// zero.
+    fn allows_sector(
+        &self,
+        file: Id,
+        moment_of_length: usize,
+        offset: usize,
+        sector: &[u8],
+    ) -> bool {
         let covers = |synced: &Synced| match synced {
             Synced::File(id) => *id == file,
-            Synced::Data(id, range) => *id == file && range.start < offset + SECTOR && offset < range.end,
+            Synced::Data(id, range) => {
+                *id == file && range.start < offset + SECTOR && offset < range.end
+            }
             Synced::Directory(_) | Synced::Everything => false,
         };
         self.since(covers).any(|moment| {
             let content = self.content(file, moment);
-            let content = &content[..content.len().min(self.shortest(file, moment, moment_of_length))];
+            let content =
+                &content[..content.len().min(self.shortest(file, moment, moment_of_length))];
             sector.iter().zip(offset..).all(|(byte, at)| byte == content.get(at).unwrap_or(&0))
         })
     }
 
-    /// Returns the least length of a file from one moment to another; unlimited if that other is earlier.
+    /// Returns the least length of a file from one moment to another; unlimited if that other is
+    /// earlier.
     fn shortest(&self, file: Id, from: usize, to: usize) -> usize {
         (from..=to).map(|moment| self.content(file, moment).len()).min().unwrap_or(usize::MAX)
     }
@@ -122,8 +149,12 @@ impl History {
 fn the_specification_rejects_what_no_disk_leaves() {
     let state = |content: &str| State { files: [(1, content.into())].into(), ..State::default() };
     let allowed = |contents: &[&str], sync: (usize, Synced), left: &[&'static str]| -> Vec<&str> {
-        let history = History { states: contents.iter().copied().map(state).collect(), syncs: vec![sync] };
-        left.iter().copied().filter(|left| history.allows(DiskKind::Ext4, &state(left)).is_ok()).collect()
+        let history =
+            History { states: contents.iter().copied().map(state).collect(), syncs: vec![sync] };
+        left.iter()
+            .copied()
+            .filter(|left| history.allows(DiskKind::Ext4, &state(left)).is_ok())
+            .collect()
     };
     let appends = ["", "A", "AB"];
     let left = ["", "\0", "A", "A\0", "\0B", "AB", "B"];

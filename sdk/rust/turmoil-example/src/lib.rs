@@ -1,7 +1,8 @@
 //! Tests a replicated register with turmoil and Labrys. Run it with `cargo test -- --nocapture`.
 //!
-//! A primary applies writes and forwards them to a backup, without waiting for it. The network delays messages and loses some, so requests
-//! time out. Reading from the primary is linearizable. Reading from the backup is not.
+//! A primary applies writes and forwards them to a backup, without waiting for it. The network
+//! delays messages and loses some, so requests time out. Reading from the primary is linearizable.
+//! Reading from the backup is not.
 
 #![cfg(test)]
 
@@ -63,7 +64,8 @@ async fn call(server: &str, request: u8) -> turmoil::Result<Option<u8>> {
     let socket = UdpSocket::bind(("0.0.0.0", 0)).await?;
     socket.send_to(&[request], (server, PORT)).await?;
     let mut response = [0];
-    let received = tokio::time::timeout(Duration::from_millis(100), socket.recv_from(&mut response)).await;
+    let received =
+        tokio::time::timeout(Duration::from_millis(100), socket.recv_from(&mut response)).await;
     Ok(received.ok().transpose()?.map(|_| response[0]))
 }
 
@@ -94,7 +96,12 @@ fn simulate(seed: u64, read_from: &'static str) -> Vec<Operation<Op>> {
                 let start = now();
                 // A read without a response says nothing, and is left out.
                 if let Some(seen) = call(read_from, READ).await? {
-                    history.borrow_mut().push(Operation::completed(client, Op::Read(seen), start, now()));
+                    history.borrow_mut().push(Operation::completed(
+                        client,
+                        Op::Read(seen),
+                        start,
+                        now(),
+                    ));
                 }
             }
             Ok(())
@@ -108,7 +115,10 @@ fn simulate(seed: u64, read_from: &'static str) -> Vec<Operation<Op>> {
 fn reading_from_the_primary_is_linearizable() {
     for seed in 0..3 {
         let history = simulate(seed, "primary");
-        assert!(history.iter().any(|operation| operation.end.is_none()), "seed {seed}: no write timed out");
+        assert!(
+            history.iter().any(|operation| operation.end.is_none()),
+            "seed {seed}: no write timed out"
+        );
         let verdict = check(&Register, &history);
         assert_eq!(verdict.validity(), Validity::Valid, "seed {seed}: {verdict}");
     }

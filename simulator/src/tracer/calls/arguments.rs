@@ -29,7 +29,8 @@ macro_rules! integers {
 
 integers!(i32, u32, i64, u64);
 
-/// A function that takes a [`Call`], followed by as many of the system call's arguments as it needs.
+/// A function that takes a [`Call`], followed by as many of the system call's arguments as it
+/// needs.
 pub trait Emulation<Arguments> {
     fn run(self, call: &mut Call<'_>) -> Outcome;
 }

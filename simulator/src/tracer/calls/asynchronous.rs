@@ -1,5 +1,5 @@
-//! The kernel's asynchronous I/O (io_submit(2)). On the file systems that programs can write, a read or a
-//! write is complete when it has been submitted. Only those are allowed.
+//! The kernel's asynchronous I/O (io_submit(2)). On the file systems that programs can write, a
+//! read or a write is complete when it has been submitted. Only those are allowed.
 
 use libc::{iocb, timespec};
 use rustix::fs::FileType;
@@ -14,7 +14,12 @@ use crate::tracer::world::State;
 const READS: [u16; 2] = [0, 7];
 const WRITES: [u16; 2] = [1, 8];
 
-pub fn submit(call: &mut Call<'_>, _context: Address, count: i64, requests: Pointer<Address>) -> Outcome {
+pub fn submit(
+    call: &mut Call<'_>,
+    _context: Address,
+    count: i64,
+    requests: Pointer<Address>,
+) -> Outcome {
     for request in call.memory.get_all(requests, count.try_into().map_err(|_| Errno::INVAL)?)? {
         let request = call.memory.get(Pointer::<iocb>::new(request))?;
         let operation = request.aio_lio_opcode;
@@ -62,8 +67,9 @@ pub fn get_events(
 
 /// Counts the events in a context, which is the address of a `struct aio_ring`.
 fn completed(call: &Call<'_>, context: u64) -> Result<u64, Failure> {
-    let field =
-        |index: u64| call.memory.half_word(context + 4 * index).map(u64::from).map_err(|_| Errno::INVAL);
+    let field = |index: u64| {
+        call.memory.half_word(context + 4 * index).map(u64::from).map_err(|_| Errno::INVAL)
+    };
     let size = field(1)?;
     let head = field(2)?;
     let tail = field(3)?;

@@ -21,12 +21,12 @@ use crate::tracer::world::{OnStop, Pending, Process, State, Wait, World};
 
 const EMULATING: &str = "emulating a system call";
 
-/// The kernel's code for a call that a signal has interrupted. It becomes `EINTR`, or a restart if the
-/// handler has `SA_RESTART`.
+/// The kernel's code for a call that a signal has interrupted. It becomes `EINTR`, or a restart if
+/// the handler has `SA_RESTART`.
 const ERESTARTSYS: i64 = 512;
 
-/// The polling interval of a blocked call that has no descriptor to wait on, such as a file lock. It trades
-/// wake-up latency against the CPU time of the retries.
+/// The polling interval of a blocked call that has no descriptor to wait on, such as a file lock.
+/// It trades wake-up latency against the CPU time of the retries.
 const RETRY_NS: i64 = 2 * MILLISECOND;
 
 /// The signals whose default action is to do nothing, and the one with which devices stop a thread.
@@ -125,11 +125,16 @@ impl Descriptor {
     }
 
     pub fn is_ready(&self, events: PollFlags) -> Result<bool, Errno> {
-        Ok(retry_on_intr(|| poll(&mut [PollFd::new(&self.file, events)], Some(&Timespec::default())))? > 0)
+        Ok(retry_on_intr(|| {
+            poll(&mut [PollFd::new(&self.file, events)], Some(&Timespec::default()))
+        })? > 0)
     }
 
     /// Calls `body` with `O_NONBLOCK` set. No other thread runs meanwhile, so none can notice.
-    pub fn without_blocking<T>(&self, body: impl FnOnce() -> Result<T, Failure>) -> Result<T, Failure> {
+    pub fn without_blocking<T>(
+        &self,
+        body: impl FnOnce() -> Result<T, Failure>,
+    ) -> Result<T, Failure> {
         let flags = fcntl_getfl(&self.file)?;
         fcntl_setfl(&self.file, flags | OFlags::NONBLOCK)?;
         let result = body();
@@ -149,14 +154,19 @@ pub struct Signals {
 
 impl Signals {
     pub fn of(tid: Tid) -> Result<Signals, Error> {
-        let status = std::fs::read(format!("/proc/{tid}/status")).doing("reading a thread's signals")?;
+        let status =
+            std::fs::read(format!("/proc/{tid}/status")).doing("reading a thread's signals")?;
         let status = String::from_utf8_lossy(&status);
         let field = |name: &str| {
             let text = status.lines().find_map(|line| line.strip_prefix(name)).unwrap_or_default();
             u64::from_str_radix(text.trim(), 16).doing("parsing a thread's signals")
         };
         let ignored = field("SigIgn:")? | (IGNORED_BY_DEFAULT & !field("SigCgt:")?);
-        Ok(Signals { pending: field("SigPnd:")? | field("ShdPnd:")?, blocked: field("SigBlk:")?, ignored })
+        Ok(Signals {
+            pending: field("SigPnd:")? | field("ShdPnd:")?,
+            blocked: field("SigBlk:")?,
+            ignored,
+        })
     }
 
     /// Returns whether a signal interrupts a call that waits with the signals in `mask` blocked.
@@ -212,26 +222,28 @@ impl<'c> Call<'c> {
         self.data_hash = xxh3_64_with_seed(bytes, self.data_hash);
     }
 
-    /// Adds the arguments at the `declared` positions to the record. Addresses are left out, since they
-    /// depend on the kernel.
+    /// Adds the arguments at the `declared` positions to the record. Addresses are left out, since
+    /// they depend on the kernel.
     pub fn hash_arguments(&mut self, declared: &[usize]) {
         const LOWEST_ADDRESS: u64 = 1 << 21;
         let positions = match self.known() {
             // Most operations leave the later registers unset.
             Some(Sysno::fcntl | Sysno::ioctl | Sysno::open) => &[0, 1][..],
             Some(Sysno::futex | Sysno::openat | Sysno::semctl) => &[0, 1, 2],
-            // These emulations do not declare the offset or length, but the trace should cover them.
+            // These emulations do not declare the offset or length, but the trace should cover
+            // them.
             Some(Sysno::pwrite64 | Sysno::pwritev | Sysno::fallocate) => &[0, 1, 2, 3],
             Some(Sysno::ftruncate | Sysno::truncate) => &[0, 1],
             _ => declared,
         };
         let registers = self.registers();
-        positions
-            .iter()
-            .for_each(|&position| self.hash(&registers[position].min(LOWEST_ADDRESS).to_le_bytes()));
+        positions.iter().for_each(|&position| {
+            self.hash(&registers[position].min(LOWEST_ADDRESS).to_le_bytes())
+        });
     }
 
-    /// Returns the address of a few hundred free bytes: below the red zone, the stack is not in use.
+    /// Returns the address of a few hundred free bytes: below the red zone, the stack is not in
+    /// use.
     pub fn scratch(&self) -> Address {
         self.pending.registers.rsp - 512
     }
@@ -241,8 +253,8 @@ impl<'c> Call<'c> {
         self.world.missing.insert(feature.to_owned());
     }
 
-    /// Reports in the summary that a node has read a fake statistic, so its reaction to other values is
-    /// untested.
+    /// Reports in the summary that a node has read a fake statistic, so its reaction to other
+    /// values is untested.
     pub fn note_faked(&mut self, measurement: Measurement) {
         if self.world.is_on_node(self.tid) {
             self.note_missing(match measurement {
@@ -271,7 +283,11 @@ impl<'c> Call<'c> {
         if descriptor < 0 {
             return Err(Errno::BADF.into());
         }
-        match pidfd_getfd(&self.world.process_of(self.tid).pidfd, descriptor, PidfdGetfdFlags::empty()) {
+        match pidfd_getfd(
+            &self.world.process_of(self.tid).pidfd,
+            descriptor,
+            PidfdGetfdFlags::empty(),
+        ) {
             Ok(file) => Ok(file),
             Err(Errno::BADF) if !matches!(self.world.thread(self.process).state, State::Exited) => {
                 Err(Errno::BADF.into())
@@ -291,13 +307,14 @@ impl<'c> Call<'c> {
         }
     }
 
-    /// Lets the kernel carry out the call, and returns its result. This can be done once in an attempt.
+    /// Lets the kernel carry out the call, and returns its result. This can be done once in an
+    /// attempt.
     pub fn execute(&mut self) -> Result<i64, Failure> {
         self.execute_with(&self.registers())
     }
 
-    /// Like [`Call::execute`], with other arguments; those that are left out are 0. The program's registers
-    /// are restored afterwards.
+    /// Like [`Call::execute`], with other arguments; those that are left out are 0. The program's
+    /// registers are restored afterwards.
     pub fn execute_with(&mut self, arguments: &[u64]) -> Result<i64, Failure> {
         self.execute_as(self.pending.registers.orig_rax.cast_signed(), arguments)
     }
@@ -324,13 +341,17 @@ impl<'c> Call<'c> {
         sys::resume(self.tid, Until::Boundary, 0).doing(EMULATING)?;
         let event = self.world.next_event(self.tid)?;
         if event != Event::Boundary {
-            Err(format!("{}: unexpected {event:?}", self.world.describe(self.tid))).doing(EMULATING)?;
+            Err(format!("{}: unexpected {event:?}", self.world.describe(self.tid)))
+                .doing(EMULATING)?;
         }
         Ok(sys::registers(self.tid).doing(EMULATING)?.rax.cast_signed())
     }
 
     /// Executes the call, and if it succeeds, lets `correct` replace what it has returned.
-    pub fn execute_then(&mut self, correct: impl FnOnce(&mut Self, i64) -> Result<i64, Failure>) -> Outcome {
+    pub fn execute_then(
+        &mut self,
+        correct: impl FnOnce(&mut Self, i64) -> Result<i64, Failure>,
+    ) -> Outcome {
         let result = self.execute()?;
         Ok(Disposition::Return(if result < 0 { result } else { correct(self, result)? }))
     }
@@ -367,7 +388,11 @@ impl<'c> Call<'c> {
 
     /// Waits for the call's timeout or for one of the descriptors.
     pub fn block(&self, descriptors: Vec<(OwnedFd, PollFlags)>) -> Outcome {
-        Ok(Disposition::Block(Wait { deadline: self.pending.deadline, descriptors, ..Wait::default() }))
+        Ok(Disposition::Block(Wait {
+            deadline: self.pending.deadline,
+            descriptors,
+            ..Wait::default()
+        }))
     }
 
     /// Makes the call fail with `EINTR` if its process is stopped during the next wait.
@@ -385,7 +410,11 @@ impl<'c> Call<'c> {
 
     /// Ends a call that a signal has interrupted. Linux does not restart one that has a timeout.
     pub fn end_by_signal(&mut self) -> Outcome {
-        if self.pending.deadline.is_some() { Err(Errno::INTR.into()) } else { self.restart_after_signal() }
+        if self.pending.deadline.is_some() {
+            Err(Errno::INTR.into())
+        } else {
+            self.restart_after_signal()
+        }
     }
 
     /// Returns whether a pending signal interrupts the call.
@@ -397,8 +426,8 @@ impl<'c> Call<'c> {
         Ok(signals.interrupt(signals.blocked))
     }
 
-    /// Like [`Call::is_interrupted`], for a call that waits with the signals of `mask` blocked, unless that
-    /// is null.
+    /// Like [`Call::is_interrupted`], for a call that waits with the signals of `mask` blocked,
+    /// unless that is null.
     pub fn is_interrupted_with(&mut self, mask: Pointer<u64>) -> Result<bool, Failure> {
         if mask.is_null() {
             return self.is_interrupted();
@@ -413,8 +442,8 @@ impl<'c> Call<'c> {
         Ok(signals)
     }
 
-    /// Ends the call so that the signal's handler runs, after which the kernel restarts the call or fails it
-    /// with `EINTR`.
+    /// Ends the call so that the signal's handler runs, after which the kernel restarts the call or
+    /// fails it with `EINTR`.
     pub fn restart_after_signal(&mut self) -> Outcome {
         if !self.has_executed {
             // The kernel restarts only a call that it has not skipped.
@@ -431,7 +460,8 @@ impl<'c> Call<'c> {
                 Ok(true)
             }
             Disposition::Return(value) => {
-                let mut registers = Registers { rax: value.cast_unsigned(), ..self.pending.registers };
+                let mut registers =
+                    Registers { rax: value.cast_unsigned(), ..self.pending.registers };
                 if !self.has_executed {
                     // An invalid number makes the kernel skip the call.
                     registers.orig_rax = u64::MAX;

@@ -1,8 +1,8 @@
 //! Decides the [`CallClass`] of a system call: whether it is a scheduling point.
 //!
-//! A longer search path, a bytecode cache or an added log line must not change the schedule. Otherwise a
-//! violation would not replay on another machine, or after a print statement is added. So the calls that
-//! these cause take no virtual time and consume no random numbers.
+//! A longer search path, a bytecode cache or an added log line must not change the schedule.
+//! Otherwise a violation would not replay on another machine, or after a print statement is added.
+//! So the calls that these cause take no virtual time and consume no random numbers.
 
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
@@ -21,10 +21,11 @@ use crate::tracer::memory::{Buffer, Pointer};
 use crate::tracer::sys::{Registers, Tid};
 use crate::tracer::world::{CallClass, Pending, Queued, Trust, World};
 
-/// The number of leading words that identify a log statement. Fewer would confuse different statements, and
-/// more would tend to include their data.
+/// The number of leading words that identify a log statement. Fewer would confuse different
+/// statements, and more would tend to include their data.
 const WORDS: usize = 6;
-/// The length of the prefix that is searched for those words. It leaves room for a timestamp before them.
+/// The length of the prefix that is searched for those words. It leaves room for a timestamp before
+/// them.
 const FIRST_BYTES: u64 = 160;
 
 /// Classifies the system call at whose entry a thread has stopped.
@@ -39,18 +40,31 @@ fn classify(call: &mut Call<'_>) -> Result<CallClass, Failure> {
     let [first, second, third, ..] = call.registers();
     let fd = first as Fd;
     let is_invisible = match call.known().ok_or(Errno::NOSYS)? {
-        write => return of_write(call, fd, |_| Ok(vec![Buffer { address: second, length: third }])),
-        writev => return of_write(call, fd, |call| call.memory.buffers(Pointer::new(second), third)),
-        read | pread64 | fstat | fstatfs | getdents64 | ioctl | fcntl => kind_of(call, fd)? != Kind::Shared,
-        open | stat | lstat | readlink | statfs => is_lookup(call, Named::here(first))?,
-        openat | newfstatat | statx | readlinkat => is_lookup(call, Named { directory: fd, path: second })?,
-        // `pthread_once` wakes all waiters, of which there usually are none.
-        futex if second as i32 == libc::FUTEX_WAKE | libc::FUTEX_PRIVATE_FLAG && third as i32 == i32::MAX => {
-            let mut calls = call.world.threads.values().filter_map(|thread| thread.call.as_ref());
-            !calls.any(|other| matches!(other.futex, Queued::Waiting { address, .. } if address == first))
+        write => {
+            return of_write(call, fd, |_| Ok(vec![Buffer { address: second, length: third }]));
         }
-        // The exit of a multithreaded test is a scheduling point, since it could kill a thread that was about
-        // to fail.
+        writev => {
+            return of_write(call, fd, |call| call.memory.buffers(Pointer::new(second), third));
+        }
+        read | pread64 | fstat | fstatfs | getdents64 | ioctl | fcntl => {
+            kind_of(call, fd)? != Kind::Shared
+        }
+        open | stat | lstat | readlink | statfs => is_lookup(call, Named::here(first))?,
+        openat | newfstatat | statx | readlinkat => {
+            is_lookup(call, Named { directory: fd, path: second })?
+        }
+        // `pthread_once` wakes all waiters, of which there usually are none.
+        futex
+            if second as i32 == libc::FUTEX_WAKE | libc::FUTEX_PRIVATE_FLAG
+                && third as i32 == i32::MAX =>
+        {
+            let mut calls = call.world.threads.values().filter_map(|thread| thread.call.as_ref());
+            !calls.any(
+                |other| matches!(other.futex, Queued::Waiting { address, .. } if address == first),
+            )
+        }
+        // The exit of a multithreaded test is a scheduling point, since it could kill a thread that
+        // was about to fail.
         exit_group => {
             !(call.world.is_standalone_command
                 && call.world.is_on_node(call.tid)
@@ -88,7 +102,8 @@ fn kind_of(call: &mut Call<'_>, fd: Fd) -> Result<Kind, Failure> {
 }
 
 fn is_log(fd: Fd, descriptor: &Descriptor) -> bool {
-    matches!(fd, 1 | 2) || descriptor.path().is_some_and(|path| path.extension() == Some("log".as_ref()))
+    matches!(fd, 1 | 2)
+        || descriptor.path().is_some_and(|path| path.extension() == Some("log".as_ref()))
 }
 
 fn of_write(

@@ -1,5 +1,5 @@
-//! [`DeletedFiles`]: tracks freed inode numbers, to emulate their reuse. ext4 gives a freed number to the
-//! next new file, but the sandbox's tmpfs never does.
+//! [`DeletedFiles`]: tracks freed inode numbers, to emulate their reuse. ext4 gives a freed number
+//! to the next new file, but the sandbox's tmpfs never does.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem::MaybeUninit;
@@ -11,13 +11,14 @@ use rustix::io::Result;
 
 use crate::tracer::world::FileId;
 
-/// Uses inotify(7) to learn when an inode is freed: when it has no link left, and is neither open nor mapped.
+/// Uses inotify(7) to learn when an inode is freed: when it has no link left, and is neither open
+/// nor mapped.
 #[derive(Default)]
 pub struct DeletedFiles {
     notices: Option<OwnedFd>,
     watched: BTreeMap<i32, FileId>,
-    /// The files that have had several hard links. Their numbers are never reused, because some kernels
-    /// report their deletion while they are still open through another link.
+    /// The files that have had several hard links. Their numbers are never reused, because some
+    /// kernels report their deletion while they are still open through another link.
     linked: BTreeSet<FileId>,
     /// The freed real inode numbers, by device.
     gone: BTreeMap<u64, Vec<u64>>,
@@ -36,7 +37,8 @@ impl DeletedFiles {
             Some(notices) => notices,
             None => inotify::init(CreateFlags::CLOEXEC | CreateFlags::NONBLOCK)?,
         };
-        let watch = inotify::add_watch(&*self.notices.insert(notices), path, WatchFlags::DELETE_SELF)?;
+        let watch =
+            inotify::add_watch(&*self.notices.insert(notices), path, WatchFlags::DELETE_SELF)?;
         self.watched.insert(watch, file);
         Ok(())
     }

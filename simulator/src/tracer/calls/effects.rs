@@ -29,8 +29,11 @@ fn watched_now(world: &World) -> Option<Duration> {
 pub fn record_stall(world: &mut World, stacks: &mut Stacks, tid: Tid, stall_ns: i64) {
     let Some(at) = watched_now(world) else { return };
     let length = Duration::from_nanos(stall_ns.cast_unsigned());
-    let is_wanted =
-        world.probes.stalls.iter().any(|period| at <= *period.end() && *period.start() <= at + length);
+    let is_wanted = world
+        .probes
+        .stalls
+        .iter()
+        .any(|period| at <= *period.end() && *period.start() <= at + length);
     if !is_wanted || !world.is_on_node(tid) {
         return;
     }
@@ -61,7 +64,9 @@ fn text_of(bytes: &[u8]) -> (String, bool) {
     let mut text = String::new();
     let mut is_binary = false;
     for next in String::from_utf8_lossy(kept).chars() {
-        if next != char::REPLACEMENT_CHARACTER && (!next.is_control() || "\t\r\n\x1b".contains(next)) {
+        if next != char::REPLACEMENT_CHARACTER
+            && (!next.is_control() || "\t\r\n\x1b".contains(next))
+        {
             text.push(next);
         } else if !text.ends_with('·') {
             text.push('·');
@@ -105,8 +110,8 @@ impl Call<'_> {
         });
     }
 
-    /// Records that the call writes to, resizes or syncs a descriptor. `address` is the one that it names, if
-    /// any.
+    /// Records that the call writes to, resizes or syncs a descriptor. `address` is the one that it
+    /// names, if any.
     pub fn record_on(&mut self, descriptor: &Descriptor, address: Option<SocketAddrV4>) {
         self.record(|call| {
             if matches!(descriptor.kind, FileType::RegularFile | FileType::Directory) {
@@ -120,8 +125,9 @@ impl Call<'_> {
             if let Some(to) = address.or(socket.peer) {
                 return Some(Object::Link { from: socket.bound, to, intent: None });
             }
-            let intent =
-                network.is_client(descriptor.inode).then(|| Intent::of(&kind_of(&call.pending.bytes)));
+            let intent = network
+                .is_client(descriptor.inode)
+                .then(|| Intent::of(&kind_of(&call.pending.bytes)));
             network.end(descriptor.inode).map(|(end, to)| Object::Link {
                 from: Some(end.address),
                 to,
@@ -133,9 +139,14 @@ impl Call<'_> {
     /// Records that the call changes these names, which are paths as the supervisor sees them.
     pub fn record_on_names(&mut self, paths: &[impl AsRef<Path>]) {
         // The file itself may not exist.
-        let resolved = |path: &Path| Some(path.parent()?.canonicalize().ok()?.join(path.file_name()?));
+        let resolved =
+            |path: &Path| Some(path.parent()?.canonicalize().ok()?.join(path.file_name()?));
         self.record(|_| {
-            paths.iter().map(|path| resolved(path.as_ref())).collect::<Option<_>>().map(Object::Files)
+            paths
+                .iter()
+                .map(|path| resolved(path.as_ref()))
+                .collect::<Option<_>>()
+                .map(Object::Files)
         });
     }
 }

@@ -55,10 +55,14 @@ pub struct Files {
 impl Files {
     pub fn new(started: std::time::SystemTime, config: &Config) -> Files {
         let device_of = |path: &Path| Some(rustix::fs::stat(path).ok()?.st_dev);
-        let views =
-            config.visible.iter().filter(|path| !REPLACED.iter().any(|top| Path::new(top).starts_with(path)));
-        let views: Vec<_> = views.cloned().chain([places::MOVED.into(), places::HERE.into()]).collect();
-        let of_machine = views.iter().map(PathBuf::as_path).chain(["/", "/usr", "/etc"].map(Path::new));
+        let views = config
+            .visible
+            .iter()
+            .filter(|path| !REPLACED.iter().any(|top| Path::new(top).starts_with(path)));
+        let views: Vec<_> =
+            views.cloned().chain([places::MOVED.into(), places::HERE.into()]).collect();
+        let of_machine =
+            views.iter().map(PathBuf::as_path).chain(["/", "/usr", "/etc"].map(Path::new));
         let mut file_systems: BTreeMap<_, _> =
             of_machine.filter_map(device_of).map(|device| (device, FileSystem::Machine)).collect();
         file_systems.extend(
@@ -89,8 +93,8 @@ impl Files {
         self.kept.take_if(|(kept, _)| *kept == fd).map(|(_, descriptor)| descriptor)
     }
 
-    /// Drops the cached descriptor. This must happen before any thread runs, because the thread may close the
-    /// original.
+    /// Drops the cached descriptor. This must happen before any thread runs, because the thread may
+    /// close the original.
     pub fn forget_descriptor(&mut self) {
         self.kept = None;
     }
@@ -105,8 +109,8 @@ impl Files {
         self.file_systems.get(&device) == Some(&FileSystem::Machine)
     }
 
-    /// Returns a file's virtual inode number, assigned in order of first use. The real numbers of pipes and
-    /// sockets depend on other processes on the host.
+    /// Returns a file's virtual inode number, assigned in order of first use. The real numbers of
+    /// pipes and sockets depend on other processes on the host.
     pub fn inode(&mut self, device: u64, inode: u64) -> u64 {
         let inodes = &mut self.inodes[usize::from(self.is_machine(device))];
         let next = inodes.len() as u64 + 1000;
@@ -132,12 +136,12 @@ impl Files {
         }
     }
 
-    /// Returns the virtual user or group ID of a file. Host files appear to belong to root, whoever runs
-    /// Labrys.
+    /// Returns the virtual user or group ID of a file. Host files appear to belong to root, whoever
+    /// runs Labrys.
     ///
-    /// The kernel would report other users' files as owned by 65534. Even that can change a run: Python
-    /// allocates an object for so large an integer, which shifts later addresses, and Celery names its queues
-    /// after addresses.
+    /// The kernel would report other users' files as owned by 65534. Even that can change a run:
+    /// Python allocates an object for so large an integer, which shifts later addresses, and Celery
+    /// names its queues after addresses.
     fn owner(&self, device: u64, id: u32) -> u32 {
         const UNMAPPED: u32 = 65_534;
         if self.is_machine(device) || id == UNMAPPED { 0 } else { id }
@@ -205,7 +209,10 @@ pub fn path_from_outside(call: &Call<'_>, named: Named) -> Result<PathBuf, Errno
     if let Some((id, directory, rest)) =
         own.iter().find_map(|(start, id, to)| Some((id, to, path.strip_prefix(*start)?)))
     {
-        return Ok(OsStr::from_bytes(&[format!("/proc/{id}/{directory}").as_bytes(), rest].concat()).into());
+        return Ok(OsStr::from_bytes(
+            &[format!("/proc/{id}/{directory}").as_bytes(), rest].concat(),
+        )
+        .into());
     }
     let start = match (path.first(), named.directory) {
         (Some(b'/'), _) => "root".to_owned(),
@@ -213,7 +220,8 @@ pub fn path_from_outside(call: &Call<'_>, named: Named) -> Result<PathBuf, Errno
         (Some(_), descriptor) => format!("fd/{descriptor}/"),
         (None, descriptor) => format!("fd/{descriptor}"),
     };
-    Ok(OsStr::from_bytes(&[format!("/proc/{}/{start}", call.tid).as_bytes(), &path].concat()).into())
+    Ok(OsStr::from_bytes(&[format!("/proc/{}/{start}", call.tid).as_bytes(), &path].concat())
+        .into())
 }
 
 /// Returns the virtual modification time of a file.
@@ -224,7 +232,8 @@ fn modification_time(call: &mut Call<'_>, named: Named, real: &Identity) -> Time
     let now_ns = call.now_ns(ClockKind::Wall);
     let path = path_from_outside(call, named);
     let open = |flags| {
-        rustix::fs::open(path.as_ref().ok()?, OFlags::PATH | OFlags::CLOEXEC | flags, Mode::empty()).ok()
+        rustix::fs::open(path.as_ref().ok()?, OFlags::PATH | OFlags::CLOEXEC | flags, Mode::empty())
+            .ok()
     };
     let mut files = [OFlags::NOFOLLOW, OFlags::empty()]
         .into_iter()
@@ -242,18 +251,26 @@ pub fn fstat(call: &mut Call<'_>, fd: Fd, result: Pointer<libc::stat>) -> Outcom
     fstatat(call, fd, 0, result)
 }
 
-pub fn fstatat(call: &mut Call<'_>, directory: Fd, path: Address, result: Pointer<libc::stat>) -> Outcome {
+pub fn fstatat(
+    call: &mut Call<'_>,
+    directory: Fd,
+    path: Address,
+    result: Pointer<libc::stat>,
+) -> Outcome {
     call.execute_then(|call, returned| {
         let mut stat = call.memory.get(result)?;
         let modified = Timespec { tv_sec: stat.st_mtime, tv_nsec: stat.st_mtime_nsec };
         let real = Identity { device: stat.st_dev, inode: stat.st_ino, modified };
         stat.st_dev = makedev(0, call.files.device(real.device));
         stat.st_ino = call.files.inode(real.device, real.inode);
-        [stat.st_uid, stat.st_gid] = [stat.st_uid, stat.st_gid].map(|id| call.files.owner(real.device, id));
+        [stat.st_uid, stat.st_gid] =
+            [stat.st_uid, stat.st_gid].map(|id| call.files.owner(real.device, id));
         let modified = modification_time(call, Named { directory, path }, &real);
-        let times = [modified, modified, call.files.stamps.change_time(real.device, real.inode, modified)];
+        let times =
+            [modified, modified, call.files.stamps.change_time(real.device, real.inode, modified)];
         [stat.st_atime, stat.st_mtime, stat.st_ctime] = times.map(|time| time.tv_sec);
-        [stat.st_atime_nsec, stat.st_mtime_nsec, stat.st_ctime_nsec] = times.map(|time| time.tv_nsec);
+        [stat.st_atime_nsec, stat.st_mtime_nsec, stat.st_ctime_nsec] =
+            times.map(|time| time.tv_nsec);
         call.memory.set(result, stat)?;
         Ok(returned)
     })
@@ -268,20 +285,30 @@ pub fn statx(
     _mask: u32,
     result: Pointer<libc::statx>,
 ) -> Outcome {
-    let returned =
-        call.execute_with(&[directory as u64, path, flags, libc::STATX_BASIC_STATS.into(), result.0])?;
+    let returned = call.execute_with(&[
+        directory as u64,
+        path,
+        flags,
+        libc::STATX_BASIC_STATS.into(),
+        result.0,
+    ])?;
     if returned < 0 {
         return Ok(Disposition::Return(returned));
     }
     let mut stat = call.memory.get(result)?;
-    let modified = Timespec { tv_sec: stat.stx_mtime.tv_sec, tv_nsec: stat.stx_mtime.tv_nsec.into() };
-    let real =
-        Identity { device: makedev(stat.stx_dev_major, stat.stx_dev_minor), inode: stat.stx_ino, modified };
+    let modified =
+        Timespec { tv_sec: stat.stx_mtime.tv_sec, tv_nsec: stat.stx_mtime.tv_nsec.into() };
+    let real = Identity {
+        device: makedev(stat.stx_dev_major, stat.stx_dev_minor),
+        inode: stat.stx_ino,
+        modified,
+    };
     stat.stx_mask = libc::STATX_BASIC_STATS;
     stat.stx_dev_major = 0;
     stat.stx_dev_minor = call.files.device(real.device);
     stat.stx_ino = call.files.inode(real.device, real.inode);
-    [stat.stx_uid, stat.stx_gid] = [stat.stx_uid, stat.stx_gid].map(|id| call.files.owner(real.device, id));
+    [stat.stx_uid, stat.stx_gid] =
+        [stat.stx_uid, stat.stx_gid].map(|id| call.files.owner(real.device, id));
     let time = modification_time(call, Named { directory, path }, &real);
     for stamp in [&mut stat.stx_atime, &mut stat.stx_btime, &mut stat.stx_mtime] {
         (stamp.tv_sec, stamp.tv_nsec) = (time.tv_sec, time.tv_nsec as u32);
@@ -295,7 +322,8 @@ pub fn statx(
     Ok(Disposition::Return(returned))
 }
 
-/// Reports every file system as large, and three quarters free unless a FUSE server says that it is full.
+/// Reports every file system as large, and three quarters free unless a FUSE server says that it is
+/// full.
 pub fn statfs(call: &mut Call<'_>, _file: u64, result: Pointer<libc::statfs>) -> Outcome {
     const TOTAL: u64 = 1 << 26;
     call.execute_then(|call, returned| {
@@ -303,7 +331,8 @@ pub fn statfs(call: &mut Call<'_>, _file: u64, result: Pointer<libc::statfs>) ->
         let mut system = call.memory.get(result)?;
         let is_full = system.f_type == libc::FUSE_SUPER_MAGIC && system.f_bfree == 0;
         [system.f_blocks, system.f_files] = [TOTAL; 2];
-        [system.f_bfree, system.f_bavail, system.f_ffree] = [if is_full { 0 } else { TOTAL / 4 * 3 }; 3];
+        [system.f_bfree, system.f_bavail, system.f_ffree] =
+            [if is_full { 0 } else { TOTAL / 4 * 3 }; 3];
         system.f_fsid = libc::statfs::zeroed().f_fsid;
         call.memory.set(result, system)?;
         Ok(returned)
@@ -313,7 +342,8 @@ pub fn statfs(call: &mut Call<'_>, _file: u64, result: Pointer<libc::statfs>) ->
 pub fn getdents(call: &mut Call<'_>, fd: Fd, entries: Address) -> Outcome {
     let directory = call.descriptor(fd)?;
     // The supervisor's descriptors differ from run to run.
-    if call.files.is_in_proc(&directory)? && directory.path().is_some_and(|path| path.starts_with("/proc/1"))
+    if call.files.is_in_proc(&directory)?
+        && directory.path().is_some_and(|path| path.starts_with("/proc/1"))
     {
         return Err(Errno::ACCESS.into());
     }
@@ -322,7 +352,9 @@ pub fn getdents(call: &mut Call<'_>, fd: Fd, entries: Address) -> Outcome {
         let mut bytes = call.memory.read(entries, length.cast_unsigned())?;
         let mut rest = &mut bytes[..];
         let mut records = Vec::new();
-        while let Some(length) = rest.get(offset_of!(libc::dirent64, d_reclen)..).and_then(u16::from_bytes) {
+        while let Some(length) =
+            rest.get(offset_of!(libc::dirent64, d_reclen)..).and_then(u16::from_bytes)
+        {
             records.push(rest.split_off_mut(..length.into()).ok_or(Errno::IO)?);
         }
         if call.files.is_machine(device) {
@@ -377,12 +409,15 @@ fn virtual_target(call: &mut Call<'_>, named: Named, target: &str) -> Option<Str
     Some(format!("{kind}:[{}]", call.files.inode(device, inode)))
 }
 
-/// Blocks a sync for 0.3 to 3 ms, plus `added_us` on average. Returns `None` once that time has passed. As in
-/// Linux, signals do not interrupt it.
+/// Blocks a sync for 0.3 to 3 ms, plus `added_us` on average. Returns `None` once that time has
+/// passed. As in Linux, signals do not interrupt it.
 fn wait_for_disk(call: &mut Call<'_>, added_us: i64) -> Option<Disposition> {
     if call.pending.is_first_attempt {
-        let latency_us =
-            call.world.machine_of(call.tid).disk.random_range(300 + added_us / 2..3_000 + added_us * 3 / 2);
+        let latency_us = call
+            .world
+            .machine_of(call.tid)
+            .disk
+            .random_range(300 + added_us / 2..3_000 + added_us * 3 / 2);
         call.time_out_after(Some(latency_us * MICROSECOND));
     }
     (!call.has_timed_out())
@@ -392,8 +427,8 @@ fn wait_for_disk(call: &mut Call<'_>, added_us: i64) -> Option<Disposition> {
 pub fn fsync(call: &mut Call<'_>, fd: Fd) -> Outcome {
     let file = call.descriptor(fd)?;
     call.record_on(&file, None);
-    // A process's first sync of a file gets no extra latency. During recovery a database may sync a thousand
-    // unmodified files, which is fast even on a slow disk.
+    // A process's first sync of a file gets no extra latency. During recovery a database may sync a
+    // thousand unmodified files, which is fast even on a slow disk.
     let is_first = call.world.process_of(call.tid).synced.insert((file.file_system, file.inode));
     let added_us = if is_first { 0 } else { call.world.sync_latency_us };
     Ok(wait_for_disk(call, added_us).unwrap_or(Disposition::Pass))
@@ -418,7 +453,8 @@ fn sync_devices(call: &mut Call<'_>, file_system: Option<u64>) -> Outcome {
     if let Some(step) = wait_for_disk(call, call.world.sync_latency_us) {
         return Ok(step);
     }
-    let synced = call.world.notify_devices(Notice::Sync { thread: call.tid.cast_unsigned(), file_system });
+    let synced =
+        call.world.notify_devices(Notice::Sync { thread: call.tid.cast_unsigned(), file_system });
     if sys::event_message(call.tid) == Err(Errno::SRCH) {
         call.world.reap_process(call.process)?;
         return Ok(Disposition::Gone);
@@ -440,7 +476,9 @@ pub fn fcntl(call: &mut Call<'_>, fd: Fd, command: i32, argument: u64) -> Outcom
         libc::F_OFD_SETLKW => return try_lock(call, fd, libc::F_OFD_SETLK, argument),
         libc::F_SETOWN if argument as i32 >= 0 => expect_io_signals(call, argument as i32),
         libc::F_NOTIFY => expect_io_signals(call, call.process),
-        libc::F_SETOWN | F_SETOWN_EX => return Err(call.deny("SIGIO for a thread or a group", Errno::INVAL)),
+        libc::F_SETOWN | F_SETOWN_EX => {
+            return Err(call.deny("SIGIO for a thread or a group", Errno::INVAL));
+        }
         // Breaking a lease would block inside the kernel.
         libc::F_SETLEASE => return Err(call.deny("leases of files", Errno::INVAL)),
         _ => {}
@@ -448,8 +486,8 @@ pub fn fcntl(call: &mut Call<'_>, fd: Fd, command: i32, argument: u64) -> Outcom
     Ok(Disposition::Pass)
 }
 
-/// Starts polling a process for I/O signals. The kernel sends them deterministically, during a call of the
-/// running thread, but the supervisor has to wake the receiver.
+/// Starts polling a process for I/O signals. The kernel sends them deterministically, during a call
+/// of the running thread, but the supervisor has to wake the receiver.
 fn expect_io_signals(call: &mut Call<'_>, process: i32) {
     if let Some(process) = call.world.processes.get_mut(&process) {
         process.had_io_signal.get_or_insert(false);
@@ -472,7 +510,10 @@ fn try_lock(call: &mut Call<'_>, fd: Fd, operation: i32, lock: Address) -> Outco
 
 pub fn ioctl(call: &mut Call<'_>, fd: Fd, request: u32, argument: Address) -> Outcome {
     let request = libc::Ioctl::from(request);
-    if matches!(request, libc::FIONREAD | libc::FIONBIO | libc::FIOCLEX | libc::FIONCLEX | libc::FIOASYNC) {
+    if matches!(
+        request,
+        libc::FIONREAD | libc::FIONBIO | libc::FIOCLEX | libc::FIONCLEX | libc::FIOASYNC
+    ) {
         return Ok(Disposition::Pass);
     }
     let descriptor = call.descriptor(fd)?;
@@ -485,8 +526,8 @@ pub fn ioctl(call: &mut Call<'_>, fd: Fd, request: u32, argument: Address) -> Ou
             call.memory.set(Pointer::new(argument), end.outgoing_bytes as u32)?;
             Ok(Disposition::Return(0))
         }
-        // Harmless: these ask whether it is a terminal, or can share blocks with another file, and get this
-        // answer on real nodes too.
+        // Harmless: these ask whether it is a terminal, or can share blocks with another file, and
+        // get this answer on real nodes too.
         (_, libc::TCGETS | libc::TCGETS2 | libc::TIOCGWINSZ | libc::TIOCGPGRP | libc::FICLONE) => {
             Err(Errno::NOTTY.into())
         }

@@ -36,8 +36,11 @@ pub fn futex(
     }
     let futex = Futex { word, is_private: operation & libc::FUTEX_PRIVATE_FLAG != 0 };
     let count = |value: u32| value.cast_signed().max(0) as usize;
-    let clock_kind =
-        if operation & libc::FUTEX_CLOCK_REALTIME == 0 { ClockKind::Monotonic } else { ClockKind::Wall };
+    let clock_kind = if operation & libc::FUTEX_CLOCK_REALTIME == 0 {
+        ClockKind::Monotonic
+    } else {
+        ClockKind::Wall
+    };
     let deadline = |call: &Call<'_>, clock_kind| {
         call.memory.timeout_ns(timeout).map(|at_ns| Some(Deadline { clock_kind, at_ns: at_ns? }))
     };
@@ -54,17 +57,22 @@ pub fn futex(
         libc::FUTEX_WAKE => wake(call, futex, count(value).max(1), ALL_BITS),
         libc::FUTEX_WAKE_BITSET => wake(call, futex, count(value).max(1), third),
         libc::FUTEX_CMP_REQUEUE if call.memory.get(word)? != third => Err(Errno::AGAIN.into()),
-        // Wake the threads instead of requeueing them. Users of futexes must tolerate spurious wake-ups.
+        // Wake the threads instead of requeueing them. Users of futexes must tolerate spurious
+        // wake-ups.
         libc::FUTEX_REQUEUE | libc::FUTEX_CMP_REQUEUE => {
             wake(call, futex, count(value) + count(timeout.0 as u32), ALL_BITS)
         }
         command @ (libc::FUTEX_LOCK_PI | libc::FUTEX_LOCK_PI2) => {
-            call.pending.deadline =
-                deadline(call, if command == libc::FUTEX_LOCK_PI { ClockKind::Wall } else { clock_kind })?;
+            call.pending.deadline = deadline(
+                call,
+                if command == libc::FUTEX_LOCK_PI { ClockKind::Wall } else { clock_kind },
+            )?;
             lock(call, futex, true)
         }
         libc::FUTEX_TRYLOCK_PI => lock(call, futex, false),
-        libc::FUTEX_UNLOCK_PI if call.memory.get(word)? & FUTEX_TID_MASK != call.tid.cast_unsigned() => {
+        libc::FUTEX_UNLOCK_PI
+            if call.memory.get(word)? & FUTEX_TID_MASK != call.tid.cast_unsigned() =>
+        {
             Err(Errno::PERM.into())
         }
         libc::FUTEX_UNLOCK_PI => {
@@ -86,7 +94,8 @@ fn wait(call: &mut Call<'_>, futex: Futex, value: u32, bits: u32) -> Outcome {
             call.world.next_ticket += 1;
             let key = key_of(call, futex)?;
             let ticket = call.world.next_ticket;
-            call.pending.futex = Queued::Waiting { key, bits, ticket, address: futex.word.0, value };
+            call.pending.futex =
+                Queued::Waiting { key, bits, ticket, address: futex.word.0, value };
         }
     }
     if call.has_timed_out() {
@@ -95,8 +104,8 @@ fn wait(call: &mut Call<'_>, futex: Futex, value: u32, bits: u32) -> Outcome {
     if call.is_interrupted()? { call.end_by_signal() } else { call.block(Vec::new()) }
 }
 
-/// Takes a futex with priority inheritance, whose word is the ID of its owner. There are no priorities to
-/// inherit.
+/// Takes a futex with priority inheritance, whose word is the ID of its owner. There are no
+/// priorities to inherit.
 fn lock(call: &mut Call<'_>, futex: Futex, waits: bool) -> Outcome {
     let word = call.memory.get(futex.word)?;
     let own = call.tid.cast_unsigned();
@@ -130,7 +139,8 @@ fn wake(call: &mut Call<'_>, futex: Futex, most: usize, bits: u32) -> Outcome {
 fn queue(world: &World, wanted: FutexKey, mask: u32) -> Vec<Tid> {
     let mut waiting = Vec::new();
     for (&tid, thread) in &world.threads {
-        if let Some(Queued::Waiting { key, bits, ticket, .. }) = thread.call.as_ref().map(|call| call.futex)
+        if let Some(Queued::Waiting { key, bits, ticket, .. }) =
+            thread.call.as_ref().map(|call| call.futex)
             && key == wanted
             && bits & mask != 0
         {
@@ -148,10 +158,14 @@ fn key_of(call: &Call<'_>, futex: Futex) -> Result<FutexKey, Failure> {
         return Ok(private);
     }
     let maps = std::fs::read(format!("/proc/{}/maps", call.tid)).doing("reading a memory map")?;
-    Ok(String::from_utf8_lossy(&maps).lines().find_map(|line| shared_key(line, address)).unwrap_or(private))
+    Ok(String::from_utf8_lossy(&maps)
+        .lines()
+        .find_map(|line| shared_key(line, address))
+        .unwrap_or(private))
 }
 
-/// Returns the key of `address` if this line of `/proc/PID/maps` describes a shared mapping that contains it.
+/// Returns the key of `address` if this line of `/proc/PID/maps` describes a shared mapping that
+/// contains it.
 fn shared_key(line: &str, address: u64) -> Option<FutexKey> {
     let hexadecimal = |text| u64::from_str_radix(text, 16).ok();
     let mut fields = line.split(' ');

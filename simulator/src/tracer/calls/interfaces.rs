@@ -1,5 +1,5 @@
-//! What programs learn about network interfaces, from rtnetlink(7) and netdevice(7). Every machine has `lo`
-//! and `eth0`.
+//! What programs learn about network interfaces, from rtnetlink(7) and netdevice(7). Every machine
+//! has `lo` and `eth0`.
 
 use std::net::{Ipv4Addr, Ipv6Addr};
 use std::os::fd::BorrowedFd;
@@ -52,7 +52,11 @@ fn interfaces(machine: Ipv4Addr) -> [Interface; 2] {
 
 impl Interface {
     fn hardware_address(&self) -> Vec<u8> {
-        if self.address.is_loopback() { vec![0; 6] } else { [&[2, 0], &self.address.octets()[..]].concat() }
+        if self.address.is_loopback() {
+            vec![0; 6]
+        } else {
+            [&[2, 0], &self.address.octets()[..]].concat()
+        }
     }
 
     fn mask(&self) -> Ipv4Addr {
@@ -80,7 +84,8 @@ impl Interface {
 
     /// Returns a `struct ifaddrmsg` with its attributes.
     fn address_message(&self) -> Vec<u8> {
-        let scope = if self.address.is_loopback() { libc::RT_SCOPE_HOST } else { libc::RT_SCOPE_UNIVERSE };
+        let scope =
+            if self.address.is_loopback() { libc::RT_SCOPE_HOST } else { libc::RT_SCOPE_UNIVERSE };
         [
             &[libc::AF_INET as u8, self.prefix_bits, libc::IFA_F_PERMANENT as u8, scope][..],
             &self.index.to_le_bytes(),
@@ -113,8 +118,8 @@ pub fn netlink_address(port: i32) -> Vec<u8> {
     [libc::AF_NETLINK, port, 0].map(i32::to_le_bytes).concat()
 }
 
-/// Answers a netlink request, on a socket that is connected to itself. Any other request than for all links
-/// or addresses is unsupported.
+/// Answers a netlink request, on a socket that is connected to itself. Any other request than for
+/// all links or addresses is unsupported.
 pub fn answer(call: &mut Call<'_>, socket: BorrowedFd<'_>) -> Result<(), Failure> {
     let request = call.pending.bytes.clone();
     let header = request.get(..HEADER_BYTES).ok_or(Errno::INVAL)?;
@@ -168,7 +173,9 @@ pub fn ioctl(call: &mut Call<'_>, request: u64, at: Address) -> Outcome {
         libc::SIOCGIFBRDADDR => internet_address((found.address | !found.mask(), 0)),
         libc::SIOCGIFINDEX => found.index.to_le_bytes().to_vec(),
         libc::SIOCGIFMTU => found.mtu.to_le_bytes().to_vec(),
-        libc::SIOCGIFHWADDR => [&found.hardware.to_le_bytes()[..], &found.hardware_address()].concat(),
+        libc::SIOCGIFHWADDR => {
+            [&found.hardware.to_le_bytes()[..], &found.hardware_address()].concat()
+        }
         _ => return Err(call.deny(&format!("the ioctl {request:#x}"), Errno::NOTTY)),
     };
     call.memory.write(at + NAME_BYTES as u64, &value)?;
@@ -180,7 +187,8 @@ fn list(call: &Call<'_>, at: Address, all: &[Interface]) -> Outcome {
     let room = call.memory.half_word(at)? as usize;
     let buffer_at = call.memory.word(at + 8)?;
     let count = if buffer_at == 0 { all.len() } else { room / REQUEST_BYTES };
-    let entry = |it: &Interface| [it.padded_name(), internet_address((it.address, 0)), vec![0; 8]].concat();
+    let entry =
+        |it: &Interface| [it.padded_name(), internet_address((it.address, 0)), vec![0; 8]].concat();
     let bytes: Vec<u8> = all.iter().take(count).flat_map(entry).collect();
     call.memory.write_optional(buffer_at, &bytes)?;
     call.memory.write(at, &(bytes.len() as u32).to_le_bytes())?;

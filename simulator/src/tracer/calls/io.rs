@@ -1,7 +1,7 @@
 //! Reading and writing.
 //!
-//! A blocking read waits until the descriptor is readable. A blocking write must not return before it is
-//! complete, so the supervisor carries it out itself, piece by piece.
+//! A blocking read waits until the descriptor is readable. A blocking write must not return before
+//! it is complete, so the supervisor carries it out itself, piece by piece.
 
 use std::ops::ControlFlow;
 use std::os::fd::AsFd;
@@ -25,9 +25,14 @@ use crate::tracer::network::{Protocol, Socket};
 use crate::tracer::sys::{self, Plain, Readable};
 use crate::tracer::world::CallClass;
 
-/// Returns the simulated socket of a descriptor. Another kind of file may have the same inode number.
+/// Returns the simulated socket of a descriptor. Another kind of file may have the same inode
+/// number.
 pub fn simulated<'a>(call: &'a Call<'_>, descriptor: &Descriptor) -> Option<&'a Socket> {
-    if descriptor.kind == FileType::Socket { call.world.network.sockets.get(&descriptor.inode) } else { None }
+    if descriptor.kind == FileType::Socket {
+        call.world.network.sockets.get(&descriptor.inode)
+    } else {
+        None
+    }
 }
 
 pub fn total_length(buffers: &[Buffer]) -> u64 {
@@ -46,7 +51,13 @@ pub fn pread(call: &mut Call<'_>, fd: Fd, address: Address, length: u64, offset:
     read_into(call, fd, &[Buffer { address, length }], Some(offset))
 }
 
-pub fn preadv(call: &mut Call<'_>, fd: Fd, buffers: Pointer<iovec>, count: u64, offset: u64) -> Outcome {
+pub fn preadv(
+    call: &mut Call<'_>,
+    fd: Fd,
+    buffers: Pointer<iovec>,
+    count: u64,
+    offset: u64,
+) -> Outcome {
     read_into(call, fd, &call.memory.buffers(buffers, count)?, Some(offset))
 }
 
@@ -79,7 +90,9 @@ fn read_into(call: &mut Call<'_>, fd: Fd, buffers: &[Buffer], offset: Option<u64
             Ok(Disposition::Pass)
         }
         // /dev/random and /dev/urandom
-        FileType::CharacterDevice if matches!((major, minor), (1, 8 | 9)) => fill_randomly(call, buffers),
+        FileType::CharacterDevice if matches!((major, minor), (1, 8 | 9)) => {
+            fill_randomly(call, buffers)
+        }
         FileType::CharacterDevice if major == 1 => Ok(Disposition::Pass),
         FileType::CharacterDevice => {
             Err(call.deny(&format!("reading the device {major}:{minor}"), Errno::IO))
@@ -106,8 +119,8 @@ fn read_into(call: &mut Call<'_>, fd: Fd, buffers: &[Buffer], offset: Option<u64
     }
 }
 
-/// Reads from a ready pipe or socket on the thread's behalf. This saves the ptrace stop that would be needed
-/// to learn the result.
+/// Reads from a ready pipe or socket on the thread's behalf. This saves the ptrace stop that would
+/// be needed to learn the result.
 pub fn read_ready(call: &mut Call<'_>, descriptor: &Descriptor, buffers: &[Buffer]) -> Outcome {
     // Larger reads are left to the kernel, which bounds the buffer allocated here.
     const MAX_BYTES: u64 = 1 << 20;
@@ -120,8 +133,8 @@ pub fn read_ready(call: &mut Call<'_>, descriptor: &Descriptor, buffers: &[Buffe
     Ok(Disposition::Return(call.memory.scatter(buffers, &bytes)? as i64))
 }
 
-/// Replaces the cookies that pair the events of a rename (inotify(7)). The real ones come from a host-wide
-/// counter.
+/// Replaces the cookies that pair the events of a rename (inotify(7)). The real ones come from a
+/// host-wide counter.
 fn renumber_cookies(call: &mut Call<'_>, buffer: Buffer, length: i64) -> Result<i64, Failure> {
     let mut bytes = call.memory.read(buffer.address, buffer.length.min(length.cast_unsigned()))?;
     let mut at = 0;
@@ -157,14 +170,18 @@ pub fn wait_for_input(
     {
         return Err(errno.into());
     }
-    if flags & libc::MSG_DONTWAIT != 0 || !descriptor.is_blocking()? || descriptor.is_ready(PollFlags::IN)? {
+    if flags & libc::MSG_DONTWAIT != 0
+        || !descriptor.is_blocking()?
+        || descriptor.is_ready(PollFlags::IN)?
+    {
         call.world.thread(call.tid).idle_calls = 0;
         return Ok(ControlFlow::Continue(descriptor));
     }
     wait_until_ready(call, descriptor, PollFlags::IN).map(ControlFlow::Break)
 }
 
-/// Blocks on a descriptor that is not ready, with the timeout of a socket (`SO_RCVTIMEO`, `SO_SNDTIMEO`).
+/// Blocks on a descriptor that is not ready, with the timeout of a socket (`SO_RCVTIMEO`,
+/// `SO_SNDTIMEO`).
 pub fn wait_until_ready(call: &mut Call<'_>, descriptor: Descriptor, events: PollFlags) -> Outcome {
     if descriptor.kind == FileType::Socket {
         let which = if events == PollFlags::IN { Timeout::Recv } else { Timeout::Send };
@@ -179,7 +196,11 @@ pub fn wait_until_ready(call: &mut Call<'_>, descriptor: Descriptor, events: Pol
     if call.has_timed_out() {
         return Err(Errno::AGAIN.into());
     }
-    if call.is_interrupted()? { call.end_by_signal() } else { call.block(vec![(descriptor.file, events)]) }
+    if call.is_interrupted()? {
+        call.end_by_signal()
+    } else {
+        call.block(vec![(descriptor.file, events)])
+    }
 }
 
 /// What a call writes, and how.
@@ -197,7 +218,11 @@ pub fn write(call: &mut Call<'_>, fd: Fd, address: Address, length: u64) -> Outc
 }
 
 pub fn writev(call: &mut Call<'_>, fd: Fd, buffers: Pointer<iovec>, count: u64) -> Outcome {
-    write_from(call, fd, &Output { buffers: call.memory.buffers(buffers, count)?, ..Output::default() })
+    write_from(
+        call,
+        fd,
+        &Output { buffers: call.memory.buffers(buffers, count)?, ..Output::default() },
+    )
 }
 
 pub fn pwritev2(
@@ -234,7 +259,9 @@ pub fn sendmsg(call: &mut Call<'_>, fd: Fd, message: Pointer<msghdr>, flags: i32
     let message = call.memory.get(message)?;
     let name = Buffer { address: message.msg_name as Address, length: message.msg_namelen.into() };
     let output = Output {
-        buffers: call.memory.buffers(Pointer::new(message.msg_iov as Address), message.msg_iovlen as u64)?,
+        buffers: call
+            .memory
+            .buffers(Pointer::new(message.msg_iov as Address), message.msg_iovlen as u64)?,
         flags,
         name: (name.address != 0).then_some(name),
         has_control: message.msg_controllen != 0,
@@ -243,7 +270,13 @@ pub fn sendmsg(call: &mut Call<'_>, fd: Fd, message: Pointer<msghdr>, flags: i32
 }
 
 /// Sends only the first datagram, as the kernel may.
-pub fn sendmmsg(call: &mut Call<'_>, fd: Fd, messages: Pointer<mmsghdr>, count: u32, flags: i32) -> Outcome {
+pub fn sendmmsg(
+    call: &mut Call<'_>,
+    fd: Fd,
+    messages: Pointer<mmsghdr>,
+    count: u32,
+    flags: i32,
+) -> Outcome {
     let descriptor = call.descriptor(fd)?;
     if simulated(call, &descriptor).is_none_or(|socket| socket.protocol != Protocol::Udp) {
         return Err(call.deny("sendmmsg on a socket other than UDP", Errno::NOSYS));
@@ -252,8 +285,10 @@ pub fn sendmmsg(call: &mut Call<'_>, fd: Fd, messages: Pointer<mmsghdr>, count: 
         return Ok(Disposition::Return(0));
     }
     sendmsg(call, fd, messages.field(0), flags)?;
-    call.memory
-        .set(messages.field(std::mem::offset_of!(mmsghdr, msg_len)), call.pending.bytes.len() as u32)?;
+    call.memory.set(
+        messages.field(std::mem::offset_of!(mmsghdr, msg_len)),
+        call.pending.bytes.len() as u32,
+    )?;
     Ok(Disposition::Return(1))
 }
 
@@ -293,8 +328,8 @@ fn write_from(call: &mut Call<'_>, fd: Fd, output: &Output) -> Outcome {
                 if call.pending.written == 0 {
                     take_error(call, &descriptor).map_or(Ok(()), Err)?;
                 }
-                // TCP ignores a destination address and control messages, but the underlying Unix socket
-                // would not.
+                // TCP ignores a destination address and control messages, but the underlying Unix
+                // socket would not.
                 write_all(call, descriptor, output.flags, is_blocking)
             });
         }
@@ -310,8 +345,8 @@ fn write_from(call: &mut Call<'_>, fd: Fd, output: &Output) -> Outcome {
     }
 }
 
-/// Truncates a large non-blocking write to what the kernel could accept. Copying the whole remainder for each
-/// partial write would take quadratic time.
+/// Truncates a large non-blocking write to what the kernel could accept. Copying the whole
+/// remainder for each partial write would take quadratic time.
 fn part_that_may_fit(descriptor: &Descriptor, output: &Output) -> Result<Vec<Buffer>, Errno> {
     // The default of `fs.pipe-max-size`.
     const MAX_PIPE_BYTES: u64 = 1 << 20;
@@ -337,17 +372,19 @@ fn part_that_may_fit(descriptor: &Descriptor, output: &Output) -> Result<Vec<Buf
 }
 
 fn send_datagram(call: &mut Call<'_>, descriptor: &Descriptor, output: &Output) -> Outcome {
-    let to = output.name.map(|name| sockets::destination(call, descriptor.inode, name)).transpose()?;
+    let to =
+        output.name.map(|name| sockets::destination(call, descriptor.inode, name)).transpose()?;
     if output.has_control || output.flags & libc::MSG_MORE != 0 {
         call.note_missing("control messages and MSG_MORE in a datagram");
     }
     call.record_on(descriptor, to);
     let network = &mut call.world.network;
     let bytes = &call.pending.bytes;
-    let parts = match network.sockets[&descriptor.inode].options.get(&(libc::IPPROTO_UDP, UDP_SEGMENT)) {
-        Some(&size @ 1..) if !bytes.is_empty() => bytes.chunks(size as usize).collect(),
-        Some(_) | None => vec![&bytes[..]],
-    };
+    let parts =
+        match network.sockets[&descriptor.inode].options.get(&(libc::IPPROTO_UDP, UDP_SEGMENT)) {
+            Some(&size @ 1..) if !bytes.is_empty() => bytes.chunks(size as usize).collect(),
+            Some(_) | None => vec![&bytes[..]],
+        };
     for part in parts {
         network.send_datagram(
             (descriptor.inode, descriptor.file.as_fd()),
@@ -359,11 +396,17 @@ fn send_datagram(call: &mut Call<'_>, descriptor: &Descriptor, output: &Output) 
     Ok(Disposition::Return(bytes.len() as i64))
 }
 
-fn write_all(call: &mut Call<'_>, descriptor: Descriptor, flags: i32, is_blocking: bool) -> Outcome {
+fn write_all(
+    call: &mut Call<'_>,
+    descriptor: Descriptor,
+    flags: i32,
+    is_blocking: bool,
+) -> Outcome {
     let rest = &call.pending.bytes[call.pending.written..];
     let result = if descriptor.kind == FileType::Socket {
-        let flags =
-            SendFlags::from_bits_retain(flags.cast_unsigned()) | SendFlags::DONTWAIT | SendFlags::NOSIGNAL;
+        let flags = SendFlags::from_bits_retain(flags.cast_unsigned())
+            | SendFlags::DONTWAIT
+            | SendFlags::NOSIGNAL;
         send(&descriptor.file, rest, flags)
     } else if is_blocking {
         descriptor.without_blocking(|| Ok(rustix::io::write(&descriptor.file, rest)))?
@@ -375,10 +418,14 @@ fn write_all(call: &mut Call<'_>, descriptor: Descriptor, flags: i32, is_blockin
     let written = call.pending.written as i64;
     match result {
         Ok(_) if is_complete => Ok(Disposition::Return(written)),
-        Ok(_) | Err(Errno::AGAIN) if written > 0 && (call.has_timed_out() || call.is_interrupted()?) => {
+        Ok(_) | Err(Errno::AGAIN)
+            if written > 0 && (call.has_timed_out() || call.is_interrupted()?) =>
+        {
             Ok(Disposition::Return(written))
         }
-        Ok(_) | Err(Errno::AGAIN) if is_blocking => wait_until_ready(call, descriptor, PollFlags::OUT),
+        Ok(_) | Err(Errno::AGAIN) if is_blocking => {
+            wait_until_ready(call, descriptor, PollFlags::OUT)
+        }
         Ok(_) => Ok(Disposition::Return(written)),
         Err(errno) => {
             if errno == Errno::PIPE && flags & libc::MSG_NOSIGNAL == 0 {

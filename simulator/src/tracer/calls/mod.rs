@@ -1,7 +1,7 @@
 //! The emulation of system calls. `table.rs` says what happens to each one.
 //!
-//! A call that would block stays stopped at its entry. Its emulation runs again whenever the thread is woken,
-//! so it must tolerate spurious wake-ups.
+//! A call that would block stays stopped at its entry. Its emulation runs again whenever the thread
+//! is woken, so it must tolerate spurious wake-ups.
 
 mod arguments;
 mod asynchronous;
@@ -47,8 +47,8 @@ use crate::Error;
 use crate::error::Doing;
 use crate::trace::{Record, name_of};
 
-/// Tries to carry out the pending call of a thread. Returns whether the thread can go on; otherwise it has
-/// blocked or ended.
+/// Tries to carry out the pending call of a thread. Returns whether the thread can go on; otherwise
+/// it has blocked or ended.
 pub fn attempt(world: &mut World, files: &mut Files, tid: Tid) -> Result<bool, Error> {
     announce_signals(world);
     let thread = world.thread(tid);
@@ -83,16 +83,22 @@ pub fn attempt(world: &mut World, files: &mut Files, tid: Tid) -> Result<bool, E
     let complete = match step {
         _ if call.pending.class == CallClass::Invisible => None,
         Disposition::Return(result) => Some(Record { result: Some(result), ..record }),
-        Disposition::Pass if call.pending.class == CallClass::Visible && known != Some(Sysno::clone) => {
+        Disposition::Pass
+            if call.pending.class == CallClass::Visible && known != Some(Sysno::clone) =>
+        {
             call.world.thread(tid).passed = Some(record);
             None
         }
-        Disposition::Pass | Disposition::Block(_) | Disposition::Gone => is_first_attempt.then_some(record),
+        Disposition::Pass | Disposition::Block(_) | Disposition::Gone => {
+            is_first_attempt.then_some(record)
+        }
     };
     complete.map_or(Ok(()), |record| call.world.trace.append(record)).doing("writing the trace")?;
     // Go makes these calls only when the thread has no work.
-    let is_idle =
-        matches!(known, Some(Sysno::futex | Sysno::epoll_pwait | Sysno::nanosleep | Sysno::sched_yield));
+    let is_idle = matches!(
+        known,
+        Some(Sysno::futex | Sysno::epoll_pwait | Sysno::nanosleep | Sysno::sched_yield)
+    );
     if is_first_attempt && matches!(step, Disposition::Block(_)) && !is_idle {
         call.world.wake_sysmon(tid);
     }

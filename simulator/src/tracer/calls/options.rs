@@ -1,5 +1,5 @@
-//! The options of simulated sockets. Each is emulated, harmless, or reported as missing; [`handling`] lists
-//! them.
+//! The options of simulated sockets. Each is emulated, harmless, or reported as missing;
+//! [`handling`] lists them.
 
 use libc::{IPPROTO_IP, IPPROTO_IPV6, IPPROTO_TCP, IPPROTO_UDP, SOL_SOCKET};
 use rustix::io::Errno;
@@ -18,8 +18,8 @@ pub const UDP_SEGMENT: i32 = 103;
 const TCP_CLOSE: u8 = 7;
 const TCP_LISTEN: u8 = 10;
 
-/// Buffers below this size are reported as unsupported: a simulated link accepts more data than they would,
-/// so the program would not get the backpressure that it asked for.
+/// Buffers below this size are reported as unsupported: a simulated link accepts more data than
+/// they would, so the program would not get the backpressure that it asked for.
 const SMALL_BUFFER_BYTES: i32 = 64 * 1024;
 
 enum Handling {
@@ -27,7 +27,8 @@ enum Handling {
     Native,
     /// An integer option with this default, which the simulated network implements.
     Emulated(i32),
-    /// An integer with this default, which is only stored: it cannot change what a program observes here.
+    /// An integer with this default, which is only stored: it cannot change what a program observes
+    /// here.
     Harmless(i32),
     Missing,
 }
@@ -55,7 +56,8 @@ fn handling(level: i32, name: i32) -> Handling {
         | (IPPROTO_IP, IP_TOS | IP_MTU_DISCOVER | IP_RECVERR | IP_BIND_ADDRESS_NO_PORT)
         | (IPPROTO_IPV6, IPV6_TCLASS | IPV6_MTU_DISCOVER | IPV6_RECVERR) => Harmless(0),
         (IPPROTO_IP, IP_TTL) | (IPPROTO_IPV6, IPV6_UNICAST_HOPS) => Harmless(64),
-        // These matter only for urgent data, broadcasts and multicast, which are reported when they are used.
+        // These matter only for urgent data, broadcasts and multicast, which are reported when they
+        // are used.
         (SOL_SOCKET, SO_OOBINLINE | SO_BROADCAST) => Harmless(0),
         (IPPROTO_IP, IP_MULTICAST_TTL | IP_MULTICAST_LOOP | IP_MULTICAST_ALL)
         | (IPPROTO_IPV6, IPV6_MULTICAST_HOPS | IPV6_MULTICAST_LOOP | IPV6_MULTICAST_ALL) => Harmless(1),
@@ -83,7 +85,9 @@ fn describe(level: i32, name: i32) -> String {
 }
 
 fn value_of(socket: &Socket, level: i32, name: i32) -> i32 {
-    let (Handling::Emulated(default) | Handling::Harmless(default)) = handling(level, name) else { return 0 };
+    let (Handling::Emulated(default) | Handling::Harmless(default)) = handling(level, name) else {
+        return 0;
+    };
     socket.options.get(&(level, name)).copied().unwrap_or(default)
 }
 
@@ -129,11 +133,14 @@ pub fn setsockopt(
             {
                 call.note_missing("socket buffers of less than 64 KiB");
             }
-            return call.execute_then(|call, result| Ok(apply(call, &descriptor).map(|()| result)?));
+            return call
+                .execute_then(|call, result| Ok(apply(call, &descriptor).map(|()| result)?));
         }
         (Handling::Emulated(_) | Handling::Harmless(_), Some(id)) => id,
         // `SO_TIMESTAMPING` would leak real time, even on a Unix socket.
-        (Handling::Missing, _) if id.is_some() || (level, name) == (SOL_SOCKET, libc::SO_TIMESTAMPING) => {
+        (Handling::Missing, _)
+            if id.is_some() || (level, name) == (SOL_SOCKET, libc::SO_TIMESTAMPING) =>
+        {
             return Err(call.deny(&describe(level, name), Errno::NOPROTOOPT));
         }
         (Handling::Emulated(_) | Handling::Harmless(_) | Handling::Missing, _) => {
@@ -151,7 +158,9 @@ pub fn setsockopt(
         (IPPROTO_TCP, libc::TCP_DEFER_ACCEPT) if value != 0 => {
             call.note_missing("the delay of TCP_DEFER_ACCEPT")
         }
-        (IPPROTO_TCP, libc::TCP_KEEPIDLE | libc::TCP_KEEPINTVL) if !(1..=32_767).contains(&value) => {
+        (IPPROTO_TCP, libc::TCP_KEEPIDLE | libc::TCP_KEEPINTVL)
+            if !(1..=32_767).contains(&value) =>
+        {
             return Err(Errno::INVAL.into());
         }
         (IPPROTO_TCP, libc::TCP_KEEPCNT | libc::TCP_SYNCNT) if !(1..=127).contains(&value) => {
@@ -188,9 +197,13 @@ pub fn getsockopt(
         Protocol::Netlink => (libc::AF_NETLINK, libc::NETLINK_ROUTE),
     };
     let mut bytes = match (level, name) {
-        (SOL_SOCKET, libc::SO_DOMAIN) => number(if socket.is_ipv6 { libc::AF_INET6 } else { domain }),
+        (SOL_SOCKET, libc::SO_DOMAIN) => {
+            number(if socket.is_ipv6 { libc::AF_INET6 } else { domain })
+        }
         (SOL_SOCKET, libc::SO_PROTOCOL) => number(protocol),
-        (SOL_SOCKET, libc::SO_ERROR) => number(take_error(call, &descriptor).map_or(0, Errno::raw_os_error)),
+        (SOL_SOCKET, libc::SO_ERROR) => {
+            number(take_error(call, &descriptor).map_or(0, Errno::raw_os_error))
+        }
         (IPPROTO_IP, libc::IP_OPTIONS) | (SOL_SOCKET, libc::SO_BINDTODEVICE) => Vec::new(),
         (IPPROTO_TCP, libc::TCP_CONGESTION) => b"cubic\0".to_vec(),
         (IPPROTO_TCP, libc::TCP_MAXSEG) => number(link.map_or(536, packet_bytes) as i32),

@@ -1,5 +1,5 @@
-//! The calls that open or change a file by its path. They stop so that the file and its directory get the
-//! virtual time of the change.
+//! The calls that open or change a file by its path. They stop so that the file and its directory
+//! get the virtual time of the change.
 
 use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
@@ -29,7 +29,13 @@ pub fn link(call: &mut Call<'_>, _target: Address, path: Address) -> Outcome {
     change_name(call, path)
 }
 
-pub fn linkat(call: &mut Call<'_>, _: Fd, _target: Address, directory: Fd, path: Address) -> Outcome {
+pub fn linkat(
+    call: &mut Call<'_>,
+    _: Fd,
+    _target: Address,
+    directory: Fd,
+    path: Address,
+) -> Outcome {
     change_name_at(call, directory, path)
 }
 
@@ -50,7 +56,10 @@ pub fn renameat(
 ) -> Outcome {
     change_names(
         call,
-        &[Named { directory: from_directory, path: from }, Named { directory: to_directory, path: to }],
+        &[
+            Named { directory: from_directory, path: from },
+            Named { directory: to_directory, path: to },
+        ],
     )
 }
 
@@ -75,7 +84,9 @@ fn expect_deletion(call: &mut Call<'_>, path: &Path) {
         && let Some(deleted) = &mut call.files.deleted
         && deleted.watch(&file.link(), (file.file_system, file.inode)).is_err()
     {
-        call.note_missing("the reuse of inode numbers, for lack of inotify watches on this machine");
+        call.note_missing(
+            "the reuse of inode numbers, for lack of inotify watches on this machine",
+        );
     }
 }
 
@@ -137,16 +148,18 @@ fn expect_change(call: &mut Call<'_>, path: &Path) {
     }
 }
 
-/// Opens a [`path_from_outside`]. Neither links nor `..` lead the supervisor out of the caller's container.
+/// Opens a [`path_from_outside`]. Neither links nor `..` lead the supervisor out of the caller's
+/// container.
 fn handle(call: &Call<'_>, path: &Path) -> Result<Descriptor, Errno> {
     let flags = OFlags::PATH | OFlags::CLOEXEC;
     if call.world.processes[&call.process].trust != Trust::Container {
         return Descriptor::new(rustix::fs::open(path, flags, Mode::empty())?);
     }
-    // The path starts with a link such as `/proc/ID/cwd` or `/proc/ID/fd/N`, whose target is a path in the
-    // container.
+    // The path starts with a link such as `/proc/ID/cwd` or `/proc/ID/fd/N`, whose target is a path
+    // in the container.
     let length = if path.iter().nth(3).is_some_and(|name| name == "fd") { 5 } else { 4 };
-    let mut inside = path.iter().take(length).collect::<PathBuf>().read_link().map_err(|_| Errno::NOENT)?;
+    let mut inside =
+        path.iter().take(length).collect::<PathBuf>().read_link().map_err(|_| Errno::NOENT)?;
     inside.extend(path.iter().skip(length));
     Descriptor::new(open_in_root(format!("/proc/{}/root", call.tid).as_ref(), &inside)?)
 }
@@ -182,7 +195,9 @@ pub fn openat(call: &mut Call<'_>, directory: Fd, path: Address, flags: i32, mod
             call.world.note_program(&file.link())
         }
         FileType::RegularFile if flags & libc::O_TRUNC != 0 => call.note_write(&file),
-        FileType::Fifo if blocks_on_fifo(flags) && file.path().is_some_and(|it| it.is_absolute()) => {
+        FileType::Fifo
+            if blocks_on_fifo(flags) && file.path().is_some_and(|it| it.is_absolute()) =>
+        {
             return open_fifo(call, &file.link(), named, flags, mode);
         }
         _ => {}
@@ -191,15 +206,21 @@ pub fn openat(call: &mut Call<'_>, directory: Fd, path: Address, flags: i32, mod
 }
 
 fn blocks_on_fifo(flags: i32) -> bool {
-    flags & (libc::O_NONBLOCK | libc::O_PATH | libc::O_EXCL) == 0 && flags & libc::O_ACCMODE != libc::O_RDWR
+    flags & (libc::O_NONBLOCK | libc::O_PATH | libc::O_EXCL) == 0
+        && flags & libc::O_ACCMODE != libc::O_RDWR
 }
 
-/// Opens a named pipe once its other end is open (fifo(7)). While a reader waits, the supervisor holds that
-/// end for it.
+/// Opens a named pipe once its other end is open (fifo(7)). While a reader waits, the supervisor
+/// holds that end for it.
 fn open_fifo(call: &mut Call<'_>, path: &Path, named: Named, flags: i32, mode: u64) -> Outcome {
     if flags & libc::O_ACCMODE == libc::O_RDONLY {
-        let open =
-            || rustix::fs::open(path, OFlags::RDONLY | OFlags::NONBLOCK | OFlags::CLOEXEC, Mode::empty());
+        let open = || {
+            rustix::fs::open(
+                path,
+                OFlags::RDONLY | OFlags::NONBLOCK | OFlags::CLOEXEC,
+                Mode::empty(),
+            )
+        };
         let reader = call.pending.fifo.take().map_or_else(open, Ok)?;
         if !has_had_writer(call.pending.fifo.insert(reader))? {
             return call.retry();
@@ -215,9 +236,13 @@ fn open_fifo(call: &mut Call<'_>, path: &Path, named: Named, flags: i32, mode: u
         fcntl_setfl(&file, fcntl_getfl(&file)? - OFlags::NONBLOCK)?;
     }
     if call.pending.fifo.is_some() {
-        // The writer may have closed already. `poll` reports a hang-up only if a writer has opened the FIFO
-        // since the reader did, so open one briefly.
-        let _ = rustix::fs::open(path, OFlags::WRONLY | OFlags::NONBLOCK | OFlags::CLOEXEC, Mode::empty());
+        // The writer may have closed already. `poll` reports a hang-up only if a writer has opened
+        // the FIFO since the reader did, so open one briefly.
+        let _ = rustix::fs::open(
+            path,
+            OFlags::WRONLY | OFlags::NONBLOCK | OFlags::CLOEXEC,
+            Mode::empty(),
+        );
     }
     Ok(Disposition::Return(result))
 }

@@ -1,5 +1,5 @@
-//! poll(2), select(2) and epoll(7). The supervisor does the waiting, and the kernel then reports the events
-//! with a timeout of zero.
+//! poll(2), select(2) and epoll(7). The supervisor does the waiting, and the kernel then reports
+//! the events with a timeout of zero.
 
 use std::os::fd::OwnedFd;
 
@@ -16,8 +16,8 @@ use crate::tracer::memory::{Address, Pointer, Time};
 /// The signals that are blocked during a call, or null.
 type Mask = Pointer<u64>;
 
-/// The number of consecutive empty polls or yields before exponential backoff begins. It leaves a few
-/// non-blocking checks undelayed, and still limits the stops that a polling loop costs.
+/// The number of consecutive empty polls or yields before exponential backoff begins. It leaves a
+/// few non-blocking checks undelayed, and still limits the stops that a polling loop costs.
 const POLLS_BEFORE_BACKOFF: u32 = 8;
 
 /// What a thread that has waited should do.
@@ -29,8 +29,8 @@ enum Readiness {
     Waiting(Vec<(OwnedFd, PollFlags)>),
 }
 
-/// Returns how long a call with a timeout of zero waits. A busy loop would otherwise crawl through virtual
-/// time a microsecond at a time.
+/// Returns how long a call with a timeout of zero waits. A busy loop would otherwise crawl through
+/// virtual time a microsecond at a time.
 fn backoff_ns(idle_calls: u32) -> i64 {
     idle_calls
         .checked_sub(POLLS_BEFORE_BACKOFF)
@@ -96,7 +96,13 @@ fn milliseconds(timeout_ms: i32) -> Option<i64> {
     (timeout_ms >= 0).then(|| i64::from(timeout_ms) * MILLISECOND)
 }
 
-pub fn epoll_wait(call: &mut Call<'_>, fd: Fd, events: Address, most: i32, timeout_ms: i32) -> Outcome {
+pub fn epoll_wait(
+    call: &mut Call<'_>,
+    fd: Fd,
+    events: Address,
+    most: i32,
+    timeout_ms: i32,
+) -> Outcome {
     epoll(call, fd, events, most, milliseconds(timeout_ms), Mask::new(0))
 }
 
@@ -155,15 +161,23 @@ fn epoll(
     }
 }
 
-fn polled(call: &Call<'_>, list: Pointer<pollfd>, count: u32) -> Result<Vec<(Fd, PollFlags)>, Errno> {
+fn polled(
+    call: &Call<'_>,
+    list: Pointer<pollfd>,
+    count: u32,
+) -> Result<Vec<(Fd, PollFlags)>, Errno> {
     let entries = call.memory.get_all(list, count)?.into_iter().filter(|entry| entry.fd >= 0);
-    Ok(entries.map(|entry| (entry.fd, PollFlags::from_bits_retain(entry.events.cast_unsigned()))).collect())
+    Ok(entries
+        .map(|entry| (entry.fd, PollFlags::from_bits_retain(entry.events.cast_unsigned())))
+        .collect())
 }
 
 pub fn poll(call: &mut Call<'_>, list: Pointer<pollfd>, count: u32, timeout_ms: i32) -> Outcome {
     match readiness(call, &polled(call, list, count)?, milliseconds(timeout_ms), Mask::new(0))? {
         Readiness::Ready | Readiness::Interrupted => Ok(Disposition::Pass),
-        Readiness::TimedOut => Ok(Disposition::Return(call.execute_with(&[list.0, count.into(), 0])?)),
+        Readiness::TimedOut => {
+            Ok(Disposition::Return(call.execute_with(&[list.0, count.into(), 0])?))
+        }
         Readiness::Waiting(descriptors) => call.block(descriptors),
     }
 }
@@ -179,7 +193,11 @@ pub fn ppoll(
 }
 
 /// Reads the three `fd_set`s.
-fn selected(call: &Call<'_>, count: i32, sets: [Address; 3]) -> Result<Vec<(Fd, PollFlags)>, Errno> {
+fn selected(
+    call: &Call<'_>,
+    count: i32,
+    sets: [Address; 3],
+) -> Result<Vec<(Fd, PollFlags)>, Errno> {
     let count = usize::try_from(count).map_err(|_| Errno::INVAL)?;
     let mut wanted = Vec::new();
     for (address, events) in sets.into_iter().zip([PollFlags::IN, PollFlags::OUT, PollFlags::PRI]) {
@@ -200,7 +218,12 @@ pub fn select(
     urgent: Address,
     timeout: Pointer<timeval>,
 ) -> Outcome {
-    wait_and_update_timeout(call, &selected(call, count, [input, output, urgent])?, timeout, Mask::new(0))
+    wait_and_update_timeout(
+        call,
+        &selected(call, count, [input, output, urgent])?,
+        timeout,
+        Mask::new(0),
+    )
 }
 
 /// `mask_at` points to the address of the mask.

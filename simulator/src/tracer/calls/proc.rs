@@ -1,5 +1,5 @@
-//! The content of `/proc` (proc(5)). A file that is not listed here cannot be read, as in a hardened
-//! container.
+//! The content of `/proc` (proc(5)). A file that is not listed here cannot be read, as in a
+//! hardened container.
 
 use std::net::{SocketAddr, SocketAddrV4};
 
@@ -42,7 +42,8 @@ const STATUS_FIELDS: [&str; 21] = [
 ];
 
 /// Parts of the paths in `/proc/sys` whose values are nondeterministic, and so cannot be read.
-const COUNTERS: [&str; 7] = ["-nr", "-state", "/nr", "_count", "/ns_last_pid", "/quota/", "/random/"];
+const COUNTERS: [&str; 7] =
+    ["-nr", "-state", "/nr", "_count", "/ns_last_pid", "/quota/", "/random/"];
 
 pub fn read(
     call: &mut Call<'_>,
@@ -53,7 +54,8 @@ pub fn read(
     let path = path_of(descriptor)?;
     let content = match content(call, descriptor, &path) {
         Err(Errno::ACCESS) => {
-            let parts = path.split('/').map(|part| if part.parse::<Tid>().is_ok() { "PID" } else { part });
+            let parts =
+                path.split('/').map(|part| if part.parse::<Tid>().is_ok() { "PID" } else { part });
             return Err(call.deny(&parts.collect::<Vec<_>>().join("/"), Errno::ACCESS));
         }
         content => content?,
@@ -70,11 +72,17 @@ pub fn read(
     Ok(Disposition::Return(count as i64))
 }
 
-/// Allows a write only if it concerns the process or the run alone. The others would change the host, or fail
-/// depending on it.
+/// Allows a write only if it concerns the process or the run alone. The others would change the
+/// host, or fail depending on it.
 pub fn write(descriptor: &Descriptor) -> Outcome {
-    const OWN: [&str; 6] =
-        ["/ip_unprivileged_port_start", "/uid_map", "/gid_map", "/setgroups", "/comm", "/coredump_filter"];
+    const OWN: [&str; 6] = [
+        "/ip_unprivileged_port_start",
+        "/uid_map",
+        "/gid_map",
+        "/setgroups",
+        "/comm",
+        "/coredump_filter",
+    ];
     let path = path_of(descriptor)?;
     if OWN.iter().any(|name| path.ends_with(name)) {
         Ok(Disposition::Pass)
@@ -89,14 +97,22 @@ fn path_of(descriptor: &Descriptor) -> Result<String, Errno> {
 }
 
 /// Returns the content of a file, or `None` if the real one is deterministic.
-fn content(call: &mut Call<'_>, descriptor: &Descriptor, path: &str) -> Result<Option<Vec<u8>>, Errno> {
+fn content(
+    call: &mut Call<'_>,
+    descriptor: &Descriptor,
+    path: &str,
+) -> Result<Option<Vec<u8>>, Errno> {
     let parts: Vec<&str> = path.split('/').skip(2).collect();
     match parts[..] {
-        [.., "net", name] if parts[0] != "sys" => of_network(call, name).map(|text| Some(text.into_bytes())),
+        [.., "net", name] if parts[0] != "sys" => {
+            of_network(call, name).map(|text| Some(text.into_bytes()))
+        }
         [pid, name] | [_, "task", pid, name] if pid.parse::<Tid>().is_ok() => {
-            // A container can mount one file at the path of another, which the supervisor would then read for
-            // it.
-            if identity(path).map_err(|_| Errno::SRCH)? != (descriptor.file_system, descriptor.inode) {
+            // A container can mount one file at the path of another, which the supervisor would
+            // then read for it.
+            if identity(path).map_err(|_| Errno::SRCH)?
+                != (descriptor.file_system, descriptor.inode)
+            {
                 return Err(Errno::ACCESS);
             }
             of_process(call, pid.parse().map_err(|_| Errno::SRCH)?, name, path)
@@ -121,8 +137,15 @@ fn content(call: &mut Call<'_>, descriptor: &Descriptor, path: &str) -> Result<O
 
 fn uuid(bits: u128) -> Vec<u8> {
     let digits = format!("{bits:032x}");
-    format!("{}-{}-{}-{}-{}\n", &digits[..8], &digits[8..12], &digits[12..16], &digits[16..20], &digits[20..])
-        .into()
+    format!(
+        "{}-{}-{}-{}-{}\n",
+        &digits[..8],
+        &digits[8..12],
+        &digits[12..16],
+        &digits[16..20],
+        &digits[20..]
+    )
+    .into()
 }
 
 fn real(path: &str) -> Result<Vec<u8>, Errno> {
@@ -144,7 +167,8 @@ fn of_machine(call: &mut Call<'_>, name: &str) -> Result<String, Errno> {
     }
     Ok(match name {
         "meminfo" => format!(
-            "MemTotal: {total_kb} kB\nMemFree: {free_kb} kB\nMemAvailable: {free_kb} kB\nBuffers: 0 kB\nCached: 0 kB\n\
+            "MemTotal: {total_kb} kB\nMemFree: {free_kb} kB\nMemAvailable: {free_kb} kB\n\
+             Buffers: 0 kB\nCached: 0 kB\n\
              SwapTotal: 0 kB\nSwapFree: 0 kB\n"
         ),
         "version" => format!("Linux version {RELEASE}\n"),
@@ -152,7 +176,8 @@ fn of_machine(call: &mut Call<'_>, name: &str) -> Result<String, Errno> {
         "uptime" => format!("{0}.{1:02} {0}.{1:02}\n", uptime_ns / SECOND, ticks(uptime_ns) % 100),
         "stat" => {
             let times = format!("0 0 0 {} 0 0 0 0 0 0", ticks(uptime_ns));
-            let cpus: String = (0..call.world.processors).map(|cpu| format!("cpu{cpu} {times}\n")).collect();
+            let cpus: String =
+                (0..call.world.processors).map(|cpu| format!("cpu{cpu} {times}\n")).collect();
             format!(
                 "cpu  {times}\n{cpus}ctxt 0\nbtime {}\n",
                 (call.world.epoch_ns - first_uptime_ns(call.world.epoch_ns)) / SECOND
@@ -168,7 +193,8 @@ fn of_machine(call: &mut Call<'_>, name: &str) -> Result<String, Errno> {
 fn processors(count: u32, flags: &str) -> String {
     let processor = |cpu| {
         format!(
-            "processor\t: {cpu}\nmodel name\t: Labrys\ncpu MHz\t\t: 1000.000\nphysical id\t: 0\ncore id\t\t: {cpu}\n\
+            "processor\t: {cpu}\nmodel name\t: Labrys\ncpu MHz\t\t: 1000.000\nphysical id\t: 0\n\
+             core id\t\t: {cpu}\n\
              cpu cores\t: {count}\nflags\t\t: {flags}\n\n"
         )
     };
@@ -180,27 +206,32 @@ fn of_network(call: &mut Call<'_>, name: &str) -> Result<String, Errno> {
     let is_ipv6 = match name {
         "tcp" => false,
         "tcp6" => true,
-        "if_inet6" => return Ok("00000000000000000000000000000001 01 80 10 80       lo\n".to_owned()),
+        "if_inet6" => {
+            return Ok("00000000000000000000000000000001 01 80 10 80       lo\n".to_owned());
+        }
         _ => return Err(Errno::ACCESS),
     };
     let sockets_device =
-        rustix::fs::fstat(std::os::unix::net::UnixDatagram::unbound().map_err(|_| Errno::IO)?)?.st_dev;
-    let mut text =
-        "  sl  local_address rem_address   st tx_queue rx_queue tr tm->when retrnsmt   uid  timeout inode\n"
-            .to_owned();
+        rustix::fs::fstat(std::os::unix::net::UnixDatagram::unbound().map_err(|_| Errno::IO)?)?
+            .st_dev;
+    let mut text = "  sl  local_address rem_address   st tx_queue rx_queue tr tm->when retrnsmt   \
+        uid  timeout inode\n"
+        .to_owned();
     let mut sockets = call.world.network.open_sockets(call.machine);
     sockets.retain(|(id, ..)| call.world.network.sockets[id].is_ipv6 == is_ipv6);
     // The real inode numbers differ from run to run.
     sockets.sort_by_key(|&(_, own, peer)| (peer, own));
     for (number, (id, own, peer)) in sockets.into_iter().enumerate() {
-        let program_address = |address| hexadecimal(call.world.network.sockets[&id].program_address(address));
+        let program_address =
+            |address| hexadecimal(call.world.network.sockets[&id].program_address(address));
         let own = program_address(own);
         let other = program_address(peer.unwrap_or(SocketAddrV4::new(0.into(), 0)));
         // Established, or listening.
         let state = if peer.is_some() { "01" } else { "0A" };
         let inode = call.files.inode(sockets_device, id);
         text += &format!(
-            "{number:4}: {own} {other} {state} 00000000:00000000 00:00000000 00000000     0        0 {inode} 1 0 100 0 0 10 0\n"
+            "{number:4}: {own} {other} {state} 00000000:00000000 00:00000000 00000000     \
+             0        0 {inode} 1 0 100 0 0 10 0\n"
         );
     }
     Ok(text)
@@ -215,7 +246,12 @@ fn hexadecimal(address: SocketAddr) -> String {
     format!("{}:{:04X}", String::from_iter(words), address.port())
 }
 
-fn of_process(call: &mut Call<'_>, tid: Tid, name: &str, path: &str) -> Result<Option<Vec<u8>>, Errno> {
+fn of_process(
+    call: &mut Call<'_>,
+    tid: Tid,
+    name: &str,
+    path: &str,
+) -> Result<Option<Vec<u8>>, Errno> {
     if matches!(name, "stat" | "statm" | "status") {
         call.note_faked(Measurement::ResidentSize);
     }
@@ -227,14 +263,17 @@ fn of_process(call: &mut Call<'_>, tid: Tid, name: &str, path: &str) -> Result<O
         "statm" => format!("{0} {0} 0 0 0 0 0\n", RESIDENT_BYTES / PAGE_BYTES),
         "maps" => real_text(path)?.lines().map(mapping).collect(),
         "mounts" => "rootfs / tmpfs rw 0 0\nproc /proc proc rw 0 0\n".to_owned(),
-        "mountinfo" => "1 1 0:1 / / rw - tmpfs rootfs rw\n2 1 0:2 / /proc rw - proc proc rw\n".to_owned(),
+        "mountinfo" => {
+            "1 1 0:1 / / rw - tmpfs rootfs rw\n2 1 0:2 / /proc rw - proc proc rw\n".to_owned()
+        }
         "cgroup" => "0::/\n".to_owned(),
         _ => return Err(Errno::ACCESS),
     };
     Ok(Some(text.into_bytes()))
 }
 
-/// Returns the state of a thread whose real state is `real`. All live threads are really in a ptrace stop.
+/// Returns the state of a thread whose real state is `real`. All live threads are really in a
+/// ptrace stop.
 fn state<'a>(call: &Call<'_>, tid: Tid, real: &'a str) -> &'a str {
     match call.world.threads.get(&tid) {
         _ if real.starts_with(['Z', 'X']) => real,
@@ -263,7 +302,10 @@ fn stat(call: &Call<'_>, tid: Tid, real: &str) -> Option<String> {
         24 => (RESIDENT_BYTES / PAGE_BYTES).to_string(),
         _ => "0".to_owned(),
     };
-    Some(format!("{start}) {}\n", (3..).zip(rest.split(' ')).map(field).collect::<Vec<_>>().join(" ")))
+    Some(format!(
+        "{start}) {}\n",
+        (3..).zip(rest.split(' ')).map(field).collect::<Vec<_>>().join(" ")
+    ))
 }
 
 fn status(call: &Call<'_>, tid: Tid, real: &str) -> String {
@@ -286,8 +328,8 @@ fn mapping(line: &str) -> String {
     }
 }
 
-/// Points `/proc/PID/auxv` at our vDSO. The kernel's saved copy of the vector still has the address of the
-/// real one.
+/// Points `/proc/PID/auxv` at our vDSO. The kernel's saved copy of the vector still has the address
+/// of the real one.
 fn auxiliary_vector(mut bytes: Vec<u8>) -> Vec<u8> {
     for entry in bytes.as_chunks_mut::<16>().0 {
         if entry[..8] == libc::AT_SYSINFO_EHDR.to_le_bytes() {

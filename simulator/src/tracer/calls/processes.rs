@@ -46,7 +46,8 @@ pub fn exit(call: &mut Call<'_>) -> Outcome {
     let world = &mut *call.world;
     let tid = call.tid;
     let process = call.process;
-    let is_live = |other: &i32| *other != tid && !matches!(world.threads[other].state, State::Exited);
+    let is_live =
+        |other: &i32| *other != tid && !matches!(world.threads[other].state, State::Exited);
     let is_last = !world.threads_of(process).iter().any(is_live);
     sys::resume(tid, Until::Event, 0).doing("ending a thread")?;
     if is_last {
@@ -72,7 +73,8 @@ pub fn wait4(
     options: i32,
     usage: Pointer<rusage>,
 ) -> Outcome {
-    let mut result = call.execute_with(&[pid as u64, status.0, (options | libc::WNOHANG) as u64])?;
+    let mut result =
+        call.execute_with(&[pid as u64, status.0, (options | libc::WNOHANG) as u64])?;
     if result == 0
         && options & libc::WUNTRACED != 0
         && let Some(child) = take_stopped_child(call, pid)
@@ -99,7 +101,8 @@ pub fn waitid(
 ) -> Outcome {
     const PID_OFFSET: usize = 16;
     // Only the `siginfo_t` tells whether a child was found, so supply one if the caller did not.
-    let information = if information.is_null() { Pointer::new(call.scratch()) } else { information };
+    let information =
+        if information.is_null() { Pointer::new(call.scratch()) } else { information };
     let result = call.execute_with(&[kind, id, information.0, (options | libc::WNOHANG) as u64])?;
     if result < 0 {
         return Ok(Disposition::Return(result));
@@ -118,7 +121,8 @@ fn take_stopped_child(call: &mut Call<'_>, wanted: i32) -> Option<i32> {
     let is_wanted = |pid: i32| {
         Stat::read(pid).is_some_and(|it| {
             it.parent == call.process
-                && ([-1, pid, -it.group].contains(&wanted) || (wanted == 0 && it.group == own_group))
+                && ([-1, pid, -it.group].contains(&wanted)
+                    || (wanted == 0 && it.group == own_group))
         })
     };
     let child = call.world.unreported_stops.iter().copied().find(|&pid| is_wanted(pid))?;

@@ -1,5 +1,5 @@
-//! recvfrom(2) and recvmsg(2). The kernel receives from the Unix socket, and the supervisor corrects the
-//! sender and the control messages.
+//! recvfrom(2) and recvmsg(2). The kernel receives from the Unix socket, and the supervisor
+//! corrects the sender and the control messages.
 
 use std::mem::offset_of;
 use std::ops::ControlFlow;
@@ -47,7 +47,8 @@ pub fn recvfrom(
 pub fn recvmsg(call: &mut Call<'_>, fd: Fd, pointer: Pointer<msghdr>, flags: i32) -> Outcome {
     let descriptor = call.descriptor(fd)?;
     let message = call.memory.get(pointer)?;
-    let buffers = call.memory.buffers(Pointer::new(message.msg_iov as Address), message.msg_iovlen as u64)?;
+    let buffers =
+        call.memory.buffers(Pointer::new(message.msg_iov as Address), message.msg_iovlen as u64)?;
     let name = (message.msg_name as Address, pointer.field(offset_of!(msghdr, msg_namelen)));
     let control_length = pointer.field::<u64>(offset_of!(msghdr, msg_controllen));
     let arrival = arrival(call, &descriptor)?;
@@ -60,12 +61,16 @@ pub fn recvmsg(call: &mut Call<'_>, fd: Fd, pointer: Pointer<msghdr>, flags: i32
     if message.msg_controllen == 0 {
         return Ok(step);
     }
-    let step = if matches!(step, Disposition::Pass) { Disposition::Return(call.execute()?) } else { step };
+    let step =
+        if matches!(step, Disposition::Pass) { Disposition::Return(call.execute()?) } else { step };
     if matches!(step, Disposition::Return(0..)) {
         let mut control =
             call.memory.read(message.msg_control as Address, call.memory.get(control_length)?)?;
         let arrived_ns = arrival.map_or(call.world.now_ns, |arrival| arrival.at_ns);
-        replace_times(&mut control, call.world.machine_of(call.tid).clock.read(ClockKind::Wall, arrived_ns));
+        replace_times(
+            &mut control,
+            call.world.machine_of(call.tid).clock.read(ClockKind::Wall, arrived_ns),
+        );
         let room = message.msg_controllen - control.len();
         control.extend(information.into_iter().filter(|bytes| bytes.len() <= room).flatten());
         call.memory.write(message.msg_control as Address, &control)?;
@@ -79,10 +84,15 @@ fn replace_times(mut control: &mut [u8], time_ns: i64) {
     while let Some(header) = cmsghdr::from_bytes(control)
         && header.cmsg_len >= size_of::<cmsghdr>()
     {
-        let (message, rest) = control.split_at_mut(header.cmsg_len.next_multiple_of(8).min(control.len()));
+        let (message, rest) =
+            control.split_at_mut(header.cmsg_len.next_multiple_of(8).min(control.len()));
         let time = match (header.cmsg_level, header.cmsg_type) {
-            (libc::SOL_SOCKET, libc::SCM_TIMESTAMP) => libc::timeval::from_ns(time_ns).as_bytes().to_vec(),
-            (libc::SOL_SOCKET, libc::SCM_TIMESTAMPNS) => libc::timespec::from_ns(time_ns).as_bytes().to_vec(),
+            (libc::SOL_SOCKET, libc::SCM_TIMESTAMP) => {
+                libc::timeval::from_ns(time_ns).as_bytes().to_vec()
+            }
+            (libc::SOL_SOCKET, libc::SCM_TIMESTAMPNS) => {
+                libc::timespec::from_ns(time_ns).as_bytes().to_vec()
+            }
             _ => Vec::new(),
         };
         message[size_of::<cmsghdr>()..].iter_mut().zip(time).for_each(|(byte, new)| *byte = new);
@@ -91,9 +101,13 @@ fn replace_times(mut control: &mut [u8], time_ns: i64) {
 }
 
 /// Returns the control message `IP_PKTINFO` of a datagram, if the socket has asked for it.
-fn packet_information(call: &Call<'_>, descriptor: &Descriptor, arrival: Arrival) -> Option<Vec<u8>> {
-    let socket =
-        simulated(call, descriptor).filter(|socket| socket.has(libc::IPPROTO_IP, libc::IP_PKTINFO))?;
+fn packet_information(
+    call: &Call<'_>,
+    descriptor: &Descriptor,
+    arrival: Arrival,
+) -> Option<Vec<u8>> {
+    let socket = simulated(call, descriptor)
+        .filter(|socket| socket.has(libc::IPPROTO_IP, libc::IP_PKTINFO))?;
     let (interface, to) =
         if arrival.from.ip().is_loopback() { (1, *arrival.from.ip()) } else { (2, socket.machine) };
     let to = libc::in_addr { s_addr: to.to_bits().to_be() };
@@ -118,9 +132,8 @@ fn sender(call: &Call<'_>, descriptor: &Descriptor) -> Result<Option<Vec<u8>>, E
     let Some(socket) = simulated(call, descriptor) else { return Ok(None) };
     Ok(match socket.protocol {
         Protocol::Tcp => Some(Vec::new()),
-        Protocol::Udp => {
-            arrival(call, descriptor)?.map(|arrival| internet_address(socket.program_address(arrival.from)))
-        }
+        Protocol::Udp => arrival(call, descriptor)?
+            .map(|arrival| internet_address(socket.program_address(arrival.from))),
         Protocol::Netlink => Some(interfaces::netlink_address(0)),
     })
 }
@@ -178,14 +191,16 @@ fn receive(
     Ok(Disposition::Return(result))
 }
 
-/// Collects the bytes for `MSG_WAITALL`, which may be more than the socket can hold. A timeout, a signal or
-/// an error ends it early.
+/// Collects the bytes for `MSG_WAITALL`, which may be more than the socket can hold. A timeout, a
+/// signal or an error ends it early.
 fn receive_all(call: &mut Call<'_>, descriptor: Descriptor, buffers: &[Buffer]) -> Outcome {
     let wanted = total_length(buffers) as usize - call.pending.bytes.len();
     let mut part = vec![0; wanted.min(ioctl_fionread(&descriptor.file)? as usize).max(1)];
-    let received = recv(&descriptor.file, &mut part[..], RecvFlags::DONTWAIT).map(|(count, _)| count);
+    let received =
+        recv(&descriptor.file, &mut part[..], RecvFlags::DONTWAIT).map(|(count, _)| count);
     call.pending.bytes.extend(&part[..received.unwrap_or(0)]);
-    let is_over = received.map_or_else(|errno| errno != Errno::AGAIN, |count| count == 0 || count == wanted);
+    let is_over =
+        received.map_or_else(|errno| errno != Errno::AGAIN, |count| count == 0 || count == wanted);
     if !is_over && !call.is_interrupted()? {
         match super::io::wait_until_ready(call, descriptor, PollFlags::IN) {
             Err(Failure::Errno(Errno::AGAIN)) => {}

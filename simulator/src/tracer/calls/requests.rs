@@ -10,7 +10,8 @@ use crate::tracer::clock::ClockKind;
 use crate::tracer::network::Rule;
 use crate::tracer::world::Trust;
 
-/// The maximum number of unsupported features in a reply. At 100 characters each, they take about 3 KB.
+/// The maximum number of unsupported features in a reply. At 100 characters each, they take about 3
+/// KB.
 const MAX_MISSING: usize = 30;
 
 /// Returns the reply to a request. Both are JSON.
@@ -18,7 +19,8 @@ pub fn answer(call: &mut Call<'_>, json: &[u8]) -> Result<String, Errno> {
     if call.world.process_of(call.tid).trust != Trust::Controller {
         return Err(Errno::PERM);
     }
-    carry_out(call, serde_json::from_slice(json).map_err(|_| Errno::INVAL)?).map(|reply| reply.to_string())
+    carry_out(call, serde_json::from_slice(json).map_err(|_| Errno::INVAL)?)
+        .map(|reply| reply.to_string())
 }
 
 fn carry_out(call: &mut Call<'_>, request: Request) -> Result<Value, Errno> {
@@ -51,23 +53,32 @@ fn carry_out(call: &mut Call<'_>, request: Request) -> Result<Value, Errno> {
                 .collect());
         }
         Request::BytesTo(address) => {
-            let links =
-                world.network.links.used.iter().filter(|((from, to), _)| *to == address && from != to);
+            let links = world
+                .network
+                .links
+                .used
+                .iter()
+                .filter(|((from, to), _)| *to == address && from != to);
             return Ok(links.map(|(_, bytes)| bytes).sum::<u64>().into());
         }
         Request::Role { address, role, log } => world.messages.add_role(address, role, log),
         Request::Arm(trap) if world.messages.fired.contains_key(&trap.name) => {}
         Request::Arm(trap) => world.messages.traps.push(trap),
-        Request::Fired(name) => return Ok(world.messages.fired.get(&name).ok_or(Errno::NOENT)?.0.into()),
+        Request::Fired(name) => {
+            return Ok(world.messages.fired.get(&name).ok_or(Errno::NOENT)?.0.into());
+        }
         Request::KilledByTrap(daemon) => {
             let kill = (daemon, TrapAction::Kill);
             world.messages.fired.values().find(|fired| **fired == kill).ok_or(Errno::NOENT)?;
         }
         Request::StandaloneCommand => world.is_standalone_command = true,
         Request::WatchForDeadlock => world.watches_for_deadlock_since_ns = Some(now_ns),
-        Request::Deadlock => return serde_json::to_value(&world.deadlock).map_err(|_| Errno::INVAL),
+        Request::Deadlock => {
+            return serde_json::to_value(&world.deadlock).map_err(|_| Errno::INVAL);
+        }
         Request::CachingRunner(mark) => {
-            let runner = world.caching_processes.iter().find_map(|process| process.runner_under(mark));
+            let runner =
+                world.caching_processes.iter().find_map(|process| process.runner_under(mark));
             return serde_json::to_value(runner).map_err(|_| Errno::INVAL);
         }
         Request::SetClock { machine, offset_ns, drift_ppm } => {
@@ -83,15 +94,23 @@ fn carry_out(call: &mut Call<'_>, request: Request) -> Result<Value, Errno> {
         Request::ForgetConnections(machine) => world.network.forget_connections(machine),
         // A hostile program must not flood the verdict.
         Request::Missing => {
-            return Ok(world.missing.iter().take(MAX_MISSING).map(|it| format!("{it:.100}")).collect());
+            return Ok(world
+                .missing
+                .iter()
+                .take(MAX_MISSING)
+                .map(|it| format!("{it:.100}"))
+                .collect());
         }
-        Request::ExitOf(process) => return Ok((*world.exit_codes.get(&process).ok_or(Errno::NOENT)?).into()),
+        Request::ExitOf(process) => {
+            return Ok((*world.exit_codes.get(&process).ok_or(Errno::NOENT)?).into());
+        }
         Request::StartDevice { command, output } => {
             let started = world.devices.start(&command, &output);
             started.map_err(|error| Errno::from_io_error(&error).unwrap_or(Errno::IO))?;
         }
         Request::SetLatency { link_us, sync_us } => {
-            let nodes = world.machines.keys().copied().filter(|&machine| machine != world.controller.0);
+            let nodes =
+                world.machines.keys().copied().filter(|&machine| machine != world.controller.0);
             world.network.links.set_latency(nodes.collect(), link_us.into());
             world.sync_latency_us = sync_us.into();
         }
@@ -101,7 +120,9 @@ fn carry_out(call: &mut Call<'_>, request: Request) -> Result<Value, Errno> {
         Request::Journal(file) => world.messages.journal = file,
         Request::Prelude => world.prelude_ns = Some(now_ns),
         Request::Origin => world.origin_ns = Some(now_ns),
-        Request::Note(position) => return Ok((*world.note.get(position).ok_or(Errno::NOENT)?).into()),
+        Request::Note(position) => {
+            return Ok((*world.note.get(position).ok_or(Errno::NOENT)?).into());
+        }
         Request::Tick => world.notify_devices(Notice::Tick)?,
     }
     Ok(0.into())

@@ -1,6 +1,6 @@
 //! Emulates signalfd(2). The readiness of a real signalfd depends on which process polls it, so the
-//! supervisor cannot wait on one. The program gets a timerfd instead, which is made readable while one of its
-//! signals is pending.
+//! supervisor cannot wait on one. The program gets a timerfd instead, which is made readable while
+//! one of its signals is pending.
 
 use std::os::fd::AsFd;
 
@@ -20,7 +20,13 @@ pub fn signalfd(call: &mut Call<'_>, fd: Fd, mask: Pointer<u64>) -> Outcome {
     signalfd4(call, fd, mask, 0, 0)
 }
 
-pub fn signalfd4(call: &mut Call<'_>, fd: Fd, mask: Pointer<u64>, _size: u64, flags: u64) -> Outcome {
+pub fn signalfd4(
+    call: &mut Call<'_>,
+    fd: Fd,
+    mask: Pointer<u64>,
+    _size: u64,
+    flags: u64,
+) -> Outcome {
     let mask = call.memory.get(mask)?;
     let descriptor = match fd {
         // The two calls have the same flags.
@@ -43,7 +49,12 @@ pub fn mask_of(call: &mut Call<'_>, fd: Fd, descriptor: &Descriptor) -> Option<u
 }
 
 /// Takes one of the pending signals in `mask`.
-pub fn read(call: &mut Call<'_>, descriptor: &Descriptor, mask: u64, buffers: &[Buffer]) -> Outcome {
+pub fn read(
+    call: &mut Call<'_>,
+    descriptor: &Descriptor,
+    mask: u64,
+    buffers: &[Buffer],
+) -> Outcome {
     if buffers.first().is_none_or(|buffer| buffer.length < INFORMATION_BYTES as u64) {
         return Err(Errno::INVAL.into());
     }
@@ -78,7 +89,9 @@ fn take_signal(call: &mut Call<'_>, mask: u64) -> Result<Vec<u8>, Failure> {
 /// Updates the readiness of the signalfds of each process whose pending signals have changed.
 pub fn announce_signals(world: &mut World) {
     while let Some(process) = world.newly_signalled.pop_first() {
-        let Some(files) = world.processes.get(&process).map(|it| it.signal_files.clone()) else { continue };
+        let Some(files) = world.processes.get(&process).map(|it| it.signal_files.clone()) else {
+            continue;
+        };
         for (descriptor, mask) in files {
             if announce(world, process, descriptor, mask).is_err() {
                 world.process_of(process).signal_files.remove(&descriptor);

@@ -1,7 +1,7 @@
 //! Sending signals, and waiting for them.
 //!
-//! The kernel queues and delivers signals. The supervisor must see each one that is sent, because a thread in
-//! a ptrace stop does not wake by itself.
+//! The kernel queues and delivers signals. The supervisor must see each one that is sent, because a
+//! thread in a ptrace stop does not wake by itself.
 
 use std::os::fd::AsRawFd;
 
@@ -16,8 +16,9 @@ use crate::tracer::world::Stat;
 
 pub fn kill(call: &mut Call<'_>, pid: Tid, signal: i32) -> Outcome {
     let all = call.world.processes.keys().copied();
-    let in_group =
-        |group| all.clone().filter(|&pid| Stat::read(pid).is_some_and(|it| it.group == group)).collect();
+    let in_group = |group| {
+        all.clone().filter(|&pid| Stat::read(pid).is_some_and(|it| it.group == group)).collect()
+    };
     let processes: Vec<Tid> = match pid {
         -1 => all.clone().filter(|&pid| pid != call.process).collect(),
         0 => in_group(Stat::read(call.tid).ok_or(Errno::SRCH)?.group),
@@ -88,10 +89,11 @@ pub fn send(call: &mut Call<'_>, processes: &[Tid], thread: Option<Tid>, signal:
     }
 }
 
-/// Kills one process after another, the caller's last. If they died together, they would close their files in
-/// any order.
+/// Kills one process after another, the caller's last. If they died together, they would close
+/// their files in any order.
 fn kill_in_turn(call: &mut Call<'_>, processes: &[Tid]) -> Outcome {
-    let (own, others): (Vec<Tid>, Vec<Tid>) = processes.iter().partition(|&&pid| pid == call.process);
+    let (own, others): (Vec<Tid>, Vec<Tid>) =
+        processes.iter().partition(|&&pid| pid == call.process);
     for pid in others.into_iter().chain(own) {
         // The process may already have died with one that was killed earlier.
         if call.world.processes.contains_key(&pid) {
@@ -99,14 +101,20 @@ fn kill_in_turn(call: &mut Call<'_>, processes: &[Tid]) -> Outcome {
             call.world.reap_process(pid)?;
         }
     }
-    Ok(if call.world.threads.contains_key(&call.tid) { Disposition::Return(0) } else { Disposition::Gone })
+    Ok(if call.world.threads.contains_key(&call.tid) {
+        Disposition::Return(0)
+    } else {
+        Disposition::Gone
+    })
 }
 
-/// Remembers the handler of SIGTRAP, for [`restore_trap_handler`](crate::tracer::exec::restore_trap_handler).
+/// Remembers the handler of SIGTRAP, for
+/// [`restore_trap_handler`](crate::tracer::exec::restore_trap_handler).
 pub fn sigaction(call: &mut Call<'_>, signal: i32, action: Address) -> Outcome {
     if signal == libc::SIGTRAP && action != 0 {
         let has_handler = call.memory.word(action)? != libc::SIG_DFL as u64;
-        call.world.process_of(call.tid).trap_action = has_handler.then_some(call.memory.array(action)?);
+        call.world.process_of(call.tid).trap_action =
+            has_handler.then_some(call.memory.array(action)?);
     }
     Ok(Disposition::Pass)
 }
@@ -141,11 +149,19 @@ pub fn sigtimedwait(
         return Err(Errno::AGAIN.into());
     }
     call.fail_if_stopped();
-    if signals.interrupt(signals.blocked) { Err(Errno::INTR.into()) } else { call.block(Vec::new()) }
+    if signals.interrupt(signals.blocked) {
+        Err(Errno::INTR.into())
+    } else {
+        call.block(Vec::new())
+    }
 }
 
 /// Clears the real CPU times in the information about a child, unless that is null.
 pub fn clear_child_times(call: &Call<'_>, information: Pointer<siginfo_t>) -> Result<(), Errno> {
     const TIMES_OFFSET: u64 = 32;
-    if information.is_null() { Ok(()) } else { call.memory.write(information.0 + TIMES_OFFSET, &[0; 16]) }
+    if information.is_null() {
+        Ok(())
+    } else {
+        call.memory.write(information.0 + TIMES_OFFSET, &[0; 16])
+    }
 }

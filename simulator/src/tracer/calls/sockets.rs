@@ -31,7 +31,9 @@ pub fn socket(call: &mut Call<'_>, family: i32, kind_and_flags: i32, protocol: i
         }
         (libc::AF_NETLINK, _, libc::NETLINK_ROUTE) => (Protocol::Netlink, libc::SOCK_DGRAM),
         // Harmless: Go tries it for every listener, and it behaves as TCP does.
-        (libc::AF_INET | libc::AF_INET6, _, libc::IPPROTO_MPTCP) => return Err(Errno::PROTONOSUPPORT.into()),
+        (libc::AF_INET | libc::AF_INET6, _, libc::IPPROTO_MPTCP) => {
+            return Err(Errno::PROTONOSUPPORT.into());
+        }
         (libc::AF_INET | libc::AF_INET6 | libc::AF_NETLINK, ..) => {
             return Err(call.deny(
                 &format!("the protocol {protocol} of the address family {family}"),
@@ -68,7 +70,8 @@ pub fn take_error(call: &mut Call<'_>, descriptor: &Descriptor) -> Option<Errno>
         return None;
     }
     let error = call.world.network.end(descriptor.inode)?.0.error.take()?;
-    // Also clear the error of the underlying Unix socket, which is only there to make `poll` report one.
+    // Also clear the error of the underlying Unix socket, which is only there to make `poll` report
+    // one.
     let _ = socket_error(&descriptor.file);
     Some(error)
 }
@@ -77,18 +80,25 @@ pub fn take_error(call: &mut Call<'_>, descriptor: &Descriptor) -> Option<Errno>
 pub fn check_name(call: &Call<'_>, name: Buffer) -> Result<(), Errno> {
     // `AF_UNIX`, and the zero that starts an abstract name.
     const RESERVED: [u8; 10] = *b"\x01\0\0labrys-";
-    let is_reserved = name.length >= RESERVED.len() as u64 && call.memory.array(name.address)? == RESERVED;
+    let is_reserved =
+        name.length >= RESERVED.len() as u64 && call.memory.array(name.address)? == RESERVED;
     if is_reserved { Err(Errno::PERM) } else { Ok(()) }
 }
 
 /// Reads the address to which a simulated socket connects or sends.
-pub fn destination(call: &mut Call<'_>, id: SocketId, name: Buffer) -> Result<SocketAddrV4, Failure> {
+pub fn destination(
+    call: &mut Call<'_>,
+    id: SocketId,
+    name: Buffer,
+) -> Result<SocketAddrV4, Failure> {
     let mut address = call.memory.socket_address(name)?;
     match address.ip().to_canonical() {
         IpAddr::V4(Ipv4Addr::UNSPECIFIED) => address.set_ip(Ipv4Addr::LOCALHOST.into()),
         IpAddr::V6(Ipv6Addr::UNSPECIFIED) => address.set_ip(Ipv6Addr::LOCALHOST.into()),
         ip if ip.is_multicast() => return Err(call.deny("multicast", Errno::NETUNREACH)),
-        IpAddr::V4(ip) if ip.octets()[3] == 255 => return Err(call.deny("broadcasts", Errno::NETUNREACH)),
+        IpAddr::V4(ip) if ip.octets()[3] == 255 => {
+            return Err(call.deny("broadcasts", Errno::NETUNREACH));
+        }
         IpAddr::V4(_) | IpAddr::V6(_) => {}
     }
     Ok(call.world.network.sockets[&id].internal_address(address)?)
@@ -143,7 +153,9 @@ fn connect_tcp(call: &mut Call<'_>, descriptor: Descriptor, name: Buffer) -> Out
                 outcome => outcome,
             }
         }
-        State::Connecting { .. } => Err(if is_new { Errno::INPROGRESS } else { Errno::ALREADY }.into()),
+        State::Connecting { .. } => {
+            Err(if is_new { Errno::INPROGRESS } else { Errno::ALREADY }.into())
+        }
         State::Established if std::mem::replace(&mut end.has_told_of_connect, true) => {
             Err(Errno::ISCONN.into())
         }
@@ -157,7 +169,8 @@ fn connect_tcp(call: &mut Call<'_>, descriptor: Descriptor, name: Buffer) -> Out
 
 /// Sets the peer of a UDP socket. An address of the family `AF_UNSPEC` removes it.
 fn connect_udp(call: &mut Call<'_>, descriptor: &Descriptor, name: Buffer) -> Outcome {
-    let is_unspecified = call.memory.get(Pointer::<u16>::new(name.address))? == libc::AF_UNSPEC as u16;
+    let is_unspecified =
+        call.memory.get(Pointer::<u16>::new(name.address))? == libc::AF_UNSPEC as u16;
     let peer = (!is_unspecified).then(|| destination(call, descriptor.inode, name)).transpose()?;
     let network = &mut call.world.network;
     if let Some(peer) = peer {
@@ -180,7 +193,13 @@ pub fn accept(call: &mut Call<'_>, fd: Fd, address: Address, length: Pointer<u32
     accept4(call, fd, address, length, 0)
 }
 
-pub fn accept4(call: &mut Call<'_>, fd: Fd, address: Address, length: Pointer<u32>, flags: i32) -> Outcome {
+pub fn accept4(
+    call: &mut Call<'_>,
+    fd: Fd,
+    address: Address,
+    length: Pointer<u32>,
+    flags: i32,
+) -> Outcome {
     let (descriptor, listener) = socket_of(call, fd)?;
     let linger = socket_linger(&descriptor.file)?;
     if let ControlFlow::Break(step) = wait_for_input(call, descriptor, 0)? {
@@ -190,7 +209,8 @@ pub fn accept4(call: &mut Call<'_>, fd: Fd, address: Address, length: Pointer<u3
     let result = call.execute_with(&[fd as u64, 0, 0, flags as u64])?;
     if result >= 0 {
         let accepted = call.descriptor(result as Fd)?;
-        let client = call.world.network.accepted(listener, accepted.inode, accepted.file.as_fd())?;
+        let client =
+            call.world.network.accepted(listener, accepted.inode, accepted.file.as_fd())?;
         set_socket_linger(&accepted.file, linger)?;
         options::apply(call, &accepted)?;
         write_address(call, listener, client, address, length)?;
@@ -245,7 +265,9 @@ pub fn getsockname(call: &mut Call<'_>, fd: Fd, address: Address, length: Pointe
 pub fn getpeername(call: &mut Call<'_>, fd: Fd, address: Address, length: Pointer<u32>) -> Outcome {
     let (_, Some(id)) = socket_of(call, fd)? else { return Ok(Disposition::Pass) };
     let connected = call.world.network.end(id).filter(|(end, _)| end.state == State::Established);
-    let peer =
-        connected.map(|(_, peer)| peer).or(call.world.network.sockets[&id].peer).ok_or(Errno::NOTCONN)?;
+    let peer = connected
+        .map(|(_, peer)| peer)
+        .or(call.world.network.sockets[&id].peer)
+        .ok_or(Errno::NOTCONN)?;
     write_address(call, id, peer, address, length)
 }

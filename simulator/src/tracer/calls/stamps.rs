@@ -1,15 +1,18 @@
 //! [`Stamps`]: the virtual modification times of files.
 //!
-//! The kernel stamps a modified file with the real time. The supervisor notes the virtual time of each call
-//! that modifies a file. Before a program sees a real stamp, the supervisor replaces it, in the file, with
-//! that time. A change through a mapping needs no call, and gets the time at which it is first seen.
+//! The kernel stamps a modified file with the real time. The supervisor notes the virtual time of
+//! each call that modifies a file. Before a program sees a real stamp, the supervisor replaces it,
+//! in the file, with that time. A change through a mapping needs no call, and gets the time at
+//! which it is first seen.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::os::fd::{AsFd, AsRawFd, OwnedFd};
 use std::path::PathBuf;
 use std::time::{Duration, SystemTime};
 
-use rustix::fs::{AtFlags, CWD, Mode, OFlags, Timespec, Timestamps, fstat, fstatfs, openat, utimensat};
+use rustix::fs::{
+    AtFlags, CWD, Mode, OFlags, Timespec, Timestamps, fstat, fstatfs, openat, utimensat,
+};
 use rustix::io::Errno;
 
 use crate::tracer::clock::SECOND;
@@ -23,10 +26,11 @@ pub struct Stamps {
     started: Timespec,
     /// By file system and inode, the wall time of the last write that has not been seen yet.
     written_ns: BTreeMap<(u64, u64), i64>,
-    /// Likewise, the wall time of the last write, or change of a mode, an owner or the times themselves.
+    /// Likewise, the wall time of the last write, or change of a mode, an owner or the times
+    /// themselves.
     changed_ns: BTreeMap<(u64, u64), i64>,
-    /// The virtual timestamps assigned so far. Their value alone cannot tell them from real ones, because a
-    /// replay may run at the very time that its virtual clocks show.
+    /// The virtual timestamps assigned so far. Their value alone cannot tell them from real ones,
+    /// because a replay may run at the very time that its virtual clocks show.
     given_ns: BTreeSet<i64>,
     /// The directories and names that the running thread's call changes.
     changing: Vec<(OwnedFd, PathBuf)>,
@@ -74,8 +78,8 @@ impl Stamps {
     /// Returns the `ctime` of a file, given its virtual time of modification.
     pub fn change_time(&self, file_system: u64, inode: u64, modified: Timespec) -> Timespec {
         match self.changed_ns.get(&(file_system, inode)).copied().map(timespec) {
-            // An `mtime` that the program set says nothing about `ctime`. One that we assigned may come from
-            // a later write through a mapping.
+            // An `mtime` that the program set says nothing about `ctime`. One that we assigned may
+            // come from a later write through a mapping.
             Some(changed) if self.has_given(modified) => changed.max(modified),
             Some(changed) => changed,
             None => modified,
@@ -86,7 +90,8 @@ impl Stamps {
         self.given_ns.contains(&time.tv_sec.saturating_mul(SECOND).saturating_add(time.tv_nsec))
     }
 
-    /// Notes that the current call may add or remove this name. [`Stamps::settle`] must follow the call.
+    /// Notes that the current call may add or remove this name. [`Stamps::settle`] must follow the
+    /// call.
     pub fn expect_change(&mut self, directory: OwnedFd, name: PathBuf) {
         self.changing.push((directory, name));
     }
@@ -94,8 +99,12 @@ impl Stamps {
     /// Assigns virtual timestamps to the files and directories that the last call changed.
     pub fn settle(&mut self, now_ns: i64) {
         for (directory, name) in std::mem::take(&mut self.changing) {
-            let file =
-                openat(&directory, name, OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC, Mode::empty());
+            let file = openat(
+                &directory,
+                name,
+                OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC,
+                Mode::empty(),
+            );
             for file in file.into_iter().chain([directory]) {
                 // A file that cannot be stamped has a fixed time.
                 let _ = self.modification_time(&file, now_ns);
@@ -122,6 +131,7 @@ impl Stamps {
         self.given_ns.insert(time_ns);
         let time = timespec(time_ns);
         let times = Timestamps { last_access: time, last_modification: time };
-        utimensat(CWD, format!("/proc/self/fd/{}", file.as_raw_fd()), &times, AtFlags::empty()).map(|()| time)
+        utimensat(CWD, format!("/proc/self/fd/{}", file.as_raw_fd()), &times, AtFlags::empty())
+            .map(|()| time)
     }
 }

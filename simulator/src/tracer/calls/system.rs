@@ -1,5 +1,5 @@
-//! What programs learn about the machine, which has plenty of memory and is otherwise idle; and the IPC of
-//! System V.
+//! What programs learn about the machine, which has plenty of memory and is otherwise idle; and the
+//! IPC of System V.
 
 use std::mem::offset_of;
 
@@ -15,12 +15,14 @@ use crate::tracer::sys::{Plain, Readable, Tid};
 use crate::tracer::vdso::PAGE_BYTES;
 use crate::tracer::world::{State, TICKS_PER_SECOND};
 
-/// The memory size that programs see. It is fixed because programs size their heaps and caches by it.
+/// The memory size that programs see. It is fixed because programs size their heaps and caches by
+/// it.
 pub const MEMORY_BYTES: u64 = 8 << 30;
 /// The free memory that programs see: most of the total, so that they sense no memory pressure.
 pub const FREE_MEMORY_BYTES: u64 = 6 << 30;
 
-/// The resident size reported for every process. The value is arbitrary; the real one is nondeterministic.
+/// The resident size reported for every process. The value is arbitrary; the real one is
+/// nondeterministic.
 pub const RESIDENT_BYTES: u64 = 32 << 20;
 
 /// The result of getpriority(2) for a nice value of 0.
@@ -41,7 +43,8 @@ pub fn uname(call: &mut Call<'_>, names: Pointer<libc::utsname>) -> Outcome {
     call.execute_then(|call, result| {
         // The release and the version are adjacent, with 65 bytes each.
         let fields = format!("{RELEASE:\0<65}{:\0<65}", "#1 SMP");
-        call.memory.write(names.0 + offset_of!(libc::utsname, release) as u64, fields.as_bytes())?;
+        call.memory
+            .write(names.0 + offset_of!(libc::utsname, release) as u64, fields.as_bytes())?;
         Ok(result)
     })
 }
@@ -61,7 +64,8 @@ pub fn setrlimit(call: &mut Call<'_>, resource: u32, new: Pointer<u64>) -> Outco
     prlimit(call, 0, resource, new, Pointer::new(0))
 }
 
-/// Frees the gap in the [layout](crate::tracer::layout) of a process that limits its own address space.
+/// Frees the gap in the [layout](crate::tracer::layout) of a process that limits its own address
+/// space.
 pub fn prlimit(
     call: &mut Call<'_>,
     pid: Tid,
@@ -70,21 +74,27 @@ pub fn prlimit(
     old: Pointer<u64>,
 ) -> Outcome {
     let layout = call.world.process_of(call.tid).layout;
-    let limits_itself = resource == Resource::As as u32 && !new.is_null() && [0, call.process].contains(&pid);
+    let limits_itself =
+        resource == Resource::As as u32 && !new.is_null() && [0, call.process].contains(&pid);
     let has_memory_of_parent = || {
-        call.world.threads.values().any(|it| matches!(it.state, State::Vforked(child) if child == call.tid))
+        call.world
+            .threads
+            .values()
+            .any(|it| matches!(it.state, State::Vforked(child) if child == call.tid))
     };
     if !limits_itself || !layout.is_gap_mapped || has_memory_of_parent() {
         return Ok(Disposition::Pass);
     }
     // The thread can make only one call, so the supervisor sets the limit.
-    let limits =
-        Rlimit { current: Some(call.memory.get(new)?), maximum: Some(call.memory.get(new.field(8))?) };
+    let limits = Rlimit {
+        current: Some(call.memory.get(new)?),
+        maximum: Some(call.memory.get(new.field(8))?),
+    };
     let former = rustix::process::prlimit(Pid::from_raw(call.process), Resource::As, limits)?;
     call.execute_as(libc::SYS_munmap, &[layout.gap_end - layout.gap_bytes, layout.gap_bytes])?;
     call.world.process_of(call.tid).layout.is_gap_mapped = false;
-    let former =
-        [former.current, former.maximum].map(|limit| limit.unwrap_or(libc::RLIM_INFINITY).to_le_bytes());
+    let former = [former.current, former.maximum]
+        .map(|limit| limit.unwrap_or(libc::RLIM_INFINITY).to_le_bytes());
     call.memory.write_optional(old.0, former.as_flattened())?;
     Ok(Disposition::Return(0))
 }
@@ -98,8 +108,10 @@ pub fn times(call: &mut Call<'_>, result: Pointer<libc::tms>) -> Outcome {
 pub fn sysinfo(call: &mut Call<'_>, result: Pointer<libc::sysinfo>) -> Outcome {
     call.note_faked(Measurement::FreeMemory);
     call.memory.write(result.0, &[0; size_of::<libc::sysinfo>()])?;
-    call.memory
-        .set(result.field(offset_of!(libc::sysinfo, uptime)), call.now_ns(ClockKind::Monotonic) / SECOND)?;
+    call.memory.set(
+        result.field(offset_of!(libc::sysinfo, uptime)),
+        call.now_ns(ClockKind::Monotonic) / SECOND,
+    )?;
     call.memory.set(result.field(offset_of!(libc::sysinfo, totalram)), MEMORY_BYTES)?;
     call.memory.set(result.field(offset_of!(libc::sysinfo, freeram)), FREE_MEMORY_BYTES)?;
     call.memory.set(result.field(offset_of!(libc::sysinfo, procs)), 1_u16)?;
@@ -113,7 +125,12 @@ pub fn getcpu(call: &mut Call<'_>, cpu: Pointer<u32>, node: Pointer<u32>) -> Out
     Ok(Disposition::Return(0))
 }
 
-pub fn sched_getaffinity(call: &mut Call<'_>, tid: Tid, length: u32, mask: Pointer<u64>) -> Outcome {
+pub fn sched_getaffinity(
+    call: &mut Call<'_>,
+    tid: Tid,
+    length: u32,
+    mask: Pointer<u64>,
+) -> Outcome {
     if length < 8 {
         return Err(Errno::INVAL.into());
     }
@@ -139,8 +156,8 @@ pub fn shmctl(call: &mut Call<'_>, _id: i32, command: i32, state: Pointer<shmid_
     })
 }
 
-/// Replaces the real timestamps of a semaphore set with 0 or 1. Programs only check whether `sem_otime` is
-/// nonzero.
+/// Replaces the real timestamps of a semaphore set with 0 or 1. Programs only check whether
+/// `sem_otime` is nonzero.
 pub fn semctl(
     call: &mut Call<'_>,
     _id: i32,
@@ -178,8 +195,9 @@ pub fn semtimedop(
         return Err(Errno::TOOBIG.into());
     }
     let original = call.memory.get_all(operations, count)?;
-    let not_waiting =
-        original.iter().map(|it| sembuf { sem_flg: it.sem_flg | NO_WAIT, ..*it }.as_bytes().to_vec());
+    let not_waiting = original
+        .iter()
+        .map(|it| sembuf { sem_flg: it.sem_flg | NO_WAIT, ..*it }.as_bytes().to_vec());
     call.memory.write(call.scratch(), &not_waiting.flatten().collect::<Vec<_>>())?;
     let result = call.execute_as(libc::SYS_semop, &[id as u64, call.scratch(), count.into()])?;
     if !is_error(result, Errno::AGAIN)

@@ -1,4 +1,5 @@
-//! What happens to each system call. A call that is not listed fails with `ENOSYS`, and is reported.
+//! What happens to each system call. A call that is not listed fails with `ENOSYS`, and is
+//! reported.
 
 use libc::sock_filter;
 use rustix::io::Errno;
@@ -7,13 +8,13 @@ use syscalls::Sysno;
 use super::arguments::Emulation;
 use super::call::{Call, Disposition, Outcome};
 use super::{
-    asynchronous, files, io, options, paths, processes, receive, signal_files, signals, sockets, system,
-    timers,
+    asynchronous, files, io, options, paths, processes, receive, signal_files, signals, sockets,
+    system, timers,
 };
 
 pub enum Treatment {
-    /// The kernel carries it out without a stop. It never waits for another thread, and its result depends
-    /// only on earlier calls.
+    /// The kernel carries it out without a stop. It never waits for another thread, and its result
+    /// depends only on earlier calls.
     Deterministic,
     Emulated(fn(&mut Call<'_>) -> Outcome),
     /// It fails as on a kernel without the feature, and is reported as missing.
@@ -28,7 +29,8 @@ macro_rules! emulated {
 
 #[rustfmt::skip]
 pub fn treatment(call: Sysno) -> Treatment {
-    // These modules are named like variants of `Sysno`, so import them explicitly to shadow the glob.
+    // These modules are named like variants of `Sysno`, so import them explicitly to shadow the
+    // glob.
     use super::{futex, poll, time};
     use Sysno::*;
     use Treatment::{Deterministic, Emulated, Fails};
@@ -48,8 +50,8 @@ pub fn treatment(call: Sysno) -> Treatment {
         | lsetxattr | listxattr | llistxattr | flistxattr | lremovexattr | pipe | pipe2 | eventfd | eventfd2
         | inotify_init | inotify_init1 | inotify_add_watch | inotify_rm_watch | epoll_create | epoll_create1
         | epoll_ctl => Deterministic,
-        // `openat2` is not intercepted. A file that it creates gets its timestamp when first seen, and
-        // blocking on a FIFO ends the run.
+        // `openat2` is not intercepted. A file that it creates gets its timestamp when first seen,
+        // and blocking on a FIFO ends the run.
         openat2 => Deterministic,
         open => emulated!(paths::open),
         openat => emulated!(paths::openat),
@@ -195,8 +197,8 @@ pub fn treatment(call: Sysno) -> Treatment {
         // Harmless: they only make some orders of threads more likely than others.
         sched_setaffinity | sched_setparam | sched_setscheduler | sched_getscheduler | setpriority | ioprio_set
         | ioprio_get => Emulated(|_| Ok(Disposition::Return(0))),
-        // Harmless: libraries ask whether these exist, and get the same effect from an older call, or lose
-        // only speed.
+        // Harmless: libraries ask whether these exist, and get the same effect from an older call,
+        // or lose only speed.
         clone3 | rseq | fchmodat2 | get_mempolicy | set_mempolicy | mbind | sched_getattr | sched_setattr | pkey_alloc
         | map_shadow_stack | mseal => Emulated(|_| Err(Errno::NOSYS.into())),
 
@@ -209,10 +211,12 @@ pub fn filter() -> Vec<sock_filter> {
     const X86_64: u32 = 0xc000_003e;
     let instruction = |code: u32, k, jt, jf| sock_filter { code: code as u16, jt, jf, k };
     let load = |offset| instruction(libc::BPF_LD | libc::BPF_W | libc::BPF_ABS, offset, 0, 0);
-    let compare = |value, equal, unequal| instruction(libc::BPF_JMP | libc::BPF_JEQ, value, equal, unequal);
+    let compare =
+        |value, equal, unequal| instruction(libc::BPF_JMP | libc::BPF_JEQ, value, equal, unequal);
     let verdict = |action| instruction(libc::BPF_RET, action, 0, 0);
     // The numbers of 32-bit calls mean other things.
-    let mut filter = vec![load(4), compare(X86_64, 1, 0), verdict(libc::SECCOMP_RET_KILL_PROCESS), load(0)];
+    let mut filter =
+        vec![load(4), compare(X86_64, 1, 0), verdict(libc::SECCOMP_RET_KILL_PROCESS), load(0)];
     for call in Sysno::iter().filter(|&call| matches!(treatment(call), Treatment::Deterministic)) {
         filter.extend([compare(call.id().cast_unsigned(), 0, 1), verdict(libc::SECCOMP_RET_ALLOW)]);
     }

@@ -15,9 +15,9 @@ const SLACK_NS: i64 = 50 * MICROSECOND;
 
 /// The shortest sleep of Go's monitor thread, sysmon, which doubles it while idle.
 ///
-/// Its wake-ups are costly to trace, and it has work only when another thread blocks. So its sleeps are
-/// extended until that happens. Extending them unconditionally would keep a node from working during a sync,
-/// and hide bugs.
+/// Its wake-ups are costly to trace, and it has work only when another thread blocks. So its sleeps
+/// are extended until that happens. Extending them unconditionally would keep a node from working
+/// during a sync, and hide bugs.
 const SYSMON_SLEEP_NS: i64 = 20 * MICROSECOND;
 /// The length of an extended sleep, which equals sysmon's own maximum.
 const EXTENDED_SLEEP_NS: i64 = 10_000 * MICROSECOND;
@@ -50,7 +50,8 @@ pub fn clock_gettime(call: &mut Call<'_>, clock: i32, time: Pointer<timespec>) -
 
 pub fn clock_getres(call: &mut Call<'_>, clock: i32, resolution: Pointer<timespec>) -> Outcome {
     read_clock(call, clock)?;
-    call.memory.set_optional(resolution, Time::from_ns(if is_coarse(clock) { TICK_NS } else { 1 }))?;
+    call.memory
+        .set_optional(resolution, Time::from_ns(if is_coarse(clock) { TICK_NS } else { 1 }))?;
     Ok(Disposition::Return(0))
 }
 
@@ -72,7 +73,10 @@ pub fn adjtimex(call: &mut Call<'_>, state: Pointer<timex>) -> Outcome {
         return Err(Errno::PERM.into());
     }
     call.memory.write(state.0, &[0; size_of::<timex>()])?;
-    call.memory.set(state.field(offset_of!(timex, time)), timeval::from_ns(call.now_ns(ClockKind::Wall)))?;
+    call.memory.set(
+        state.field(offset_of!(timex, time)),
+        timeval::from_ns(call.now_ns(ClockKind::Wall)),
+    )?;
     Ok(Disposition::Return(libc::TIME_OK.into()))
 }
 
@@ -80,8 +84,14 @@ pub fn clock_adjtime(call: &mut Call<'_>, _clock: i32, state: Pointer<timex>) ->
     adjtimex(call, state)
 }
 
-pub fn nanosleep(call: &mut Call<'_>, time: Pointer<timespec>, remaining: Pointer<timespec>) -> Outcome {
-    if call.pending.is_first_attempt && call.world.process_of(call.tid).exact_sysmon_sleeps.is_some() {
+pub fn nanosleep(
+    call: &mut Call<'_>,
+    time: Pointer<timespec>,
+    remaining: Pointer<timespec>,
+) -> Outcome {
+    if call.pending.is_first_attempt
+        && call.world.process_of(call.tid).exact_sysmon_sleeps.is_some()
+    {
         let time_ns = call.memory.get(time)?.to_ns()?;
         let is_sysmon_sleep = (0..=8).any(|doublings| time_ns == SYSMON_SLEEP_NS << doublings);
         match &mut call.world.process_of(call.tid).exact_sysmon_sleeps {
@@ -107,8 +117,8 @@ pub fn clock_nanosleep(
     time: Pointer<timespec>,
     remaining: Pointer<timespec>,
 ) -> Outcome {
-    let clock_kind =
-        ClockKind::of(clock).ok_or_else(|| call.deny("sleeping on a CPU clock", Errno::OPNOTSUPP))?;
+    let clock_kind = ClockKind::of(clock)
+        .ok_or_else(|| call.deny("sleeping on a CPU clock", Errno::OPNOTSUPP))?;
     let is_absolute = flags & libc::TIMER_ABSTIME != 0;
     let time_ns = call.memory.get(time)?.to_ns()?.saturating_add(SLACK_NS);
     if is_absolute {

@@ -1,8 +1,8 @@
-//! Timers. None of the kernel's is ever armed: [`fire_timers`] sends the signals, and sets the counts of
-//! timerfds.
+//! Timers. None of the kernel's is ever armed: [`fire_timers`] sends the signals, and sets the
+//! counts of timerfds.
 //!
-//! All timerfds have the same inode. To tell them apart, under any descriptor and in any process, each
-//! carries a *tag* as the interval of its real timer.
+//! All timerfds have the same inode. To tell them apart, under any descriptor and in any process,
+//! each carries a *tag* as the interval of its real timer.
 
 use std::os::fd::AsFd;
 
@@ -20,7 +20,8 @@ use crate::tracer::world::{Expiry, Timer, TimerId, World};
 
 /// Returns the interval of a timer and the time until it expires. Both are 0 if it is not set.
 fn setting<T: Time>(call: &mut Call<'_>, id: TimerId) -> (T, T) {
-    let Some(&Timer { deadline: Some(deadline), interval_ns, .. }) = call.world.timers.get(&id) else {
+    let Some(&Timer { deadline: Some(deadline), interval_ns, .. }) = call.world.timers.get(&id)
+    else {
         return (T::from_ns(0), T::from_ns(0));
     };
     (
@@ -69,7 +70,9 @@ fn set_alarm(call: &mut Call<'_>, value_ns: i64, interval_ns: i64) {
         Expiry::Signal { signal: libc::SIGALRM, thread: None, value: 0 },
     );
     let deadline = (value_ns > 0).then(|| call.after(value_ns));
-    call.world.timers.insert(TimerId::Alarm(call.process), Timer { deadline, interval_ns, ..timer });
+    call.world
+        .timers
+        .insert(TimerId::Alarm(call.process), Timer { deadline, interval_ns, ..timer });
 }
 
 pub fn alarm(call: &mut Call<'_>, seconds: u32) -> Outcome {
@@ -116,20 +119,25 @@ pub fn timer_create(
     event: Pointer<sigevent>,
     result: Pointer<i32>,
 ) -> Outcome {
-    let clock_kind = ClockKind::of(clock).ok_or_else(|| call.deny("timers of CPU time", Errno::OPNOTSUPP))?;
-    let is_free = |number: &i32| !call.world.timers.contains_key(&TimerId::Posix(call.process, *number));
+    let clock_kind =
+        ClockKind::of(clock).ok_or_else(|| call.deny("timers of CPU time", Errno::OPNOTSUPP))?;
+    let is_free =
+        |number: &i32| !call.world.timers.contains_key(&TimerId::Posix(call.process, *number));
     let number = (0..i32::MAX).find(is_free).ok_or(Errno::AGAIN)?;
     let expiry = match (!event.is_null()).then(|| call.memory.get(event)).transpose()? {
         None => Expiry::Signal { signal: libc::SIGALRM, thread: None, value: number as u64 },
         Some(sigevent { sigev_notify: libc::SIGEV_NONE, .. }) => Expiry::Nothing,
         Some(event) => Expiry::Signal {
             signal: event.sigev_signo,
-            thread: (event.sigev_notify == libc::SIGEV_THREAD_ID).then_some(event.sigev_notify_thread_id),
+            thread: (event.sigev_notify == libc::SIGEV_THREAD_ID)
+                .then_some(event.sigev_notify_thread_id),
             value: event.sigev_value.sival_ptr as u64,
         },
     };
     call.memory.set(result, number)?;
-    call.world.timers.insert(TimerId::Posix(call.process, number), unset_timer(call, clock_kind, expiry));
+    call.world
+        .timers
+        .insert(TimerId::Posix(call.process, number), unset_timer(call, clock_kind, expiry));
     Ok(Disposition::Return(0))
 }
 
@@ -156,7 +164,8 @@ pub fn timer_delete(call: &mut Call<'_>, number: i32) -> Outcome {
     Ok(Disposition::Return(0))
 }
 
-/// Returns the tag of a timerfd, which is odd for a wall clock, and 0 for one that stands in for a signalfd.
+/// Returns the tag of a timerfd, which is odd for a wall clock, and 0 for one that stands in for a
+/// signalfd.
 pub fn tag_of(descriptor: &Descriptor) -> Result<i64, Errno> {
     Ok(rustix::time::timerfd_gettime(&descriptor.file)?.it_interval.tv_nsec)
 }
@@ -166,8 +175,10 @@ pub fn timerfd_create(call: &mut Call<'_>, clock: i32) -> Outcome {
         call.world.next_ticket += 1;
         let tag = 2 * (call.world.next_ticket.cast_signed() % (SECOND / 2))
             + i64::from(ClockKind::of(clock) == Some(ClockKind::Wall));
-        let real =
-            Itimerspec { it_interval: Timespec { tv_sec: 0, tv_nsec: tag }, it_value: Timespec::default() };
+        let real = Itimerspec {
+            it_interval: Timespec { tv_sec: 0, tv_nsec: tag },
+            it_value: Timespec::default(),
+        };
         rustix::time::timerfd_settime(call.copy_of(fd as Fd)?, TimerfdTimerFlags::empty(), &real)?;
         Ok(fd)
     })
@@ -204,13 +215,15 @@ pub fn take_expirations(timer: &Descriptor) -> Result<u64, Errno> {
     Ok(u64::from_le_bytes(count))
 }
 
-/// Fires the timers that have expired, and returns the true time at which the next one does. O(timers).
+/// Fires the timers that have expired, and returns the true time at which the next one does.
+/// O(timers).
 pub fn fire_timers(world: &mut World) -> Option<i64> {
     let mut fired = Vec::new();
     world.timers.retain(|&id, timer| {
         if let Some(deadline) = timer.deadline
             && let late_ns @ 0.. =
-                world.machines[&timer.machine].clock.read(deadline.clock_kind, world.now_ns) - deadline.at_ns
+                world.machines[&timer.machine].clock.read(deadline.clock_kind, world.now_ns)
+                    - deadline.at_ns
         {
             let count = 1 + late_ns.checked_div(timer.interval_ns).unwrap_or(0);
             let at_ns = deadline.at_ns.saturating_add(count.saturating_mul(timer.interval_ns));
@@ -243,7 +256,8 @@ fn fire(world: &mut World, id: TimerId, timer: Timer, count: u64) -> Result<(), 
             world.signalled(process, thread);
         }
         (TimerId::File(tag), Expiry::File(process, fd)) => {
-            let (file, process, fd) = find_timerfd(world, tag, timer, (process, fd)).ok_or(Errno::BADF)?;
+            let (file, process, fd) =
+                find_timerfd(world, tag, timer, (process, fd)).ok_or(Errno::BADF)?;
             world.timers.entry(id).and_modify(|timer| timer.expiry = Expiry::File(process, fd));
             sys::set_expirations(file.file.as_fd(), take_expirations(&file)? + count)?;
         }
@@ -252,11 +266,17 @@ fn fire(world: &mut World, id: TimerId, timer: Timer, count: u64) -> Result<(), 
     Ok(())
 }
 
-/// Finds an open timerfd. If it is no longer where it was `last` seen, searches all descriptors on its
-/// machine.
-fn find_timerfd(world: &World, tag: i64, timer: Timer, last: (Tid, Fd)) -> Option<(Descriptor, Tid, Fd)> {
+/// Finds an open timerfd. If it is no longer where it was `last` seen, searches all descriptors on
+/// its machine.
+fn find_timerfd(
+    world: &World,
+    tag: i64,
+    timer: Timer,
+    last: (Tid, Fd),
+) -> Option<(Descriptor, Tid, Fd)> {
     let descriptors = |&process: &Tid| {
-        let entries = std::fs::read_dir(format!("/proc/{process}/fd")).into_iter().flatten().flatten();
+        let entries =
+            std::fs::read_dir(format!("/proc/{process}/fd")).into_iter().flatten().flatten();
         let is_timer = |entry: &std::fs::DirEntry| {
             entry.path().read_link().is_ok_and(|it| it.as_os_str() == "anon_inode:[timerfd]")
         };
@@ -264,7 +284,8 @@ fn find_timerfd(world: &World, tag: i64, timer: Timer, last: (Tid, Fd)) -> Optio
             .filter(is_timer)
             .filter_map(move |entry| Some((process, entry.file_name().to_str()?.parse().ok()?)))
     };
-    let on_machine = world.processes.keys().filter(|process| world.threads[process].machine == timer.machine);
+    let on_machine =
+        world.processes.keys().filter(|process| world.threads[process].machine == timer.machine);
     std::iter::once(last).chain(on_machine.flat_map(descriptors)).find_map(|(process, fd)| {
         let file = Descriptor::of(world.processes.get(&process)?, fd).ok()?;
         (tag_of(&file) == Ok(tag)).then_some((file, process, fd))

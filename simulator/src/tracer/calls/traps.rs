@@ -24,9 +24,15 @@ pub fn around(
     match trap.action {
         TrapAction::Reset => call.world.network.reset(socket, call.world.now_ns),
         TrapAction::Kill | TrapAction::Stop => {
-            let signal = if trap.action == TrapAction::Kill { libc::SIGKILL } else { libc::SIGSTOP };
-            let node: Vec<_> =
-                call.world.processes.keys().copied().filter(|pid| descends_from(*pid, daemon)).collect();
+            let signal =
+                if trap.action == TrapAction::Kill { libc::SIGKILL } else { libc::SIGSTOP };
+            let node: Vec<_> = call
+                .world
+                .processes
+                .keys()
+                .copied()
+                .filter(|pid| descends_from(*pid, daemon))
+                .collect();
             if let Disposition::Gone = signals::send(call, &node, None, signal)? {
                 return Ok(Disposition::Gone);
             }
@@ -43,7 +49,12 @@ fn reached(call: &mut Call<'_>, socket: SocketId) -> Result<Option<(Trap, Tid)>,
         return Ok(None);
     }
     let ends = [end.address, to];
-    let traps = world.messages.note(ends, world.network.is_client(socket), &call.pending.bytes, world.now_ns);
+    let traps = world.messages.note(
+        ends,
+        world.network.is_client(socket),
+        &call.pending.bytes,
+        world.now_ns,
+    );
     let with_daemon = |trap: Trap| {
         let daemon: serde_json::Value =
             serde_json::from_slice(&std::fs::read(&trap.daemon_file).ok()?).ok()?;
@@ -54,5 +65,6 @@ fn reached(call: &mut Call<'_>, socket: SocketId) -> Result<Option<(Trap, Tid)>,
 }
 
 fn descends_from(process: Tid, ancestor: Tid) -> bool {
-    std::iter::successors(Some(process), |pid| Some(Stat::read(*pid)?.parent)).any(|pid| pid == ancestor)
+    std::iter::successors(Some(process), |pid| Some(Stat::read(*pid)?.parent))
+        .any(|pid| pid == ancestor)
 }

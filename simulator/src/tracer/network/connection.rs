@@ -1,7 +1,7 @@
 //! [`Connection`]: the segments in flight between two sockets.
 //!
-//! Each program's socket is a Unix socket whose peer the supervisor holds. The kernel thus does the buffering
-//! and the polling, and no kernel timer is involved.
+//! Each program's socket is a Unix socket whose peer the supervisor holds. The kernel thus does the
+//! buffering and the polling, and no kernel timer is involved.
 
 use std::collections::VecDeque;
 use std::net::SocketAddrV4;
@@ -17,12 +17,12 @@ use crate::tracer::clock::{MILLISECOND, SECOND};
 pub const CLIENT: usize = 0;
 pub const SERVER: usize = 1;
 
-/// The send window. Beyond it, data stays in the sender's socket buffer, which creates backpressure. It
-/// trades throughput on slow links against the supervisor's memory.
+/// The send window. Beyond it, data stays in the sender's socket buffer, which creates
+/// backpressure. It trades throughput on slow links against the supervisor's memory.
 const WINDOW_BYTES: usize = 1 << 20;
 
-/// The delay before a delivery to a full receiver is retried. It trades latency against the CPU time of the
-/// retries.
+/// The delay before a delivery to a full receiver is retried. It trades latency against the CPU
+/// time of the retries.
 pub const RETRY_NS: i64 = 2 * MILLISECOND;
 
 /// How long the end that closes first holds its port: `TIME_WAIT`.
@@ -44,8 +44,8 @@ impl Segment {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum State {
-    /// The client has sent a SYN. Its socket is filled with this many bytes, so that it does not poll as
-    /// writable.
+    /// The client has sent a SYN. Its socket is filled with this many bytes, so that it does not
+    /// poll as writable.
     Connecting {
         filler_bytes: usize,
     },
@@ -64,8 +64,8 @@ pub struct End {
     pub has_told_of_connect: bool,
     /// Whether closing the socket resets the connection: `SO_LINGER` with a time of 0.
     pub resets_on_close: bool,
-    /// Whether the program has called `shutdown(SHUT_RD)`, which on a Unix socket looks like a close to the
-    /// sender.
+    /// Whether the program has called `shutdown(SHUT_RD)`, which on a Unix socket looks like a
+    /// close to the sender.
     pub has_stopped_reading: bool,
     /// Whether a socket with `SO_REUSEADDR` can be bound to its port.
     pub reuses_address: bool,
@@ -137,7 +137,8 @@ impl End {
         self.outgoing.front().is_some_and(|(_, segment)| segment.data_bytes() > 0)
     }
 
-    /// Ends the connection at this end, and tells the peer nothing. `error` is what the program gets.
+    /// Ends the connection at this end, and tells the peer nothing. `error` is what the program
+    /// gets.
     pub fn abort(&mut self, error: Errno) {
         self.outgoing.clear();
         (self.outgoing_bytes, self.is_held) = (0, false);
@@ -149,9 +150,10 @@ impl End {
             return;
         }
         // Closing a Unix socket with unread bytes would raise a second error.
-        while recv(&socket, &mut [0; 4096], RecvFlags::DONTWAIT).is_ok_and(|(count, _)| count > 0) {}
-        // After a FIN, reads keep returning the end of the stream, and the Unix socket gives EPIPE for writes
-        // by itself.
+        while recv(&socket, &mut [0; 4096], RecvFlags::DONTWAIT).is_ok_and(|(count, _)| count > 0) {
+        }
+        // After a FIN, reads keep returning the end of the stream, and the Unix socket gives EPIPE
+        // for writes by itself.
         self.error = (!self.has_received_fin).then_some(error);
     }
 }
@@ -196,8 +198,8 @@ impl Connection {
         ));
     }
 
-    /// Takes what the programs have written, and delivers what has arrived. Returns when it must be called
-    /// again.
+    /// Takes what the programs have written, and delivers what has arrived. Returns when it must be
+    /// called again.
     pub fn advance(&mut self, wire: &mut Wire<'_>) -> Option<i64> {
         for from in [CLIENT, SERVER] {
             self.collect(from, wire);
@@ -250,8 +252,8 @@ impl Connection {
         }
     }
 
-    /// Schedules the retransmission of held segments whose link is whole again. Returns whether there were
-    /// any.
+    /// Schedules the retransmission of held segments whose link is whole again. Returns whether
+    /// there were any.
     pub fn release(&mut self, links: &Links, now_ns: i64) -> bool {
         let mut has_released = false;
         for from in [CLIENT, SERVER] {
@@ -264,7 +266,9 @@ impl Connection {
                 .next_retransmission_ns(is_connecting, now_ns);
             let end = &mut self.ends[from];
             if std::mem::take(&mut end.is_held) {
-                end.outgoing.iter_mut().for_each(|(arrives_ns, _)| *arrives_ns = again_ns.max(*arrives_ns));
+                end.outgoing
+                    .iter_mut()
+                    .for_each(|(arrives_ns, _)| *arrives_ns = again_ns.max(*arrives_ns));
                 has_released = true;
             } else if end.outgoing.is_empty() && end.timeouts.is_waiting() && !is_connecting {
                 // Only the acknowledgement was lost.
@@ -279,7 +283,10 @@ impl Connection {
         loop {
             let end = &mut self.ends[from];
             let Some(socket) = &end.socket else { return };
-            if end.state != State::Established || end.has_sent_fin || end.outgoing_bytes >= WINDOW_BYTES {
+            if end.state != State::Established
+                || end.has_sent_fin
+                || end.outgoing_bytes >= WINDOW_BYTES
+            {
                 return;
             }
             let segment = match recv(socket, &mut *wire.scratch, RecvFlags::DONTWAIT) {
@@ -315,7 +322,12 @@ impl Connection {
         let mut start = 0;
         while start < count && self.ends[from].state != State::Broken {
             let end = start + wire.links.first_part(self.link(from), count - start);
-            self.send(from, Segment::Data(wire.scratch[start..end].to_vec()), wire.links, wire.now_ns);
+            self.send(
+                from,
+                Segment::Data(wire.scratch[start..end].to_vec()),
+                wire.links,
+                wire.now_ns,
+            );
             start = end;
         }
     }
@@ -329,8 +341,8 @@ impl Connection {
         if end.is_held || end.outgoing.front().is_none_or(|(arrives_ns, _)| *arrives_ns > now_ns) {
             return false;
         }
-        end.is_held =
-            wire.links.is_cut(link, end.has_data_first()) || !is_answered && end.timeouts.is_stuck(now_ns);
+        end.is_held = wire.links.is_cut(link, end.has_data_first())
+            || !is_answered && end.timeouts.is_stuck(now_ns);
         if end.is_held {
             if wire.links.is_cut(link, false) {
                 self.ends[1 - from].timeouts.note_lost_reply(now_ns);
@@ -366,9 +378,15 @@ impl Connection {
                 }
             },
             Segment::SynAck => {
-                if let (State::Connecting { filler_bytes }, Some(socket)) = (end.state, &end.socket) {
-                    let taken = recv(socket, &mut wire.scratch[..filler_bytes], RecvFlags::DONTWAIT);
-                    assert_eq!(taken.map(|(count, _)| count), Ok(filler_bytes), "only this reads the filler");
+                if let (State::Connecting { filler_bytes }, Some(socket)) = (end.state, &end.socket)
+                {
+                    let taken =
+                        recv(socket, &mut wire.scratch[..filler_bytes], RecvFlags::DONTWAIT);
+                    assert_eq!(
+                        taken.map(|(count, _)| count),
+                        Ok(filler_bytes),
+                        "only this reads the filler"
+                    );
                     end.state = State::Established;
                     end.timeouts.note_answer(wire.now_ns, false);
                 } else {
@@ -386,7 +404,12 @@ impl Connection {
         None
     }
 
-    fn receive_data(&mut self, to: usize, mut bytes: Vec<u8>, wire: &mut Wire<'_>) -> Option<Segment> {
+    fn receive_data(
+        &mut self,
+        to: usize,
+        mut bytes: Vec<u8>,
+        wire: &mut Wire<'_>,
+    ) -> Option<Segment> {
         let flags = SendFlags::DONTWAIT | SendFlags::NOSIGNAL;
         self.ends[1 - to].outgoing_bytes -= bytes.len();
         let end = &self.ends[to];
@@ -395,8 +418,8 @@ impl Connection {
             Some(Err(Errno::AGAIN)) => 0,
             Some(Err(_)) if end.has_stopped_reading && !end.has_sent_fin => bytes.len(),
             Some(Err(_)) | None => {
-                // The connection is gone at this end. What the program sent before it closed the socket still
-                // arrives before the reset.
+                // The connection is gone at this end. What the program sent before it closed the
+                // socket still arrives before the reset.
                 self.collect(to, wire);
                 (self.ends[to].socket, self.ends[to].state) = (None, State::Broken);
                 self.send(to, Segment::Reset, wire.links, wire.now_ns);

@@ -1,5 +1,5 @@
-//! UDP. A program's socket is a Unix datagram socket, and the supervisor sends to it from a socket that is
-//! named after the sender.
+//! UDP. A program's socket is a Unix datagram socket, and the supervisor sends to it from a socket
+//! that is named after the sender.
 
 use std::net::{Ipv4Addr, SocketAddrV4};
 use std::os::fd::BorrowedFd;
@@ -12,8 +12,8 @@ use super::{Network, Protocol, SocketId, name, unix_socket};
 /// The most that a datagram carries over IPv4.
 const LARGEST_BYTES: usize = 65_507;
 
-/// The start of the name of the supervisor's socket. The sender's address, the time of arrival and a serial
-/// number follow.
+/// The start of the name of the supervisor's socket. The sender's address, the time of arrival and
+/// a serial number follow.
 const SENDER: &str = "labrys-sender ";
 
 /// Takes the place of the sender's address in the name if the datagram stands for an ICMP error.
@@ -30,8 +30,8 @@ pub struct Datagram {
 }
 
 impl Network {
-    /// Returns the address from which a socket sends to `to`, and the machine of `to`. Binds the socket if it
-    /// is not bound.
+    /// Returns the address from which a socket sends to `to`, and the machine of `to`. Binds the
+    /// socket if it is not bound.
     pub fn route(
         &mut self,
         id: SocketId,
@@ -91,7 +91,8 @@ impl Network {
                 && let Some(machine) = connected_on
                 && !self.links.is_cut((*to.ip(), *from.ip()), false)
             {
-                let _ = self.deliver(&format!("{REFUSED} {at_ns} {serial}"), (machine, from), 0, &[]);
+                let _ =
+                    self.deliver(&format!("{REFUSED} {at_ns} {serial}"), (machine, from), 0, &[]);
             }
         }
         None
@@ -120,11 +121,12 @@ pub struct Arrival {
     pub at_ns: i64,
 }
 
-/// Peeks at the next datagram of a socket. A connected socket first discards datagrams that are not from
-/// `peer`, and fails once with `ECONNREFUSED` if the peer's port was closed.
+/// Peeks at the next datagram of a socket. A connected socket first discards datagrams that are not
+/// from `peer`, and fails once with `ECONNREFUSED` if the peer's port was closed.
 pub fn next_arrival(file: BorrowedFd<'_>, peer: Option<SocketAddrV4>) -> Result<Option<Arrival>> {
     let peek = || {
-        let (_, _, sender) = net::recvfrom(file, &mut [0; 0], RecvFlags::PEEK | RecvFlags::DONTWAIT).ok()?;
+        let (_, _, sender) =
+            net::recvfrom(file, &mut [0; 0], RecvFlags::PEEK | RecvFlags::DONTWAIT).ok()?;
         let sender = SocketAddrUnix::try_from(sender?).ok()?;
         let name = String::from_utf8_lossy(sender.abstract_name()?);
         let mut words = name.strip_prefix(SENDER)?.split(' ');

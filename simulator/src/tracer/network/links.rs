@@ -13,12 +13,12 @@ use crate::tracer::clock::MICROSECOND;
 /// Linux's minimum retransmission timeout, `TCP_RTO_MIN`.
 pub const RETRANSMISSION_US: u64 = 200_000;
 
-/// A write that spans several packets is split with probability 1/n. Splits expose code that mishandles short
-/// reads, but each costs more system calls.
+/// A write that spans several packets is split with probability 1/n. Splits expose code that
+/// mishandles short reads, but each costs more system calls.
 const SPLIT_ONE_IN: u32 = 3;
 
-/// The maximum number of consecutive losses of one segment. With exponential backoff, it caps the delay at 3
-/// s.
+/// The maximum number of consecutive losses of one segment. With exponential backoff, it caps the
+/// delay at 3 s.
 const MAX_LOSSES: usize = 4;
 
 /// The sending and the receiving address.
@@ -37,7 +37,12 @@ pub struct Rule {
 }
 
 impl Rule {
-    pub fn new(from: Vec<Ipv4Addr>, to: Vec<Ipv4Addr>, impairment: Impairment, now_ns: i64) -> Rule {
+    pub fn new(
+        from: Vec<Ipv4Addr>,
+        to: Vec<Ipv4Addr>,
+        impairment: Impairment,
+        now_ns: i64,
+    ) -> Rule {
         let since_us = (now_ns / MICROSECOND).cast_unsigned();
         Rule { from, to, impairment, since_us, busy_until_us: 0, affected: 0 }
     }
@@ -65,7 +70,8 @@ pub struct Links {
     nodes: Vec<Ipv4Addr>,
     added_us: u64,
     seed: Seed,
-    /// Each link has its own random numbers, so that traffic on one does not change the latencies on another.
+    /// Each link has its own random numbers, so that traffic on one does not change the latencies
+    /// on another.
     random: BTreeMap<Link, Rng>,
 }
 
@@ -97,7 +103,8 @@ impl Links {
         if from == to {
             return 5..50;
         }
-        let added_us = if self.nodes.contains(&from) && self.nodes.contains(&to) { self.added_us } else { 0 };
+        let added_us =
+            if self.nodes.contains(&from) && self.nodes.contains(&to) { self.added_us } else { 0 };
         50 + added_us / 2..500 + added_us * 3 / 2
     }
 
@@ -110,8 +117,8 @@ impl Links {
         })
     }
 
-    /// Accounts for a TCP segment with a payload of `bytes`. Returns its latency in nanoseconds, or `None` if
-    /// it resets its connection.
+    /// Accounts for a TCP segment with a payload of `bytes`. Returns its latency in nanoseconds, or
+    /// `None` if it resets its connection.
     pub fn send(&mut self, link: Link, bytes: usize, now_ns: i64) -> Option<i64> {
         *self.used.entry(link).or_default() += bytes as u64;
         let usual_us = self.usual_latency_us(link);
@@ -127,10 +134,13 @@ impl Links {
                 }
                 Impairment::Degrade(how) => {
                     // Each loss doubles the time until the next attempt.
-                    let losses = (0..MAX_LOSSES).take_while(|_| happens(how.loss_permille, random)).count();
+                    let losses =
+                        (0..MAX_LOSSES).take_while(|_| happens(how.loss_permille, random)).count();
                     let waited_us = RETRANSMISSION_US * ((1 << losses) - 1);
-                    let extra_us = rule.delay_us(&how, bytes, now_ns, random).saturating_add(waited_us);
-                    rule.affected += i64::from(extra_us > 0 || happens(how.duplicate_permille, random));
+                    let extra_us =
+                        rule.delay_us(&how, bytes, now_ns, random).saturating_add(waited_us);
+                    rule.affected +=
+                        i64::from(extra_us > 0 || happens(how.duplicate_permille, random));
                     latency_us = latency_us.saturating_add(extra_us);
                 }
             }
@@ -161,8 +171,8 @@ impl Links {
             .collect()
     }
 
-    /// Returns how many of these bytes arrive before the rest. Bytes beyond the first packet may come later,
-    /// and be read on their own.
+    /// Returns how many of these bytes arrive before the rest. Bytes beyond the first packet may
+    /// come later, and be read on their own.
     pub fn first_part(&mut self, link: Link, bytes: usize) -> usize {
         let packet_bytes = packet_bytes(link);
         let random = stream(&mut self.random, self.seed, link);
@@ -189,7 +199,7 @@ fn nanoseconds(latency_us: u64) -> i64 {
 }
 
 fn stream(streams: &mut BTreeMap<Link, Rng>, seed: Seed, link: Link) -> &mut Rng {
-    streams
-        .entry(link)
-        .or_insert_with(|| seed.fork_index(link.0.to_bits().into()).fork_index(link.1.to_bits().into()).rng())
+    streams.entry(link).or_insert_with(|| {
+        seed.fork_index(link.0.to_bits().into()).fork_index(link.1.to_bits().into()).rng()
+    })
 }

@@ -1,7 +1,8 @@
-//! [`Network`]: simulated TCP and UDP over IPv4. As on real nodes, the only address of IPv6 is `::1`.
+//! [`Network`]: simulated TCP and UDP over IPv4. As on real nodes, the only address of IPv6 is
+//! `::1`.
 //!
-//! A program's socket is really a Unix socket. Binding it gives it an abstract name that holds its machine
-//! and address, so the kernel knows which ports are in use, and frees them on close.
+//! A program's socket is really a Unix socket. Binding it gives it an abstract name that holds its
+//! machine and address, so the kernel knows which ports are in use, and frees them on close.
 
 mod connection;
 mod datagrams;
@@ -28,14 +29,15 @@ pub use self::links::{Rule, packet_bytes};
 use self::ports::{BOTH_FAMILIES, IPV6_LOOPBACK, IPV6_ONLY, Ports};
 pub use self::timeouts::Keepalive;
 
-/// The size of the transfer buffer, which limits a segment and the filler of [`State::Connecting`]. It
-/// exceeds Linux's default socket buffer of 208 KiB, so one read usually drains a socket.
+/// The size of the transfer buffer, which limits a segment and the filler of [`State::Connecting`].
+/// It exceeds Linux's default socket buffer of 208 KiB, so one read usually drains a socket.
 const SCRATCH_BYTES: usize = 1 << 18;
 
 /// The name of the supervisor's socket, to which all client sockets are connected.
 const SWITCH: &str = "labrys-switch";
 
-/// The start of the name of the supervisor's socket at a server. The index of the connection follows.
+/// The start of the name of the supervisor's socket at a server. The index of the connection
+/// follows.
 const CALLER: &str = "labrys-connection-";
 
 /// The inode number of a program's socket.
@@ -66,7 +68,15 @@ pub struct Socket {
 
 impl Socket {
     pub fn new(machine: Ipv4Addr, protocol: Protocol, is_ipv6: bool) -> Socket {
-        Socket { machine, protocol, bound: None, peer: None, is_ipv6, options: BTreeMap::new(), end: None }
+        Socket {
+            machine,
+            protocol,
+            bound: None,
+            peer: None,
+            is_ipv6,
+            options: BTreeMap::new(),
+            end: None,
+        }
     }
 
     /// Returns whether an option that is off by default has been turned on.
@@ -140,8 +150,8 @@ pub struct Network {
 
 impl Network {
     pub fn new(seed: Seed) -> Result<Network> {
-        // Raise the datagram queue length from its default of 10. If the kernel forbids that in a user
-        // namespace, datagrams are dropped sooner.
+        // Raise the datagram queue length from its default of 10. If the kernel forbids that in a
+        // user namespace, datagrams are dropped sooner.
         let _ = std::fs::write("/proc/sys/net/unix/max_dgram_qlen", "1024");
         let switch = unix_socket(Protocol::Tcp)?;
         net::bind(&switch, &name(SWITCH)?)?;
@@ -185,7 +195,8 @@ impl Network {
     pub fn reset(&mut self, id: SocketId, now_ns: i64) {
         if let Some((index, side)) = self.sockets[&id].end {
             let dial = || Err(Errno::CONNREFUSED);
-            let mut wire = Wire { links: &mut self.links, now_ns, scratch: &mut self.scratch, dial: &dial };
+            let mut wire =
+                Wire { links: &mut self.links, now_ns, scratch: &mut self.scratch, dial: &dial };
             self.connections[index].connection.reset(side, &mut wire);
             self.schedule(index, Some(now_ns));
         }
@@ -198,7 +209,8 @@ impl Network {
         self.agenda.extend(due_ns.map(|due_ns| (due_ns, index)));
     }
 
-    /// Emulates bind(2). Port 0 stands for any free port. Binding a specific TCP port takes O(connections).
+    /// Emulates bind(2). Port 0 stands for any free port. Binding a specific TCP port takes
+    /// O(connections).
     pub fn bind(
         &mut self,
         id: SocketId,
@@ -212,7 +224,8 @@ impl Network {
         if socket.bound.is_some() || socket.end.is_some() {
             return Err(Errno::INVAL);
         }
-        if ![Ipv4Addr::UNSPECIFIED, IPV6_ONLY].contains(&ip) && self.machine_at(ip, machine) != Some(machine)
+        if ![Ipv4Addr::UNSPECIFIED, IPV6_ONLY].contains(&ip)
+            && self.machine_at(ip, machine) != Some(machine)
         {
             return Err(Errno::ADDRNOTAVAIL);
         }
@@ -226,7 +239,9 @@ impl Network {
                 && end.holds_port(now_ns)
                 && !(reuses_address && end.reuses_address)
         };
-        if socket.protocol == Protocol::Tcp && address.port() != 0 && self.connections.iter().any(holds_port)
+        if socket.protocol == Protocol::Tcp
+            && address.port() != 0
+            && self.connections.iter().any(holds_port)
         {
             return Err(Errno::ADDRINUSE);
         }
@@ -243,12 +258,20 @@ impl Network {
         Ok(())
     }
 
-    /// Returns the TCP sockets of a machine that are bound and still open, or connected, each with its
-    /// address and that of its peer.
-    pub fn open_sockets(&self, machine: Ipv4Addr) -> Vec<(SocketId, SocketAddrV4, Option<SocketAddrV4>)> {
+    /// Returns the TCP sockets of a machine that are bound and still open, or connected, each with
+    /// its address and that of its peer.
+    pub fn open_sockets(
+        &self,
+        machine: Ipv4Addr,
+    ) -> Vec<(SocketId, SocketAddrV4, Option<SocketAddrV4>)> {
         let open = Ports::open_sockets();
         let describe = |(&id, socket): (&SocketId, &Socket)| match socket.end {
-            _ if socket.machine != machine || socket.protocol != Protocol::Tcp || !open.contains(&id) => None,
+            _ if socket.machine != machine
+                || socket.protocol != Protocol::Tcp
+                || !open.contains(&id) =>
+            {
+                None
+            }
             Some((index, side)) => {
                 let ends = &self.connections[index].connection.ends;
                 (ends[side].state == State::Established)
@@ -259,7 +282,8 @@ impl Network {
         self.sockets.iter().filter_map(describe).collect()
     }
 
-    /// Ends the connections between a machine and others at its own end, so that it sends nothing more.
+    /// Ends the connections between a machine and others at its own end, so that it sends nothing
+    /// more.
     pub fn forget_connections(&mut self, machine: Ipv4Addr) {
         for Entry { connection, machines, .. } in &mut self.connections {
             for side in [CLIENT, SERVER] {
@@ -281,8 +305,11 @@ impl Network {
         let socket = self.sockets.get(&id).ok_or(Errno::NOTSOCK)?;
         let machine = socket.machine;
         let bound = socket.bound;
-        let to =
-            if to.ip().is_unspecified() { SocketAddrV4::new(Ipv4Addr::LOCALHOST, to.port()) } else { to };
+        let to = if to.ip().is_unspecified() {
+            SocketAddrV4::new(Ipv4Addr::LOCALHOST, to.port())
+        } else {
+            to
+        };
         let server = self.machine_at(*to.ip(), machine).ok_or(Errno::NETUNREACH)?;
         let port = bound.map_or_else(|| self.ports.next_ephemeral(machine), |bound| bound.port());
         let from = SocketAddrV4::new(socket.source_for(*to.ip()), port);
@@ -313,12 +340,15 @@ impl Network {
         let caller = SocketAddrUnix::try_from(net::getpeername(file)?.ok_or(Errno::CONNABORTED)?)?;
         let caller = String::from_utf8_lossy(caller.abstract_name().unwrap_or_default());
         let index: Option<usize> = caller.strip_prefix(CALLER).and_then(|index| index.parse().ok());
-        let (index, Entry { connection, machines, .. }) =
-            index.and_then(|index| Some((index, self.connections.get(index)?))).ok_or(Errno::CONNABORTED)?;
+        let (index, Entry { connection, machines, .. }) = index
+            .and_then(|index| Some((index, self.connections.get(index)?)))
+            .ok_or(Errno::CONNABORTED)?;
         let listener = self.sockets.get(&listener).ok_or(Errno::NOTSOCK)?;
         let socket = Socket::new(machines[SERVER], Protocol::Tcp, listener.is_ipv6);
-        self.sockets
-            .insert(id, Socket { options: listener.options.clone(), end: Some((index, SERVER)), ..socket });
+        self.sockets.insert(
+            id,
+            Socket { options: listener.options.clone(), end: Some((index, SERVER)), ..socket },
+        );
         Ok(connection.ends[CLIENT].address)
     }
 
@@ -333,11 +363,13 @@ impl Network {
             let dial = || {
                 let ours = unix_socket(Protocol::Tcp)?;
                 net::bind(&ours, &name(&format!("{CALLER}{index}"))?)?;
-                self.ports
-                    .reach((Protocol::Tcp, machine), address, index, |name| net::connect(&ours, name))?;
+                self.ports.reach((Protocol::Tcp, machine), address, index, |name| {
+                    net::connect(&ours, name)
+                })?;
                 watch(&self.activity, &ours, index).map(|()| ours)
             };
-            let mut wire = Wire { links: &mut self.links, now_ns, scratch: &mut self.scratch, dial: &dial };
+            let mut wire =
+                Wire { links: &mut self.links, now_ns, scratch: &mut self.scratch, dial: &dial };
             let due_ns = connection.advance(&mut wire);
             self.schedule(index, due_ns);
         }
@@ -345,7 +377,8 @@ impl Network {
         Ok(segment_ns.into_iter().chain(self.deliver_datagrams(now_ns)).min())
     }
 
-    /// Connects a datagram socket to itself, so that the supervisor can send what the program then receives.
+    /// Connects a datagram socket to itself, so that the supervisor can send what the program then
+    /// receives.
     pub fn connect_to_itself(&mut self, file: BorrowedFd<'_>) -> Result<()> {
         self.last_serial += 1;
         let name = name(&format!("labrys-echo-{}", self.last_serial))?;

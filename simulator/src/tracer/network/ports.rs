@@ -1,5 +1,5 @@
-//! [`Ports`]: which socket is bound to which address. The name of its Unix socket says so, and the kernel
-//! frees that on close.
+//! [`Ports`]: which socket is bound to which address. The name of its Unix socket says so, and the
+//! kernel frees that on close.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, SocketAddrV4};
@@ -21,7 +21,8 @@ pub const IPV6_ONLY: Ipv4Addr = Ipv4Addr::BROADCAST;
 /// Stands for `::` in any other socket of IPv6, but only in the name of its port.
 pub const BOTH_FAMILIES: Ipv4Addr = Ipv4Addr::new(255, 255, 255, 254);
 
-/// Stands for `::1`. It is the broadcast address of the loopback device, to which no program can connect.
+/// Stands for `::1`. It is the broadcast address of the loopback device, to which no program can
+/// connect.
 pub const IPV6_LOOPBACK: Ipv4Addr = Ipv4Addr::new(127, 255, 255, 255);
 
 /// A protocol on a machine, which has its own ports.
@@ -30,8 +31,8 @@ type Space = (Protocol, Ipv4Addr);
 pub struct Ports {
     seed: Seed,
     last_ephemeral: BTreeMap<Ipv4Addr, u16>,
-    /// The peak number of `SO_REUSEPORT` sockets on each address. They use the slots from 1 up; an exclusive
-    /// socket uses slot 0.
+    /// The peak number of `SO_REUSEPORT` sockets on each address. They use the slots from 1 up; an
+    /// exclusive socket uses slot 0.
     sharers: BTreeMap<(Space, SocketAddrV4), usize>,
 }
 
@@ -41,7 +42,8 @@ impl Ports {
     }
 
     pub fn next_ephemeral(&mut self, machine: Ipv4Addr) -> u16 {
-        let first = || self.seed.fork_index(machine.to_bits().into()).rng().random_range(EPHEMERAL_PORTS);
+        let first =
+            || self.seed.fork_index(machine.to_bits().into()).rng().random_range(EPHEMERAL_PORTS);
         let port = self.last_ephemeral.entry(machine).or_insert_with(first);
         *port = if *port + 1 == EPHEMERAL_PORTS.end { EPHEMERAL_PORTS.start } else { *port + 1 };
         *port
@@ -60,7 +62,8 @@ impl Ports {
                 let next = SocketAddrV4::new(*address.ip(), self.next_ephemeral(space.1));
                 self.is_free(space, next, false).then_some(next)
             };
-            address = EPHEMERAL_PORTS.into_iter().find_map(|_| next_if_free()).ok_or(Errno::ADDRINUSE)?;
+            address =
+                EPHEMERAL_PORTS.into_iter().find_map(|_| next_if_free()).ok_or(Errno::ADDRINUSE)?;
         } else if !self.is_free(space, address, is_shared) {
             return Err(Errno::ADDRINUSE);
         }
@@ -78,8 +81,8 @@ impl Ports {
         self.sharers.get(&(space, address)).copied().unwrap_or(0)
     }
 
-    /// Returns whether no socket is bound to the address, or to one that overlaps it. With `is_shared`,
-    /// sockets that share do not count.
+    /// Returns whether no socket is bound to the address, or to one that overlaps it. With
+    /// `is_shared`, sockets that share do not count.
     fn is_free(&self, space: Space, address: SocketAddrV4, is_shared: bool) -> bool {
         let of_ipv4 = vec![Ipv4Addr::UNSPECIFIED, space.1, Ipv4Addr::LOCALHOST];
         let of_ipv6 = vec![IPV6_ONLY, IPV6_LOOPBACK];
@@ -96,8 +99,8 @@ impl Ports {
         })
     }
 
-    /// Calls `attempt` with the name of each socket that could receive what is sent to `address`, until one
-    /// does not refuse. A hash of `flow` chooses among `SO_REUSEPORT` sockets.
+    /// Calls `attempt` with the name of each socket that could receive what is sent to `address`,
+    /// until one does not refuse. A hash of `flow` chooses among `SO_REUSEPORT` sockets.
     pub fn reach<T>(
         &self,
         space: Space,
@@ -105,7 +108,8 @@ impl Ports {
         flow: usize,
         attempt: impl Fn(&SocketAddrUnix) -> Result<T>,
     ) -> Result<T> {
-        let whole_family = if *address.ip() == IPV6_LOOPBACK { IPV6_ONLY } else { Ipv4Addr::UNSPECIFIED };
+        let whole_family =
+            if *address.ip() == IPV6_LOOPBACK { IPV6_ONLY } else { Ipv4Addr::UNSPECIFIED };
         for ip in [*address.ip(), whole_family, BOTH_FAMILIES] {
             let address = SocketAddrV4::new(ip, address.port());
             let count = self.sharer_count(space, address);
@@ -133,6 +137,10 @@ fn is_taken(space: Space, address: SocketAddrV4, slot: usize) -> bool {
         == Err(Errno::ADDRINUSE)
 }
 
-fn port_name((protocol, machine): Space, address: SocketAddrV4, slot: usize) -> Result<SocketAddrUnix> {
+fn port_name(
+    (protocol, machine): Space,
+    address: SocketAddrV4,
+    slot: usize,
+) -> Result<SocketAddrUnix> {
     name(&format!("labrys-{protocol:?}-{machine}-{address}-{slot}"))
 }

@@ -13,7 +13,8 @@ const MAX_INTERVAL_NS: i64 = 120 * SECOND;
 /// When Linux gives up on data, with the default of `tcp_retries2`.
 const GIVE_UP_NS: i64 = 924_600 * MILLISECOND;
 
-/// How long a receiver delays an acknowledgement, so that its reply can carry it: Linux's `TCP_DELACK_MIN`.
+/// How long a receiver delays an acknowledgement, so that its reply can carry it: Linux's
+/// `TCP_DELACK_MIN`.
 const DELAYED_ACK_NS: i64 = 40 * MILLISECOND;
 
 #[derive(Clone, Copy)]
@@ -62,9 +63,12 @@ impl Timeouts {
         self.delivered_ns = Some(now_ns);
     }
 
-    /// Notes that a segment from the peer was lost, and with it any acknowledgement that it carried.
+    /// Notes that a segment from the peer was lost, and with it any acknowledgement that it
+    /// carried.
     pub fn note_lost_reply(&mut self, now_ns: i64) {
-        if let Some(since_ns) = self.delivered_ns.filter(|since_ns| now_ns - since_ns < DELAYED_ACK_NS) {
+        if let Some(since_ns) =
+            self.delivered_ns.filter(|since_ns| now_ns - since_ns < DELAYED_ACK_NS)
+        {
             self.note_sent(since_ns);
         }
     }
@@ -96,8 +100,11 @@ impl Timeouts {
 
     pub fn next_action(&self, is_connecting: bool) -> Option<(i64, Action)> {
         if let Some(since_ns) = self.unanswered_since_ns {
-            let of_syn_ns =
-                || (0..=self.syn_retries).map(|n| (SYN_INTERVAL_NS << n.min(7)).min(MAX_INTERVAL_NS)).sum();
+            let of_syn_ns = || {
+                (0..=self.syn_retries)
+                    .map(|n| (SYN_INTERVAL_NS << n.min(7)).min(MAX_INTERVAL_NS))
+                    .sum()
+            };
             let limit_ns = match (self.user_ns, is_connecting) {
                 (Some(user_ns), true) => user_ns.min(of_syn_ns()),
                 (Some(user_ns), false) => user_ns,

@@ -1,5 +1,5 @@
-//! Lists the functions of a process, from the symbols of its files or from the table that each Go program
-//! has.
+//! Lists the functions of a process, from the symbols of its files or from the table that each Go
+//! program has.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -15,8 +15,8 @@ use crate::tracer::memory::{Address, Memory};
 use crate::tracer::sandbox::open_in_root;
 use crate::tracer::sys::{Readable, Tid};
 
-/// Parts of the paths of libraries that get no breakpoints. Most are a runtime's, and those for cryptography
-/// may checksum their code.
+/// Parts of the paths of libraries that get no breakpoints. Most are a runtime's, and those for
+/// cryptography may checksum their code.
 const EXCLUDED_LIBRARIES: [&str; 10] = [
     "/usr/lib",
     "-linux-gnu/",
@@ -30,18 +30,19 @@ const EXCLUDED_LIBRARIES: [&str; 10] = [
     "fips",
 ];
 
-/// The length of the sample of code that verifies that a file is still mapped. It is short because it is
-/// compared often, and is taken from the middle because most libraries start alike.
+/// The length of the sample of code that verifies that a file is still mapped. It is short because
+/// it is compared often, and is taken from the middle because most libraries start alike.
 const EXCERPT_BYTES: u64 = 64;
 
-/// The top-level packages of Go's standard library and tools, which get no breakpoints. They make up most of
-/// a program, and seldom contain its bug.
-const GO_PACKAGES: &str = "archive bufio bytes cmd cmp compress container context crypto database debug embed encoding \
-    errors expvar flag fmt go hash html image index internal io iter log maps math mime net os path plugin reflect \
-    regexp runtime slices sort strconv strings sync syscall testing text time type unicode unique vendor weak";
+/// The top-level packages of Go's standard library and tools, which get no breakpoints. They make
+/// up most of a program, and seldom contain its bug.
+const GO_PACKAGES: &str = "archive bufio bytes cmd cmp compress container context crypto database \
+    debug embed encoding errors expvar flag fmt go hash html image index internal io iter log \
+    maps math mime net os path plugin reflect regexp runtime slices sort strconv strings sync \
+    syscall testing text time type unicode unique vendor weak";
 
-/// Parts of the mangled names of Rust's backtrace code, which gets no breakpoints. It makes up most of a
-/// small program, and shares no data between threads.
+/// Parts of the mangled names of Rust's backtrace code, which gets no breakpoints. It makes up most
+/// of a small program, and shares no data between threads.
 const RUST_DIAGNOSTICS: [&str; 5] =
     ["5gimli", "9addr2line", "12backtrace_rs", "14rustc_demangle", "11miniz_oxide"];
 
@@ -81,7 +82,10 @@ impl Code {
 
 fn has_code(tid: Tid, address: Address, expected: &[u8]) -> bool {
     Memory(tid).read(address, expected.len() as u64).is_ok_and(|found| {
-        found.iter().zip(expected).all(|(found, expected)| found == expected || *found == BREAKPOINT)
+        found
+            .iter()
+            .zip(expected)
+            .all(|(found, expected)| found == expected || *found == BREAKPOINT)
     })
 }
 
@@ -98,10 +102,15 @@ impl Modules {
             let is_executable = executable == Path::new(mapping.path);
             if mapping.path.ends_with("/libjvm.so") || mapping.path.contains("/libnode.so") {
                 code.coverage = Coverage::Nothing;
-            } else if is_executable || !EXCLUDED_LIBRARIES.iter().any(|part| mapping.path.contains(part)) {
-                let module =
-                    self.0.entry(mapping.file.clone()).or_insert_with(|| Module::read(tid, mapping.path));
-                let is_added = module.as_ref().is_some_and(|module| module.add_to(&mut code, tid, &mapping));
+            } else if is_executable
+                || !EXCLUDED_LIBRARIES.iter().any(|part| mapping.path.contains(part))
+            {
+                let module = self
+                    .0
+                    .entry(mapping.file.clone())
+                    .or_insert_with(|| Module::read(tid, mapping.path));
+                let is_added =
+                    module.as_ref().is_some_and(|module| module.add_to(&mut code, tid, &mapping));
                 if is_executable && !is_added {
                     code.coverage = code.coverage.max(Coverage::OnlyLibraries);
                 }
@@ -122,7 +131,9 @@ struct Mapping<'a> {
 impl Mapping<'_> {
     /// Parses a line of proc_pid_maps(5), if it maps a file's code.
     fn of_code(line: &str) -> Option<Mapping<'_>> {
-        let [range, "r-xp", offset, device, inode, path] = line.splitn(6, ' ').collect::<Vec<_>>()[..] else {
+        let [range, "r-xp", offset, device, inode, path] =
+            line.splitn(6, ' ').collect::<Vec<_>>()[..]
+        else {
             return None;
         };
         let number = |digits| u64::from_str_radix(digits, 16).ok();
@@ -169,17 +180,23 @@ impl Module {
         functions.iter_mut().for_each(|it| it.address -= text.start);
         let coverage = if file.symbol_by_name("Builtins_JSEntry").is_some() {
             Coverage::Nothing
-        } else if file.symbol_by_name("_PyEval_EvalFrameDefault").is_some_and(|it| it.is_definition()) {
+        } else if file
+            .symbol_by_name("_PyEval_EvalFrameDefault")
+            .is_some_and(|it| it.is_definition())
+        {
             Coverage::OnlyLibraries
         } else {
             Coverage::Whole
         };
-        let excerpt =
-            cache.read_bytes_at(offset.checked_add(bytes / 2)?, EXCERPT_BYTES.min(bytes / 2)).ok()?.to_vec();
+        let excerpt = cache
+            .read_bytes_at(offset.checked_add(bytes / 2)?, EXCERPT_BYTES.min(bytes / 2))
+            .ok()?
+            .to_vec();
         Some(Module { functions, coverage, offset, bytes, excerpt })
     }
 
-    /// Adds the module's functions to `code`, at their mapped addresses. Returns whether there were any.
+    /// Adds the module's functions to `code`, at their mapped addresses. Returns whether there were
+    /// any.
     fn add_to(&self, code: &mut Code, tid: Tid, mapping: &Mapping<'_>) -> bool {
         code.coverage = code.coverage.max(self.coverage);
         let start = mapping.addresses.start.wrapping_add(self.offset.wrapping_sub(mapping.offset));
@@ -189,8 +206,9 @@ impl Module {
         if !is_mapped || self.coverage != Coverage::Whole || self.functions.is_empty() {
             return false;
         }
-        code.functions
-            .extend(self.functions.iter().map(|it| Function { address: start + it.address, ..*it }));
+        code.functions.extend(
+            self.functions.iter().map(|it| Function { address: start + it.address, ..*it }),
+        );
         code.excerpts.push((start + self.bytes / 2, self.excerpt.clone()));
         true
     }
@@ -204,20 +222,25 @@ fn of_symbol<'a>(symbol: &impl ObjectSymbol<'a>) -> Option<Function> {
     if RUST_DIAGNOSTICS.iter().any(|part| name.contains(part)) || is_rust_formatting(name) {
         return None;
     }
-    Some(Function { name_hash: xxh3_64(name.as_bytes()), address: symbol.address(), bytes: symbol.size() })
+    Some(Function {
+        name_hash: xxh3_64(name.as_bytes()),
+        address: symbol.address(),
+        bytes: symbol.size(),
+    })
 }
 
-/// Returns whether a mangled name is defined in `core::fmt` or `core::num`. A user's function may mention
-/// them too, as in `impl Display`.
+/// Returns whether a mangled name is defined in `core::fmt` or `core::num`. A user's function may
+/// mention them too, as in `impl Display`.
 fn is_rust_formatting(name: &str) -> bool {
-    // In the v0 mangling, which the standard library has, the defining crate is the first: `Cs`, a hash, `_`
-    // and its name.
+    // In the v0 mangling, which the standard library has, the defining crate is the first: `Cs`, a
+    // hash, `_` and its name.
     let v0_path = || Some(name.strip_prefix("_R")?.split_once("Cs")?.1.split_once('_')?.1);
     let path = name.strip_prefix("_ZN").or_else(v0_path);
     path.is_some_and(|path| path.starts_with("4core3fmt") || path.starts_with("4core3num"))
 }
 
-/// Returns where the functions in Go begin, if that is certain. Since Go 1.26, their table does not say.
+/// Returns where the functions in Go begin, if that is certain. Since Go 1.26, their table does not
+/// say.
 fn start_of_go<'a>(file: &impl Object<'a>) -> Option<Address> {
     // A linker for C adds this section, and puts other functions first.
     if file.section_by_name(".init").is_some() {
@@ -227,8 +250,8 @@ fn start_of_go<'a>(file: &impl Object<'a>) -> Option<Address> {
     }
 }
 
-/// Reads the table of Go 1.18 and later (`pcHeader` in `runtime/symtab.go`). `go test` strips the symbols,
-/// but never this.
+/// Reads the table of Go 1.18 and later (`pcHeader` in `runtime/symtab.go`). `go test` strips the
+/// symbols, but never this.
 fn of_go(table: &[u8], text_start: Option<Address>) -> Option<Vec<Function>> {
     const VERSIONS: [u32; 2] = [0xffff_fff0, 0xffff_fff1];
     let header = |word: usize| u64::from_bytes(table.get(8 * word..)?);
@@ -258,8 +281,8 @@ fn of_go(table: &[u8], text_start: Option<Address>) -> Option<Vec<Function>> {
 
 fn is_of_go_user(name: &[u8]) -> bool {
     let name = String::from_utf8_lossy(name);
-    // The path of a package may begin with a domain, such as `go.etcd.io/`. Names in brackets are those of
-    // types.
+    // The path of a package may begin with a domain, such as `go.etcd.io/`. Names in brackets are
+    // those of types.
     let path = name.split(['[', ':']).next().unwrap_or_default();
     let first = path.split_once('/').or(path.split_once('.'));
     first.is_some_and(|(first, _)| !GO_PACKAGES.split(' ').any(|standard| standard == first))
@@ -271,7 +294,9 @@ mod tests {
     fn only_the_formatting_of_rust_itself_is_left_out() {
         use super::is_rust_formatting;
         assert!(is_rust_formatting("_ZN4core3fmt5Write9write_fmt17h0ac6030c06df161dE"));
-        assert!(is_rust_formatting("_RNvMsa_NtCsgEmfK2I1SDS_4core3fmtNtB5_9Formatter12pad_integral"));
+        assert!(is_rust_formatting(
+            "_RNvMsa_NtCsgEmfK2I1SDS_4core3fmtNtB5_9Formatter12pad_integral"
+        ));
         assert!(!is_rust_formatting(
             "_RNvXs0_CsgY6Mt91CT9J_4shopNtB5_4CartNtNtCsgEmfK2I1SDS_4core3fmt7Display3fmt"
         ));
@@ -279,13 +304,21 @@ mod tests {
 
     #[test]
     fn the_standard_library_of_go_is_left_out() {
-        for name in
-            ["main.main", "shop.(*Cart).Add", "go.etcd.io/bbolt.Open", "command-line-arguments.TestA.func1"]
-        {
+        for name in [
+            "main.main",
+            "shop.(*Cart).Add",
+            "go.etcd.io/bbolt.Open",
+            "command-line-arguments.TestA.func1",
+        ] {
             assert!(super::is_of_go_user(name.as_bytes()), "{name}");
         }
-        for name in ["runtime.mcall", "net/http.Get", "memeqbody", "type:.eq.a/b.C", "slices.Sort[a.org/b.C]"]
-        {
+        for name in [
+            "runtime.mcall",
+            "net/http.Get",
+            "memeqbody",
+            "type:.eq.a/b.C",
+            "slices.Sort[a.org/b.C]",
+        ] {
             assert!(!super::is_of_go_user(name.as_bytes()), "{name}");
         }
     }

@@ -4,42 +4,47 @@ use iced_x86::{Decoder, DecoderOptions, Instruction, Mnemonic, OpKind, Register}
 
 use crate::tracer::memory::Address;
 
-/// Returns the calls, the returns, and the accesses to memory other than the thread's own. `code` is a whole
-/// function at `start`.
+/// Returns the calls, the returns, and the accesses to memory other than the thread's own. `code`
+/// is a whole function at `start`.
 ///
-/// Returns nothing if the function may contain data, which a breakpoint would corrupt. Assembly that is
-/// written by hand sometimes does.
+/// Returns nothing if the function may contain data, which a breakpoint would corrupt. Assembly
+/// that is written by hand sometimes does.
 pub fn that_may_race(code: &[u8], start: Address) -> Vec<Address> {
     let all: Vec<_> = Decoder::with_ip(64, code, start, DecoderOptions::NONE).into_iter().collect();
     let inside = start + 1..start + code.len() as u64;
     let is_suspect = |instruction: &Instruction| {
         let target = instruction.near_branch_target();
         instruction.is_invalid()
-            || instruction.is_ip_rel_memory_operand() && inside.contains(&instruction.ip_rel_memory_address())
-            || inside.contains(&target) && all.binary_search_by_key(&target, Instruction::ip).is_err()
+            || instruction.is_ip_rel_memory_operand()
+                && inside.contains(&instruction.ip_rel_memory_address())
+            || inside.contains(&target)
+                && all.binary_search_by_key(&target, Instruction::ip).is_err()
     };
     if all.iter().any(is_suspect) {
         return Vec::new();
     }
     let has_frame_pointer = all.iter().any(|it| {
-        (it.mnemonic(), it.op0_register(), it.op1_register()) == (Mnemonic::Mov, Register::RBP, Register::RSP)
+        (it.mnemonic(), it.op0_register(), it.op1_register())
+            == (Mnemonic::Mov, Register::RBP, Register::RSP)
     });
     all.iter().filter(|it| may_race(it, has_frame_pointer)).map(Instruction::ip).collect()
 }
 
-/// Returns whether `code` begins with an atomic store, or a store to a global variable. Such instructions are
-/// rare, and most of them write shared data.
+/// Returns whether `code` begins with an atomic store, or a store to a global variable. Such
+/// instructions are rare, and most of them write shared data.
 pub fn is_shared_store(code: &[u8]) -> bool {
     let instruction = Decoder::new(64, code, DecoderOptions::NONE).decode();
-    let is_global = instruction.op0_kind() == OpKind::Memory && instruction.is_ip_rel_memory_operand();
+    let is_global =
+        instruction.op0_kind() == OpKind::Memory && instruction.is_ip_rel_memory_operand();
     instruction.mnemonic() == Mnemonic::Xchg || instruction.mnemonic() == Mnemonic::Mov && is_global
 }
 
-/// The number of bytes to read for a [`signature`]: room for three x86 instructions of the maximum length, 15
-/// bytes.
+/// The number of bytes to read for a [`signature`]: room for three x86 instructions of the maximum
+/// length, 15 bytes.
 pub const SIGNATURE_BYTES: u64 = 48;
 
-/// Returns the first eight bytes of `code`, without the relative displacements, which change with each build.
+/// Returns the first eight bytes of `code`, without the relative displacements, which change with
+/// each build.
 pub fn signature(code: &[u8]) -> u64 {
     let mut decoder = Decoder::new(64, code, DecoderOptions::NONE);
     let mut kept = Vec::new();
@@ -59,7 +64,8 @@ pub fn signature(code: &[u8]) -> u64 {
     u64::from_le_bytes(std::array::from_fn(|index| kept.get(index).copied().unwrap_or(0)))
 }
 
-/// Returns whether `start` is a common function prologue. This check avoids decoding all of a large program.
+/// Returns whether `start` is a common function prologue. This check avoids decoding all of a large
+/// program.
 pub fn is_prologue(start: &[u8]) -> bool {
     const PROLOGUES: [&[u8]; 10] = [
         b"\xf3\x0f\x1e\xfa", // endbr64
@@ -84,7 +90,8 @@ fn may_race(instruction: &Instruction, has_frame_pointer: bool) -> bool {
     let accesses_memory = instruction.op_kinds().any(|kind| kind == OpKind::Memory)
         && !matches!(instruction.mnemonic(), Mnemonic::Lea | Mnemonic::Nop);
     // Calls and returns surround locking, `close`, thread creation and exits.
-    matches!(instruction.mnemonic(), Mnemonic::Call | Mnemonic::Ret) || accesses_memory && !is_private
+    matches!(instruction.mnemonic(), Mnemonic::Call | Mnemonic::Ret)
+        || accesses_memory && !is_private
 }
 
 #[cfg(test)]

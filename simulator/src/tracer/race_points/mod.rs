@@ -1,8 +1,9 @@
-//! [`RacePoints`]: software breakpoints (`int3`) that stall threads between system calls, to expose races.
+//! [`RacePoints`]: software breakpoints (`int3`) that stall threads between system calls, to expose
+//! races.
 //!
-//! The candidate addresses come from the program's files: `functions` lists the functions, and `instructions`
-//! finds what may race in each. `fixed` chooses among them for a standalone command, and `sampled` for a
-//! server.
+//! The candidate addresses come from the program's files: `functions` lists the functions, and
+//! `instructions` finds what may race in each. `fixed` chooses among them for a standalone command,
+//! and `sampled` for a server.
 
 mod fixed;
 mod functions;
@@ -32,19 +33,21 @@ use super::sys::Tid;
 pub enum BreakpointSource {
     /// Not decided yet, because the process has not needed breakpoints.
     Unknown,
-    /// Its symbols do not cover its code, so addresses are found by [single-stepping](super::slow_points).
+    /// Its symbols do not cover its code, so addresses are found by
+    /// [single-stepping](super::slow_points).
     SingleStepping,
     /// The addresses come from its symbol tables.
     Symbols(Rc<RefCell<RacePoints>>),
 }
 
 impl BreakpointSource {
-    /// Chooses the source for the process of a stopped thread. A standalone command gets its software
-    /// breakpoints at once.
+    /// Chooses the source for the process of a stopped thread. A standalone command gets its
+    /// software breakpoints at once.
     pub fn find(tid: Tid, code: Code, is_standalone_command: bool, seed: Seed) -> BreakpointSource {
         let uses_symbols = match code.coverage {
             Coverage::Whole => true,
-            // Single-stepping cannot pass software breakpoints, so the seed picks one of the two methods.
+            // Single-stepping cannot pass software breakpoints, so the seed picks one of the two
+            // methods.
             Coverage::OnlyLibraries => CheapRng(seed.fork("libraries")).random(),
             Coverage::Nothing => false,
         };
@@ -84,8 +87,8 @@ pub enum HitAction {
     Stall(i64),
     /// It executes the original instruction, after which the breakpoint must be set again.
     Step,
-    /// The breakpoint has been removed. The thread stalls before the instruction with this [`signature`], if
-    /// its node's stall budget allows.
+    /// The breakpoint has been removed. The thread stalls before the instruction with this
+    /// [`signature`], if its node's stall budget allows.
     MayStall { code: u64 },
     /// The breakpoint has been removed, and the thread continues.
     Continue,
@@ -99,7 +102,8 @@ impl RacePoints {
         }
     }
 
-    /// Handles a hit of the breakpoint at `address`. Returns `None` if the `int3` is the program's own.
+    /// Handles a hit of the breakpoint at `address`. Returns `None` if the `int3` is the program's
+    /// own.
     pub fn hit(
         &mut self,
         tid: Tid,
@@ -118,7 +122,9 @@ impl RacePoints {
                 } else {
                     None
                 };
-                code.map_or(HitAction::Continue, |code| HitAction::MayStall { code: signature(&code) })
+                code.map_or(HitAction::Continue, |code| HitAction::MayStall {
+                    code: signature(&code),
+                })
             }
         };
         if !matches!(action, HitAction::Stall(_)) {
@@ -127,14 +133,15 @@ impl RacePoints {
         Ok(Some(action))
     }
 
-    /// Returns whether an unknown `int3` may be a copy of one of ours, because it lies in anonymous memory or
-    /// a memfd.
+    /// Returns whether an unknown `int3` may be a copy of one of ours, because it lies in anonymous
+    /// memory or a memfd.
     pub fn may_be_copy(tid: Tid, address: Address) -> bool {
         let has_address = |line: &str| {
             let mut bounds = line.split(['-', ' ']).map(|digits| u64::from_str_radix(digits, 16));
             matches!((bounds.next(), bounds.next()), (Some(Ok(start)), Some(Ok(end))) if (start..end).contains(&address))
         };
         let maps = std::fs::read_to_string(format!("/proc/{tid}/maps")).unwrap_or_default();
-        maps.lines().any(|line| has_address(line) && (!line.contains('/') || line.contains("/memfd:")))
+        maps.lines()
+            .any(|line| has_address(line) && (!line.contains('/') || line.contains("/memfd:")))
     }
 }

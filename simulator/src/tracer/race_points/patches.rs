@@ -10,13 +10,15 @@ use crate::tracer::sys::{self, Tid};
 /// The instruction `int3`.
 pub const BREAKPOINT: u8 = 0xcc;
 
-/// The original byte at each address that has ever had a breakpoint. Only the memory says which are set now,
-/// so a process can share this with its children, whether those have a copy of its memory or the same.
+/// The original byte at each address that has ever had a breakpoint. Only the memory says which are
+/// set now, so a process can share this with its children, whether those have a copy of its memory
+/// or the same.
 #[derive(Default)]
 pub struct Patches(BTreeMap<Address, u8>);
 
 impl Patches {
-    /// Sets a breakpoint. Returns `false` if one is there already, or if the code cannot be written.
+    /// Sets a breakpoint. Returns `false` if one is there already, or if the code cannot be
+    /// written.
     pub fn set(&mut self, tid: Tid, address: Address) -> bool {
         match replace(tid, address, BREAKPOINT) {
             Ok(BREAKPOINT) | Err(_) => false,
@@ -37,7 +39,8 @@ impl Patches {
 
     /// Gives the process its original code.
     pub fn clear_all(&self, tid: Tid) -> Result<()> {
-        let mut set = self.0.keys().filter(|&&address| Memory(tid).array(address) == Ok([BREAKPOINT]));
+        let mut set =
+            self.0.keys().filter(|&&address| Memory(tid).array(address) == Ok([BREAKPOINT]));
         set.try_for_each(|&address| self.clear(tid, address))
     }
 

@@ -1,9 +1,9 @@
 //! [`SampledPoints`]: the breakpoints of a server, sampled while it runs.
 //!
-//! A server executes some of its code repeatedly, and most of it never. So breakpoints at function entries
-//! first find the functions that the workload reaches. Random instructions in those then get one-shot
-//! breakpoints. A breakpoint on a rare path stays until it is hit, so rare paths get their share of the
-//! stalls. See DataCollider (Erickson et al., OSDI 2010).
+//! A server executes some of its code repeatedly, and most of it never. So breakpoints at function
+//! entries first find the functions that the workload reaches. Random instructions in those then
+//! get one-shot breakpoints. A breakpoint on a rare path stays until it is hit, so rare paths get
+//! their share of the stalls. See DataCollider (Erickson et al., OSDI 2010).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -19,23 +19,25 @@ use crate::tracer::memory::Address;
 use crate::tracer::random::CheapRng;
 use crate::tracer::sys::Tid;
 
-/// The interval between sampling rounds, each of which adds one breakpoint to a reached function. A node's
-/// stall budget allows a stall about this often.
+/// The interval between sampling rounds, each of which adds one breakpoint to a reached function. A
+/// node's stall budget allows a stall about this often.
 const ROUND_NS: i64 = 20 * MILLISECOND;
 
-/// The number of function entries that get a breakpoint in each round. It covers a large server, of 25,000
-/// functions, in five seconds.
+/// The number of function entries that get a breakpoint in each round. It covers a large server, of
+/// 25,000 functions, in five seconds.
 const STARTS_PER_ROUND: usize = 100;
 
-/// The number of initial rounds (at least six seconds) that also set a breakpoint inside a large unreached
-/// function. This finds main loops, which were entered before their entry had a breakpoint.
+/// The number of initial rounds (at least six seconds) that also set a breakpoint inside a large
+/// unreached function. This finds main loops, which were entered before their entry had a
+/// breakpoint.
 const SEARCHING_ROUNDS: u32 = 300;
 
-/// The maximum number of random draws for one breakpoint, which bounds the work of a round. A draw fails if
-/// its instruction still has a breakpoint that the workload has not reached.
+/// The maximum number of random draws for one breakpoint, which bounds the work of a round. A draw
+/// fails if its instruction still has a breakpoint that the workload has not reached.
 const MAX_DRAWS: usize = 8;
 
-/// The sampling state of a process. Functions are identified by their indices in [`Code::functions`].
+/// The sampling state of a process. Functions are identified by their indices in
+/// [`Code::functions`].
 pub struct SampledPoints {
     code: Code,
     random: CheapRng,
@@ -72,19 +74,26 @@ impl SampledPoints {
         }
         self.next_round_ns = now_ns + ROUND_NS;
         self.rounds += 1;
-        for function in self.unsearched.split_off(self.unsearched.len().saturating_sub(STARTS_PER_ROUND)) {
+        for function in
+            self.unsearched.split_off(self.unsearched.len().saturating_sub(STARTS_PER_ROUND))
+        {
             let address = self.code.functions[function].address;
-            // A symbol that does not look like code may be a data table, which a breakpoint would corrupt.
-            let is_code = patches.read(tid, address, 4).is_ok_and(|start| instructions::is_prologue(&start))
-                || !self.places_in(function, tid, patches).is_empty();
+            // A symbol that does not look like code may be a data table, which a breakpoint would
+            // corrupt.
+            let is_code =
+                patches.read(tid, address, 4).is_ok_and(|start| instructions::is_prologue(&start))
+                    || !self.places_in(function, tid, patches).is_empty();
             if is_code {
                 patches.set(tid, address);
             }
         }
         if self.rounds <= SEARCHING_ROUNDS {
-            let drawn = (0..MAX_DRAWS).map(|_| self.random.random_range(0..self.code.functions.len()));
+            let drawn =
+                (0..MAX_DRAWS).map(|_| self.random.random_range(0..self.code.functions.len()));
             let unreached = drawn.filter(|function| !self.reached.contains(function));
-            if let Some(largest) = unreached.max_by_key(|&function| self.code.functions[function].bytes) {
+            if let Some(largest) =
+                unreached.max_by_key(|&function| self.code.functions[function].bytes)
+            {
                 self.set_in(largest, tid, patches);
             }
         }
@@ -115,8 +124,8 @@ impl SampledPoints {
         Rc::clone(self.places.entry(function).or_insert_with(decode))
     }
 
-    /// Records a hit, and returns whether the thread may stall. The first hit in a function only marks it as
-    /// reached.
+    /// Records a hit, and returns whether the thread may stall. The first hit in a function only
+    /// marks it as reached.
     pub fn hit(&mut self, address: Address) -> bool {
         let function = self.code.functions.partition_point(|it| it.address <= address) - 1;
         let is_new = self.reached.insert(function);

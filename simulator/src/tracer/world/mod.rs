@@ -1,7 +1,8 @@
 //! [`World`]: the threads, processes and machines of a run.
 //!
-//! Between two steps of the scheduler, every thread is in a ptrace stop. Whatever the kernel does in the
-//! background, such as ending a killed process, is awaited here before any other thread runs.
+//! Between two steps of the scheduler, every thread is in a ptrace stop. Whatever the kernel does
+//! in the background, such as ending a killed process, is awaited here before any other thread
+//! runs.
 
 mod effects;
 mod process;
@@ -19,7 +20,9 @@ use rustix::io::Errno;
 use rustix::process::{Pid, PidfdFlags, pidfd_open};
 
 pub use self::process::{FileId, Process, Stat, TICKS_PER_SECOND, Trust};
-pub use self::thread::{CallClass, FutexKey, OnStop, Pending, Queued, SinceCall, State, Thread, Wait, Watch};
+pub use self::thread::{
+    CallClass, FutexKey, OnStop, Pending, Queued, SinceCall, State, Thread, Wait, Watch,
+};
 use super::busy_loops::BusyLoops;
 use super::clock::{Clock, ClockKind, Deadline};
 use super::devices::Devices;
@@ -160,12 +163,17 @@ impl World {
         trace: trace::Writer,
         mirror: Mirror,
     ) -> Result<World, Error> {
-        let machine =
-            config.addresses.first().copied().ok_or("it has no address").doing("creating the machine")?;
+        let machine = config
+            .addresses
+            .first()
+            .copied()
+            .ok_or("it has no address")
+            .doing("creating the machine")?;
         let program = identity(format!("/proc/{first}/exe")).doing("identifying the program")?;
         let date = config.date.duration_since(SystemTime::UNIX_EPOCH).doing("reading the date")?;
         // A real run starts at any fraction of a second.
-        let date = date + Duration::from_micros(config.seed.fork("date").rng().random_range(0..1_000_000));
+        let date =
+            date + Duration::from_micros(config.seed.fork("date").rng().random_range(0..1_000_000));
         let mut world = World {
             now_ns: 0,
             epoch_ns: date.as_nanos().try_into().doing("reading the date")?,
@@ -285,7 +293,8 @@ impl World {
                 points.borrow().patches.clear_all(tid)?;
             }
         }
-        for (&tid, thread) in self.threads.iter().filter(|(_, thread)| !matches!(thread.state, State::Exited))
+        for (&tid, thread) in
+            self.threads.iter().filter(|(_, thread)| !matches!(thread.state, State::Exited))
         {
             if let Some(Pending { registers: entry, .. }) = thread.call {
                 sys::set_registers(tid, before_call(entry))?;
@@ -311,19 +320,24 @@ impl World {
         self.machines.get_mut(&self.threads[&tid].machine).expect("machines are never removed")
     }
 
-    /// Returns whether a thread belongs to a node. A thread of the controller does not, even while it has
-    /// joined a node's machine.
+    /// Returns whether a thread belongs to a node. A thread of the controller does not, even while
+    /// it has joined a node's machine.
     pub fn is_on_node(&self, tid: Tid) -> bool {
         let thread = &self.threads[&tid];
-        thread.machine != self.controller.0 && self.processes[&thread.process].trust != Trust::Controller
+        thread.machine != self.controller.0
+            && self.processes[&thread.process].trust != Trust::Controller
     }
 
     pub fn threads_of(&self, process: Tid) -> Vec<Tid> {
-        self.threads.iter().filter(|(_, thread)| thread.process == process).map(|(&tid, _)| tid).collect()
+        self.threads
+            .iter()
+            .filter(|(_, thread)| thread.process == process)
+            .map(|(&tid, _)| tid)
+            .collect()
     }
 
-    /// Adds the file behind a link in `/proc` to the programs, unless its path means another file outside its
-    /// container.
+    /// Adds the file behind a link in `/proc` to the programs, unless its path means another file
+    /// outside its container.
     pub fn note_program(&mut self, link: &Path) {
         if let Ok(path) = std::fs::read_link(link)
             && !path.starts_with("/proc")
@@ -338,22 +352,29 @@ impl World {
     pub fn charge_to_program(&mut self, tid: Tid, program: &Path) {
         let side = if self.is_on_node(tid) { " on nodes" } else { "" };
         let name = format!("{}{side}", program.file_name().unwrap_or_default().display());
-        let cost_index = self.costs.iter().position(|(known, _)| *known == name).unwrap_or_else(|| {
-            self.busy_loops.add_program(&name, self.costs.len());
-            self.costs.push((name, Cost::default()));
-            self.costs.len() - 1
-        });
+        let cost_index =
+            self.costs.iter().position(|(known, _)| *known == name).unwrap_or_else(|| {
+                self.busy_loops.add_program(&name, self.costs.len());
+                self.costs.push((name, Cost::default()));
+                self.costs.len() - 1
+            });
         self.process_of(tid).cost_index = cost_index;
         self.costs[cost_index].1.starts += 1;
     }
 
-    /// Wakes Go's sysmon thread, because another thread of its process has blocked. Its next two sleeps are
-    /// not extended, since it must see the blocked thread twice before it hands off that thread's work.
+    /// Wakes Go's sysmon thread, because another thread of its process has blocked. Its next two
+    /// sleeps are not extended, since it must see the blocked thread twice before it hands off that
+    /// thread's work.
     pub fn wake_sysmon(&mut self, stuck: Tid) {
-        let Some(exact_sysmon_sleeps) = &mut self.process_of(stuck).exact_sysmon_sleeps else { return };
+        let Some(exact_sysmon_sleeps) = &mut self.process_of(stuck).exact_sysmon_sleeps else {
+            return;
+        };
         *exact_sysmon_sleeps = 2;
         for tid in self.threads_of(self.threads[&stuck].process) {
-            if matches!(self.threads[&tid].state, State::Blocked(Wait { is_sysmon_sleep: true, .. })) {
+            if matches!(
+                self.threads[&tid].state,
+                State::Blocked(Wait { is_sysmon_sleep: true, .. })
+            ) {
                 self.wake(tid);
             }
         }
@@ -362,7 +383,8 @@ impl World {
     /// Returns a thread's name for messages.
     pub fn describe(&self, tid: Tid) -> String {
         let Some(thread) = self.threads.get(&tid) else { return format!("thread {tid}") };
-        let program = std::fs::read_to_string(format!("/proc/{}/comm", thread.process)).unwrap_or_default();
+        let program =
+            std::fs::read_to_string(format!("/proc/{}/comm", thread.process)).unwrap_or_default();
         format!("{} (thread {tid} on {})", program.trim(), thread.machine)
     }
 
@@ -394,7 +416,13 @@ impl World {
     }
 
     /// Waits for the first stop of a new thread, and makes it runnable.
-    fn add_thread(&mut self, tid: Tid, process: Tid, machine: Ipv4Addr, lineage: Seed) -> Result<(), Error> {
+    fn add_thread(
+        &mut self,
+        tid: Tid,
+        process: Tid,
+        machine: Ipv4Addr,
+        lineage: Seed,
+    ) -> Result<(), Error> {
         let may_have_signal =
             tid != process && self.threads.get(&process).is_some_and(|first| first.may_have_signal);
         let mut random = Streams::new(self.seed, lineage);
@@ -450,21 +478,26 @@ impl World {
             Stat::read(process).into_iter().for_each(|stat| self.wake_waiters(stat.parent));
         } else {
             self.unreported_stops.remove(&process);
-            let is_ready = |tid: &Tid| *tid != running && matches!(self.threads[tid].state, State::Runnable);
+            let is_ready =
+                |tid: &Tid| *tid != running && matches!(self.threads[tid].state, State::Runnable);
             self.ready.extend(threads.into_iter().filter(is_ready));
         }
     }
 
     /// Notes that a signal was sent to a process, or to one of its threads.
     pub fn signalled(&mut self, process: Tid, thread: Option<Tid>) {
-        for tid in self.threads_of(process).into_iter().filter(|&tid| thread.is_none_or(|only| only == tid)) {
+        for tid in self
+            .threads_of(process)
+            .into_iter()
+            .filter(|&tid| thread.is_none_or(|only| only == tid))
+        {
             self.thread(tid).may_have_signal = true;
             self.wake(tid);
         }
         self.newly_signalled.insert(process);
         if thread.is_none() {
-            // Whichever thread runs first takes the signal. Linux prefers the first thread, and Python relies
-            // on that.
+            // Whichever thread runs first takes the signal. Linux prefers the first thread, and
+            // Python relies on that.
             self.urgent.push_back(process);
         }
     }
@@ -477,8 +510,7 @@ impl World {
 
     /// Lets the parent of a child of vfork(2) go on.
     pub fn release_parent(&mut self, child: Tid) {
-        let waits =
-            |(_, thread): &(&Tid, &Thread)| matches!(thread.state, State::Vforked(tid) if tid == child);
+        let waits = |(_, thread): &(&Tid, &Thread)| matches!(thread.state, State::Vforked(tid) if tid == child);
         if let Some((&parent, _)) = self.threads.iter().find(waits) {
             self.make_runnable(parent);
         }
@@ -497,8 +529,8 @@ impl World {
         }
     }
 
-    /// Like [`World::next_event`], but returns `None` at a [tick](sys::start_ticks). `asleep_since` is kept
-    /// from one call to the next.
+    /// Like [`World::next_event`], but returns `None` at a [tick](sys::start_ticks). `asleep_since`
+    /// is kept from one call to the next.
     pub fn next_event_or_tick(
         &mut self,
         tid: Tid,
@@ -508,9 +540,10 @@ impl World {
             if let Some(&code) = self.ended.get(&tid) {
                 return Ok(Some(Event::Ended(code)));
             }
-            // Waiting for one thread is much faster. But the end of a first thread is reported only once the
-            // others have been reaped.
-            let is_first_of_many = self.processes.get(&tid).is_some_and(|process| process.has_had_threads);
+            // Waiting for one thread is much faster. But the end of a first thread is reported only
+            // once the others have been reaped.
+            let is_first_of_many =
+                self.processes.get(&tid).is_some_and(|process| process.has_had_threads);
             let only = (!is_first_of_many && !self.has_waited_in_vain).then_some(tid);
             let waited = sys::wait(only, true);
             self.has_waited_in_vain = match waited {
@@ -521,17 +554,21 @@ impl World {
                 Err(Errno::CHILD) if only.is_some() => {}
                 Ok(Some((from, Event::Ended(code)))) => self.note_end(from, code),
                 // A thread that executes a program takes the ID of its process.
-                Ok(Some((from, event))) if from == tid || event == Event::Executed => return Ok(Some(event)),
+                Ok(Some((from, event))) if from == tid || event == Event::Executed => {
+                    return Ok(Some(event));
+                }
                 Ok(Some((from, _))) => drop(self.newborn.insert(from)),
                 Ok(None) => {}
-                Err(Errno::INTR) => return self.check_not_blocked(tid, asleep_since).map(|()| None),
+                Err(Errno::INTR) => {
+                    return self.check_not_blocked(tid, asleep_since).map(|()| None);
+                }
                 Err(errno) => return Err(errno).doing("waiting for a thread"),
             }
         }
     }
 
-    /// Moves a thread from the entry or the exit of a call to its entry, where it had these registers.
-    /// Pending signals are discarded on the way, so they must be ones that it ignores.
+    /// Moves a thread from the entry or the exit of a call to its entry, where it had these
+    /// registers. Pending signals are discarded on the way, so they must be ones that it ignores.
     pub fn enter_again(&mut self, tid: Tid, entry: Registers) -> Result<(), Error> {
         const RESTARTING: &str = "restarting a system call";
         sys::set_registers(tid, before_call(entry)).doing(RESTARTING)?;
@@ -540,7 +577,10 @@ impl World {
             match self.next_event(tid)? {
                 Event::Call => return Ok(()),
                 Event::Signal(_) => {}
-                event @ (Event::Boundary | Event::Spawned { .. } | Event::Executed | Event::Ended(_)) => {
+                event @ (Event::Boundary
+                | Event::Spawned { .. }
+                | Event::Executed
+                | Event::Ended(_)) => {
                     return Err(format!("unexpected {event:?}")).doing(RESTARTING);
                 }
             }
@@ -555,7 +595,8 @@ impl World {
     }
 
     fn check_not_blocked(&self, tid: Tid, asleep_since: &mut Option<Instant>) -> Result<(), Error> {
-        // Waiting for the CPU is 'R' and waiting for a disk is 'D', so a busy machine does not count.
+        // Waiting for the CPU is 'R' and waiting for a disk is 'D', so a busy machine does not
+        // count.
         if Stat::read(tid).is_none_or(|stat| stat.state != 'S') {
             *asleep_since = None;
         } else if asleep_since.get_or_insert_with(Instant::now).elapsed() > 3 * self.spin_limit {
@@ -574,10 +615,11 @@ impl World {
         self.ready.retain(|&other| other != tid);
     }
 
-    /// Reaps an exiting process and any that die with it, and then wakes the threads that this affects.
+    /// Reaps an exiting process and any that die with it, and then wakes the threads that this
+    /// affects.
     ///
-    /// Processes that die together exit in any order, so the state of the survivors is deterministic only
-    /// after the last exit.
+    /// Processes that die together exit in any order, so the state of the survivors is
+    /// deterministic only after the last exit.
     pub fn reap_process(&mut self, process: Tid) -> Result<(), Error> {
         if self.page.take_power_cut() {
             self.network.forget_connections(self.threads[&process].machine);
@@ -594,7 +636,8 @@ impl World {
             self.processes.remove(&process);
             self.exit_codes.insert(process, code);
             dead.insert(process);
-            // Look for another dying process, killed by a device or by its parent-death signal (prctl(2)).
+            // Look for another dying process, killed by a device or by its parent-death signal
+            // (prctl(2)).
             let is_killed = |&(_, live): &(Tid, Tid)| sys::event_message(live) == Err(Errno::SRCH);
             dying = self.live_threads().into_iter().find(is_killed).map(|(process, _)| process);
         }
@@ -617,11 +660,11 @@ impl World {
         Ok(())
     }
 
-    /// Wakes the threads whose futex no longer has the value on which they waited, if `process` could have
-    /// changed it.
+    /// Wakes the threads whose futex no longer has the value on which they waited, if `process`
+    /// could have changed it.
     ///
-    /// When a thread ends or executes a program, the kernel clears its ID and marks its robust mutexes, and
-    /// wakes only its own queues.
+    /// When a thread ends or executes a program, the kernel clears its ID and marks its robust
+    /// mutexes, and wakes only its own queues.
     pub fn wake_changed_futexes(&mut self, process: Tid) {
         let has_changed = |(&tid, thread): (&Tid, &Thread)| {
             let Queued::Waiting { key, address, value, .. } = thread.call.as_ref()?.futex else {
@@ -656,7 +699,8 @@ impl World {
 
     /// Returns, for each process, one of its threads that has not exited.
     fn live_threads(&self) -> BTreeMap<Tid, Tid> {
-        let live = self.threads.iter().rev().filter(|(_, thread)| !matches!(thread.state, State::Exited));
+        let live =
+            self.threads.iter().rev().filter(|(_, thread)| !matches!(thread.state, State::Exited));
         live.map(|(&tid, thread)| (thread.process, tid)).collect()
     }
 

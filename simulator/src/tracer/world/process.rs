@@ -17,7 +17,8 @@ pub type FileId = (u64, u64);
 /// How far a process is trusted. A child starts with its parent's trust, and nothing raises it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Trust {
-    /// It has created a mount namespace, in which even the first program could load untrusted libraries.
+    /// It has created a mount namespace, in which even the first program could load untrusted
+    /// libraries.
     Container,
     /// It has executed another program than the first, or on another machine.
     Program,
@@ -28,8 +29,8 @@ pub enum Trust {
 pub struct Process {
     pub trust: Trust,
     pub pidfd: OwnedFd,
-    /// Whether it has received SIGSTOP. The supervisor then does not run it; the kernel never sees the
-    /// signal.
+    /// Whether it has received SIGSTOP. The supervisor then does not run it; the kernel never sees
+    /// the signal.
     pub is_stopped: bool,
     /// The virtual time for which its threads have run.
     pub cpu_ns: i64,
@@ -46,13 +47,13 @@ pub struct Process {
     pub has_had_threads: bool,
     /// Whether it has been sent SIGTERM.
     pub has_received_sigterm: bool,
-    /// For a Go program, the number of upcoming [sysmon sleeps](super::Wait::is_sysmon_sleep) that are not
-    /// extended. `None` for other programs.
+    /// For a Go program, the number of upcoming [sysmon sleeps](super::Wait::is_sysmon_sleep) that
+    /// are not extended. `None` for other programs.
     pub exact_sysmon_sleeps: Option<u32>,
     /// Whether it runs the program of its parent, and so may share memory with that.
     pub is_fork: bool,
-    /// If the kernel sends it signals about its descriptors (`F_SETOWN`): whether a signal was pending when
-    /// the supervisor last looked.
+    /// If the kernel sends it signals about its descriptors (`F_SETOWN`): whether a signal was
+    /// pending when the supervisor last looked.
     pub had_io_signal: Option<bool>,
     /// The mask of each signalfd, by descriptor.
     pub signal_files: BTreeMap<i32, u64>,

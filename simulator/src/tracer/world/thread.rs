@@ -17,7 +17,8 @@ pub struct Thread {
     pub state: State,
     /// The call at whose entry it is stopped, until that call has been carried out.
     pub call: Option<Pending>,
-    /// Whether a signal may be pending for it. Finding out is slow, so that happens only if this is set.
+    /// Whether a signal may be pending for it. Finding out is slow, so that happens only if this is
+    /// set.
     pub may_have_signal: bool,
     /// The number of its consecutive empty polls and yields.
     pub idle_calls: u32,
@@ -30,17 +31,19 @@ pub struct Thread {
     pub rank: u32,
     /// The hardware breakpoints that are currently set.
     pub breakpoints: Breakpoints,
-    /// The [single-step limit](crate::tracer::slow_points), if it is to be single-stepped when it resumes.
+    /// The [single-step limit](crate::tracer::slow_points), if it is to be single-stepped when it
+    /// resumes.
     pub single_step_limit: Option<u32>,
     pub since_call: SinceCall,
     pub watch: Watch,
-    /// The recorded call that it is completing: the index in [`super::World::effects`], and the result once
-    /// that is known. A device may still delay the return.
+    /// The recorded call that it is completing: the index in [`super::World::effects`], and the
+    /// result once that is known. A device may still delay the return.
     pub effect: Option<(usize, Option<i64>)>,
 }
 
 impl Thread {
-    /// Marks its blocked call to fail with `EINTR` after SIGCONT, if it is a call that SIGSTOP interrupts.
+    /// Marks its blocked call to fail with `EINTR` after SIGCONT, if it is a call that SIGSTOP
+    /// interrupts.
     pub fn note_stop(&mut self) {
         if let (State::Blocked(_), Some(call)) = (&self.state, &mut self.call)
             && call.on_stop == OnStop::Fails
@@ -69,14 +72,16 @@ pub struct SinceCall {
     pub spin_hits: u32,
     /// The number of times that it was found spinning.
     pub spins: u32,
-    /// The number of times that it has passed the breakpoint of a [busy loop](crate::tracer::busy_loops).
+    /// The number of times that it has passed the breakpoint of a [busy
+    /// loop](crate::tracer::busy_loops).
     pub iterations: u32,
     /// The last race point at which it has stalled.
     pub stalled_at: Option<u64>,
-    /// The hashes of its state at the breakpoints in spin loops. A repeated hash means that it spins.
+    /// The hashes of its state at the breakpoints in spin loops. A repeated hash means that it
+    /// spins.
     pub states: Vec<u64>,
-    /// The single-step limit, if a system call interrupted the stepping. Stepping resumes unless the call is
-    /// [`CallClass::Visible`].
+    /// The single-step limit, if a system call interrupted the stepping. Stepping resumes unless
+    /// the call is [`CallClass::Visible`].
     pub single_step_limit: Option<u32>,
 }
 
@@ -85,8 +90,8 @@ pub struct SinceCall {
 pub struct Watch {
     /// The true time and the thread's CPU time at the tick from which the watchdog measures.
     pub start: Option<(i64, Duration)>,
-    /// Whether it has exceeded the spin limit, and so is preempted by a real timer and charged virtual time
-    /// for computing.
+    /// Whether it has exceeded the spin limit, and so is preempted by a real timer and charged
+    /// virtual time for computing.
     pub is_time_sliced: bool,
     /// The number of times that the watchdog has found it spinning.
     pub spins: usize,
@@ -110,23 +115,25 @@ pub enum State {
 /// How a system call affects the schedule.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum CallClass {
-    /// A scheduling point: other threads can observe the call. It takes virtual time, and another thread may
-    /// run first.
+    /// A scheduling point: other threads can observe the call. It takes virtual time, and another
+    /// thread may run first.
     Visible,
-    /// A write of a log line whose first words have this hash. It takes no time and consumes no random
-    /// numbers, but may be a slow point.
+    /// A write of a log line whose first words have this hash. It takes no time and consumes no
+    /// random numbers, but may be a slow point.
     LogLine(u64),
-    /// A call that no node can observe, such as a lookup in a search path. It takes no time, consumes no
-    /// random numbers and is left out of the trace.
+    /// A call that no node can observe, such as a lookup in a search path. It takes no time,
+    /// consumes no random numbers and is left out of the trace.
     Invisible,
 }
 
-/// A call that has not been carried out yet. Its emulation is tried again whenever the thread is woken.
+/// A call that has not been carried out yet. Its emulation is tried again whenever the thread is
+/// woken.
 pub struct Pending {
     pub registers: Registers,
     pub class: CallClass,
     pub is_first_attempt: bool,
-    /// Whether a trap has paused it before it could send, so that its effect is still to be recorded.
+    /// Whether a trap has paused it before it could send, so that its effect is still to be
+    /// recorded.
     pub is_held_back: bool,
     /// When it times out. Computed in the first attempt.
     pub deadline: Option<Deadline>,
@@ -189,6 +196,7 @@ pub struct Wait {
     pub descriptors: Vec<(OwnedFd, PollFlags)>,
     /// Whether the end of any process wakes it.
     pub for_child: bool,
-    /// Whether it is an extended sleep of Go's sysmon thread, which [`super::World::wake_sysmon`] cuts short.
+    /// Whether it is an extended sleep of Go's sysmon thread, which [`super::World::wake_sysmon`]
+    /// cuts short.
     pub is_sysmon_sleep: bool,
 }

@@ -9,12 +9,13 @@ use crate::membership::Membership;
 pub struct Config {
     /// This node's id.
     pub id: NodeId,
-    /// The cluster configuration before the first log entry. It must be identical on all founding nodes and across restarts, so
-    /// the driver persists it at the first start. Empty for a node that joins later and learns its cluster from the
-    /// log. Any configuration in the log or a snapshot overrides it.
+    /// The cluster configuration before the first log entry. It must be identical on all founding
+    /// nodes and across restarts, so the driver persists it at the first start. Empty for a node
+    /// that joins later and learns its cluster from the log. Any configuration in the log or a
+    /// snapshot overrides it.
     pub initial: Membership,
-    /// A follower starts an election when it has not heard from a leader for a random 1 to 1.25 times this timeout. After failed campaigns,
-    /// it waits up to twice this timeout.
+    /// A follower starts an election when it has not heard from a leader for a random 1 to 1.25
+    /// times this timeout. After failed campaigns, it waits up to twice this timeout.
     pub election_timeout_ms: u64,
     /// Maximum interval between messages from the leader to each follower.
     pub heartbeat_interval_ms: u64,
@@ -24,27 +25,31 @@ pub struct Config {
     pub max_batch_bytes: usize,
     /// Maximum unacknowledged append messages per follower.
     pub max_inflight_batches: usize,
-    /// Number of entries to retain in the log after a snapshot covers them, for slightly lagging followers. Fewer are retained if their
-    /// payloads exceed 64 MiB.
+    /// Number of entries to retain in the log after a snapshot covers them, for slightly lagging
+    /// followers. Fewer are retained if their payloads exceed 64 MiB.
     pub kept_entries: u64,
     /// Maximum snapshot bytes per message.
     pub snapshot_chunk_bytes: u64,
-    /// Maximum pending proposals and reads. Further ones are refused with [`crate::RefusalReason::Overloaded`].
+    /// Maximum pending proposals and reads. Further ones are refused with
+    /// [`crate::RefusalReason::Overloaded`].
     pub max_pending: usize,
-    /// Enables pre-vote: a node increments its term only after a majority has said that it would vote for it (thesis
-    /// 9.6).
+    /// Enables pre-vote: a node increments its term only after a majority has said that it would
+    /// vote for it (thesis 9.6).
     pub pre_vote: bool,
-    /// Enables check-quorum: a leader that has not heard from a majority for an election timeout steps down (thesis 6.2).
+    /// Enables check-quorum: a leader that has not heard from a majority for an election timeout
+    /// steps down (thesis 6.2).
     pub check_quorum: bool,
-    /// Extra election timeouts to wait before campaigning, so that other nodes are preferred as leader. 0 is the
-    /// highest priority. Affects only timing, never safety.
+    /// Extra election timeouts to wait before campaigning, so that other nodes are preferred as
+    /// leader. 0 is the highest priority. Affects only timing, never safety.
     pub election_handicap: u64,
-    /// Enables lease reads; otherwise they fall back to ReadIndex. Requires `check_quorum`, and must be the same on all nodes: only with
-    /// this option does a restarted node refrain from voting for one election timeout, to honour a lease that it may have granted.
+    /// Enables lease reads; otherwise they fall back to ReadIndex. Requires `check_quorum`, and
+    /// must be the same on all nodes: only with this option does a restarted node refrain from
+    /// voting for one election timeout, to honour a lease that it may have granted.
     pub lease_reads: bool,
     /// Bound on how much faster one node's clock may run than another's.
     pub max_clock_drift_percent: u64,
-    /// A number that differs after each restart, so that replies to requests from before the restart are recognized as stale.
+    /// A number that differs after each restart, so that replies to requests from before the
+    /// restart are recognized as stale.
     pub incarnation: u64,
     /// Seed for the election jitter.
     pub seed: u64,
@@ -53,7 +58,8 @@ pub struct Config {
 }
 
 impl Config {
-    /// Returns a configuration for tests and benchmarks, with timeouts suited to an in-process cluster.
+    /// Returns a configuration for tests and benchmarks, with timeouts suited to an in-process
+    /// cluster.
     pub fn new(id: NodeId, initial: Membership) -> Config {
         Config {
             id,

@@ -1,4 +1,5 @@
-//! The interface between the Raft core and its driver, which is either a real server or a simulator.
+//! The interface between the Raft core and its driver, which is either a real server or a
+//! simulator.
 
 mod config;
 mod effect;

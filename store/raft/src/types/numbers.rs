@@ -1,7 +1,7 @@
 //! Numeric newtypes.
 
-/// Declares a `u64` newtype that compares, displays and serializes as its number. The calling crate must depend on
-/// `serde`.
+/// Declares a `u64` newtype that compares, displays and serializes as its number. The calling crate
+/// must depend on `serde`.
 #[macro_export]
 macro_rules! number {
     ($(#[$meta:meta])* $name:ident) => {
@@ -17,7 +17,8 @@ macro_rules! number {
         }
 
         impl $name {
-            /// Returns the successor. Saturates, because a malformed message can contain `u64::MAX`.
+            /// Returns the successor. Saturates, because a malformed message can contain
+            /// `u64::MAX`.
             #[must_use]
             pub fn next(self) -> Self {
                 Self(self.0.saturating_add(1))
@@ -43,6 +44,7 @@ number! {
     Token
 }
 number! {
-    /// Sequence number of a [`crate::PersistBatch`]. Consecutive, starting at 1 each time the node starts.
+    /// Sequence number of a [`crate::PersistBatch`]. Consecutive, starting at 1 each time the node
+    /// starts.
     Sequence
 }

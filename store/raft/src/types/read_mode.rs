@@ -6,20 +6,25 @@ use std::str::FromStr;
 use serde::{Deserialize, Serialize};
 
 /// How a read is served. All modes except `Local` are linearizable.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(
+    Clone, Copy, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize,
+)]
 #[serde(rename_all = "kebab-case")]
 pub enum ReadMode {
-    /// Appends an entry for the read, and serves it when that entry is applied (thesis 6.3). Leader only.
+    /// Appends an entry for the read, and serves it when that entry is applied (thesis 6.3). Leader
+    /// only.
     Log,
-    /// Confirms leadership with one heartbeat round for all pending reads (ReadIndex, thesis 6.4). Leader only.
+    /// Confirms leadership with one heartbeat round for all pending reads (ReadIndex, thesis 6.4).
+    /// Leader only.
     #[default]
     ReadIndex,
     /// Gets a read index from the leader and serves the read locally. Any node that knows a leader.
     Follower,
-    /// Serves the read under the leader's lease, which assumes bounded clock drift (thesis 6.4.1). Falls back to
-    /// ReadIndex without a valid lease. Leader only.
+    /// Serves the read under the leader's lease, which assumes bounded clock drift (thesis 6.4.1).
+    /// Falls back to ReadIndex without a valid lease. Leader only.
     Lease,
-    /// Serves the read from the local state, which may be arbitrarily stale: **not** linearizable. Any node.
+    /// Serves the read from the local state, which may be arbitrarily stale: **not** linearizable.
+    /// Any node.
     Local,
 }
 

@@ -9,8 +9,8 @@ use crate::membership::Membership;
 /// The content of a log entry.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Payload {
-    /// The empty entry that a new leader appends, so that it can commit entries of earlier terms (thesis 3.6.2). A read through the log
-    /// appends one too.
+    /// The empty entry that a new leader appends, so that it can commit entries of earlier terms
+    /// (thesis 3.6.2). A read through the log appends one too.
     Noop,
     /// An opaque state machine command.
     Command(Bytes),
@@ -49,7 +49,8 @@ pub struct SnapshotPoint {
     pub membership: Membership,
 }
 
-/// Snapshot metadata. The driver owns the bytes, which must be identical on nodes in the same state.
+/// Snapshot metadata. The driver owns the bytes, which must be identical on nodes in the same
+/// state.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Snapshot {
     /// The covered log position.
@@ -72,8 +73,8 @@ impl Snapshot {
     }
 }
 
-/// The state recovered from disk at startup. The node treats all of it as durable, so the driver must sync it first:
-/// after a process crash, readable data may exist only in the page cache.
+/// The state recovered from disk at startup. The node treats all of it as durable, so the driver
+/// must sync it first: after a process crash, readable data may exist only in the page cache.
 #[derive(Clone, Debug, Default)]
 pub struct Recovered {
     /// The last durable hard state.
@@ -82,24 +83,26 @@ pub struct Recovered {
     pub snapshot: Option<Snapshot>,
     /// All durable entries, consecutive. They start at index 1, or at most one past the snapshot.
     pub entries: Vec<Entry>,
-    /// The last index applied to the recovered state machine: 0 if it is empty, and at least the snapshot's index.
+    /// The last index applied to the recovered state machine: 0 if it is empty, and at least the
+    /// snapshot's index.
     ///
-    /// It must not exceed the commit index or the durable log. A committed entry can be delivered before it is durable locally. If the
-    /// state machine persisted it and the node crashed, the recovered log could have a different entry at that index, which would be taken
-    /// as committed. A state machine that persists its state other than by snapshots must therefore wait until an entry is durable in the
-    /// log before persisting its effect.
+    /// It must not exceed the commit index or the durable log. A committed entry can be delivered
+    /// before it is durable locally. If the state machine persisted it and the node crashed, the
+    /// recovered log could have a different entry at that index, which would be taken as committed.
+    /// A state machine that persists its state other than by snapshots must therefore wait until an
+    /// entry is durable in the log before persisting its effect.
     pub applied: LogIndex,
 }
 
-/// One unit of writes, to be performed in sequence order: `reset_after` or `truncate_from`, then `entries`, then
-/// `hard_state`.
+/// One unit of writes, to be performed in sequence order: `reset_after` or `truncate_from`, then
+/// `entries`, then `hard_state`.
 ///
-/// After a crash, a batch is either complete or absent. The exception is a batch that was never reported as `Persisted`: a prefix of its
-/// entries may survive with the old hard state.
+/// After a crash, a batch is either complete or absent. The exception is a batch that was never
+/// reported as `Persisted`: a prefix of its entries may survive with the old hard state.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PersistBatch {
-    /// The number to report in [`crate::Input::Persisted`]; for a group commit, the last one suffices. It is not
-    /// stored, because numbering starts over each time the node starts.
+    /// The number to report in [`crate::Input::Persisted`]; for a group commit, the last one
+    /// suffices. It is not stored, because numbering starts over each time the node starts.
     #[serde(skip)]
     pub sequence: Sequence,
     /// Discard the whole log: a durable snapshot replaces it up to and including this index.

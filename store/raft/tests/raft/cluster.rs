@@ -1,12 +1,13 @@
-//! A single-threaded cluster: nodes with simulated disks and state machines, a list of in-flight messages, and the
-//! oracle. The caller (a scenario file or a random schedule) decides the order of events.
+//! A single-threaded cluster: nodes with simulated disks and state machines, a list of in-flight
+//! messages, and the oracle. The caller (a scenario file or a random schedule) decides the order of
+//! events.
 
 use std::collections::VecDeque;
 
 use bytes::Bytes;
 use labrys_raft::{
-    Change, Config, Effect, Entry, Input, LogIndex, Membership, Message, Node, NodeId, ReadMode, Role,
-    Snapshot, Status, Token,
+    Change, Config, Effect, Entry, Input, LogIndex, Membership, Message, Node, NodeId, ReadMode,
+    Role, Snapshot, Status, Token,
 };
 
 use crate::disk::{self, Disk, SnapshotJob};
@@ -74,7 +75,13 @@ impl Cluster {
         });
         let mut oracle = Oracle::default();
         (oracle.checks_disk, oracle.trusts_assertions) = (true, true);
-        Cluster { servers: servers.collect(), network: Vec::new(), oracle, trace: None, next_token: 0 }
+        Cluster {
+            servers: servers.collect(),
+            network: Vec::new(),
+            oracle,
+            trace: None,
+            next_token: 0,
+        }
     }
 
     /// Returns the position of a node in `servers`.
@@ -89,15 +96,17 @@ impl Cluster {
 
     /// Returns the positions of the servers that are up and not paused.
     pub fn running(&self) -> Vec<usize> {
-        let runs =
-            |position: &usize| self.servers[*position].node.is_some() && !self.servers[*position].paused;
+        let runs = |position: &usize| {
+            self.servers[*position].node.is_some() && !self.servers[*position].paused
+        };
         (0..self.servers.len()).filter(runs).collect()
     }
 
     /// Returns the position of the running leader with the highest term.
     pub fn leader(&self) -> Option<usize> {
-        let leads =
-            |position: &usize| self.status(*position).is_some_and(|status| status.role == Role::Leader);
+        let leads = |position: &usize| {
+            self.status(*position).is_some_and(|status| status.role == Role::Leader)
+        };
         self.running()
             .into_iter()
             .filter(leads)
@@ -111,15 +120,17 @@ impl Cluster {
         }
     }
 
-    /// Starts the server at `position` from its disk. Its state machine keeps `applied` entries, or its newest snapshot
-    /// if that has more.
+    /// Starts the server at `position` from its disk. Its state machine keeps `applied` entries, or
+    /// its newest snapshot if that has more.
     pub fn start(&mut self, position: usize, applied: LogIndex) -> Result<(), Violation> {
         let server = &mut self.servers[position];
-        let mut machine = server.disk.snapshots.last().map_or(Vec::new(), |(_, bytes)| decode(bytes));
+        let mut machine =
+            server.disk.snapshots.last().map_or(Vec::new(), |(_, bytes)| decode(bytes));
         machine.extend(server.machine.iter().take(applied.0 as usize).skip(machine.len()).cloned());
         server.machine = machine;
         // A defect may give a snapshot the wrong index, and the state machine trusts that index.
-        let label = server.disk.snapshots.last().map_or(LogIndex(0), |(snapshot, _)| snapshot.index());
+        let label =
+            server.disk.snapshots.last().map_or(LogIndex(0), |(snapshot, _)| snapshot.index());
         let applied = applied.max(label);
         server.delivered = applied;
         server.incarnation += 1;
@@ -127,7 +138,10 @@ impl Cluster {
         match Node::new(config, server.disk.recovered(applied), server.clock_ms) {
             Ok(node) => server.node = Some(node),
             Err(error) => {
-                return violated(Property::StartsFromItsDisk, format!("node {}: {error}", position + 1));
+                return violated(
+                    Property::StartsFromItsDisk,
+                    format!("node {}: {error}", position + 1),
+                );
             }
         }
         Ok(())
@@ -166,10 +180,11 @@ impl Cluster {
                 }
                 Effect::Apply { entries } => {
                     self.oracle.on_apply(id, server.delivered, &entries)?;
-                    server.delivered = entries.last().map_or(server.delivered, |(entry, _)| entry.index);
-                    server
-                        .to_apply
-                        .extend(entries.into_iter().map(|(entry, token)| ToApply::Entry(entry, token)));
+                    server.delivered =
+                        entries.last().map_or(server.delivered, |(entry, _)| entry.index);
+                    server.to_apply.extend(
+                        entries.into_iter().map(|(entry, token)| ToApply::Entry(entry, token)),
+                    );
                 }
                 Effect::RestoreSnapshot { snapshot } => {
                     server.delivered = snapshot.index();
@@ -230,7 +245,10 @@ impl Cluster {
                 Ok(Some(input)) => self.step(position, vec![input])?,
                 Ok(None) => {}
                 Err(what) => {
-                    return violated(Property::SnapshotsAreKept, format!("node {}: {what}", position + 1));
+                    return violated(
+                        Property::SnapshotsAreKept,
+                        format!("node {}: {what}", position + 1),
+                    );
                 }
             }
         }
@@ -266,10 +284,14 @@ impl Cluster {
                     server.machine.push(entry);
                 }
                 ToApply::Restore(snapshot) => {
-                    let Some((_, bytes)) = server.disk.snapshots.iter().find(|(found, _)| *found == snapshot)
+                    let Some((_, bytes)) =
+                        server.disk.snapshots.iter().find(|(found, _)| *found == snapshot)
                     else {
-                        let what =
-                            format!("node {} cannot restore {}", position + 1, render::snapshot(&snapshot));
+                        let what = format!(
+                            "node {} cannot restore {}",
+                            position + 1,
+                            render::snapshot(&snapshot)
+                        );
                         return violated(Property::SnapshotsAreKept, what);
                     };
                     index = snapshot.index();
@@ -310,14 +332,19 @@ impl Cluster {
     }
 
     /// Requests a leadership transfer.
-    pub fn transfer(&mut self, position: usize, target: Option<NodeId>) -> Result<Token, Violation> {
+    pub fn transfer(
+        &mut self,
+        position: usize,
+        target: Option<NodeId>,
+    ) -> Result<Token, Violation> {
         let token = self.new_token(position);
         self.oracle.operation_began(token, Open::Transfer);
         self.step(position, vec![Input::TransferLeadership { token, target }])?;
         Ok(token)
     }
 
-    /// Requests a read. On a paused server, this models a pause within a step, between the tick and the read.
+    /// Requests a read. On a paused server, this models a pause within a step, between the tick and
+    /// the read.
     pub fn read(&mut self, position: usize, mode: ReadMode) -> Result<Token, Violation> {
         let token = self.new_token(position);
         self.oracle.read_began(token, mode);

@@ -1,12 +1,12 @@
-//! A simulated disk. A crash loses or tears unsynced batches, and loses incomplete snapshots. Snapshot jobs have their own
-//! queue, so they may complete before or after any log write.
+//! A simulated disk. A crash loses or tears unsynced batches, and loses incomplete snapshots.
+//! Snapshot jobs have their own queue, so they may complete before or after any log write.
 
 use std::collections::VecDeque;
 
 use bytes::Bytes;
 use labrys_raft::{
-    Entry, HardState, Input, LogIndex, NodeId, PersistBatch, Recovered, Sequence, Snapshot, SnapshotPoint,
-    Term,
+    Entry, HardState, Input, LogIndex, NodeId, PersistBatch, Recovered, Sequence, Snapshot,
+    SnapshotPoint, Term,
 };
 use rand::Rng;
 use rand_chacha::ChaCha8Rng;
@@ -25,7 +25,9 @@ impl Loss {
     fn remove_from(self, batch: &mut PersistBatch) {
         match self {
             Loss::Entries => batch.entries.clear(),
-            Loss::Vote => batch.hard_state.iter_mut().for_each(|hard_state| hard_state.voted_for = None),
+            Loss::Vote => {
+                batch.hard_state.iter_mut().for_each(|hard_state| hard_state.voted_for = None)
+            }
             Loss::HardState => batch.hard_state = None,
         }
     }
@@ -82,8 +84,7 @@ impl Disk {
 
     /// Returns whether a chunk of `snapshot` is still queued.
     pub fn is_receiving(&self, snapshot: &Snapshot) -> bool {
-        let is_part =
-            |job: &SnapshotJob| matches!(job, SnapshotJob::Write { snapshot: of, .. } if of == snapshot);
+        let is_part = |job: &SnapshotJob| matches!(job, SnapshotJob::Write { snapshot: of, .. } if of == snapshot);
         self.jobs.iter().any(is_part)
     }
 
@@ -109,7 +110,10 @@ impl Disk {
             Some(SnapshotJob::Write { snapshot, offset, data }) => {
                 self.partial.truncate(offset as usize);
                 if self.partial.len() as u64 != offset {
-                    return Err(format!("bytes {offset}.. do not follow the {} before", self.partial.len()));
+                    return Err(format!(
+                        "bytes {offset}.. do not follow the {} before",
+                        self.partial.len()
+                    ));
                 }
                 self.partial.extend_from_slice(&data);
                 let index = snapshot.index();
@@ -121,8 +125,8 @@ impl Disk {
                 }))
             }
             Some(SnapshotJob::Read { to, index, offset, length }) => {
-                // A read of a dropped snapshot gets no result, because the node should no longer need it. If the node still waited
-                // for the result, the liveness check would fail.
+                // A read of a dropped snapshot gets no result, because the node should no longer
+                // need it. If the node still waited for the result, the liveness check would fail.
                 let found = self.snapshots.iter().find(|(snapshot, _)| snapshot.index() == index);
                 Ok(found.map(|(_, bytes)| {
                     let data = bytes.slice(offset as usize..(offset + length) as usize);
@@ -150,7 +154,8 @@ impl Disk {
         self.snapshots.sort_by_key(|(snapshot, _)| snapshot.index());
     }
 
-    /// Drops the durable entries up to `up_to`. Unsynced entries stay, since a disk may keep more than it must.
+    /// Drops the durable entries up to `up_to`. Unsynced entries stay, since a disk may keep more
+    /// than it must.
     pub fn compact(&mut self, up_to: LogIndex) {
         let count = (up_to.0.saturating_sub(self.before.0) as usize).min(self.entries.len());
         self.entries.drain(..count);
@@ -167,13 +172,14 @@ impl Disk {
         Recovered { hard_state: self.hard_state, snapshot, entries: self.entries.clone(), applied }
     }
 
-    /// Returns the lowest and the highest applied index with which the node may restart, if it had applied the entries in `machine`.
-    /// At any index in this range, the state machine is neither ahead of the durable log nor in conflict with it; see
-    /// `Recovered::applied`.
+    /// Returns the lowest and the highest applied index with which the node may restart, if it had
+    /// applied the entries in `machine`. At any index in this range, the state machine is neither
+    /// ahead of the durable log nor in conflict with it; see `Recovered::applied`.
     pub fn applicable(&self, machine: &[Entry]) -> (LogIndex, LogIndex) {
         let last = LogIndex(self.before.0 + self.entries.len() as u64).0.min(machine.len() as u64);
-        let is_in_log =
-            |index: &u64| self.entry_term(LogIndex(*index)) == Some(machine[*index as usize - 1].term);
+        let is_in_log = |index: &u64| {
+            self.entry_term(LogIndex(*index)) == Some(machine[*index as usize - 1].term)
+        };
         let highest = LogIndex((1..=last).rev().find(is_in_log).unwrap_or(0));
         let Some((snapshot, _)) = self.snapshots.last() else { return (LogIndex(0), highest) };
         let index = snapshot.index();
@@ -181,8 +187,8 @@ impl Disk {
         (index, if agrees { highest.max(index) } else { index })
     }
 
-    /// Simulates a power loss. A prefix of the unsynced batches survives, possibly followed by a torn one. A prefix of
-    /// the snapshot jobs completes.
+    /// Simulates a power loss. A prefix of the unsynced batches survives, possibly followed by a
+    /// torn one. A prefix of the snapshot jobs completes.
     pub fn crash(&mut self, rng: &mut ChaCha8Rng) {
         let whole = rng.random_range(0..=self.unsynced.len());
         self.sync(if rng.random_bool(0.5) { 0 } else { whole });
@@ -190,7 +196,13 @@ impl Disk {
             && rng.random_bool(0.3)
         {
             let kept = rng.random_range(0..=torn.entries.len());
-            write_batch(&mut self.hard_state, &mut self.before, &mut self.entries, torn, Some(kept));
+            write_batch(
+                &mut self.hard_state,
+                &mut self.before,
+                &mut self.entries,
+                torn,
+                Some(kept),
+            );
         }
         let done = rng.random_range(0..=self.jobs.len());
         for _ in 0..done {
@@ -216,11 +228,17 @@ impl Disk {
         self.entries.get(offset as usize).map(|entry| entry.term)
     }
 
-    /// Returns the durable term at `index`, from an entry or the newest snapshot's last position. Fails if `index` is before
-    /// that position, because a snapshot does not record earlier terms.
+    /// Returns the durable term at `index`, from an entry or the newest snapshot's last position.
+    /// Fails if `index` is before that position, because a snapshot does not record earlier terms.
     pub fn term_at(&self, index: LogIndex) -> Result<Option<Term>, InSnapshot> {
-        if let Some((snapshot, _)) = self.snapshots.last().filter(|(snapshot, _)| snapshot.index() >= index) {
-            return if snapshot.index() == index { Ok(Some(snapshot.term())) } else { Err(InSnapshot) };
+        if let Some((snapshot, _)) =
+            self.snapshots.last().filter(|(snapshot, _)| snapshot.index() >= index)
+        {
+            return if snapshot.index() == index {
+                Ok(Some(snapshot.term()))
+            } else {
+                Err(InSnapshot)
+            };
         }
         Ok(if index.0 == 0 { Some(Term(0)) } else { self.entry_term(index) })
     }
@@ -231,12 +249,13 @@ pub struct InSnapshot;
 
 /// Returns the metadata of a snapshot with these bytes.
 pub fn describe(point: SnapshotPoint, bytes: &[u8]) -> Snapshot {
-    let checksum = bytes.iter().fold(1_u32, |sum, byte| sum.wrapping_mul(31).wrapping_add(u32::from(*byte)));
+    let checksum =
+        bytes.iter().fold(1_u32, |sum, byte| sum.wrapping_mul(31).wrapping_add(u32::from(*byte)));
     Snapshot { point, length_bytes: bytes.len() as u64, checksum }
 }
 
-/// Writes a batch. If `torn_after` is set, the batch is torn: its reset, its truncation and its first `torn_after` entries are
-/// written, but not its hard state.
+/// Writes a batch. If `torn_after` is set, the batch is torn: its reset, its truncation and its
+/// first `torn_after` entries are written, but not its hard state.
 fn write_batch(
     hard_state: &mut HardState,
     before: &mut LogIndex,

@@ -28,12 +28,14 @@ fn quoted(text: &str) -> impl Iterator<Item = &str> {
 /// Returns whether `text` defines `name`. A trailing `…` makes `name` a prefix.
 fn defines(text: &str, name: &str) -> bool {
     let (name, is_prefix) = name.strip_suffix('…').map_or((name, false), |name| (name, true));
-    let end = |rest: &str| is_prefix || !rest.starts_with(|c: char| c.is_alphanumeric() || c == '_');
+    let end =
+        |rest: &str| is_prefix || !rest.starts_with(|c: char| c.is_alphanumeric() || c == '_');
     let kinds = ["fn ", "struct ", "enum ", "type ", "const "];
     kinds.iter().any(|kind| text.split(&format!("{kind}{name}")).skip(1).any(end))
 }
 
-/// Returns whether `code` names a module or an item that exists in `sources`, such as `election::on_vote` or just `on_vote`.
+/// Returns whether `code` names a module or an item that exists in `sources`, such as
+/// `election::on_vote` or just `on_vote`.
 fn is_code(sources: &BTreeMap<String, String>, code: &str) -> bool {
     let item = code.rsplit("::").next().unwrap_or(code);
     let module = code.split("::").next().unwrap_or(code);
@@ -52,7 +54,8 @@ fn is_test(code: &BTreeMap<String, String>, tests: &BTreeMap<String, String>, na
         return true;
     }
     let (module, item) = name.rsplit_once("::").unwrap_or(("…", name));
-    let within = tests.iter().filter(|(path, _)| module == "…" || **path == format!("raft::{module}"));
+    let within =
+        tests.iter().filter(|(path, _)| module == "…" || **path == format!("raft::{module}"));
     within.map(|(_, text)| text).any(|text| defines(text, item)) || is_code(code, name)
 }
 
@@ -65,7 +68,9 @@ fn paper_md_references_exist() {
     let mut rules = 0;
     for row in rows {
         let columns: Vec<&str> = row.trim_matches('|').split(" | ").collect();
-        let [rule, code_references, checks] = columns[..] else { panic!("not three columns: {row}") };
+        let [rule, code_references, checks] = columns[..] else {
+            panic!("not three columns: {row}")
+        };
         if rule.trim() == "rule" || rule.trim().starts_with("---") {
             continue;
         }

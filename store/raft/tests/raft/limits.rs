@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use labrys_raft::{
-    AppendRejection, Change, Config, Defect, Defects, Effect, Entry, HardState, Input, LogIndex, Membership,
-    Message, MessageBody, Node, NodeId, Payload, ReadMode, Recovered, RefusalReason, Sequence, Snapshot,
-    SnapshotPoint, StartError, Term, Token, Wanted,
+    AppendRejection, Change, Config, Defect, Defects, Effect, Entry, HardState, Input, LogIndex,
+    Membership, Message, MessageBody, Node, NodeId, Payload, ReadMode, Recovered, RefusalReason,
+    Sequence, Snapshot, SnapshotPoint, StartError, Term, Token, Wanted,
 };
 use proptest::prelude::*;
 use proptest::test_runner::{RngAlgorithm, TestRng, TestRunner};
@@ -24,7 +24,11 @@ fn log(length: u64) -> Vec<Entry> {
 
 fn start(config: Config, entries: Vec<Entry>, applied: u64) -> Result<Node, StartError> {
     let hard_state = HardState { term: Term(1), voted_for: None };
-    Node::new(config, Recovered { hard_state, snapshot: None, entries, applied: LogIndex(applied) }, 0)
+    Node::new(
+        config,
+        Recovered { hard_state, snapshot: None, entries, applied: LogIndex(applied) },
+        0,
+    )
 }
 
 fn step(node: &mut Node, input: Input) -> Vec<Effect> {
@@ -106,7 +110,8 @@ fn invalid_recovered_log_is_refused() {
         (vec![entry(1, 1)], 2, "has applied entry 2, but the recovered log ends at 1"),
     ];
     for (entries, applied, expected) in cases {
-        let error = start(config(1, 3), entries, applied).map(|_| ()).expect_err(expected).to_string();
+        let error =
+            start(config(1, 3), entries, applied).map(|_| ()).expect_err(expected).to_string();
         assert!(error.contains(expected), "{error}");
     }
 }
@@ -120,7 +125,8 @@ fn snapshot(index: u64, term: u64) -> Snapshot {
     Snapshot { point, length_bytes: 4, checksum: 0 }
 }
 
-/// Starts a node with a snapshot at the (index, term) `found`, and returns the first and last index of its log.
+/// Starts a node with a snapshot at the (index, term) `found`, and returns the first and last index
+/// of its log.
 fn start_with_snapshot(
     found: (u64, u64),
     entries: Vec<Entry>,
@@ -138,10 +144,15 @@ fn start_with_snapshot(
 
 #[test]
 fn recovered_log_is_joined_with_the_snapshot_or_discarded() {
-    let entries = |from: u64, to: u64, term| (from..=to).map(|index| entry(index, term)).collect::<Vec<_>>();
+    let entries =
+        |from: u64, to: u64, term| (from..=to).map(|index| entry(index, term)).collect::<Vec<_>>();
     let cases = [
         ("starts at index 1", entries(1, 5, 1), (1, 5)),
-        ("starts inside the snapshot, so its first entry becomes the base", entries(2, 5, 1), (3, 5)),
+        (
+            "starts inside the snapshot, so its first entry becomes the base",
+            entries(2, 5, 1),
+            (3, 5),
+        ),
         ("starts right after the snapshot", entries(4, 5, 2), (4, 5)),
         ("ends at the snapshot", entries(2, 3, 1), (3, 3)),
         ("is empty", Vec::new(), (4, 3)),
@@ -163,7 +174,8 @@ fn snapshot_has_the_configuration_active_at_its_index() {
         step(&mut node, Input::Applied { index: LogIndex(applied) });
         node.snapshot_point().map(|point| point.membership)
     };
-    let with_fourth = Membership { learners: vec![NodeId(4)], last_id: NodeId(4), ..config(1, 3).initial };
+    let with_fourth =
+        Membership { learners: vec![NodeId(4)], last_id: NodeId(4), ..config(1, 3).initial };
     let mut entries = log(3);
     entries[1].payload = Payload::Membership(Box::new(with_fourth.clone()));
     assert_eq!(
@@ -172,7 +184,8 @@ fn snapshot_has_the_configuration_active_at_its_index() {
         "the initial configuration"
     );
     assert_eq!(point_of(config(1, 3), entries.clone(), 3), Some(with_fourth.clone()));
-    // A joining node lacks the initial configuration, so it cannot take a snapshot until it has applied a configuration entry.
+    // A joining node lacks the initial configuration, so it cannot take a snapshot until it has
+    // applied a configuration entry.
     let added = Config { initial: Membership::default(), ..config(1, 3) };
     assert_eq!(point_of(added.clone(), entries.clone(), 1), None);
     assert_eq!(point_of(added, entries, 2), Some(with_fourth));
@@ -183,8 +196,12 @@ fn a_snapshot_without_a_configuration_is_neither_recovered_nor_taken_from_the_dr
     let mut empty = snapshot(3, 1);
     empty.point.membership = Membership::default();
     let hard_state = HardState { term: Term(1), voted_for: None };
-    let recovered =
-        Recovered { hard_state, snapshot: Some(empty.clone()), entries: log(4), applied: LogIndex(3) };
+    let recovered = Recovered {
+        hard_state,
+        snapshot: Some(empty.clone()),
+        entries: log(4),
+        applied: LogIndex(3),
+    };
     let error = Node::new(config(1, 3), recovered, 0).expect_err("no configuration");
     assert_eq!(error, StartError::NoConfiguration(LogIndex(3)));
     let mut node = start(config(1, 3), log(4), 4).expect("a valid log");
@@ -198,8 +215,14 @@ fn a_log_that_does_not_join_its_snapshot_is_refused() {
     let cases = [
         (start_with_snapshot((3, 1), from(5, 1), 3), "has entry 5 where entry 4 belongs"),
         (start_with_snapshot((3, 2), from(4, 1), 3), "falls from term 2 to term 1 at entry 4"),
-        (start_with_snapshot((3, 1), from(4, 1), 2), "applied entry 2, but the snapshot contains 3"),
-        (start_with_snapshot((3, 1), from(4, 1), 5), "applied entry 5, but the recovered log ends at 4"),
+        (
+            start_with_snapshot((3, 1), from(4, 1), 2),
+            "applied entry 2, but the snapshot contains 3",
+        ),
+        (
+            start_with_snapshot((3, 1), from(4, 1), 5),
+            "applied entry 5, but the recovered log ends at 4",
+        ),
     ];
     for (outcome, expected) in cases {
         let error = outcome.expect_err(expected).to_string();
@@ -210,7 +233,8 @@ fn a_log_that_does_not_join_its_snapshot_is_refused() {
 #[test]
 fn entries_recovered_without_their_hard_state_raise_the_term() {
     // A torn batch: its entries reached the disk, its hard state did not.
-    let node = start(config(1, 3), vec![entry(1, 1), entry(2, 7)], 0).expect("a torn batch is recoverable");
+    let node = start(config(1, 3), vec![entry(1, 1), entry(2, 7)], 0)
+        .expect("a torn batch is recoverable");
     assert_eq!(node.hard_state(), HardState { term: Term(7), voted_for: None });
 }
 
@@ -226,14 +250,18 @@ fn follower_with_a_stalled_disk_drops_appends_beyond_its_backlog() {
     let effects = step(&mut node, Input::Persisted { sequence: Sequence(limit) });
     assert_eq!(effects.len(), 1, "one acknowledgement for all: {effects:?}");
     step(&mut node, append(1, limit, vec![entry(limit + 1, 1)], 0));
-    assert_eq!(node.status().last_index, LogIndex(limit + 1), "appends resume once the disk catches up");
+    assert_eq!(
+        node.status().last_index,
+        LogIndex(limit + 1),
+        "appends resume once the disk catches up"
+    );
 }
 
 #[test]
 fn a_node_with_a_stuck_disk_campaigns_once_and_then_waits_for_it() {
     for pre_vote in [false, true] {
-        let mut node =
-            start(Config { pre_vote, ..config(1, 3) }, Vec::new(), 0).expect("a valid configuration");
+        let mut node = start(Config { pre_vote, ..config(1, 3) }, Vec::new(), 0)
+            .expect("a valid configuration");
         for round in 1..100 {
             step(&mut node, Input::Tick { now_ms: 200 * round });
             step(&mut node, message(2, 2, MessageBody::PreVoteReply { granted: true }));
@@ -271,7 +299,8 @@ fn a_silent_follower_is_sent_no_more_than_a_window_and_heartbeats() {
     step(&mut node, message(3, 2, MessageBody::AppendReply { round: 1, outcome: Ok(LogIndex(0)) }));
     let mut sent = 0;
     for token in 0..5000 {
-        let effects = step(&mut node, Input::Propose { token: Token(token), command: Bytes::new() });
+        let effects =
+            step(&mut node, Input::Propose { token: Token(token), command: Bytes::new() });
         sent += effects.iter().filter(|effect| matches!(effect, Effect::Send(_))).count();
     }
     assert_eq!(sent, window - 1, "the term's no-op takes one slot of the window");
@@ -298,7 +327,8 @@ fn long_log_is_delivered_in_bounded_batches() {
 
 #[test]
 fn driver_that_reports_unissued_work_halts_the_node() {
-    for input in [Input::Persisted { sequence: Sequence(5) }, Input::Applied { index: LogIndex(5) }] {
+    for input in [Input::Persisted { sequence: Sequence(5) }, Input::Applied { index: LogIndex(5) }]
+    {
         let mut node = start(config(1, 3), log(9), 0).expect("a valid log");
         let effects = step(&mut node, input);
         assert!(matches!(effects[..], [Effect::InvariantBroken { .. }]), "{effects:?}");
@@ -313,7 +343,11 @@ fn heartbeat(from: u64, term: u64) -> Input {
     let prev_index = LogIndex(0);
     let prev_term = Term(0);
     let commit = LogIndex(0);
-    message(from, term, MessageBody::Append { prev_index, prev_term, entries: Vec::new(), commit, round: 1 })
+    message(
+        from,
+        term,
+        MessageBody::Append { prev_index, prev_term, entries: Vec::new(), commit, round: 1 },
+    )
 }
 
 #[test]
@@ -350,7 +384,8 @@ fn a_node_far_behind_catches_up_with_an_unknown_leader() {
     }
 }
 
-/// Generates mostly small numbers, which are likely to be valid indexes and terms, and sometimes huge ones.
+/// Generates mostly small numbers, which are likely to be valid indexes and terms, and sometimes
+/// huge ones.
 fn number() -> impl Strategy<Value = u64> {
     prop_oneof![8 => 0..6_u64, 1 => Just(u64::MAX), 1 => Just(1 << 62), 1 => any::<u64>()]
 }
@@ -361,8 +396,10 @@ fn any_entry() -> impl Strategy<Value = Entry> {
     let lists = (ids(), ids(), ids(), ids());
     let membership = (number(), number(), lists).prop_map(|(index, term, lists)| {
         let (voters, outgoing, learners, learners_next) = lists;
-        let membership = Membership { voters, outgoing, learners, learners_next, ..Membership::default() };
-        let payload = Payload::Membership(Box::new(Membership { last_id: NodeId(9), ..membership }));
+        let membership =
+            Membership { voters, outgoing, learners, learners_next, ..Membership::default() };
+        let payload =
+            Payload::Membership(Box::new(Membership { last_id: NodeId(9), ..membership }));
         Entry { payload, ..entry(index, term) }
     });
     prop_oneof![4 => noop, 1 => membership]
@@ -375,7 +412,11 @@ fn change() -> impl Strategy<Value = Change> {
         id().prop_map(|id| Change::AddLearner { id, address: String::new() }),
         id().prop_map(|id| Change::Promote { id }),
         id().prop_map(|id| Change::Remove { id }),
-        (ids(), ids(), ids()).prop_map(|(promote, remove, demote)| Change::Joint { promote, remove, demote }),
+        (ids(), ids(), ids()).prop_map(|(promote, remove, demote)| Change::Joint {
+            promote,
+            remove,
+            demote
+        }),
     ]
 }
 
@@ -414,8 +455,10 @@ fn any_body() -> impl Strategy<Value = MessageBody> {
             commit: LogIndex(commit),
             round,
         }),
-        (number(), number())
-            .prop_map(|(round, matched)| MessageBody::AppendReply { round, outcome: Ok(LogIndex(matched)) }),
+        (number(), number()).prop_map(|(round, matched)| MessageBody::AppendReply {
+            round,
+            outcome: Ok(LogIndex(matched))
+        }),
         (number(), number(), number(), number()).prop_map(|(round, rejected, index, term)| {
             let rejection = AppendRejection {
                 rejected: LogIndex(rejected),
@@ -424,9 +467,16 @@ fn any_body() -> impl Strategy<Value = MessageBody> {
             };
             MessageBody::AppendReply { round, outcome: Err(rejection) }
         }),
-        (any_snapshot(), number(), 0..6_usize, number()).prop_map(|(snapshot, offset, bytes, round)| {
-            MessageBody::InstallSnapshot { snapshot, offset, data: vec![0; bytes].into(), round }
-        }),
+        (any_snapshot(), number(), 0..6_usize, number()).prop_map(
+            |(snapshot, offset, bytes, round)| {
+                MessageBody::InstallSnapshot {
+                    snapshot,
+                    offset,
+                    data: vec![0; bytes].into(),
+                    round,
+                }
+            }
+        ),
         (number(), number(), prop::option::of(number())).prop_map(|(round, index, from)| {
             let wanted = from.map_or(Wanted::Nothing, Wanted::From);
             MessageBody::SnapshotReply { round, index: LogIndex(index), wanted }
@@ -486,17 +536,22 @@ struct InitialState {
     config: Config,
     recovered: Recovered,
     leads: bool,
-    /// Whether the node, if it leads, has received replies showing that node 2 is up to date and that node 3 needs a snapshot.
+    /// Whether the node, if it leads, has received replies showing that node 2 is up to date and
+    /// that node 3 needs a snapshot.
     has_replies: bool,
 }
 
 fn initial_state() -> impl Strategy<Value = InitialState> {
-    let switches = (any::<bool>(), any::<bool>(), any::<bool>(), any::<bool>(), 0..3_u64, any::<bool>());
+    let switches =
+        (any::<bool>(), any::<bool>(), any::<bool>(), any::<bool>(), 0..3_u64, any::<bool>());
     let found = (0..4_u64, any::<bool>(), any::<bool>(), any::<bool>());
     (switches, found).prop_map(|(switches, (snapshot_at, is_learner, leads, has_replies))| {
-        let (all_defects, pre_vote, check_quorum, lease_reads, kept_entries, election_handicap) = switches;
-        // With defects, the node continues after an invariant violation and reaches otherwise impossible states.
-        let defects = if all_defects { Defect::ALL.iter().copied().collect() } else { Defects::NONE };
+        let (all_defects, pre_vote, check_quorum, lease_reads, kept_entries, election_handicap) =
+            switches;
+        // With defects, the node continues after an invariant violation and reaches otherwise
+        // impossible states.
+        let defects =
+            if all_defects { Defect::ALL.iter().copied().collect() } else { Defects::NONE };
         let of_three = Membership { last_id: NodeId(4), ..config(1, 3).initial };
         let initial = if is_learner { Membership::default() } else { of_three.clone() };
         let config = Config {
@@ -510,7 +565,8 @@ fn initial_state() -> impl Strategy<Value = InitialState> {
             election_handicap: u64::from(election_handicap),
             ..config(1, 3)
         };
-        let point = SnapshotPoint { index: LogIndex(snapshot_at), term: Term(1), membership: of_three };
+        let point =
+            SnapshotPoint { index: LogIndex(snapshot_at), term: Term(1), membership: of_three };
         let snapshot = Snapshot { point, length_bytes: 4, checksum: 0 };
         let recovered = Recovered {
             hard_state: HardState { term: Term(1), voted_for: None },
@@ -525,7 +581,8 @@ fn initial_state() -> impl Strategy<Value = InitialState> {
 impl InitialState {
     fn node(self) -> Node {
         let mut node = Node::new(self.config, self.recovered, 0).expect("a valid configuration");
-        let hint = AppendRejection { rejected: LogIndex(3), hint_index: LogIndex(0), hint_term: Term(0) };
+        let hint =
+            AppendRejection { rejected: LogIndex(3), hint_index: LogIndex(0), hint_term: Term(0) };
         let replies = [
             message(2, 2, MessageBody::AppendReply { round: 1, outcome: Ok(LogIndex(4)) }),
             Input::Applied { index: LogIndex(4) },
@@ -544,7 +601,9 @@ impl InitialState {
 /// Names the feature that `effect` exercises, so that the test can assert its coverage.
 fn reached(effect: &Effect) -> Option<&'static str> {
     Some(match effect {
-        Effect::MembershipChanged { membership, .. } if membership.is_joint() => "a joint configuration",
+        Effect::MembershipChanged { membership, .. } if membership.is_joint() => {
+            "a joint configuration"
+        }
         Effect::MembershipChanged { .. } => "another configuration",
         Effect::ReadReady { valid_until_ms: Some(_), .. } => "a read under a lease",
         Effect::ReadReady { .. } => "another read",
@@ -557,7 +616,9 @@ fn reached(effect: &Effect) -> Option<&'static str> {
         Effect::Refused { reason: RefusalReason::TransferTimedOut, .. } => "a transfer timed out",
         Effect::Send(Message { body, .. }) => match body {
             MessageBody::TimeoutNow => "a transfer under way",
-            MessageBody::InstallSnapshot { data, .. } if !data.is_empty() => "a snapshot chunk sent",
+            MessageBody::InstallSnapshot { data, .. } if !data.is_empty() => {
+                "a snapshot chunk sent"
+            }
             MessageBody::ReadIndexReply { .. } => "a follower's read",
             MessageBody::Removed => "a node told that it was removed",
             _ => return None,
@@ -569,12 +630,14 @@ fn reached(effect: &Effect) -> Option<&'static str> {
 /// Covers leaders, followers and joining nodes, with and without snapshots, leases and all defects.
 #[test]
 fn no_sequence_of_inputs_makes_a_node_panic() {
-    let settings = ProptestConfig { failure_persistence: None, ..ProptestConfig::with_cases(10_000) };
+    let settings =
+        ProptestConfig { failure_persistence: None, ..ProptestConfig::with_cases(10_000) };
     let rng = TestRng::deterministic_rng(RngAlgorithm::ChaCha);
     let counts = RefCell::new(BTreeMap::new());
     let inputs = prop::collection::vec(any_input(), 1..80);
-    let outcome =
-        TestRunner::new_with_rng(settings, rng).run(&(initial_state(), inputs), |(initial_state, inputs)| {
+    let outcome = TestRunner::new_with_rng(settings, rng).run(
+        &(initial_state(), inputs),
+        |(initial_state, inputs)| {
             let mut node = initial_state.node();
             for input in inputs {
                 for name in step(&mut node, input).iter().filter_map(reached) {
@@ -582,7 +645,8 @@ fn no_sequence_of_inputs_makes_a_node_panic() {
                 }
             }
             Ok(())
-        });
+        },
+    );
     outcome.unwrap_or_else(|failure| panic!("{failure}"));
     let counts = counts.into_inner();
     assert_eq!(counts.len(), 15, "the inputs must cover every case of `reached`: {counts:?}");

@@ -1,5 +1,5 @@
-//! Membership changes, leadership transfers and reads for the random schedules, and the check that a commit is durable
-//! on a quorum.
+//! Membership changes, leadership transfers and reads for the random schedules, and the check that
+//! a commit is durable on a quorum.
 
 use labrys_raft::{Change, Config, Membership, NodeId, ReadMode, Status};
 use rand::Rng;
@@ -10,9 +10,13 @@ use crate::cluster::Cluster;
 use crate::oracle::{Property, Violation, violated};
 use crate::simulation::{Action, Simulation};
 
-/// Adapts `config` to the actions in `weights`. Returns the number of spare nodes to create: nodes that start outside
-/// the cluster, for membership changes to add.
-pub fn adapt_to_operators(rng: &mut ChaCha8Rng, config: &mut Config, weights: &[(Action, u32)]) -> u64 {
+/// Adapts `config` to the actions in `weights`. Returns the number of spare nodes to create: nodes
+/// that start outside the cluster, for membership changes to add.
+pub fn adapt_to_operators(
+    rng: &mut ChaCha8Rng,
+    config: &mut Config,
+    weights: &[(Action, u32)],
+) -> u64 {
     let has = |wanted: fn(&Action) -> bool| weights.iter().any(|(action, _)| wanted(action));
     // Clock jumps violate the drift bound that leases need.
     config.lease_reads = !has(|action| matches!(action, Action::JumpClock)) && rng.random_bool(0.7);
@@ -26,21 +30,25 @@ pub fn adapt_to_operators(rng: &mut ChaCha8Rng, config: &mut Config, weights: &[
 }
 
 impl Simulation {
-    /// Reads in a random mode. Follower and local reads go to a random node, and all others to the node at position `leader`.
+    /// Reads in a random mode. Follower and local reads go to a random node, and all others to the
+    /// node at position `leader`.
     pub fn read(&mut self, leader: usize) -> Result<(), Violation> {
         let mode = *ReadMode::ALL.choose(&mut self.rng).expect("not empty");
         if matches!(mode, ReadMode::Follower | ReadMode::Local) {
-            return self
-                .on_random_server(|simulation, position| simulation.cluster.read(position, mode).map(drop));
+            return self.on_random_server(|simulation, position| {
+                simulation.cluster.read(position, mode).map(drop)
+            });
         }
         self.cluster.read(leader, mode).map(drop)
     }
 
-    /// Runs a lease read on a paused node, if there is one. This models a node that is paused between its tick and the read.
+    /// Runs a lease read on a paused node, if there is one. This models a node that is paused
+    /// between its tick and the read.
     pub fn read_while_paused(&mut self) -> Result<(), Violation> {
         let paused = self.any_server(|server| server.paused && server.node.is_some());
         let Some(position) = paused else { return Ok(()) };
-        self.cluster.note(|| format!("-- node {} serves a read after a pause within a step", position + 1));
+        self.cluster
+            .note(|| format!("-- node {} serves a read after a pause within a step", position + 1));
         self.cluster.read(position, ReadMode::Lease).map(drop)
     }
 
@@ -50,7 +58,9 @@ impl Simulation {
             let Some(node) = &simulation.cluster.servers[position].node else { return Ok(()) };
             let membership = node.membership().clone();
             let change = simulation.random_change(&membership);
-            simulation.cluster.note(|| format!("-- an operator asks node {} for {change:?}", position + 1));
+            simulation
+                .cluster
+                .note(|| format!("-- an operator asks node {} for {change:?}", position + 1));
             simulation.cluster.change(position, change).map(drop)
         })
     }
@@ -73,7 +83,9 @@ impl Simulation {
                 Change::AddLearner { id, address: format!("host-{id}") }
             }
             (0..=4, Some(id)) => Change::Promote { id },
-            (0..=4, None) => Change::Joint { promote, remove: Vec::new(), demote: vec![any_member] },
+            (0..=4, None) => {
+                Change::Joint { promote, remove: Vec::new(), demote: vec![any_member] }
+            }
             (5, _) if membership.voters.len() > 1 => Change::Remove { id: any_member },
             (6, _) => Change::Joint { promote, remove: departing, demote: Vec::new() },
             _ => Change::Joint { promote, remove: Vec::new(), demote: departing },
@@ -86,16 +98,18 @@ impl Simulation {
             let count = simulation.cluster.servers.len() as u64;
             let target = NodeId(simulation.rng.random_range(1..=count));
             let target = simulation.rng.random_bool(0.8).then_some(target);
-            simulation
-                .cluster
-                .note(|| format!("-- node {} is asked to transfer leadership to {target:?}", position + 1));
+            simulation.cluster.note(|| {
+                format!("-- node {} is asked to transfer leadership to {target:?}", position + 1)
+            });
             simulation.cluster.transfer(position, target).map(drop)
         })
     }
 
-    /// Returns the positions of the current leader's members, or of all servers if there is no leader.
+    /// Returns the positions of the current leader's members, or of all servers if there is no
+    /// leader.
     pub fn current_members(&self) -> impl Iterator<Item = usize> + '_ {
-        let leader = self.cluster.leader().and_then(|position| self.cluster.servers[position].node.as_ref());
+        let leader =
+            self.cluster.leader().and_then(|position| self.cluster.servers[position].node.as_ref());
         let members = leader.map(|node| node.membership().members());
         let count = self.cluster.servers.len();
         (0..count).filter(move |position| {
@@ -107,24 +121,34 @@ impl Simulation {
 }
 
 impl Cluster {
-    /// Checks that the entries that the leader at `position` committed in its last step are durable on a quorum.
-    /// `previous` is its status before that step. The quorum is that of the newest configuration that was in the log before the
-    /// step. A configuration that the step appended does not count: a step commits first and only then leaves a joint configuration,
-    /// and it never commits the entries that it appends.
-    pub fn check_quorum_of_commit(&self, position: usize, previous: &Status) -> Result<(), Violation> {
+    /// Checks that the entries that the leader at `position` committed in its last step are durable
+    /// on a quorum. `previous` is its status before that step. The quorum is that of the newest
+    /// configuration that was in the log before the step. A configuration that the step appended
+    /// does not count: a step commits first and only then leaves a joint configuration, and it
+    /// never commits the entries that it appends.
+    pub fn check_quorum_of_commit(
+        &self,
+        position: usize,
+        previous: &Status,
+    ) -> Result<(), Violation> {
         let Some(node) = &self.servers[position].node else { return Ok(()) };
         let status = node.status();
         let lies = |position: usize| self.servers[position].disk.loses.is_some();
-        let cannot_check =
-            !self.oracle.checks_disk || self.oracle.has_lost_logs || (0..self.servers.len()).any(lies);
-        if status.commit <= previous.commit || status.role != labrys_raft::Role::Leader || cannot_check {
+        let cannot_check = !self.oracle.checks_disk
+            || self.oracle.has_lost_logs
+            || (0..self.servers.len()).any(lies);
+        if status.commit <= previous.commit
+            || status.role != labrys_raft::Role::Leader
+            || cannot_check
+        {
             return Ok(());
         }
         let term = node.entry(status.commit).map(|entry| entry.term);
         let has_entry = |id: NodeId| {
             let server = self.servers.get(Cluster::position(id));
-            server
-                .is_some_and(|server| server.disk.term_at(status.commit).map_or(true, |found| found == term))
+            server.is_some_and(|server| {
+                server.disk.term_at(status.commit).map_or(true, |found| found == term)
+            })
         };
         let counted_by = node.membership_at(previous.last_index);
         match half_without_majority(counted_by, has_entry) {
@@ -141,8 +165,12 @@ impl Cluster {
 }
 
 /// Returns a voter set of `membership` in which no majority satisfies `has_entry`.
-fn half_without_majority(membership: &Membership, has_entry: impl Fn(NodeId) -> bool) -> Option<&[NodeId]> {
-    let halves = [&membership.voters[..], &membership.outgoing].into_iter().filter(|half| !half.is_empty());
+fn half_without_majority(
+    membership: &Membership,
+    has_entry: impl Fn(NodeId) -> bool,
+) -> Option<&[NodeId]> {
+    let halves =
+        [&membership.voters[..], &membership.outgoing].into_iter().filter(|half| !half.is_empty());
     let lacks_majority =
         |half: &&[NodeId]| half.iter().filter(|id| has_entry(**id)).count() <= half.len() / 2;
     halves.into_iter().find(lacks_majority)
@@ -152,7 +180,8 @@ fn half_without_majority(membership: &Membership, has_entry: impl Fn(NodeId) -> 
 fn the_oracle_requires_a_majority_of_each_half_of_a_joint_configuration() {
     let ids = |ids: &[u64]| ids.iter().copied().map(NodeId).collect::<Vec<_>>();
     let joint = Membership { outgoing: ids(&[1, 2, 3]), ..Membership::of_voters(ids(&[3, 4, 5])) };
-    let lacking = |have: &[u64]| half_without_majority(&joint, |id| have.contains(&id.0)).map(<[_]>::to_vec);
+    let lacking =
+        |have: &[u64]| half_without_majority(&joint, |id| have.contains(&id.0)).map(<[_]>::to_vec);
     assert_eq!(lacking(&[3, 4, 5]), Some(ids(&[1, 2, 3])));
     assert_eq!(lacking(&[1, 2, 3]), Some(ids(&[3, 4, 5])));
     assert_eq!(lacking(&[2, 3, 4]), None);

@@ -17,15 +17,16 @@
 //! | tokens end once, definite means never | this crate | each request completes once, and a definitely refused proposal is never committed |
 //! | nothing acknowledged is lost | — | after healing, every member's state machine has every acknowledged proposal |
 //!
-//! An unknown outcome, after a crash or a loss of leadership, is never treated as a definite failure.
+//! An unknown outcome, after a crash or a loss of leadership, is never treated as a definite
+//! failure.
 
 use std::collections::BTreeMap;
 use std::fmt;
 
 use bytes::Bytes;
 use labrys_raft::{
-    Effect, Entry, LogIndex, Message, MessageBody, Node, NodeId, Payload, PersistBatch, ReadMode, Role,
-    Status, Term, Token,
+    Effect, Entry, LogIndex, Message, MessageBody, Node, NodeId, Payload, PersistBatch, ReadMode,
+    Role, Status, Term, Token,
 };
 
 use crate::disk::Disk;
@@ -85,11 +86,12 @@ pub enum Open {
 /// The observations so far.
 #[derive(Debug, Default)]
 pub struct Oracle {
-    /// Whether to check messages against the sender's disk. Some tests disable this, to show that the other properties
-    /// catch the damage that follows when a node promises data that is not durable.
+    /// Whether to check messages against the sender's disk. Some tests disable this, to show that
+    /// the other properties catch the damage that follows when a node promises data that is not
+    /// durable.
     pub checks_disk: bool,
-    /// Whether the node's own assertions count as violations. False when a defect is enabled, because the node
-    /// then keeps running after a failed assertion.
+    /// Whether the node's own assertions count as violations. False when a defect is enabled,
+    /// because the node then keeps running after a failed assertion.
     pub trusts_assertions: bool,
     /// Whether any disk was wiped.
     pub has_lost_logs: bool,
@@ -152,8 +154,8 @@ impl Oracle {
         self.open.keys().copied()
     }
 
-    /// Checks an outgoing message: only one leader per term may send appends, and any term, vote or acknowledgement in the message must
-    /// be on the sender's disk.
+    /// Checks an outgoing message: only one leader per term may send appends, and any term, vote or
+    /// acknowledgement in the message must be on the sender's disk.
     pub fn on_send(
         &mut self,
         message: &Message,
@@ -168,13 +170,18 @@ impl Oracle {
             return Ok(());
         }
         let Message { from, to, term, body } = message;
-        let is_pre_vote = matches!(body, MessageBody::PreVote { .. } | MessageBody::PreVoteReply { .. });
+        let is_pre_vote =
+            matches!(body, MessageBody::PreVote { .. } | MessageBody::PreVoteReply { .. });
         let durable = disk.hard_state;
         let fail = |what: String| violated(Property::DurableBeforePromised, what);
         if !is_pre_vote && durable.term < *term {
-            return fail(format!("node {from} sends in term {term} with term {} on disk", durable.term));
+            return fail(format!(
+                "node {from} sends in term {term} with term {} on disk",
+                durable.term
+            ));
         }
-        let vote_is_for = |candidate: NodeId| durable.term > *term || durable.voted_for == Some(candidate);
+        let vote_is_for =
+            |candidate: NodeId| durable.term > *term || durable.voted_for == Some(candidate);
         match body {
             MessageBody::VoteReply { granted: true } if !vote_is_for(*to) => {
                 fail(format!("node {from} votes for {to} in term {term} with {durable:?} on disk"))
@@ -209,8 +216,8 @@ impl Oracle {
         if let Some(index) = batch.reset_after {
             self.on_reset(&status, index)?;
         }
-        let still_leads =
-            (previous.role, status.role) == (Role::Leader, Role::Leader) && previous.term == status.term;
+        let still_leads = (previous.role, status.role) == (Role::Leader, Role::Leader)
+            && previous.term == status.term;
         if still_leads && let Some(from) = batch.truncate_from {
             return violated(
                 Property::LeaderAppendOnly,
@@ -224,7 +231,10 @@ impl Oracle {
             }
             let term_before = node.entry(before).map_or(Term(0), |entry| entry.term);
             let content = (term_before, entry.payload.clone());
-            let known = self.by_position.entry((entry.index, entry.term)).or_insert_with(|| content.clone());
+            let known = self
+                .by_position
+                .entry((entry.index, entry.term))
+                .or_insert_with(|| content.clone());
             if *known != content {
                 let what = format!(
                     "entry {}/{} has two contents: {known:?} and {content:?}",
@@ -237,11 +247,18 @@ impl Oracle {
     }
 
     /// Checks a node after a step.
-    pub fn after_step(&mut self, node: &Node, previous: &Status, incarnation: u64) -> Result<(), Violation> {
+    pub fn after_step(
+        &mut self,
+        node: &Node,
+        previous: &Status,
+        incarnation: u64,
+    ) -> Result<(), Violation> {
         let status = node.status();
         if status.commit < previous.commit {
-            let what =
-                format!("node {} goes back from commit {} to {}", status.id, previous.commit, status.commit);
+            let what = format!(
+                "node {} goes back from commit {} to {}",
+                status.id, previous.commit, status.commit
+            );
             return violated(Property::CommitNeverRegresses, what);
         }
         // Entries from a snapshot are checked when it is restored.
@@ -263,7 +280,8 @@ impl Oracle {
             return Ok(());
         }
         let what = format!(
-            "term {term} is led by node {} (incarnation {}) and by node {id} (incarnation {incarnation})",
+            "term {term} is led by node {} (incarnation {}) and by node {id} (incarnation \
+             {incarnation})",
             known.0, known.1
         );
         violated(Property::ElectionSafety, what)
@@ -281,14 +299,16 @@ impl Oracle {
                 violated(Property::StateMachineSafety, what)?;
             }
             None => {
-                if matches!(&entry.payload, Payload::Membership(membership) if membership.is_joint()) {
+                if matches!(&entry.payload, Payload::Membership(membership) if membership.is_joint())
+                {
                     self.count("joint configurations");
                 }
                 self.committed.push((entry.clone(), node.status().term));
             }
             Some((known, _)) if known == entry => {}
             Some((known, _)) => {
-                let what = format!("entry {index} is {known:?} for one node and {entry:?} for node {id}");
+                let what =
+                    format!("entry {index} is {known:?} for one node and {entry:?} for node {id}");
                 return violated(Property::StateMachineSafety, what);
             }
         }
@@ -320,8 +340,10 @@ impl Oracle {
     /// Checks that a log reset is backed by a snapshot at `index`.
     fn on_reset(&mut self, status: &Status, index: LogIndex) -> Result<(), Violation> {
         if index > status.snapshot || index > status.commit {
-            let what =
-                format!("node {} drops its log for snapshot {index}, which it does not have", status.id);
+            let what = format!(
+                "node {} drops its log for snapshot {index}, which it does not have",
+                status.id
+            );
             return violated(Property::SnapshotsAreKept, what);
         }
         Ok(())
@@ -330,7 +352,8 @@ impl Oracle {
     /// Checks that the entries in a restored snapshot are a prefix of the committed log.
     pub fn on_restore(&mut self, id: NodeId, machine: &[Entry]) -> Result<(), Violation> {
         let committed = self.committed.iter().map(|(entry, _)| entry);
-        if machine.len() > self.committed.len() || !machine.iter().eq(committed.take(machine.len())) {
+        if machine.len() > self.committed.len() || !machine.iter().eq(committed.take(machine.len()))
+        {
             let what = format!("node {id} restores a snapshot that contains uncommitted entries");
             return violated(Property::StateMachineSafety, what);
         }
@@ -338,10 +361,16 @@ impl Oracle {
     }
 
     /// Checks that a compaction is backed by a snapshot.
-    pub fn on_compaction(&mut self, id: NodeId, up_to: LogIndex, disk: &Disk) -> Result<(), Violation> {
+    pub fn on_compaction(
+        &mut self,
+        id: NodeId,
+        up_to: LogIndex,
+        disk: &Disk,
+    ) -> Result<(), Violation> {
         let contained = disk.snapshots.last().map_or(LogIndex(0), |(snapshot, _)| snapshot.index());
         if self.checks_disk && up_to > contained {
-            let what = format!("node {id} compacts up to {up_to}, but its snapshot ends at {contained}");
+            let what =
+                format!("node {id} compacts up to {up_to}, but its snapshot ends at {contained}");
             return violated(Property::SnapshotsAreKept, what);
         }
         Ok(())
@@ -357,7 +386,8 @@ impl Oracle {
         for (offset, (entry, token)) in entries.iter().enumerate() {
             let expected = LogIndex(delivered.0 + 1 + offset as u64);
             if entry.index != expected {
-                let what = format!("node {id} delivers entry {} in place of {expected}", entry.index);
+                let what =
+                    format!("node {id} delivers entry {} in place of {expected}", entry.index);
                 return violated(Property::AppliedOnceInOrder, what);
             }
             let open = token.and_then(|token| self.open.get(&token));
@@ -368,8 +398,10 @@ impl Oracle {
                 (_, token) => token == self.token_in(entry),
             };
             if !fits {
-                let what =
-                    format!("node {id} ends proposal {token:?} with the entry of {:?}", self.token_in(entry));
+                let what = format!(
+                    "node {id} ends proposal {token:?} with the entry of {:?}",
+                    self.token_in(entry)
+                );
                 return violated(Property::TokensEndOnce, what);
             }
         }
@@ -384,14 +416,19 @@ impl Oracle {
                 self.count("proposals acknowledged");
             }
             Open::Read { must_see, .. } if entry.index < must_see => {
-                let what =
-                    format!("read {token} through the log is at {}, but {must_see} was seen", entry.index);
+                let what = format!(
+                    "read {token} through the log is at {}, but {must_see} was seen",
+                    entry.index
+                );
                 return violated(Property::ReadsAreCurrent, what);
             }
             Open::Read { mode, .. } => self.count(mode.name()),
             Open::Change => self.count("changes of the membership"),
             Open::Transfer => {
-                return violated(Property::TokensEndOnce, format!("transfer {token} ends as a proposal"));
+                return violated(
+                    Property::TokensEndOnce,
+                    format!("transfer {token} ends as a proposal"),
+                );
             }
         }
         self.seen = self.seen.max(entry.index);
@@ -418,7 +455,8 @@ impl Oracle {
         }
         if applied < must_see || applied < index {
             let what = format!(
-                "read {token} sees {applied}; it waited for {index} and clients have seen {must_see}"
+                "read {token} sees {applied}; it waited for {index} and clients have seen \
+                 {must_see}"
             );
             return violated(Property::ReadsAreCurrent, what);
         }
@@ -426,7 +464,8 @@ impl Oracle {
         Ok(())
     }
 
-    /// Checks the effects that have no method of their own, such as refusals and reports of a broken invariant.
+    /// Checks the effects that have no method of their own, such as refusals and reports of a
+    /// broken invariant.
     pub fn on_other(&mut self, id: NodeId, effect: &Effect) -> Result<(), Violation> {
         match effect {
             Effect::Refused { token, reason } => {
@@ -443,19 +482,25 @@ impl Oracle {
                 self.close_operation(*token).map(drop)
             }
             Effect::RemovedFromCluster => {
-                let configuration = self.committed.iter().rev().find_map(|(entry, _)| match &entry.payload {
-                    Payload::Membership(membership) => Some(membership),
-                    _ => None,
-                });
-                if self.trusts_assertions && configuration.is_none_or(|membership| membership.contains(id)) {
-                    let what =
-                        format!("node {id} is told that it was removed, but it is in {configuration:?}");
+                let configuration =
+                    self.committed.iter().rev().find_map(|(entry, _)| match &entry.payload {
+                        Payload::Membership(membership) => Some(membership),
+                        _ => None,
+                    });
+                if self.trusts_assertions
+                    && configuration.is_none_or(|membership| membership.contains(id))
+                {
+                    let what = format!(
+                        "node {id} is told that it was removed, but it is in {configuration:?}"
+                    );
                     return violated(Property::OwnAssertions, what);
                 }
                 Ok(())
             }
             // Without a wiped disk, this report is a false positive.
-            Effect::FollowerLostLog { follower, .. } if self.trusts_assertions && !self.has_lost_logs => {
+            Effect::FollowerLostLog { follower, .. }
+                if self.trusts_assertions && !self.has_lost_logs =>
+            {
                 violated(
                     Property::OwnAssertions,
                     format!("node {id} says that node {follower} has lost its log"),
@@ -475,7 +520,8 @@ impl Oracle {
         }
     }
 
-    /// Checks, after healing, that every member has all acknowledged proposals, and that all state machines agree.
+    /// Checks, after healing, that every member has all acknowledged proposals, and that all state
+    /// machines agree.
     pub fn check_machines<'a>(
         &self,
         machines: impl Iterator<Item = (&'a [Entry], bool)>,
@@ -483,15 +529,18 @@ impl Oracle {
         for (machine, is_member) in machines {
             if is_member {
                 for (token, index) in &self.acknowledged {
-                    let found = machine.get(index.0 as usize - 1).and_then(|entry| self.token_in(entry));
+                    let found =
+                        machine.get(index.0 as usize - 1).and_then(|entry| self.token_in(entry));
                     if found != Some(*token) {
-                        let what =
-                            format!("proposal {token} was acknowledged at {index}, where {found:?} is now");
+                        let what = format!(
+                            "proposal {token} was acknowledged at {index}, where {found:?} is now"
+                        );
                         return violated(Property::NothingAcknowledgedIsLost, what);
                     }
                 }
             }
-            let differs = machine.iter().zip(&self.committed).find(|(applied, (known, _))| *applied != known);
+            let differs =
+                machine.iter().zip(&self.committed).find(|(applied, (known, _))| *applied != known);
             if let Some((applied, (known, _))) = differs {
                 let what = format!("a state machine applied {applied:?} in place of {known:?}");
                 return violated(Property::StateMachineSafety, what);

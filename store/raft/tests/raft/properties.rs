@@ -1,5 +1,6 @@
-//! Every property of `oracle` must hold in random schedules, and each defect must break one in some schedule.
-//! Defects that affect only liveness, or that random schedules rarely hit, are covered in `tests/scenarios`.
+//! Every property of `oracle` must hold in random schedules, and each defect must break one in some
+//! schedule. Defects that affect only liveness, or that random schedules rarely hit, are covered in
+//! `tests/scenarios`.
 
 use std::collections::BTreeSet;
 
@@ -19,8 +20,8 @@ fn schedules() -> u64 {
 /// Number of threads.
 const PARTS: u64 = 4;
 
-/// Minimum average count of each event per sixteen schedules. Without these minimums, schedules in which nothing
-/// happens would pass vacuously.
+/// Minimum average count of each event per sixteen schedules. Without these minimums, schedules in
+/// which nothing happens would pass vacuously.
 const MIN_PER_SIXTEEN_SCHEDULES: [(&str, usize); 15] = [
     ("proposals acknowledged", 160),
     ("terms", 32),
@@ -68,14 +69,16 @@ fn each_random_schedule_keeps_every_property_and_heals() {
     }
 }
 
-/// Options with which the oracle does not check messages against the sender's disk. A promise that is not durable is then detected only
-/// if it leads to a violation of another property.
+/// Options with which the oracle does not check messages against the sender's disk. A promise that
+/// is not durable is then detected only if it leads to a violation of another property.
 const NO_DISK_CHECK: SimulationOptions = SimulationOptions { ignores_disk: true, ..CHECKED };
 
 /// The properties that can reveal lost entries.
-const LOST: &[Property] = &[LeaderCompleteness, StateMachineSafety, NothingAcknowledgedIsLost, LogMatching];
+const LOST: &[Property] =
+    &[LeaderCompleteness, StateMachineSafety, NothingAcknowledgedIsLost, LogMatching];
 
-/// Each defect, the options that expose it, and a list of properties, at least one of which it must violate.
+/// Each defect, the options that expose it, and a list of properties, at least one of which it must
+/// violate.
 const BREAKS: &[(Defect, SimulationOptions, &[Property])] = &[
     (Defect::VoteNotPersisted, NO_DISK_CHECK, &[ElectionSafety, LogMatching]),
     (Defect::ElectionNoLogCheck, CHECKED, &[LeaderCompleteness]),
@@ -129,7 +132,8 @@ const DEFECT_BUDGET: u64 = 20_000;
 fn assert_detected(defect: Defect, options: SimulationOptions, expected: &[Property]) {
     let options = SimulationOptions { defects: Defects::NONE.with(defect), ..options };
     let violations = (0..DEFECT_BUDGET).filter_map(|seed| simulation::run(seed, options).err());
-    let found = violations.map(|violation| violation.property).find(|found| expected.contains(found));
+    let found =
+        violations.map(|violation| violation.property).find(|found| expected.contains(found));
     assert!(found.is_some(), "{defect}: none of {expected:?} within {DEFECT_BUDGET} schedules");
 }
 
@@ -143,9 +147,10 @@ fn every_defect_breaks_a_property_in_some_schedule() {
     });
 }
 
-/// Returns the opening words of each durability violation found when node 1's disk acknowledges writes but drops `loss`. Other violations
-/// are ignored. They can occur because a leader counts its own disk towards a quorum without sending a message that the oracle could
-/// check, so its lost entries may show up as a violation of leader completeness instead.
+/// Returns the opening words of each durability violation found when node 1's disk acknowledges
+/// writes but drops `loss`. Other violations are ignored. They can occur because a leader counts
+/// its own disk towards a quorum without sending a message that the oracle could check, so its lost
+/// entries may show up as a violation of leader completeness instead.
 fn violations_with_lying_disk(loss: Loss) -> BTreeSet<String> {
     let options = SimulationOptions { first_disk_loses: Some(loss), ..CHECKED };
     let violations = (0..100).filter_map(|seed| simulation::run(seed, options).err());
@@ -161,9 +166,13 @@ fn violations_with_lying_disk(loss: Loss) -> BTreeSet<String> {
 /// The node behaves correctly as far as it knows; the oracle checks what is really on disk.
 #[test]
 fn oracle_detects_a_term_vote_or_entry_that_is_not_on_disk() {
-    let expected = |words: &[&str]| words.iter().map(|word| (*word).to_owned()).collect::<BTreeSet<_>>();
+    let expected =
+        |words: &[&str]| words.iter().map(|word| (*word).to_owned()).collect::<BTreeSet<_>>();
     assert_eq!(violations_with_lying_disk(Loss::HardState), expected(&["sends in term"]));
-    assert_eq!(violations_with_lying_disk(Loss::Vote), expected(&["campaigns in term", "votes for"]));
+    assert_eq!(
+        violations_with_lying_disk(Loss::Vote),
+        expected(&["campaigns in term", "votes for"])
+    );
     assert_eq!(violations_with_lying_disk(Loss::Entries), expected(&["acknowledges entry"]));
 }
 

@@ -3,8 +3,8 @@
 //! An entry is written `index/term`, followed by its command if that is text.
 
 use labrys_raft::{
-    Effect, Entry, HardState, Message, MessageBody, NodeId, Payload, PersistBatch, RefusalReason, Role,
-    Snapshot, Status, Wanted,
+    Effect, Entry, HardState, Message, MessageBody, NodeId, Payload, PersistBatch, RefusalReason,
+    Role, Snapshot, Status, Wanted,
 };
 
 /// Renders an entry as `5/2` or `5/2=text`.
@@ -24,14 +24,20 @@ pub fn entries<'a>(list: impl IntoIterator<Item = &'a Entry>) -> String {
     list.into_iter().map(entry).collect::<Vec<_>>().join(" ")
 }
 
-/// Renders a message as `1 -> 2 [t3] append …`. The fifth word (here `append`) is the kind that scenarios select with `kind=`.
+/// Renders a message as `1 -> 2 [t3] append …`. The fifth word (here `append`) is the kind that
+/// scenarios select with `kind=`.
 pub fn message(message: &Message) -> String {
     let Message { from, to, term, body } = message;
     let body = match body {
-        MessageBody::PreVote { last_index, last_term } => format!("pre-vote last={last_index}/{last_term}"),
+        MessageBody::PreVote { last_index, last_term } => {
+            format!("pre-vote last={last_index}/{last_term}")
+        }
         MessageBody::PreVoteReply { granted } => format!("pre-vote-reply {}", yes_or_no(*granted)),
         MessageBody::Vote { last_index, last_term, is_transfer } => {
-            format!("vote last={last_index}/{last_term}{}", if *is_transfer { " transfer" } else { "" })
+            format!(
+                "vote last={last_index}/{last_term}{}",
+                if *is_transfer { " transfer" } else { "" }
+            )
         }
         MessageBody::TimeoutNow => "timeout-now".to_owned(),
         MessageBody::Removed => "removed".to_owned(),
@@ -41,7 +47,10 @@ pub fn message(message: &Message) -> String {
         }
         MessageBody::VoteReply { granted } => format!("vote-reply {}", yes_or_no(*granted)),
         MessageBody::Append { prev_index, prev_term, entries: list, commit, round } => {
-            format!("append prev={prev_index}/{prev_term} [{}] commit={commit} round={round}", entries(list))
+            format!(
+                "append prev={prev_index}/{prev_term} [{}] commit={commit} round={round}",
+                entries(list)
+            )
         }
         MessageBody::AppendReply { round, outcome: Ok(matched) } => {
             format!("append-reply ok match={matched} round={round}")
@@ -77,8 +86,9 @@ pub fn snapshot(snapshot: &Snapshot) -> String {
 /// Renders a hard state as `term 3, vote for 1`.
 pub fn hard_state(hard_state: &HardState) -> String {
     let HardState { term, voted_for } = hard_state;
-    voted_for
-        .map_or(format!("term {term}, no vote"), |candidate| format!("term {term}, vote for {candidate}"))
+    voted_for.map_or(format!("term {term}, no vote"), |candidate| {
+        format!("term {term}, vote for {candidate}")
+    })
 }
 
 pub fn batch(batch: &PersistBatch) -> String {
@@ -115,15 +125,21 @@ pub fn effect(node: NodeId, effect: &Effect) -> String {
             let until = valid_until_ms.map(|ms| format!(", until {ms} ms")).unwrap_or_default();
             format!("{node} read {token} is ready at {index}{until}")
         }
-        Effect::TransferDone { token, leader } => format!("{node} transfer {token} is done: {leader} leads"),
-        Effect::Refused { token, reason } => format!("{node} refuses {token}: {}", refusal(*reason)),
+        Effect::TransferDone { token, leader } => {
+            format!("{node} transfer {token} is done: {leader} leads")
+        }
+        Effect::Refused { token, reason } => {
+            format!("{node} refuses {token}: {}", refusal(*reason))
+        }
         Effect::RoleChanged { term, role: new_role, leader } => {
             let leader = leader.map_or("unknown".to_owned(), |leader| leader.to_string());
             format!("{node} is {} in term {term}, leader {leader}", role(*new_role))
         }
         Effect::RemovedFromCluster => format!("{node} is told that it was removed"),
         Effect::FollowerLostLog { follower, acknowledged } => {
-            format!("{node} sees that {follower} has lost its log, acknowledged up to {acknowledged}")
+            format!(
+                "{node} sees that {follower} has lost its log, acknowledged up to {acknowledged}"
+            )
         }
         Effect::MembershipChanged { index, membership } => {
             format!("{node} is in the configuration of {index}: {membership}")

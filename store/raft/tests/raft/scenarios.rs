@@ -1,7 +1,9 @@
-//! Runs the scenario files in `tests/scenarios`. Each case is a command, `----`, and the expected output.
+//! Runs the scenario files in `tests/scenarios`. Each case is a command, `----`, and the expected
+//! output.
 //!
-//! `REWRITE=1 cargo test -p labrys-raft --test raft scenario` re-records the output; review the diff before committing.
-//! An oracle violation fails the test, unless a defect is enabled, in which case it is part of the output.
+//! `REWRITE=1 cargo test -p labrys-raft --test raft scenario` re-records the output; review the
+//! diff before committing. An oracle violation fails the test, unless a defect is enabled, in which
+//! case it is part of the output.
 //!
 //! | verb | what it does |
 //! | --- | --- |
@@ -25,25 +27,27 @@
 //! | `reconnect` | heals all partitions |
 //! | `status`, `logs`, `disks`, `members`, `network` | prints the state of `node=` or of all nodes |
 //!
-//! `read` uses ReadIndex unless `mode=` is `log`, `follower`, `lease` or `local`. A read at a paused node models a node that is paused
-//! within a step, between its tick and the read.
+//! `read` uses ReadIndex unless `mode=` is `log`, `follower`, `lease` or `local`. A read at a
+//! paused node models a node that is paused within a step, between its tick and the read.
 //!
 //! The options of `cluster` are:
 //!
 //! - `down=(…)`: these nodes are not started.
 //! - `voters=M`: the nodes with ids above M are not members yet.
-//! - `pre-vote=no`, `check-quorum=no`, `lease-reads=yes`, `batch=`, `batch-bytes=`, `inflight=`, `pending=`, `kept=`, `chunk=` and
-//!   `defect=` set the `Config` of every node.
+//! - `pre-vote=no`, `check-quorum=no`, `lease-reads=yes`, `batch=`, `batch-bytes=`, `inflight=`,
+//!   `pending=`, `kept=`, `chunk=` and `defect=` set the `Config` of every node.
 //! - `watch-disk=no` disables the oracle's durability checks.
 //! - `disk=manual` and `apply=manual` leave syncing and applying to the script.
-//! - An input line such as `2: log=1,1,3 term=4 vote=1` sets the contents of node 2's disk. `log=` lists the terms of its entries.
+//! - An input line such as `2: log=1,1,3 term=4 vote=1` sets the contents of node 2's disk. `log=`
+//!   lists the terms of its entries.
 
 use std::fmt::Write;
 
 use bytes::Bytes;
 use datadriven::{DataDrivenError, TestCase, walk};
 use labrys_raft::{
-    Change, Config, Defect, Defects, Entry, HardState, LogIndex, Membership, NodeId, Payload, ReadMode, Term,
+    Change, Config, Defect, Defects, Entry, HardState, LogIndex, Membership, NodeId, Payload,
+    ReadMode, Term,
 };
 
 use crate::cluster::{Cluster, config};
@@ -90,7 +94,8 @@ impl Script {
             "status" | "logs" | "disks" | "members" | "network" => self.show(case)?,
             _ => {
                 if let Err(violation) = self.act(case)? {
-                    // Without a defect, a violation fails the test, so that `REWRITE=1` cannot record it as expected output.
+                    // Without a defect, a violation fails the test, so that `REWRITE=1` cannot
+                    // record it as expected output.
                     if self.cluster.servers.iter().all(|server| server.config.defects.is_empty()) {
                         return Err(DataDrivenError::Argument(violation.to_string()));
                     }
@@ -100,8 +105,9 @@ impl Script {
             }
         };
         let lines = self.cluster.trace.take().unwrap_or_default();
-        let lines =
-            lines.into_iter().filter(|line| !quiet || !(line.contains(" -> ") || line.contains(" writes ")));
+        let lines = lines
+            .into_iter()
+            .filter(|line| !quiet || !(line.contains(" -> ") || line.contains(" writes ")));
         let output = lines.fold(shown, |mut output, line| {
             output.push_str(&line);
             output.push('\n');
@@ -115,7 +121,8 @@ impl Script {
         let template = self.template(case, count)?;
         let voters: u64 = case.try_take_arg("voters")?.unwrap_or(count);
         let configs = (1..=count).map(|id| {
-            let initial = if id <= voters { config(1, voters).initial } else { Membership::default() };
+            let initial =
+                if id <= voters { config(1, voters).initial } else { Membership::default() };
             Config { id: NodeId(id), initial, ..template.clone() }
         });
         *self = Script { cluster: Cluster::new(configs), ..Script::new() };
@@ -127,7 +134,9 @@ impl Script {
             self.fill_disk(line)?;
         }
         let down: Vec<u64> = case.try_take_args("down")?.unwrap_or_default();
-        for position in (0..count as usize).filter(|position| !down.contains(&(*position as u64 + 1))) {
+        for position in
+            (0..count as usize).filter(|position| !down.contains(&(*position as u64 + 1)))
+        {
             self.start(position, 0)?;
         }
         self.show_status(&self.all())
@@ -153,7 +162,8 @@ impl Script {
             *limit = case.try_take_arg(name)?.unwrap_or(*limit);
         }
         template.kept_entries = case.try_take_arg("kept")?.unwrap_or(template.kept_entries);
-        template.snapshot_chunk_bytes = case.try_take_arg("chunk")?.unwrap_or(template.snapshot_chunk_bytes);
+        template.snapshot_chunk_bytes =
+            case.try_take_arg("chunk")?.unwrap_or(template.snapshot_chunk_bytes);
         let defect = case.try_take_arg::<Defect>("defect")?;
         template.defects = defect.map_or(Defects::NONE, |defect| Defects::NONE.with(defect));
         Ok(template)
@@ -177,7 +187,8 @@ impl Script {
             }
         }
         let last_term = disk.entries.last().map_or(Term(0), |entry| entry.term);
-        disk.hard_state = HardState { term: disk.hard_state.term.max(last_term), ..disk.hard_state };
+        disk.hard_state =
+            HardState { term: disk.hard_state.term.max(last_term), ..disk.hard_state };
         Ok(())
     }
 
@@ -189,24 +200,36 @@ impl Script {
         match case.directive.as_str() {
             "automatic" => {
                 self.automatic_disk = take_yes_or_no(case, "disk")?.unwrap_or(self.automatic_disk);
-                self.automatic_apply = take_yes_or_no(case, "apply")?.unwrap_or(self.automatic_apply);
+                self.automatic_apply =
+                    take_yes_or_no(case, "apply")?.unwrap_or(self.automatic_apply);
                 Ok(self.settle_servers())
             }
-            "timeout" => Ok(self.on_each(&positions, |cluster, position| cluster.tick(position, 200))),
-            "tick" => Ok(self.on_each(&positions, |cluster, position| cluster.tick(position, by_ms))),
+            "timeout" => {
+                Ok(self.on_each(&positions, |cluster, position| cluster.tick(position, 200)))
+            }
+            "tick" => {
+                Ok(self.on_each(&positions, |cluster, position| cluster.tick(position, by_ms)))
+            }
             "deliver" | "drop" | "duplicate" => self.move_messages(case, count),
             "settle" => Ok(self.settle()),
-            "sync" => Ok(self.on_each(&positions, |cluster, position| cluster.sync(position, count))),
-            "apply" => Ok(self.on_each(&positions, |cluster, position| cluster.apply(position, count))),
+            "sync" => {
+                Ok(self.on_each(&positions, |cluster, position| cluster.sync(position, count)))
+            }
+            "apply" => {
+                Ok(self.on_each(&positions, |cluster, position| cluster.apply(position, count)))
+            }
             "snapshot" => {
                 for position in positions {
                     let taken = self.cluster.take_snapshot(position);
-                    let what = taken.map_or("nothing new".to_owned(), |taken| render::snapshot(&taken));
+                    let what =
+                        taken.map_or("nothing new".to_owned(), |taken| render::snapshot(&taken));
                     self.cluster.note(|| format!("{} takes {what}", position + 1));
                 }
                 Ok(self.settle_servers())
             }
-            "work" => Ok(self.on_each(&positions, |cluster, position| cluster.work(position, count))),
+            "work" => {
+                Ok(self.on_each(&positions, |cluster, position| cluster.work(position, count)))
+            }
             "damage" => {
                 positions
                     .iter()
@@ -227,11 +250,15 @@ impl Script {
             }
             "read" => {
                 let mode = take_read_mode(case)?;
-                Ok(self.on_each(&positions, |cluster, position| cluster.read(position, mode).map(drop)))
+                Ok(self.on_each(&positions, |cluster, position| {
+                    cluster.read(position, mode).map(drop)
+                }))
             }
             "transfer" => {
                 let target = case.try_take_arg::<u64>("to")?.map(NodeId);
-                Ok(self.on_each(&positions, |cluster, position| cluster.transfer(position, target).map(drop)))
+                Ok(self.on_each(&positions, |cluster, position| {
+                    cluster.transfer(position, target).map(drop)
+                }))
             }
             "crash" => {
                 for position in positions {
@@ -242,26 +269,33 @@ impl Script {
             }
             "wipe" => {
                 self.cluster.oracle.has_lost_logs = true;
-                positions.iter().for_each(|position| self.cluster.servers[*position].disk = Disk::default());
+                positions
+                    .iter()
+                    .for_each(|position| self.cluster.servers[*position].disk = Disk::default());
                 Ok(Ok(()))
             }
             "start" => {
                 let applied: u64 = case.try_take_arg("applied")?.unwrap_or(0);
-                Ok(positions.iter().try_for_each(|position| self.cluster.start(*position, LogIndex(applied))))
+                Ok(positions
+                    .iter()
+                    .try_for_each(|position| self.cluster.start(*position, LogIndex(applied))))
             }
             "pause" => {
                 positions.iter().for_each(|position| self.cluster.servers[*position].paused = true);
                 Ok(Ok(()))
             }
             "resume" => {
-                positions.iter().for_each(|position| self.cluster.servers[*position].paused = false);
+                positions
+                    .iter()
+                    .for_each(|position| self.cluster.servers[*position].paused = false);
                 Ok(self.on_each(&positions, |cluster, position| cluster.tick(position, by_ms)))
             }
             "partition" => {
                 let one_way = case.take_flag("one-way")?;
                 let a: Vec<u64> = case.take_args("a")?;
                 let b: Vec<u64> = case.take_args("b")?;
-                for (x, y) in a.iter().flat_map(|x| b.iter().map(move |y| (NodeId(*x), NodeId(*y)))) {
+                for (x, y) in a.iter().flat_map(|x| b.iter().map(move |y| (NodeId(*x), NodeId(*y))))
+                {
                     self.cut.push((x, y));
                     if !one_way {
                         self.cut.push((y, x));
@@ -337,16 +371,20 @@ impl Script {
                 && kind
                     .as_deref()
                     .is_none_or(|kind| render::message(&message).split(' ').nth(4) == Some(kind));
-            if matches && chosen.len() < count { chosen.push(message) } else { others.push(message) }
+            if matches && chosen.len() < count {
+                chosen.push(message)
+            } else {
+                others.push(message)
+            }
         }
         if latest {
             others.reverse();
         }
         self.cluster.network = others;
         match case.directive.as_str() {
-            "drop" => chosen
-                .iter()
-                .for_each(|message| self.cluster.note(|| format!("lost: {}", render::message(message)))),
+            "drop" => chosen.iter().for_each(|message| {
+                self.cluster.note(|| format!("lost: {}", render::message(message)))
+            }),
             "duplicate" => {
                 let twice = chosen.iter().chain(&chosen).cloned();
                 self.cluster.network.extend(twice);
@@ -358,8 +396,8 @@ impl Script {
 
     fn deliver(&mut self, message: labrys_raft::Message) -> Result<(), Violation> {
         let to = Cluster::position(message.to);
-        let is_undeliverable =
-            self.cut.contains(&(message.from, message.to)) || self.cluster.servers[to].node.is_none();
+        let is_undeliverable = self.cut.contains(&(message.from, message.to))
+            || self.cluster.servers[to].node.is_none();
         if is_undeliverable {
             self.cluster.note(|| format!("lost: {}", render::message(&message)));
             return Ok(());
@@ -376,9 +414,11 @@ impl Script {
     fn settle(&mut self) -> Result<(), Violation> {
         for _ in 0..MAX_MESSAGES {
             self.settle_servers()?;
-            let paused =
-                |message: &labrys_raft::Message| self.cluster.servers[Cluster::position(message.to)].paused;
-            let Some(position) = self.cluster.network.iter().position(|message| !paused(message)) else {
+            let paused = |message: &labrys_raft::Message| {
+                self.cluster.servers[Cluster::position(message.to)].paused
+            };
+            let Some(position) = self.cluster.network.iter().position(|message| !paused(message))
+            else {
                 return Ok(());
             };
             let message = self.cluster.network.remove(position);
@@ -394,7 +434,12 @@ impl Script {
             "logs" => Ok(self.show_logs(&positions)),
             "disks" => Ok(self.show_disks(&positions)),
             "members" => Ok(self.show_members(&positions)),
-            _ => Ok(self.cluster.network.iter().map(|message| render::message(message) + "\n").collect()),
+            _ => Ok(self
+                .cluster
+                .network
+                .iter()
+                .map(|message| render::message(message) + "\n")
+                .collect()),
         }
     }
 
@@ -406,7 +451,8 @@ impl Script {
         Ok(positions.iter().map(line).collect())
     }
 
-    /// Lists the terms of each node's in-memory entries. A `|` follows the last entry known to be committed.
+    /// Lists the terms of each node's in-memory entries. A `|` follows the last entry known to be
+    /// committed.
     fn show_logs(&self, positions: &[usize]) -> String {
         let mut output = String::new();
         for position in positions {
@@ -433,7 +479,8 @@ impl Script {
     fn show_members(&self, positions: &[usize]) -> String {
         let line = |position: &usize| {
             let node = self.cluster.servers[*position].node.as_ref();
-            node.map(|node| format!("{}: {}\n", position + 1, node.membership())).unwrap_or_default()
+            node.map(|node| format!("{}: {}\n", position + 1, node.membership()))
+                .unwrap_or_default()
         };
         positions.iter().map(line).collect()
     }
@@ -442,8 +489,10 @@ impl Script {
         let line = |position: &usize| {
             let disk = &self.cluster.servers[*position].disk;
             let hard_state = render::hard_state(&disk.hard_state);
-            let snapshots =
-                disk.snapshots.iter().map(|(snapshot, _)| format!("{}; ", render::snapshot(snapshot)));
+            let snapshots = disk
+                .snapshots
+                .iter()
+                .map(|(snapshot, _)| format!("{}; ", render::snapshot(snapshot)));
             format!(
                 "{}: {hard_state}; {}log [{}]; {} unsynced\n",
                 position + 1,

@@ -1,8 +1,9 @@
-//! Random schedules: message loss, duplication and reordering, one-way and two-way partitions, crashes that lose
-//! unsynced data, pauses, clock jumps, snapshots and compaction. Then all faults heal, and the cluster must elect a
-//! leader, commit and converge.
+//! Random schedules: message loss, duplication and reordering, one-way and two-way partitions,
+//! crashes that lose unsynced data, pauses, clock jumps, snapshots and compaction. Then all faults
+//! heal, and the cluster must elect a leader, commit and converge.
 //!
-//! A schedule is a function of its seed. By default 1,000 are run, and 10,000 at night; `LABRYS_RAFT_SCHEDULES` overrides that number.
+//! A schedule is a function of its seed. By default 1,000 are run, and 10,000 at night;
+//! `LABRYS_RAFT_SCHEDULES` overrides that number.
 
 use labrys_raft::{Config, Defects, Input, LogIndex, Membership, NodeId};
 use rand::seq::IndexedRandom;
@@ -19,7 +20,8 @@ const STEPS: usize = 1500;
 /// The cluster must recover within this many election timeouts after healing.
 const RECOVERY_ELECTION_TIMEOUTS: u64 = 40;
 
-/// While the clocks stand still, the nodes must stop sending messages within this many rounds of delivery.
+/// While the clocks stand still, the nodes must stop sending messages within this many rounds of
+/// delivery.
 const MAX_ROUND_TRIPS: usize = 5000;
 
 /// A step of a schedule.
@@ -52,7 +54,8 @@ pub struct SimulationOptions {
     pub ignores_disk: bool,
     /// Makes node 1's disk acknowledge this data without writing it.
     pub first_disk_loses: Option<Loss>,
-    /// Stresses compaction: many proposals and snapshots, no retained entries, and lagging followers.
+    /// Stresses compaction: many proposals and snapshots, no retained entries, and lagging
+    /// followers.
     pub compacts: bool,
     /// Whether to record a trace.
     pub traces: bool,
@@ -94,7 +97,8 @@ impl Simulation {
         }
         let spare = adapt_to_operators(&mut rng, &mut template, &weights);
         let configs = (1..=count + spare).map(|id| {
-            let initial = if id <= count { template.initial.clone() } else { Membership::default() };
+            let initial =
+                if id <= count { template.initial.clone() } else { Membership::default() };
             Config { id: NodeId(id), seed: seed ^ id, initial, ..template.clone() }
         });
         let mut cluster = Cluster::new(configs);
@@ -121,12 +125,15 @@ impl Simulation {
     /// Runs the random steps, then heals the cluster.
     pub fn run(&mut self) -> Result<(), Violation> {
         for _ in 0..STEPS {
-            let (action, _) =
-                *self.weights.choose_weighted(&mut self.rng, |(_, weight)| *weight).expect("weights");
+            let (action, _) = *self
+                .weights
+                .choose_weighted(&mut self.rng, |(_, weight)| *weight)
+                .expect("weights");
             self.act(action)?;
         }
         self.heal()?;
-        let statuses = (0..self.cluster.servers.len()).filter_map(|position| self.cluster.status(position));
+        let statuses =
+            (0..self.cluster.servers.len()).filter_map(|position| self.cluster.status(position));
         let terms = statuses.map(|status| status.term.0 as usize).max().unwrap_or(0);
         self.cluster.oracle.counts.insert("terms", terms);
         Ok(())
@@ -172,7 +179,9 @@ impl Simulation {
             Action::Resume => self.resume_one(),
             Action::JumpClock => self.on_random_server(|simulation, position| {
                 let by_ms = simulation.rng.random_range(1..400);
-                simulation.cluster.note(|| format!("-- clock of node {} jumps by {by_ms}", position + 1));
+                simulation
+                    .cluster
+                    .note(|| format!("-- clock of node {} jumps by {by_ms}", position + 1));
                 simulation.cluster.tick(position, by_ms)
             }),
             Action::TakeSnapshot => self.on_random_server(|simulation, position| {
@@ -200,15 +209,17 @@ impl Simulation {
         positions.choose(&mut self.rng).copied()
     }
 
-    /// Runs `action` on a server that a client would pick: usually a node that believes it is the leader, even if
-    /// it has been deposed.
+    /// Runs `action` on a server that a client would pick: usually a node that believes it is the
+    /// leader, even if it has been deposed.
     pub fn on_client_server(
         &mut self,
         action: impl FnOnce(&mut Simulation, usize) -> Result<(), Violation>,
     ) -> Result<(), Violation> {
         let running = self.cluster.running();
         let leads = |position: &usize| {
-            self.cluster.status(*position).is_some_and(|status| status.role == labrys_raft::Role::Leader)
+            self.cluster
+                .status(*position)
+                .is_some_and(|status| status.role == labrys_raft::Role::Leader)
         };
         let leaders: Vec<usize> = running.iter().copied().filter(leads).collect();
         let from = if leaders.is_empty() || self.rng.random_bool(0.05) { running } else { leaders };
@@ -216,7 +227,8 @@ impl Simulation {
         position.map_or(Ok(()), |position| action(self, position))
     }
 
-    /// Delivers up to three messages. Consecutive messages for the same node are passed to it in a single step.
+    /// Delivers up to three messages. Consecutive messages for the same node are passed to it in a
+    /// single step.
     fn deliver(&mut self) -> Result<(), Violation> {
         let mut together = Vec::new();
         let mut receiver = None;
@@ -235,7 +247,8 @@ impl Simulation {
         }
     }
 
-    /// Takes a message off the network. Returns `None` if there is none, if it is lost, or if its recipient is paused.
+    /// Takes a message off the network. Returns `None` if there is none, if it is lost, or if its
+    /// recipient is paused.
     fn take_message(&mut self) -> Option<labrys_raft::Message> {
         if self.cluster.network.is_empty() {
             return None;
@@ -302,8 +315,11 @@ impl Simulation {
     fn start(&mut self, position: usize) -> Result<(), Violation> {
         let server = &self.cluster.servers[position];
         let (lowest, highest) = server.disk.applicable(&server.machine);
-        let applied =
-            if self.rng.random_bool(0.5) { lowest.0 } else { self.rng.random_range(lowest.0..=highest.0) };
+        let applied = if self.rng.random_bool(0.5) {
+            lowest.0
+        } else {
+            self.rng.random_range(lowest.0..=highest.0)
+        };
         self.cluster.note(|| format!("-- node {} starts", position + 1));
         self.cluster.start(position, LogIndex(applied))
     }
@@ -315,8 +331,8 @@ impl Simulation {
         self.cluster.tick(position, 0)
     }
 
-    /// Heals all faults. The cluster must then elect a leader, commit a new entry everywhere, and complete every
-    /// operation.
+    /// Heals all faults. The cluster must then elect a leader, commit a new entry everywhere, and
+    /// complete every operation.
     fn heal(&mut self) -> Result<(), Violation> {
         self.cluster.note(|| "-- everything is healed".to_owned());
         self.cut.iter_mut().for_each(|row| row.fill(false));
@@ -327,7 +343,8 @@ impl Simulation {
             }
         }
         let mut proposed = None;
-        let rounds = RECOVERY_ELECTION_TIMEOUTS * self.cluster.servers[0].config.election_timeout_ms / 5;
+        let rounds =
+            RECOVERY_ELECTION_TIMEOUTS * self.cluster.servers[0].config.election_timeout_ms / 5;
         for _ in 0..rounds {
             for position in 0..self.cluster.servers.len() {
                 self.cluster.tick(position, 5)?;
@@ -380,12 +397,14 @@ impl Simulation {
 
     fn is_open_or_acknowledged(&self, token: labrys_raft::Token) -> bool {
         let oracle = &self.cluster.oracle;
-        oracle.acknowledged.contains_key(&token) || oracle.open_operations().any(|open| open == token)
+        oracle.acknowledged.contains_key(&token)
+            || oracle.open_operations().any(|open| open == token)
     }
 
     fn is_everywhere(&self, token: labrys_raft::Token) -> bool {
         let Some(index) = self.cluster.oracle.acknowledged.get(&token) else { return false };
-        self.current_members().all(|position| self.cluster.servers[position].machine.len() as u64 >= index.0)
+        self.current_members()
+            .all(|position| self.cluster.servers[position].machine.len() as u64 >= index.0)
     }
 
     fn check_final_state(&self) -> Result<(), Violation> {
@@ -398,13 +417,14 @@ impl Simulation {
         }
         let members: Vec<usize> = self.current_members().collect();
         let servers = self.cluster.servers.iter().enumerate();
-        let machines =
-            servers.map(|(position, server)| (server.machine.as_slice(), members.contains(&position)));
+        let machines = servers
+            .map(|(position, server)| (server.machine.as_slice(), members.contains(&position)));
         oracle.check_machines(machines)
     }
 
     fn summary(&self) -> Vec<String> {
-        let statuses = (0..self.cluster.servers.len()).filter_map(|position| self.cluster.status(position));
+        let statuses =
+            (0..self.cluster.servers.len()).filter_map(|position| self.cluster.status(position));
         statuses.map(|status| crate::render::status(&status)).collect()
     }
 }
@@ -424,7 +444,8 @@ fn random_config(rng: &mut ChaCha8Rng, count: u64) -> Config {
     }
 }
 
-/// Returns random action weights. Each kind of fault is omitted with probability 1/2 (swarm testing).
+/// Returns random action weights. Each kind of fault is omitted with probability 1/2 (swarm
+/// testing).
 fn random_weights(rng: &mut ChaCha8Rng) -> Vec<(Action, u32)> {
     let mut weights = vec![
         (Action::Deliver, 300),

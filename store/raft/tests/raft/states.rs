@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 use std::hash::{DefaultHasher, Hasher};
 
 use labrys_raft::{
-    Config, Input, LogIndex, Message, MessageBody, Node, NodeId, ReadMode, Recovered, Sequence, Term, Token,
+    Config, Input, LogIndex, Message, MessageBody, Node, NodeId, ReadMode, Recovered, Sequence,
+    Term, Token,
 };
 
 use crate::cluster::config;

@@ -1,7 +1,8 @@
 //! The part of etcd's v3 API that a node serves, and gRPC's health check.
 //!
-//! The messages are written out, so that the build needs no `protoc`. A request has all of etcd's fields, so that none is ignored
-//! unnoticed. Messages of the same shape share a type, and the cases of a `oneof` are optional fields.
+//! The messages are written out, so that the build needs no `protoc`. A request has all of etcd's
+//! fields, so that none is ignored unnoticed. Messages of the same shape share a type, and the
+//! cases of a `oneof` are optional fields.
 
 #![allow(missing_docs, reason = "https://etcd.io/docs/v3.5/learning/api/ describes the messages")]
 
@@ -176,7 +177,8 @@ pub struct Compare {
     pub range_end: Bytes,
 }
 
-/// Its items stay encoded until they have been counted, since one of two bytes takes 300 when it is decoded.
+/// Its items stay encoded until they have been counted, since one of two bytes takes 300 when it is
+/// decoded.
 #[derive(Clone, PartialEq, Message)]
 pub struct TxnRequest {
     /// Each is a [`Compare`].

@@ -1,4 +1,5 @@
-//! Request size limits. A node checks each request on arrival, which also bounds the size of log entries and replies.
+//! Request size limits. A node checks each request on arrival, which also bounds the size of log
+//! entries and replies.
 
 use std::fmt;
 use std::marker::PhantomData;
@@ -18,10 +19,11 @@ use crate::server::ClientRequest;
 pub const MAX_REQUEST_BYTES: usize = 3 * 1024 * 1024;
 /// Maximum items in each list of a transaction: conditions, steps, reads and writes.
 pub const MAX_ITEMS: usize = 1024;
-/// Maximum bytes that one transaction writes (and so the maximum size of a revision in a watch). The same limit applies to the bytes that
-/// it reads.
+/// Maximum bytes that one transaction writes (and so the maximum size of a revision in a watch).
+/// The same limit applies to the bytes that it reads.
 pub const MAX_TRANSACTION_BYTES: usize = 4 * 1024 * 1024;
-/// Maximum size of a gRPC message: a request, a reply, or a batch of Raft messages (at most 1 MiB or one command).
+/// Maximum size of a gRPC message: a request, a reply, or a batch of Raft messages (at most 1 MiB
+/// or one command).
 pub const MAX_MESSAGE_BYTES: usize = 8 * 1024 * 1024;
 
 /// The longest name in DNS, and a port.
@@ -33,8 +35,9 @@ const _: () = assert!(
         && MAX_TRANSACTION_BYTES < MAX_MESSAGE_BYTES
 );
 
-/// Deserializes a list of at most [`MAX_ITEMS`] items. Fails as soon as the list exceeds the limit, without decoding
-/// the rest, because an item of two bytes on the wire can take a hundred bytes in memory.
+/// Deserializes a list of at most [`MAX_ITEMS`] items. Fails as soon as the list exceeds the limit,
+/// without decoding the rest, because an item of two bytes on the wire can take a hundred bytes in
+/// memory.
 pub(crate) fn bounded_list<'de, T: Deserialize<'de>, D: Deserializer<'de>>(
     list: D,
 ) -> Result<Vec<T>, D::Error> {
@@ -65,13 +68,19 @@ pub(crate) fn bounded_list<'de, T: Deserialize<'de>, D: Deserializer<'de>>(
 /// Validates a request. The error is the reply for the client.
 pub fn check(request: &ClientRequest) -> Result<(), Reply> {
     if let ClientRequest::Change(Change::AddLearner { address, .. }) = request
-        && (address.len() > MAX_ADDRESS_BYTES || Remote::new(address, &Security::default()).is_err())
+        && (address.len() > MAX_ADDRESS_BYTES
+            || Remote::new(address, &Security::default()).is_err())
     {
-        return Err(Reply::failed(AttemptError::Malformed, "the address must have the form host:port"));
+        return Err(Reply::failed(
+            AttemptError::Malformed,
+            "the address must have the form host:port",
+        ));
     }
     let items = match request {
         ClientRequest::Write(command) => match &command.operation {
-            Operation::Transaction(all) => all.conditions.len().max(all.then.len()).max(all.otherwise.len()),
+            Operation::Transaction(all) => {
+                all.conditions.len().max(all.then.len()).max(all.otherwise.len())
+            }
             Operation::Commit(commit) => commit.reads.len().max(commit.writes.len()),
             _ => 1,
         },
@@ -80,13 +89,15 @@ pub fn check(request: &ClientRequest) -> Result<(), Reply> {
     let mut bytes = postcard::experimental::serialized_size(request).unwrap_or(usize::MAX);
     // Each lock has a copy of the primary key.
     if let ClientRequest::Write(command) = request
-        && let Operation::Shard(shard::Command::Prewrite { primary, writes, .. }) = &command.operation
+        && let Operation::Shard(shard::Command::Prewrite { primary, writes, .. }) =
+            &command.operation
     {
         bytes = bytes.max(primary.len() * writes.len());
     }
     if items > MAX_ITEMS || bytes > MAX_REQUEST_BYTES {
         let detail = format!(
-            "request too large: {bytes} bytes and {items} items in a list; the limits are {MAX_REQUEST_BYTES} and {MAX_ITEMS}"
+            "request too large: {bytes} bytes and {items} items in a list; the limits are \
+             {MAX_REQUEST_BYTES} and {MAX_ITEMS}"
         );
         return Err(Reply::failed(AttemptError::TooLarge, detail));
     }

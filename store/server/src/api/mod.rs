@@ -1,11 +1,12 @@
-//! The gRPC service of a node ([`node_server::Node`]). Its messages are this crate's types, encoded with postcard like
-//! the log.
+//! The gRPC service of a node ([`node_server::Node`]). Its messages are this crate's types, encoded
+//! with postcard like the log.
 //!
-//! - `ask`: client requests. The reply carries the outcome. A gRPC error other than `UNAUTHENTICATED` leaves the
-//!   outcome unknown.
+//! - `ask`: client requests. The reply carries the outcome. A gRPC error other than
+//!   `UNAUTHENTICATED` leaves the outcome unknown.
 //! - `watch`: the changes from a given revision on, in order, exactly once and grouped by revision.
 //! - `deliver`: Raft messages between nodes, which may be lost, duplicated or reordered.
-//! - `timestamps`: a batch of timestamps, if this node leads its group; see [`crate::percolator::oracle`].
+//! - `timestamps`: a batch of timestamps, if this node leads its group; see
+//!   [`crate::percolator::oracle`].
 //! - `status`, `take_snapshot`, `failpoints`: administration of this node.
 //!
 //! A node also serves the API of [`etcd`].
@@ -83,7 +84,8 @@ pub struct WatchRequest {
 pub enum WatchReply {
     /// A batch of changes, possibly empty.
     Changes(ChangeBatch),
-    /// The next revision to report has been compacted, so the watch ends. `first` is the oldest revision that can be watched.
+    /// The next revision to report has been compacted, so the watch ends. `first` is the oldest
+    /// revision that can be watched.
     Compacted { first: Revision },
 }
 
@@ -105,10 +107,11 @@ pub struct NodeStatus {
     pub applied_index: u64,
     /// The last index in the newest snapshot, or 0 if there is none.
     pub snapshot_index: u64,
-    /// Digest of everything applied. Nodes with the same `applied_index` and different digests have diverged.
+    /// Digest of everything applied. Nodes with the same `applied_index` and different digests have
+    /// diverged.
     pub digest: u64,
-    /// Digest at the requested index. `None` if no index was requested, if that index is not applied yet, or if its digest is no
-    /// longer retained.
+    /// Digest at the requested index. `None` if no index was requested, if that index is not
+    /// applied yet, or if its digest is no longer retained.
     pub digest_at_index: Option<u64>,
     pub uptime_ms: u64,
     /// Recent leader changes seen by this node, oldest first.
@@ -133,7 +136,8 @@ pub struct LeaderChange {
 pub struct SnapshotTaken {
     /// The last index in the snapshot.
     pub index: u64,
-    /// Total size of the log segments, after deleting those that the snapshot covers if the request asked for that.
+    /// Total size of the log segments, after deleting those that the snapshot covers if the request
+    /// asked for that.
     pub log_bytes: u64,
 }
 
@@ -187,7 +191,8 @@ impl<T, U: DeserializeOwned> Decoder for Postcard<T, U> {
         let length = buffer.remaining();
         let decoded = postcard::from_bytes(buffer.chunk());
         buffer.advance(length);
-        let refused = |error| Status::invalid_argument(format!("cannot decode the message: {error}"));
+        let refused =
+            |error| Status::invalid_argument(format!("cannot decode the message: {error}"));
         decoded.map(Some).map_err(refused)
     }
 }

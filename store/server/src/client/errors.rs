@@ -1,19 +1,22 @@
 //! Client errors, and what each implies about the outcome.
 //!
-//! A *definite* error means that the attempt has not taken effect and never will. After an *indefinite* error, the
-//! attempt may have taken effect, or may still do so. Wrongly calling an error definite makes a correct store look broken, while wrongly
-//! calling it indefinite only slows the checker down. Errors are therefore indefinite unless proven otherwise.
+//! A *definite* error means that the attempt has not taken effect and never will. After an
+//! *indefinite* error, the attempt may have taken effect, or may still do so. Wrongly calling an
+//! error definite makes a correct store look broken, while wrongly calling it indefinite only slows
+//! the checker down. Errors are therefore indefinite unless proven otherwise.
 //!
-//! An *operation* may have several attempts. It fails definitely only if every attempt failed definitely, because an earlier attempt
-//! may still be in flight. If any attempt succeeds, the operation succeeds: the attempts of a write share a session and sequence number,
-//! so the store executes only one of them. Reads change nothing, so their failures are always definite.
+//! An *operation* may have several attempts. It fails definitely only if every attempt failed
+//! definitely, because an earlier attempt may still be in flight. If any attempt succeeds, the
+//! operation succeeds: the attempts of a write share a session and sequence number, so the store
+//! executes only one of them. Reads change nothing, so their failures are always definite.
 
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
-/// Declares each error with its variant, name, definiteness, and the reason why it is or is not definite.
+/// Declares each error with its variant, name, definiteness, and the reason why it is or is not
+/// definite.
 macro_rules! table {
     ($($variant:ident $name:literal $definite:literal $why:literal)*) => {
         /// The error of one attempt.

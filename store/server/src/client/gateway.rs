@@ -1,5 +1,6 @@
-//! The client of the sharded store. A transaction is [`GatewayClient::begin`], any number of reads at that snapshot, and one
-//! [`GatewayClient::commit`]. The caller buffers its writes, so reads do not see them.
+//! The client of the sharded store. A transaction is [`GatewayClient::begin`], any number of reads
+//! at that snapshot, and one [`GatewayClient::commit`]. The caller buffers its writes, so reads do
+//! not see them.
 
 use std::time::Duration;
 
@@ -24,8 +25,12 @@ pub struct GatewayClient {
 }
 
 impl GatewayClient {
-    /// Creates a client for `addresses` (`host:port`), in order of preference. It connects on first use.
-    pub fn connect(addresses: &[String], security: &Security) -> Result<GatewayClient, AddressError> {
+    /// Creates a client for `addresses` (`host:port`), in order of preference. It connects on first
+    /// use.
+    pub fn connect(
+        addresses: &[String],
+        security: &Security,
+    ) -> Result<GatewayClient, AddressError> {
         let remotes = addresses.iter().zip(Remote::all(addresses, security)?);
         let gateways = remotes.map(|(address, remote)| (address.clone(), remote, None)).collect();
         Ok(GatewayClient { gateways, last: 0 })
@@ -36,13 +41,16 @@ impl GatewayClient {
         &self.gateways[self.last].0
     }
 
-    /// Returns a new timestamp. As a snapshot, it includes every commit that was acknowledged before this call.
+    /// Returns a new timestamp. As a snapshot, it includes every commit that was acknowledged
+    /// before this call.
     pub async fn begin(&mut self, deadline: Instant) -> Result<Timestamp, Error> {
-        let send = |mut gateway: Connection, timeout_ms| async move { gateway.begin(timeout_ms).await };
+        let send =
+            |mut gateway: Connection, timeout_ms| async move { gateway.begin(timeout_ms).await };
         self.call(deadline, Error::Unavailable, send).await
     }
 
-    /// Returns the value of `key` at `snapshot`, which must come from [`GatewayClient::begin`] or a commit.
+    /// Returns the value of `key` at `snapshot`, which must come from [`GatewayClient::begin`] or a
+    /// commit.
     pub async fn get(
         &mut self,
         key: &Bytes,
@@ -74,7 +82,8 @@ impl GatewayClient {
         Ok(rows)
     }
 
-    /// Applies all of `writes` or none, and returns the commit timestamp. Fails if one of the keys has changed since `snapshot`.
+    /// Applies all of `writes` or none, and returns the commit timestamp. Fails if one of the keys
+    /// has changed since `snapshot`.
     pub async fn commit(
         &mut self,
         snapshot: Timestamp,
@@ -94,7 +103,8 @@ impl GatewayClient {
         self.call(deadline, Error::Unknown, send).await
     }
 
-    /// Sends a request at most once. `in_doubt` makes the error for a request that may have arrived.
+    /// Sends a request at most once. `in_doubt` makes the error for a request that may have
+    /// arrived.
     async fn call<T, F>(
         &mut self,
         deadline: Instant,
@@ -112,7 +122,8 @@ impl GatewayClient {
                 break;
             }
             self.last = position;
-            let connect = || Stub::new(remote.lazy_channel()).max_decoding_message_size(MAX_MESSAGE_BYTES);
+            let connect =
+                || Stub::new(remote.lazy_channel()).max_decoding_message_size(MAX_MESSAGE_BYTES);
             let timeout_ms = u64::try_from(timeout.as_millis()).unwrap_or(u64::MAX);
             let sent = send(connection.get_or_insert_with(connect).clone(), timeout_ms);
             let (error, detail) = match timeout_at(deadline, sent).await {

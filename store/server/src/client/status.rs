@@ -59,8 +59,9 @@ impl StatusClient {
         self.finish_request(reply)
     }
 
-    /// Makes the node take a snapshot, and waits until it is durable. With `shrinks_log`, the node also deletes the log segments that
-    /// the snapshot covers. Even if this returns an error, the node may still complete the snapshot.
+    /// Makes the node take a snapshot, and waits until it is durable. With `shrinks_log`, the node
+    /// also deletes the log segments that the snapshot covers. Even if this returns an error, the
+    /// node may still complete the snapshot.
     pub async fn take_snapshot(
         &mut self,
         shrinks_log: bool,
@@ -71,8 +72,8 @@ impl StatusClient {
         self.finish_request(reply)
     }
 
-    /// Executes a failpoint command and returns the state of all failpoints. Fails unless the node was started with
-    /// `--failpoints`.
+    /// Executes a failpoint command and returns the state of all failpoints. Fails unless the node
+    /// was started with `--failpoints`.
     pub async fn failpoints(
         &mut self,
         command: FailpointCommand,
@@ -83,12 +84,19 @@ impl StatusClient {
         self.finish_request(reply)
     }
 
-    /// Allocates `count` consecutive timestamps and returns the first. Fails unless the node leads its group.
-    pub async fn timestamps(&mut self, count: u32, timeout: Duration) -> Result<Timestamp, StatusError> {
+    /// Allocates `count` consecutive timestamps and returns the first. Fails unless the node leads
+    /// its group.
+    pub async fn timestamps(
+        &mut self,
+        count: u32,
+        timeout: Duration,
+    ) -> Result<Timestamp, StatusError> {
         let mut connection = self.connection();
         let reply = tokio::time::timeout(timeout, connection.timestamps(count)).await;
-        self.finish_request(reply)?
-            .map_err(|error| StatusError { address: self.address.clone(), detail: error.to_string() })
+        self.finish_request(reply)?.map_err(|error| StatusError {
+            address: self.address.clone(),
+            detail: error.to_string(),
+        })
     }
 
     fn connection(&mut self) -> Connection {

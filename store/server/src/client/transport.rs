@@ -1,7 +1,8 @@
 //! Drives [`ClientLogic`] over tonic: connections, clocks and error translation.
 //!
-//! A connection is opened by the first request to its node, and dropped when the logic abandons it. Operations are
-//! cancel-safe: if one is cancelled, the next operation drops the connection that it was using, and never reuses its sequence number.
+//! A connection is opened by the first request to its node, and dropped when the logic abandons it.
+//! Operations are cancel-safe: if one is cancelled, the next operation drops the connection that it
+//! was using, and never reuses its sequence number.
 
 use std::error::Error;
 use std::hash::{BuildHasher, Hasher, RandomState};
@@ -22,8 +23,9 @@ use crate::machine::{Found, Operation, Query, Reading, SessionId, Written};
 use crate::security::{Security, Token, hint};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(300);
-/// HTTP/2 keepalive interval. A watch has no deadline, so it needs pings to detect a paused or unreachable node. Pings are also
-/// sent on idle connections, because a watch that waits for changes looks idle.
+/// HTTP/2 keepalive interval. A watch has no deadline, so it needs pings to detect a paused or
+/// unreachable node. Pings are also sent on idle connections, because a watch that waits for
+/// changes looks idle.
 const PING_INTERVAL: Duration = Duration::from_secs(1);
 /// The connection is dropped if a ping gets no reply within this time.
 const PING_TIMEOUT: Duration = Duration::from_secs(2);
@@ -112,15 +114,16 @@ impl Remote {
     }
 }
 
-/// Returns a random session id, derived from the operating system's randomness through `RandomState`.
+/// Returns a random session id, derived from the operating system's randomness through
+/// `RandomState`.
 pub(crate) fn random_session() -> u128 {
     let half = || u128::from(RandomState::new().build_hasher().finish());
     half() << 64 | half()
 }
 
 impl StoreClient {
-    /// Creates a client for `nodes` (`host:port`) that tries `nodes[preferred % nodes.len()]` first. It connects on
-    /// first use.
+    /// Creates a client for `nodes` (`host:port`) that tries `nodes[preferred % nodes.len()]`
+    /// first. It connects on first use.
     pub fn connect(
         nodes: Vec<String>,
         preferred: usize,
@@ -149,10 +152,15 @@ impl StoreClient {
     }
 
     /// Runs a request to completion. Returns within `timeout` plus one backoff.
-    pub async fn perform(&mut self, request: Request, timeout: Duration) -> Result<Success, ClientError> {
+    pub async fn perform(
+        &mut self,
+        request: Request,
+        timeout: Duration,
+    ) -> Result<Success, ClientError> {
         let mut actions = Vec::new();
         let now_ms = self.now_ms();
-        let deadline_ms = now_ms.saturating_add(u64::try_from(timeout.as_millis()).unwrap_or(u64::MAX));
+        let deadline_ms =
+            now_ms.saturating_add(u64::try_from(timeout.as_millis()).unwrap_or(u64::MAX));
         self.logic.begin(now_ms, request, deadline_ms, &mut actions);
         loop {
             let mut attempt = None;
@@ -167,7 +175,10 @@ impl StoreClient {
                 Some(attempt) => self.attempt(attempt).await,
                 None => {
                     let wake_at_ms = self.logic.wake_at_ms().unwrap_or(deadline_ms);
-                    tokio::time::sleep(Duration::from_millis(wake_at_ms.saturating_sub(self.now_ms()))).await;
+                    tokio::time::sleep(Duration::from_millis(
+                        wake_at_ms.saturating_sub(self.now_ms()),
+                    ))
+                    .await;
                     Event::Tick
                 }
             };
@@ -184,14 +195,19 @@ impl StoreClient {
     }
 
     /// Runs a write operation.
-    pub async fn write(&mut self, operation: Operation, timeout: Duration) -> Result<Written, ClientError> {
+    pub async fn write(
+        &mut self,
+        operation: Operation,
+        timeout: Duration,
+    ) -> Result<Written, ClientError> {
         match self.perform(Request::Write(operation), timeout).await? {
             Success::Written(written) => Ok(written),
             other => unreachable!("unexpected result of a write: {other:?}"),
         }
     }
 
-    /// Returns the value of `key`, or `None` if it does not exist. Linearizable unless the read mode is `Local`.
+    /// Returns the value of `key`, or `None` if it does not exist. Linearizable unless the read
+    /// mode is `Local`.
     pub async fn get(
         &mut self,
         key: impl Into<Bytes>,
@@ -221,14 +237,15 @@ impl StoreClient {
         let mut reply = exchanged.unwrap_or_else(timed_out);
         if let Reply::NotLeader { address, .. } = &mut reply {
             // Ignore a malformed leader hint.
-            *address = address.take().filter(|address| Remote::new(address, &self.security).is_ok());
+            *address =
+                address.take().filter(|address| Remote::new(address, &self.security).is_ok());
         }
         Event::Reply { request, reply }
     }
 
     async fn exchange(&mut self, attempt: Attempt) -> Reply {
-        // Check the limits before sending, so that an oversized request fails definitely. The node would reject it with a gRPC status,
-        // which counts as indefinite.
+        // Check the limits before sending, so that an oversized request fails definitely. The node
+        // would reject it with a gRPC status, which counts as indefinite.
         if let Err(refused) = check(&attempt.body) {
             return refused;
         }
@@ -284,7 +301,9 @@ mod tests {
     #[test]
     fn only_unauthenticated_is_a_definite_grpc_status() {
         for code in (0..=16).map(Code::from_i32) {
-            let Reply::Failed { error, .. } = from_status(&Status::new(code, "")) else { panic!("{code}") };
+            let Reply::Failed { error, .. } = from_status(&Status::new(code, "")) else {
+                panic!("{code}")
+            };
             assert_eq!(error.is_definite(), code == Code::Unauthenticated, "{error}");
         }
     }
@@ -300,7 +319,8 @@ mod tests {
 
     #[test]
     fn random_sessions_differ() {
-        let sessions: std::collections::BTreeSet<u128> = (0..1000).map(|_| random_session()).collect();
+        let sessions: std::collections::BTreeSet<u128> =
+            (0..1000).map(|_| random_session()).collect();
         assert_eq!(sessions.len(), 1000);
     }
 
@@ -308,7 +328,8 @@ mod tests {
     async fn a_refused_connection_is_definite() {
         // A port that was free a moment ago and that nobody listens on.
         let free = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
-        let mut client = StoreClient::connect(vec![free.to_string()], 0, ClientOptions::default()).unwrap();
+        let mut client =
+            StoreClient::connect(vec![free.to_string()], 0, ClientOptions::default()).unwrap();
         let error = client.put("k", "v", Duration::from_millis(50)).await.unwrap_err();
         assert_eq!((error.error, error.definite), (AttemptError::CannotConnect, true), "{error}");
     }

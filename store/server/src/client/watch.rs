@@ -1,7 +1,8 @@
 //! Watches that resume across connection losses and nodes.
 //!
-//! A watch tracks the last revision that it has fully seen, and resumes after it. It passes on everything that a node
-//! sends without filtering, so that a checker can see if a node repeats or skips a change.
+//! A watch tracks the last revision that it has fully seen, and resumes after it. It passes on
+//! everything that a node sends without filtering, so that a checker can see if a node repeats or
+//! skips a change.
 
 use std::time::{Duration, Instant};
 
@@ -41,8 +42,8 @@ pub struct Watch {
     remotes: Vec<Remote>,
     node: usize,
     range: RangeQuery,
-    /// The next revision to receive. `None` until the first event if no start was given; the node then starts at the next revision that
-    /// it applies.
+    /// The next revision to receive. `None` until the first event if no start was given; the node
+    /// then starts at the next revision that it applies.
     next: Option<Revision>,
     stream: Option<Streaming<WatchReply>>,
     waiting: std::collections::VecDeque<RevisionChanges>,
@@ -51,8 +52,8 @@ pub struct Watch {
 }
 
 impl Watch {
-    /// Creates a watch on `range` that starts at revision `from` or, with `None`, at the next revision that the node applies. It
-    /// tries `nodes[preferred]` first.
+    /// Creates a watch on `range` that starts at revision `from` or, with `None`, at the next
+    /// revision that the node applies. It tries `nodes[preferred]` first.
     pub fn new(
         nodes: &[String],
         preferred: usize,
@@ -132,7 +133,8 @@ impl Watch {
         }
     }
 
-    /// Receives one message, connecting first if necessary. The error says how the connection was lost.
+    /// Receives one message, connecting first if necessary. The error says how the connection was
+    /// lost.
     async fn receive(&mut self) -> Result<WatchReply, String> {
         let stream = match &mut self.stream {
             Some(stream) => stream,

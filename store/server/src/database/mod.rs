@@ -1,7 +1,9 @@
-//! The state on disk: sorted rows in a [redb](https://www.redb.org) B+tree (`docs/decisions/005-state-in-a-b-tree.md`).
+//! The state on disk: sorted rows in a [redb](https://www.redb.org) B+tree
+//! (`docs/decisions/005-state-in-a-b-tree.md`).
 //!
-//! The log is the source of durability. The state machine's tables keep their recent changes in memory, on top of a [`Checkpoint`].
-//! Another thread commits these changes now and then, together with their log position, which gives the next checkpoint.
+//! The log is the source of durability. The state machine's tables keep their recent changes in
+//! memory, on top of a [`Checkpoint`]. Another thread commits these changes now and then, together
+//! with their log position, which gives the next checkpoint.
 //!
 //! - `table`, `rows`: a sorted map on top of a checkpoint, with types and as bytes
 //! - `writer`: the transaction that makes a checkpoint
@@ -10,8 +12,9 @@
 //!
 //! # Failed reads
 //!
-//! A replica can neither skip an entry nor go on after half of one, so no caller in the state machine could handle a failed read.
-//! Such a read unwinds to [`catch_failure`] at the top of the thread, and the node exits.
+//! A replica can neither skip an entry nor go on after half of one, so no caller in the state
+//! machine could handle a failed read. Such a read unwinds to [`catch_failure`] at the top of the
+//! thread, and the node exits.
 
 mod pages;
 mod rows;
@@ -52,7 +55,8 @@ pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Runs `body`, and returns the error of a read that fails in it. A state machine that it was changing must not be used again.
+/// Runs `body`, and returns the error of a read that fails in it. A state machine that it was
+/// changing must not be used again.
 pub fn catch_failure<T>(body: impl FnOnce() -> T) -> Result<T, StorageError> {
     catch_unwind(AssertUnwindSafe(body))
         .map_err(|cause| *cause.downcast().unwrap_or_else(|panic| resume_unwind(panic)))
@@ -65,7 +69,8 @@ pub(crate) fn inconsistent(detail: impl fmt::Display) -> ! {
 
 fn encode(value: &impl Serialize) -> Vec<u8> {
     let size = postcard::experimental::serialized_size(value).unwrap_or(0);
-    postcard::to_extend(value, Vec::with_capacity(size)).expect("all our sequences have a known length")
+    postcard::to_extend(value, Vec::with_capacity(size))
+        .expect("all our sequences have a known length")
 }
 
 fn decode<T: DeserializeOwned>(bytes: &[u8]) -> T {
@@ -79,7 +84,8 @@ pub(crate) struct Database {
 }
 
 impl Database {
-    /// Creates a database. It has no [manifest](Database::manifest_name) until its first checkpoint is durable.
+    /// Creates a database. It has no [manifest](Database::manifest_name) until its first checkpoint
+    /// is durable.
     pub(crate) fn create(
         disk: &SharedDisk,
         name: &str,
@@ -118,7 +124,8 @@ impl Database {
             let transaction = self.tree.begin_read()?;
             let row = transaction.open_table(SNAPSHOT)?.get_owned(())?;
             let snapshot = row.and_then(|row| postcard::from_bytes(row.value()).ok());
-            let snapshot = snapshot.ok_or_else(|| redb::Error::Corrupted("no log position".to_owned()))?;
+            let snapshot =
+                snapshot.ok_or_else(|| redb::Error::Corrupted("no log position".to_owned()))?;
             Ok(Arc::new(Checkpoint {
                 snapshot,
                 rows: transaction.open_table(ROWS)?,
@@ -128,19 +135,24 @@ impl Database {
     }
 
     /// Runs calls of redb. If the disk made them fail, returns the disk's error.
-    fn attempt<T>(&self, calls: impl FnOnce() -> Result<T, redb::Error>) -> Result<T, StorageError> {
+    fn attempt<T>(
+        &self,
+        calls: impl FnOnce() -> Result<T, redb::Error>,
+    ) -> Result<T, StorageError> {
         calls().map_err(|error| self.pages.fail(StorageError::damaged(&self.pages.name, error)))
     }
 }
 
 impl Drop for Database {
-    /// Keeps redb from writing as it closes. So every start is a recovery, and a simulated crash is a true one.
+    /// Keeps redb from writing as it closes. So every start is a recovery, and a simulated crash is
+    /// a true one.
     fn drop(&mut self) {
         self.pages.fail(StorageError::FailedBefore);
     }
 }
 
-/// The rows at one log position, which is a snapshot to Raft. It is a read transaction, so its pages are not reused while it exists.
+/// The rows at one log position, which is a snapshot to Raft. It is a read transaction, so its
+/// pages are not reused while it exists.
 pub struct Checkpoint {
     /// The position, and the size and checksum of the rows as a stream.
     pub snapshot: Snapshot,
@@ -164,7 +176,8 @@ impl Checkpoint {
         &'a self,
         start: &[u8],
         end: &[u8],
-    ) -> impl DoubleEndedIterator<Item = (AccessGuard<'a, Raw>, AccessGuard<'a, Raw>)> + use<'a> {
+    ) -> impl DoubleEndedIterator<Item = (AccessGuard<'a, Raw>, AccessGuard<'a, Raw>)> + use<'a>
+    {
         self.or_unwind(self.rows.range(start..end)).map(|row| self.or_unwind(row))
     }
 

@@ -1,10 +1,13 @@
-//! The storage under redb: a file of pages, and a manifest with redb's header and a checksum of each page.
+//! The storage under redb: a file of pages, and a manifest with redb's header and a checksum of
+//! each page.
 //!
-//! redb verifies no checksum on an ordinary read. One in each row would miss a damaged branch, which hides rows, and one in each page
-//! would miss a lost write. So the checksums are kept apart from the pages, as in ZFS. They take 1 MiB for each GiB.
+//! redb verifies no checksum on an ordinary read. One in each row would miss a damaged branch,
+//! which hides rows, and one in each page would miss a lost write. So the checksums are kept apart
+//! from the pages, as in ZFS. They take 1 MiB for each GiB.
 //!
-//! The manifest is replaced by a rename, after the pages are synced, and that is the commit point. redb never overwrites a page that its
-//! last synced header refers to. So a torn page, or one whose sync has failed, is never read.
+//! The manifest is replaced by a rename, after the pages are synced, and that is the commit point.
+//! redb never overwrites a page that its last synced header refers to. So a torn page, or one whose
+//! sync has failed, is never read.
 
 use std::io;
 use std::sync::{Arc, Mutex, OnceLock};
@@ -68,7 +71,11 @@ pub(super) fn manifest_name(name: &str) -> String {
 }
 
 impl Pages {
-    pub(super) fn create(disk: &SharedDisk, name: &str, defects: Defects) -> Result<Pages, StorageError> {
+    pub(super) fn create(
+        disk: &SharedDisk,
+        name: &str,
+        defects: Defects,
+    ) -> Result<Pages, StorageError> {
         lock(disk).create(name).map_err(|source| StorageError::of("create", name, source))?;
         let manifest = Manifest { version: VERSION, header: Vec::new(), checksums: Vec::new() };
         let pages = Pages::new(disk, name, manifest, defects)?;
@@ -76,16 +83,27 @@ impl Pages {
         Ok(pages)
     }
 
-    pub(super) fn open(disk: &SharedDisk, name: &str, defects: Defects) -> Result<Pages, StorageError> {
+    pub(super) fn open(
+        disk: &SharedDisk,
+        name: &str,
+        defects: Defects,
+    ) -> Result<Pages, StorageError> {
         let file = manifest_name(name);
-        let bytes = lock(disk).read(&file).map_err(|source| StorageError::of("read", &file, source))?;
-        let Some((body, _)) = bytes.split_last_chunk().filter(|(body, sum)| checksum(body) == **sum) else {
+        let bytes =
+            lock(disk).read(&file).map_err(|source| StorageError::of("read", &file, source))?;
+        let Some((body, _)) =
+            bytes.split_last_chunk().filter(|(body, sum)| checksum(body) == **sum)
+        else {
             return Err(StorageError::damaged(&file, "its checksum is wrong"));
         };
         let manifest: Manifest =
             postcard::from_bytes(body).map_err(|error| StorageError::damaged(&file, error))?;
         if manifest.version != VERSION {
-            return Err(StorageError::OtherVersion { file, found: manifest.version, supported: VERSION });
+            return Err(StorageError::OtherVersion {
+                file,
+                found: manifest.version,
+                supported: VERSION,
+            });
         }
         let pages = Pages::new(disk, name, manifest, defects)?;
         lock(&pages.writing).has_manifest = true;
@@ -118,7 +136,8 @@ impl Pages {
         &self,
         call: impl FnOnce(&Pages) -> Result<(), StorageError>,
     ) -> Result<(), StorageError> {
-        let result = if self.failure.get().is_some() { Err(StorageError::FailedBefore) } else { call(self) };
+        let result =
+            if self.failure.get().is_some() { Err(StorageError::FailedBefore) } else { call(self) };
         result.map_err(|error| self.fail(error))
     }
 
@@ -129,8 +148,8 @@ impl Pages {
         self.unless_failed(|pages| pages.commit_if_owed(&mut writing))
     }
 
-    /// redb syncs twice for each transaction, with only a write of the header in between. To pay once, a sync takes effect just before
-    /// the next change of a page, or at [`Pages::commit`].
+    /// redb syncs twice for each transaction, with only a write of the header in between. To pay
+    /// once, a sync takes effect just before the next change of a page, or at [`Pages::commit`].
     fn commit_if_owed(&self, writing: &mut Writing) -> Result<(), StorageError> {
         if !writing.has_manifest || !std::mem::take(&mut writing.owes_commit) {
             return Ok(());

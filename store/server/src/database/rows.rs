@@ -7,7 +7,8 @@ use imbl::{OrdMap, OrdSet};
 
 use super::Checkpoint;
 
-/// What a row takes in memory besides its bytes: two handles in a half-full node, and their allocations.
+/// What a row takes in memory besides its bytes: two handles in a half-full node, and their
+/// allocations.
 const ROW_OVERHEAD_BYTES: usize = 192;
 
 /// A sorted map of bytes. Cloning is O(1), and all else O(log n) for each row.
@@ -16,7 +17,8 @@ pub(crate) struct Rows {
     base: Option<Arc<Checkpoint>>,
     /// These take precedence over `removed` and `base`.
     pub(super) inserted: OrdMap<Bytes, Bytes>,
-    /// The start and end of each run of rows that is gone from `base`. With a tombstone for each row, every scan would step over them all.
+    /// The start and end of each run of rows that is gone from `base`. With a tombstone for each
+    /// row, every scan would step over them all.
     pub(super) removed: OrdMap<Bytes, Bytes>,
     /// While a checkpoint is being written, the keys whose changes it lacks.
     changed: Option<OrdSet<Bytes>>,
@@ -56,7 +58,8 @@ impl Rows {
             self.unsaved_bytes -= memory_bytes(&key, &old);
         }
         let (Some(base), None) = (&self.base, self.removed_around(&key)) else { return };
-        // Looking for a large value would read it. Only a backup scans them, so their runs need not touch.
+        // Looking for a large value would read it. Only a backup scans them, so their runs need not
+        // touch.
         if key[0] == super::id::VALUES {
             let end = Bytes::from([&key[..], &[0]].concat());
             self.unsaved_bytes += memory_bytes(&key, &end);
@@ -93,7 +96,8 @@ impl Rows {
     pub(super) fn range(&self, start: Bytes, end: Bytes) -> impl Iterator<Item = (Bytes, Bytes)> {
         let end = end.max(start.clone());
         let mut stored = self.stored(start.clone(), end.clone()).peekable();
-        let mut inserted = self.inserted.range(start..).take_while(move |(key, _)| **key < end).peekable();
+        let mut inserted =
+            self.inserted.range(start..).take_while(move |(key, _)| **key < end).peekable();
         std::iter::from_fn(move || match (stored.peek(), inserted.peek()) {
             (Some((old, _)), Some((new, _))) if old < *new => stored.next(),
             (_, None) => stored.next(),
@@ -129,7 +133,8 @@ impl Rows {
         let inserted = self.inserted.get_prev(last).filter(|(key, _)| &key[..] >= start);
         let inserted = inserted.map(|(key, value)| (key.clone(), value.clone()));
         let Some(base) = &self.base else { return inserted };
-        let start = inserted.as_ref().map_or_else(|| start.to_vec(), |(key, _)| [key, &[0][..]].concat());
+        let start =
+            inserted.as_ref().map_or_else(|| start.to_vec(), |(key, _)| [key, &[0][..]].concat());
         let mut end = [last, &[0]].concat();
         while start < end
             && let Some((key, value)) = base.range(&start, &end).next_back()

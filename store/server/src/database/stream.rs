@@ -1,4 +1,5 @@
-//! All rows as one sequence of bytes, in the order of their keys. So equal states have equal streams.
+//! All rows as one sequence of bytes, in the order of their keys. So equal states have equal
+//! streams.
 //!
 //! ```text
 //! { key length u32 │ value length u32 │ key │ value } …     little-endian
@@ -36,7 +37,8 @@ pub(super) fn take_row<'a>(bytes: &mut &'a [u8]) -> Option<(&'a [u8], &'a [u8])>
     Some((key, value))
 }
 
-/// The size and checksum of a stream. Both are sums over its rows, so a checkpoint need not read those that have not changed.
+/// The size and checksum of a stream. Both are sums over its rows, so a checkpoint need not read
+/// those that have not changed.
 #[derive(Default)]
 pub(super) struct Totals {
     pub(super) length_bytes: u64,
@@ -63,7 +65,8 @@ impl Totals {
     }
 }
 
-/// The row in which the last read of a checkpoint began. From there, it is cheap to repeat that read or to go on.
+/// The row in which the last read of a checkpoint began. From there, it is cheap to repeat that
+/// read or to go on.
 #[derive(Default)]
 pub(crate) struct Cursor {
     key: Vec<u8>,

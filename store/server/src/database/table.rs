@@ -89,7 +89,8 @@ impl<A: Key, B: Key> Key for (A, B) {
     }
 }
 
-/// A sorted map that may exceed memory. Cloning is O(1), and all else O(log n) for each row, which is copied.
+/// A sorted map that may exceed memory. Cloning is O(1), and all else O(log n) for each row, which
+/// is copied.
 #[derive(Clone, Debug)]
 pub(crate) struct Table<const ID: u8, K, V> {
     rows: Rows,
@@ -119,7 +120,10 @@ impl<const ID: u8, K: Key, V: Serialize + DeserializeOwned> Table<ID, K, V> {
     }
 
     fn row((key, value): (Bytes, Bytes)) -> (K, V) {
-        (K::take(&mut &key[1..]).unwrap_or_else(|| inconsistent("its key is malformed")), decode(&value))
+        (
+            K::take(&mut &key[1..]).unwrap_or_else(|| inconsistent("its key is malformed")),
+            decode(&value),
+        )
     }
 
     pub(crate) fn get(&self, key: &K) -> Option<V> {
@@ -155,9 +159,11 @@ impl<const ID: u8, K: Key, V: Serialize + DeserializeOwned> Table<ID, K, V> {
 }
 
 impl<const ID: u8, A: Key, B: Key, V: Serialize + DeserializeOwned> Table<ID, (A, B), V> {
-    /// Among the rows with the same first part as `key`, returns the last up to and including `key`.
+    /// Among the rows with the same first part as `key`, returns the last up to and including
+    /// `key`.
     pub(crate) fn last_up_to(&self, key: &(A, B)) -> Option<(B, V)> {
-        let ((_, second), value) = Self::row(self.rows.last_in(&Self::key(&key.0), &Self::key(key))?);
+        let ((_, second), value) =
+            Self::row(self.rows.last_in(&Self::key(&key.0), &Self::key(key))?);
         Some((second, value))
     }
 }

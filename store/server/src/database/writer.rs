@@ -30,7 +30,10 @@ impl Writer {
     /// Begins the checkpoint that follows `last`, which must be the last of its database.
     pub(crate) fn after(last: &Checkpoint) -> Result<Writer, StorageError> {
         assert_eq!(last.database.checkpoint()?.snapshot, last.snapshot);
-        Ok(Writer { totals: Totals::of(&last.snapshot), ..Writer::new(Arc::clone(&last.database))? })
+        Ok(Writer {
+            totals: Totals::of(&last.snapshot),
+            ..Writer::new(Arc::clone(&last.database))?
+        })
     }
 
     /// Writes the changes that a table has in memory.
@@ -64,7 +67,10 @@ impl Writer {
         Ok(())
     }
 
-    fn insert<'a>(&mut self, new: impl Iterator<Item = (&'a [u8], &'a [u8])>) -> Result<(), StorageError> {
+    fn insert<'a>(
+        &mut self,
+        new: impl Iterator<Item = (&'a [u8], &'a [u8])>,
+    ) -> Result<(), StorageError> {
         self.database.attempt(|| {
             let mut rows = self.transaction.open_table(ROWS)?;
             for (key, value) in new {
@@ -82,7 +88,8 @@ impl Writer {
         Snapshot { point, length_bytes: self.totals.length_bytes, checksum: self.totals.checksum }
     }
 
-    /// Commits the rows as the state at `point`, and makes them durable. In between, `check` may refuse those of a new database.
+    /// Commits the rows as the state at `point`, and makes them durable. In between, `check` may
+    /// refuse those of a new database.
     pub(crate) fn commit<T>(
         self,
         point: SnapshotPoint,

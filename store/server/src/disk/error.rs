@@ -11,15 +11,16 @@ use thiserror::Error;
 #[derive(Debug, Error)]
 pub enum StorageError {
     #[error(
-        "the disk is full: cannot {action} {file}: {source}. Nothing more is acknowledged; free some space and start the node again"
+        "the disk is full: cannot {action} {file}: {source}. Nothing more is acknowledged; free \
+         some space and start the node again"
     )]
     Full { action: &'static str, file: String, source: io::Error },
     #[error("cannot {action} {file}: {source}")]
     Failed { action: &'static str, file: String, source: io::Error },
     /// `fdatasync` failed.
     #[error(
-        "cannot make {file} durable: {source}. The disk's contents are now unknown and a retry would prove nothing, \
-         so the node exits"
+        "cannot make {file} durable: {source}. The disk's contents are now unknown and a retry \
+         would prove nothing, so the node exits"
     )]
     Sync { file: String, source: io::Error },
     #[error("the log is unusable after an earlier failure")]
@@ -29,24 +30,28 @@ pub enum StorageError {
     TooLarge { length: usize },
     /// Previously durable data is corrupt.
     #[error(
-        "the log is damaged: {file} at byte {offset}: {detail}, although later records are intact, so this is not a \
-         write that was interrupted by a crash. Do not delete the file: the node would lose its votes and acknowledged entries. Restore the \
-         data directory from a backup, or remove this node from the cluster, empty its data directory, and add it as \
+        "the log is damaged: {file} at byte {offset}: {detail}, although later records are \
+         intact, so this is not a write that was interrupted by a crash. Do not delete the file: \
+         the node would lose its votes and acknowledged entries. Restore the data directory from \
+         a backup, or remove this node from the cluster, empty its data directory, and add it as \
          a new node"
     )]
     CorruptLog { file: String, offset: u64, detail: String },
     #[error(
-        "the log is incomplete: segment {number} is missing, which follows {after}; later segments exist. Restore the data directory from a backup, or \
-         remove this node from the cluster, empty its data directory, and add it as a new node"
+        "the log is incomplete: segment {number} is missing, which follows {after}; later \
+         segments exist. Restore the data directory from a backup, or remove this node from the \
+         cluster, empty its data directory, and add it as a new node"
     )]
     MissingSegment { number: u64, after: String },
-    #[error("{file} belongs to node {found}, not to node {expected}: wrong --id or wrong --data-dir")]
+    #[error(
+        "{file} belongs to node {found}, not to node {expected}: wrong --id or wrong --data-dir"
+    )]
     OtherNode { file: String, found: NodeId, expected: NodeId },
     #[error("{file} has format version {found}; this program reads version {supported}")]
     OtherVersion { file: String, found: u32, supported: u32 },
     #[error(
-        "{file} is damaged: {detail}. Without it, the node lacks acknowledged entries. Remove this node from the \
-         cluster, empty its data directory, and add it as a new node"
+        "{file} is damaged: {detail}. Without it, the node lacks acknowledged entries. Remove \
+         this node from the cluster, empty its data directory, and add it as a new node"
     )]
     Damaged { file: String, detail: String },
     /// The first failure of a database, which all threads that use it report.

@@ -1,9 +1,10 @@
 //! The storage interface: one flat directory of files.
 //!
-//! The trait is small so that a simulated disk can implement exactly what POSIX guarantees (Pillai et al., *All File
-//! Systems Are Not Created Equal*, OSDI 2014). Written data may be lost or torn until [`Disk::sync`] returns, and a
-//! create, rename or remove may be lost until [`Disk::sync_directory`] returns. Readable data is not necessarily
-//! durable, because the page cache outlives the process that wrote it.
+//! The trait is small so that a simulated disk can implement exactly what POSIX guarantees (Pillai
+//! et al., *All File Systems Are Not Created Equal*, OSDI 2014). Written data may be lost or torn
+//! until [`Disk::sync`] returns, and a create, rename or remove may be lost until
+//! [`Disk::sync_directory`] returns. Readable data is not necessarily durable, because the page
+//! cache outlives the process that wrote it.
 
 mod error;
 mod real;
@@ -35,8 +36,9 @@ pub trait Disk: Send {
     /// Truncates a file to `length_bytes`.
     fn truncate(&mut self, name: &str, length_bytes: u64) -> io::Result<()>;
 
-    /// Makes a file's content and length durable (`fdatasync`). After an error, all writes since the last successful
-    /// sync are in doubt. A retry proves nothing, because the kernel may have dropped the dirty pages.
+    /// Makes a file's content and length durable (`fdatasync`). After an error, all writes since
+    /// the last successful sync are in doubt. A retry proves nothing, because the kernel may have
+    /// dropped the dirty pages.
     fn sync(&mut self, name: &str) -> io::Result<()>;
 
     /// Renames a file, replacing `to` if it exists.
@@ -49,12 +51,14 @@ pub trait Disk: Send {
     fn sync_directory(&mut self) -> io::Result<()>;
 }
 
-/// A file that is overwritten in place. After a power loss, each unsynced sector may have its old or its new content.
+/// A file that is overwritten in place. After a power loss, each unsynced sector may have its old
+/// or its new content.
 pub trait PageFile: Send + Sync {
     /// Fills `out`; fails with `UnexpectedEof` if the file is too short.
     fn read_at(&self, offset: u64, out: &mut [u8]) -> io::Result<()>;
 
-    /// Writes `data`, and extends the file if necessary. On an error any part may have been written.
+    /// Writes `data`, and extends the file if necessary. On an error any part may have been
+    /// written.
     fn write_at(&self, offset: u64, data: &[u8]) -> io::Result<()>;
 
     /// Like [`Disk::sync`].

@@ -19,8 +19,8 @@ pub struct RealDisk {
 }
 
 impl RealDisk {
-    /// Opens `directory`, creating it if necessary. Afterwards the directory survives a power loss, even if a crashed
-    /// process had created it or one of its ancestors without syncing.
+    /// Opens `directory`, creating it if necessary. Afterwards the directory survives a power loss,
+    /// even if a crashed process had created it or one of its ancestors without syncing.
     pub fn open(directory: &Path) -> io::Result<RealDisk> {
         create_durably(directory)?;
         Ok(RealDisk { directory: directory.to_owned(), open: BTreeMap::new(), failpoints: None })
@@ -49,9 +49,10 @@ impl RealDisk {
     }
 }
 
-/// Creates the missing components of `directory`, and syncs the directory entry of each. It also syncs the entry of the deepest component
-/// that already existed, which a crashed process may have created without syncing. The ancestors of that component need no sync:
-/// this function syncs each component before it creates the next, so a crash leaves at most the deepest one unsynced.
+/// Creates the missing components of `directory`, and syncs the directory entry of each. It also
+/// syncs the entry of the deepest component that already existed, which a crashed process may have
+/// created without syncing. The ancestors of that component need no sync: this function syncs each
+/// component before it creates the next, so a crash leaves at most the deepest one unsynced.
 fn create_durably(directory: &Path) -> io::Result<()> {
     let parent = match directory.parent() {
         None => return Ok(()), // the root
@@ -98,7 +99,9 @@ impl Disk for RealDisk {
         for entry in fs::read_dir(&self.directory)? {
             let entry = entry?;
             // The store creates only UTF-8 names.
-            if let (true, Ok(name)) = (entry.file_type()?.is_file(), entry.file_name().into_string()) {
+            if let (true, Ok(name)) =
+                (entry.file_type()?.is_file(), entry.file_name().into_string())
+            {
                 names.push(name);
             }
         }
@@ -195,8 +198,9 @@ mod tests {
     fn failpoints_surface_as_disk_errors() {
         let directory = tempfile::tempdir().unwrap();
         let failpoints = Arc::new(Failpoints::default());
-        let mut disk =
-            RealDisk::open(directory.path()).unwrap().with_failpoints(Some(Arc::clone(&failpoints)));
+        let mut disk = RealDisk::open(directory.path())
+            .unwrap()
+            .with_failpoints(Some(Arc::clone(&failpoints)));
         for name in ["wal-1.log", "other"] {
             disk.create(name).unwrap();
         }
@@ -205,7 +209,8 @@ mod tests {
             failpoints.execute(FailpointCommand::Set { point: *point, action, times: None });
         }
         disk.sync("other").unwrap();
-        let reached = |error: io::Error| error.get_ref().unwrap().downcast_ref::<Reached>().unwrap().point;
+        let reached =
+            |error: io::Error| error.get_ref().unwrap().downcast_ref::<Reached>().unwrap().point;
         assert_eq!(reached(disk.sync("wal-1.log").unwrap_err()), Point::BeforeWalSync);
         assert_eq!(reached(disk.rename("other", "new").unwrap_err()), Point::BeforeSnapshotRename);
         let removal = disk.remove("wal-1.log").unwrap_err();

@@ -7,7 +7,9 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::GatewayOptions;
 use crate::client::logic::Request;
-use crate::client::{AddressError, AttemptError, ClientOptions, StatusClient, StoreClient, Success, Written};
+use crate::client::{
+    AddressError, AttemptError, ClientOptions, StatusClient, StoreClient, Success, Written,
+};
 use crate::machine::{self, Done, Found, Operation, Reading};
 use crate::percolator::coordinator::Cluster;
 use crate::percolator::oracle::MAX_BATCH;
@@ -41,7 +43,11 @@ impl Backend {
         let pool = |shard| Ok(Mutex::new(vec![session(&options, shard)?]));
         let idle = (0..options.shards.len()).map(pool).collect::<Result<_, AddressError>>()?;
         let (waiters, queue) = mpsc::unbounded_channel();
-        tokio::spawn(fetch_timestamps(oracle, queue, Duration::from_millis(options.attempt_timeout_ms)));
+        tokio::spawn(fetch_timestamps(
+            oracle,
+            queue,
+            Duration::from_millis(options.attempt_timeout_ms),
+        ));
         Ok(Backend { options, idle, waiters })
     }
 
@@ -57,9 +63,10 @@ fn session(options: &GatewayOptions, shard: usize) -> Result<StoreClient, Addres
     StoreClient::connect(options.shards[shard].clone(), 0, client)
 }
 
-/// Fetches timestamps from the oracle in batches, one request at a time. Each request serves the callers that were already waiting when
-/// it was sent. Timestamps are never prefetched: by the time a cached timestamp is used, another gateway could have acknowledged a commit
-/// with a higher one, and a read at the cached timestamp would miss that commit.
+/// Fetches timestamps from the oracle in batches, one request at a time. Each request serves the
+/// callers that were already waiting when it was sent. Timestamps are never prefetched: by the time
+/// a cached timestamp is used, another gateway could have acknowledged a commit with a higher one,
+/// and a read at the cached timestamp would miss that commit.
 async fn fetch_timestamps(
     mut nodes: Vec<StatusClient>,
     mut queue: mpsc::UnboundedReceiver<Waiter>,
@@ -103,7 +110,8 @@ impl Call {
     }
 
     async fn perform(&self, shard: usize, request: Request) -> Result<Reply, Error> {
-        let unavailable = |detail: String| Error::Unavailable(format!("shard {}: {detail}", shard + 1));
+        let unavailable =
+            |detail: String| Error::Unavailable(format!("shard {}: {detail}", shard + 1));
         let idle = self.backend.idle(shard).pop();
         let session = idle.map_or_else(|| session(&self.backend.options, shard), Ok);
         let mut session = session.map_err(|error| unavailable(error.to_string()))?;
@@ -116,7 +124,9 @@ impl Call {
             Ok(Success::Read(Reading { found: Found::Shard(reply), .. }))
             | Ok(Success::Written(Written { done: Done::Shard(reply), .. })) => Ok(reply),
             Ok(other) => Err(unavailable(format!("unexpected reply {other:?}"))),
-            Err(error) if error.error == AttemptError::TooLarge => Err(Error::Invalid(error.detail)),
+            Err(error) if error.error == AttemptError::TooLarge => {
+                Err(Error::Invalid(error.detail))
+            }
             Err(error) => Err(unavailable(format!("{}: {}", error.error, error.detail))),
         }
     }
@@ -126,8 +136,10 @@ impl Cluster for Call {
     async fn timestamp(&self) -> Result<Timestamp, Error> {
         let (waiter, timestamp) = oneshot::channel();
         let _ = self.backend.waiters.send(waiter);
-        let timestamp = tokio::time::timeout(self.time_left(), timestamp).await.ok().and_then(Result::ok);
-        timestamp.ok_or_else(|| Error::Unavailable("no timestamp from the oracle in time".to_owned()))
+        let timestamp =
+            tokio::time::timeout(self.time_left(), timestamp).await.ok().and_then(Result::ok);
+        timestamp
+            .ok_or_else(|| Error::Unavailable("no timestamp from the oracle in time".to_owned()))
     }
 
     async fn read(&self, shard: usize, query: Query) -> Result<Reply, Error> {

@@ -1,5 +1,5 @@
-//! The gateway of the sharded store: a gRPC service that runs the [`Coordinator`] for clients. It has no durable state, and any
-//! request of a transaction may go to any gateway.
+//! The gateway of the sharded store: a gRPC service that runs the [`Coordinator`] for clients. It
+//! has no durable state, and any request of a transaction may go to any gateway.
 //!
 //! - `begin`: returns a timestamp, to use as a snapshot or as a unique id
 //! - `read`: returns a page of a range at a snapshot
@@ -39,7 +39,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 pub struct GatewayOptions {
     /// The addresses of the oracle's nodes.
     pub oracle: Vec<String>,
-    /// The addresses of each shard's nodes. There must be one more shard than there are keys in `settings.splits`.
+    /// The addresses of each shard's nodes. There must be one more shard than there are keys in
+    /// `settings.splits`.
     pub shards: Vec<Vec<String>>,
     /// The settings of the transaction protocol.
     pub settings: Settings,
@@ -65,12 +66,14 @@ impl Gateway {
     pub async fn serve(self, socket: TcpListener) -> Result<(), String> {
         let security = self.0.options.security.clone();
         let mut server = security.server().map_err(|error| chain(&error))?;
-        // Clients get half of the usual connection limit. The other half is left for the gateway's own connections to the shards.
+        // Clients get half of the usual connection limit. The other half is left for the gateway's
+        // own connections to the shards.
         let limit = connections::default_limit().map_err(|error| chain(&error))?.div_ceil(2);
         let listener = Listener { socket, connections: Connections::new(limit) };
         let service = GatewayServer::new(self.clone()).max_decoding_message_size(MAX_MESSAGE_BYTES);
-        let service =
-            InterceptedService::new(service, move |call| connections::admit_client(&security, call));
+        let service = InterceptedService::new(service, move |call| {
+            connections::admit_client(&security, call)
+        });
         tokio::select! {
             ended = server.add_service(service).serve_with_incoming(listener.incoming()) => {
                 ended.map_err(|error| chain(&error))
@@ -83,7 +86,8 @@ impl Gateway {
         Coordinator { cluster: Call::new(&self.0, timeout_ms), settings: &self.0.options.settings }
     }
 
-    /// Runs a round of garbage collection every `retention_ms / 2`. Every gateway does this, which is safe even if their rounds overlap.
+    /// Runs a round of garbage collection every `retention_ms / 2`. Every gateway does this, which
+    /// is safe even if their rounds overlap.
     async fn collect_garbage(&self) {
         let GatewayOptions { clock, settings, .. } = &self.0.options;
         let mut due_ms = settings.retention_ms / 2;
@@ -92,7 +96,11 @@ impl Gateway {
             if clock.elapsed_ms() >= due_ms {
                 match self.coordinator(COLLECTION_TIMEOUT_MS).collect_garbage().await {
                     Ok(safe_point) => {
-                        info!(event = "collected", safe_point = safe_point.0, "collected old versions")
+                        info!(
+                            event = "collected",
+                            safe_point = safe_point.0,
+                            "collected old versions"
+                        )
                     }
                     Err(error) => debug!(%error, "garbage collection is postponed"),
                 }
@@ -118,9 +126,12 @@ impl gateway_server::Gateway for Gateway {
     async fn commit(&self, request: Request<CommitRequest>) -> Answer<Timestamp> {
         let gateway = self.clone();
         let CommitRequest { snapshot, writes, timeout_ms } = request.into_inner();
-        // Run the commit in its own task. Otherwise a client that disconnects would cancel it halfway, and leave its locks behind.
+        // Run the commit in its own task. Otherwise a client that disconnects would cancel it
+        // halfway, and leave its locks behind.
         let commit =
-            tokio::spawn(async move { gateway.coordinator(timeout_ms).commit(snapshot, writes).await });
+            tokio::spawn(
+                async move { gateway.coordinator(timeout_ms).commit(snapshot, writes).await },
+            );
         commit.await.map(Response::new).map_err(|error| Status::internal(error.to_string()))
     }
 }

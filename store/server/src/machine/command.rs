@@ -1,6 +1,7 @@
 //! The commands in the log. Their postcard encoding is part of the on-disk format.
 //!
-//! Size limits are enforced on arrival (`api::limits`), not here: a node must apply whatever the leader has logged.
+//! Size limits are enforced on arrival (`api::limits`), not here: a node must apply whatever the
+//! leader has logged.
 
 use std::fmt;
 use std::ops::Bound;
@@ -13,7 +14,8 @@ use crate::database::number_key;
 use crate::percolator::shard;
 
 labrys_raft::number! {
-    /// A version of the key space. As in etcd, revision 1 has no keys, and each command that changes keys creates the next revision.
+    /// A version of the key space. As in etcd, revision 1 has no keys, and each command that
+    /// changes keys creates the next revision.
     Revision
 }
 labrys_raft::number! {
@@ -51,15 +53,16 @@ pub struct WriteId {
 }
 
 impl WriteId {
-    /// For a write that is never retried after an unknown outcome. The store remembers nothing about it.
+    /// For a write that is never retried after an unknown outcome. The store remembers nothing
+    /// about it.
     pub const NONE: WriteId = WriteId { session: SessionId(0), sequence: 0, established: false };
 }
 
 /// A timestamped command, as stored in the log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Stamped {
-    /// The proposing leader's time. *Log time*, by which leases and sessions expire, is the largest timestamp so far,
-    /// so it is monotonic whatever the leaders' clocks do.
+    /// The proposing leader's time. *Log time*, by which leases and sessions expire, is the largest
+    /// timestamp so far, so it is monotonic whatever the leaders' clocks do.
     pub time_ms: u64,
     /// The command.
     pub body: Body,
@@ -71,8 +74,8 @@ pub struct Stamped {
 pub enum Body {
     /// A client's command.
     Client(Command),
-    /// Advances log time, so that leases expire without client writes. `revoked` lists leases to revoke unconditionally; it is empty unless
-    /// a defect is enabled.
+    /// Advances log time, so that leases expire without client writes. `revoked` lists leases to
+    /// revoke unconditionally; it is empty unless a defect is enabled.
     Tick { revoked: Vec<LeaseId> },
 }
 
@@ -107,7 +110,8 @@ pub enum Operation {
     AcquireLock { name: Bytes, lease: LeaseId },
     /// Releases a lock if it is still held under `token`.
     ReleaseLock { name: Bytes, token: LockToken },
-    /// A step of a transaction across shards. It has its own key space, which no other operation sees.
+    /// A step of a transaction across shards. It has its own key space, which no other operation
+    /// sees.
     Shard(shard::Command),
     /// Like `GrantLease`, with an id that the client has chosen.
     GrantLeaseAs { lease: LeaseId, ttl_ms: u64 },
@@ -154,7 +158,8 @@ impl RangeQuery {
         self.end.as_ref().is_some_and(|end| *end <= self.start)
     }
 
-    /// Returns the bounds for a map. Those of an empty range are equal, since a map would panic if they were reversed.
+    /// Returns the bounds for a map. Those of an empty range are equal, since a map would panic if
+    /// they were reversed.
     pub(super) fn bounds(&self) -> (Bound<&Bytes>, Bound<&Bytes>) {
         (
             Bound::Included(&self.start),
@@ -186,10 +191,11 @@ pub struct Transaction {
 #[allow(missing_docs, reason = "the variants document their fields")]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Condition {
-    /// Compares an attribute of a key with an operand. A missing key has version and revisions 0, and a comparison
-    /// of its value is false, as in etcd.
+    /// Compares an attribute of a key with an operand. A missing key has version and revisions 0,
+    /// and a comparison of its value is false, as in etcd.
     Key { key: Bytes, relation: Relation, operand: Operand },
-    /// The lock is still held under `token`. With this condition, a former holder's writes are not executed.
+    /// The lock is still held under `token`. With this condition, a former holder's writes are not
+    /// executed.
     LockHeld { name: Bytes, token: LockToken },
 }
 
@@ -269,9 +275,10 @@ impl Stamped {
 impl Step {
     fn may_add_data(&self) -> bool {
         match self {
-            Step::Put { .. } | Step::CompareAndSet { .. } | Step::Append { .. } | Step::Increment { .. } => {
-                true
-            }
+            Step::Put { .. }
+            | Step::CompareAndSet { .. }
+            | Step::Append { .. }
+            | Step::Increment { .. } => true,
             Step::Get { .. }
             | Step::Range(_)
             | Step::WholeRange(_)
@@ -282,16 +289,22 @@ impl Step {
 }
 
 impl Operation {
-    /// Returns whether it takes room in a shard even if it only deletes. A full store allows that, up to twice its limit.
+    /// Returns whether it takes room in a shard even if it only deletes. A full store allows that,
+    /// up to twice its limit.
     pub(crate) fn may_add_records(&self) -> bool {
-        matches!(self, Operation::Shard(shard::Command::Prewrite { .. } | shard::Command::Rollback { .. }))
+        matches!(
+            self,
+            Operation::Shard(shard::Command::Prewrite { .. } | shard::Command::Rollback { .. })
+        )
     }
 
     /// Returns whether a full store must refuse it. Leases and sessions have limits of their own.
     pub(crate) fn may_add_data(&self) -> bool {
         match self {
             Operation::Step(step) => step.may_add_data(),
-            Operation::Transaction(it) => it.then.iter().chain(&it.otherwise).any(Step::may_add_data),
+            Operation::Transaction(it) => {
+                it.then.iter().chain(&it.otherwise).any(Step::may_add_data)
+            }
             Operation::Commit(commit) => commit.writes.iter().any(|(_, value)| value.is_some()),
             Operation::Shard(shard::Command::Prewrite { writes, .. }) => {
                 writes.iter().any(|(_, value)| value.is_some())

@@ -1,5 +1,5 @@
-//! A rolling digest. The digest at an index is the 64-bit XXH3 hash of the previous digest, the entry, its outcome and
-//! its changes.
+//! A rolling digest. The digest at an index is the 64-bit XXH3 hash of the previous digest, the
+//! entry, its outcome and its changes.
 
 use std::collections::VecDeque;
 
@@ -24,8 +24,15 @@ impl Digests {
         Digests { first: applied, kept: VecDeque::from([digest]), limit: limit.max(1) }
     }
 
-    /// Adds the next entry, which led from revision `before` to `state`. O(size of the entry and its changes).
-    pub(super) fn add(&mut self, entry: &Entry, outcome: Option<&Outcome>, state: &State, before: Revision) {
+    /// Adds the next entry, which led from revision `before` to `state`. O(size of the entry and
+    /// its changes).
+    pub(super) fn add(
+        &mut self,
+        entry: &Entry,
+        outcome: Option<&Outcome>,
+        state: &State,
+        before: Revision,
+    ) {
         let mut hasher = Xxh3::new();
         hasher.update(&self.last().to_le_bytes());
         hasher.update(&entry.index.0.to_le_bytes());
@@ -69,7 +76,8 @@ impl Digests {
     }
 }
 
-/// Hashes the encoding of `value`. Encoding cannot fail here, and if it did, it would fail on all nodes alike.
+/// Hashes the encoding of `value`. Encoding cannot fail here, and if it did, it would fail on all
+/// nodes alike.
 fn add_encoded(hasher: &mut Xxh3, value: &impl Serialize) {
     if let Ok(bytes) = postcard::to_stdvec(value) {
         hasher.update(&(bytes.len() as u64).to_le_bytes());

@@ -1,21 +1,24 @@
 //! The multi-version key space.
 //!
-//! There are three tables: the current records; past versions, by key and revision; and the keys changed by each
-//! revision. A read of the latest revision needs only the first. A past version is valid until the key's next version.
-//! Large values are in a fourth, so that deleting or comparing a key does not read its value.
+//! There are three tables: the current records; past versions, by key and revision; and the keys
+//! changed by each revision. A read of the latest revision needs only the first. A past version is
+//! valid until the key's next version. Large values are in a fourth, so that deleting or comparing
+//! a key does not read its value.
 //!
 //! # Compaction
 //!
-//! [`Keys::compact`] only advances the compaction mark, below which reads are refused. [`Keys::sweep`] then frees
-//! unreadable data incrementally, so that a large compaction does not stall writes. It sweeps the revisions below the
-//! mark in order. For each key that a revision changed, it drops the version that the revision replaced, and the tombstone if the
-//! revision deleted the key. A version is thus dropped if and only if it was replaced or deleted below the mark, and all revisions
-//! from the mark on stay complete.
+//! [`Keys::compact`] only advances the compaction mark, below which reads are refused.
+//! [`Keys::sweep`] then frees unreadable data incrementally, so that a large compaction does not
+//! stall writes. It sweeps the revisions below the mark in order. For each key that a revision
+//! changed, it drops the version that the revision replaced, and the tombstone if the revision
+//! deleted the key. A version is thus dropped if and only if it was replaced or deleted below the
+//! mark, and all revisions from the mark on stay complete.
 //!
 //! # Size bound
 //!
-//! [`Keys::bound_history`] advances the mark until the history fits a byte limit. The size is a function of the tables
-//! alone, so it is equal on all replicas, including those restored from a snapshot.
+//! [`Keys::bound_history`] advances the mark until the history fits a byte limit. The size is a
+//! function of the tables alone, so it is equal on all replicas, including those restored from a
+//! snapshot.
 //!
 //! Complexity: O(log n) per get, change and range item, with n keys and versions.
 
@@ -56,7 +59,8 @@ pub struct Change {
     pub key: Bytes,
     /// The new record, or `None` for a deletion.
     pub record: Option<Arc<Record>>,
-    /// The record before, unless there was none or its revision is compacted. Only etcd's API sends it.
+    /// The record before, unless there was none or its revision is compacted. Only etcd's API sends
+    /// it.
     #[serde(skip)]
     pub previous: Option<Arc<Record>>,
 }
@@ -121,7 +125,8 @@ pub(super) struct Keys {
 
 /// Estimates the size of a version or a tombstone.
 fn version_bytes(key: &Bytes, version: Option<&Version>) -> u64 {
-    (key.len() + version.map_or(0, |version| version.value_bytes + RECORD_BYTES)) as u64 + KEY_OVERHEAD_BYTES
+    (key.len() + version.map_or(0, |version| version.value_bytes + RECORD_BYTES)) as u64
+        + KEY_OVERHEAD_BYTES
 }
 
 /// Estimates the size of a revision's key list.
@@ -157,7 +162,11 @@ impl Keys {
     }
 
     /// Returns the record of a version, with its value.
-    pub(super) fn load(&self, key: &Bytes, Version { mut record, value_bytes }: Version) -> Arc<Record> {
+    pub(super) fn load(
+        &self,
+        key: &Bytes,
+        Version { mut record, value_bytes }: Version,
+    ) -> Arc<Record> {
         if record.value.len() < value_bytes {
             let value = self.values.get(&(record.modified, key.clone()));
             record.value = value.unwrap_or_else(|| inconsistent("its value is missing"));
@@ -166,7 +175,10 @@ impl Keys {
     }
 
     /// Resolves `requested` to a readable revision; `None` means the latest.
-    pub(super) fn readable(&self, requested: Option<Revision>) -> Result<Revision, RevisionProblem> {
+    pub(super) fn readable(
+        &self,
+        requested: Option<Revision>,
+    ) -> Result<Revision, RevisionProblem> {
         match requested {
             None => Ok(self.at.revision),
             Some(revision) if revision > self.at.revision => {
@@ -184,7 +196,12 @@ impl Keys {
         Some(self.load(key, self.version_at(key, self.version(key), revision)?))
     }
 
-    fn version_at(&self, key: &Bytes, current: Option<Version>, revision: Revision) -> Option<Version> {
+    fn version_at(
+        &self,
+        key: &Bytes,
+        current: Option<Version>,
+        revision: Revision,
+    ) -> Option<Version> {
         match current {
             Some(version) if version.record.modified <= revision => Some(version),
             _ => self.last_past(key, revision)?.1,
@@ -196,7 +213,8 @@ impl Keys {
         self.past.last_up_to(&(key.clone(), revision))
     }
 
-    /// Returns the revision that last set or deleted `key`; 0 if there is none or its tombstone was swept.
+    /// Returns the revision that last set or deleted `key`; 0 if there is none or its tombstone was
+    /// swept.
     pub(super) fn last_change(&self, key: &Bytes) -> Revision {
         match self.current.get(key) {
             Some(version) => version.record.modified,
@@ -204,8 +222,8 @@ impl Keys {
         }
     }
 
-    /// Reads a range at a readable revision, limited by [`MAX_RANGE_ITEMS`] and `max_bytes`. The first item may exceed
-    /// `max_bytes`. `select` says what is wanted of each version.
+    /// Reads a range at a readable revision, limited by [`MAX_RANGE_ITEMS`] and `max_bytes`. The
+    /// first item may exceed `max_bytes`. `select` says what is wanted of each version.
     pub(super) fn range(
         &self,
         query: &RangeQuery,
@@ -223,8 +241,11 @@ impl Keys {
                 .map(|((key, _), _)| key)
                 .filter(|key| query.contains(key))
         };
-        let mut past = if revision == self.at.revision { None } else { past_from(query.start.clone()) };
-        while let Some(key) = current.peek().map(|(key, _)| key).into_iter().chain(&past).min().cloned() {
+        let mut past =
+            if revision == self.at.revision { None } else { past_from(query.start.clone()) };
+        while let Some(key) =
+            current.peek().map(|(key, _)| key).into_iter().chain(&past).min().cloned()
+        {
             let latest = current.next_if(|(other, _)| *other == key).map(|(_, version)| version);
             let version = if past.as_ref() == Some(&key) {
                 past = past_from([&key[..], &[0]].concat().into());
@@ -240,12 +261,16 @@ impl Keys {
     }
 
     /// Iterates in order over a range at the latest revision.
-    pub(super) fn current_range(&self, query: &RangeQuery) -> impl Iterator<Item = (Bytes, Version)> {
+    pub(super) fn current_range(
+        &self,
+        query: &RangeQuery,
+    ) -> impl Iterator<Item = (Bytes, Version)> {
         self.current.range(&query.start, query.end.as_ref())
     }
 
-    /// Applies `writes` as the next revision, at log time `now_ms`. Deleting a missing key is not a change, and without
-    /// changes there is no new revision. Calls `reattach` with each key, its old lease and its new one.
+    /// Applies `writes` as the next revision, at log time `now_ms`. Deleting a missing key is not a
+    /// change, and without changes there is no new revision. Calls `reattach` with each key, its
+    /// old lease and its new one.
     pub(super) fn commit(
         &mut self,
         writes: Writes,
@@ -262,7 +287,9 @@ impl Keys {
                 value.as_ref().and_then(|it| it.lease),
             );
             match value {
-                Some(value) => self.add_current(&key, next_version(previous.as_ref(), value, next, now_ms)),
+                Some(value) => {
+                    self.add_current(&key, next_version(previous.as_ref(), value, next, now_ms))
+                }
                 None if previous.is_none() => continue,
                 None => {
                     self.current.remove(&key);
@@ -285,8 +312,10 @@ impl Keys {
 
     fn add_current(&mut self, key: &Bytes, mut version: Version) {
         if version.value_bytes > MAX_INLINE_BYTES {
-            self.values
-                .insert(&(version.record.modified, key.clone()), &std::mem::take(&mut version.record.value));
+            self.values.insert(
+                &(version.record.modified, key.clone()),
+                &std::mem::take(&mut version.record.value),
+            );
         }
         self.at.count += 1;
         self.at.current_bytes += version_bytes(key, Some(&version));
@@ -298,7 +327,8 @@ impl Keys {
         self.past.insert(&(key.clone(), revision), &version);
     }
 
-    /// Returns the changes that `revision` made to `keys`. Every key in `keys` must be one that `revision` changed.
+    /// Returns the changes that `revision` made to `keys`. Every key in `keys` must be one that
+    /// `revision` changed.
     pub(super) fn changes_of<'a>(
         &self,
         revision: Revision,
@@ -318,19 +348,23 @@ impl Keys {
     }
 
     fn changed_by(&self, revision: Revision) -> Vec<Bytes> {
-        self.changes.get(&revision).unwrap_or_else(|| inconsistent(format!("revision {revision} is missing")))
+        self.changes
+            .get(&revision)
+            .unwrap_or_else(|| inconsistent(format!("revision {revision} is missing")))
     }
 
     fn change(&self, key: &Bytes, revision: Revision) -> Change {
         Change { key: key.clone(), record: self.get_at(key, revision), previous: None }
     }
 
-    /// Advances the compaction mark to `revision`, which must not be in the future. Never moves it back.
+    /// Advances the compaction mark to `revision`, which must not be in the future. Never moves it
+    /// back.
     pub(super) fn compact(&mut self, revision: Revision) {
         self.at.compacted = self.at.compacted.max(revision);
     }
 
-    /// Frees compacted data, one whole revision at a time, until at least `budget` changes are swept or none is left.
+    /// Frees compacted data, one whole revision at a time, until at least `budget` changes are
+    /// swept or none is left.
     pub(super) fn sweep(&mut self, budget: usize) {
         let mut done = 0;
         while done < budget && self.at.swept.next() < self.at.compacted {
@@ -365,8 +399,9 @@ impl Keys {
         }
     }
 
-    /// Compacts and sweeps the oldest revisions until the history has at most `max_bytes`, or only one revision. Sweeping a revision frees at least
-    /// [`KEY_OVERHEAD_BYTES`], so the work is proportional to the data added since the last call.
+    /// Compacts and sweeps the oldest revisions until the history has at most `max_bytes`, or only
+    /// one revision. Sweeping a revision frees at least [`KEY_OVERHEAD_BYTES`], so the work is
+    /// proportional to the data added since the last call.
     pub(super) fn bound_history(&mut self, max_bytes: u64) {
         while self.at.history_bytes > max_bytes && self.at.swept.next() < self.at.revision {
             self.sweep_revision();
@@ -392,14 +427,17 @@ impl Keys {
 
     /// Asserts that the counters match the tables, and that no value is left over.
     pub(super) fn recount(&self) {
-        let current: u64 = self.current.iter().map(|(key, it)| version_bytes(&key, Some(&it))).sum();
-        let past: u64 = self.past.iter().map(|((key, _), it)| version_bytes(&key, it.as_ref())).sum();
+        let current: u64 =
+            self.current.iter().map(|(key, it)| version_bytes(&key, Some(&it))).sum();
+        let past: u64 =
+            self.past.iter().map(|((key, _), it)| version_bytes(&key, it.as_ref())).sum();
         let changes: u64 = self.changes.iter().map(|(_, keys)| changed_bytes(&keys)).sum();
         assert_eq!(
             (self.at.count, self.at.current_bytes, self.at.history_bytes),
             (self.current.iter().count(), current, past + changes)
         );
-        let versions = self.current.iter().map(|(_, it)| it).chain(self.past.iter().filter_map(|(_, it)| it));
+        let versions =
+            self.current.iter().map(|(_, it)| it).chain(self.past.iter().filter_map(|(_, it)| it));
         assert_eq!(
             self.values.iter().count(),
             versions.filter(|it| it.value_bytes > MAX_INLINE_BYTES).count()

@@ -1,8 +1,9 @@
 //! Leases: a time to live in log time, with attached keys and locks.
 //!
-//! Log time advances only with commands in the log, so a lease expires at the same entry on all replicas. Log time never
-//! runs faster than real time (`server/log_clock.rs`), so a client may rely on a granted or renewed lease for its time to
-//! live, counted on its own clock from when it *sent* the request.
+//! Log time advances only with commands in the log, so a lease expires at the same entry on all
+//! replicas. Log time never runs faster than real time (`server/log_clock.rs`), so a client may
+//! rely on a granted or renewed lease for its time to live, counted on its own clock from when it
+//! *sent* the request.
 
 use bytes::Bytes;
 use imbl::OrdSet;
@@ -69,10 +70,14 @@ impl Leases {
     }
 
     pub(super) fn grant_as(&mut self, id: LeaseId, ttl_ms: u64, now_ms: u64) {
-        self.insert(id, Lease { ttl_ms, expires_ms: now_ms.saturating_add(ttl_ms), attached_bytes: 0 });
+        self.insert(
+            id,
+            Lease { ttl_ms, expires_ms: now_ms.saturating_add(ttl_ms), attached_bytes: 0 },
+        );
     }
 
-    /// Restarts a lease's time to live. Returns the time to live in milliseconds, or `None` for an unknown lease.
+    /// Restarts a lease's time to live. Returns the time to live in milliseconds, or `None` for an
+    /// unknown lease.
     pub(super) fn renew(&mut self, id: LeaseId, now_ms: u64) -> Option<u64> {
         let lease = self.remove(id)?;
         self.insert(id, Lease { expires_ms: now_ms.saturating_add(lease.ttl_ms), ..lease });
@@ -107,7 +112,10 @@ impl Leases {
     /// Returns the names of a lease's keys or locks, in order.
     pub(super) fn names(&self, kind: Attached, id: LeaseId) -> Vec<Bytes> {
         let end = (id, vec![kind as u8 + 1].into());
-        self.attached.range(&kind.row(id, &[]), Some(&end)).map(|((_, name), ())| name.slice(1..)).collect()
+        self.attached
+            .range(&kind.row(id, &[]), Some(&end))
+            .map(|((_, name), ())| name.slice(1..))
+            .collect()
     }
 
     /// Moves a key or a lock from one lease to another.

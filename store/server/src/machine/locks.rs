@@ -1,9 +1,10 @@
-//! Locks. Each is held by a lease, so that it is released when its holder dies, and each acquisition has a fencing
-//! token.
+//! Locks. Each is held by a lease, so that it is released when its holder dies, and each
+//! acquisition has a fencing token.
 //!
-//! A lock alone does not give mutual exclusion: a paused holder may not know that its lease has expired. The fencing token solves this.
-//! The holder writes in a transaction with the condition [`super::Condition::LockHeld`], and an external system must refuse any token lower
-//! than the highest that it has seen.
+//! A lock alone does not give mutual exclusion: a paused holder may not know that its lease has
+//! expired. The fencing token solves this. The holder writes in a transaction with the condition
+//! [`super::Condition::LockHeld`], and an external system must refuse any token lower than the
+//! highest that it has seen.
 //!
 //! There is no wait queue. A client retries a busy lock, or watches a key that the holder deletes.
 

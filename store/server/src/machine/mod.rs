@@ -1,17 +1,20 @@
-//! The replicated state machine: multi-version keys, transactions, leases, locks, client sessions and a rolling digest.
-//! `store/server/README.md` describes its guarantees.
+//! The replicated state machine: multi-version keys, transactions, leases, locks, client sessions
+//! and a rolling digest. `store/server/README.md` describes its guarantees.
 //!
-//! [`Machine::apply`] depends only on the state and the entry: no clock, randomness, node id or hash order. Nodes that
-//! have applied the same entries therefore have the same state. [`Machine::digest`] verifies this: it covers every
-//! entry, outcome and change up to an index, so once two nodes diverge, all their later digests differ.
+//! [`Machine::apply`] depends only on the state and the entry: no clock, randomness, node id or
+//! hash order. Nodes that have applied the same entries therefore have the same state.
+//! [`Machine::digest`] verifies this: it covers every entry, outcome and change up to an index, so
+//! once two nodes diverge, all their later digests differ.
 //!
 //! - [`command`], [`outcome`]: log commands and their results
-//! - `state`: command execution; `keys`, `leases`, `locks` and [`sessions`] are the parts of the state
+//! - `state`: command execution; `keys`, `leases`, `locks` and [`sessions`] are the parts of the
+//!   state
 //! - [`transaction`]: transactions and conflict detection
 //! - [`query`]: reads and change feeds
 //! - [`snapshot`]: taking and opening checkpoints
 //!
-//! The state is in the tables of the [`database`](crate::database), which also says what happens if a read fails.
+//! The state is in the tables of the [`database`](crate::database), which also says what happens if
+//! a read fails.
 //!
 //! Complexity: O(log n) per changed key, with n keys, versions and sessions.
 
@@ -31,13 +34,14 @@ use bytes::Bytes;
 use labrys_raft::{Defects, Entry, LogIndex, Payload};
 
 pub use command::{
-    Body, Command, Commit, Condition, Isolation, LeaseId, LockToken, Operand, Operation, RangeQuery,
-    ReadItem, Relation, Revision, SessionId, Stamped, Step, Transaction, WriteId,
+    Body, Command, Commit, Condition, Isolation, LeaseId, LockToken, Operand, Operation,
+    RangeQuery, ReadItem, Relation, Revision, SessionId, Stamped, Step, Transaction, WriteId,
 };
 pub use keys::{Change, RevisionChanges};
 pub(crate) use outcome::RECORD_BYTES;
 pub use outcome::{
-    Done, LockHolder, Outcome, RangeResult, Record, RevisionProblem, StepProblem, StepResult, Written,
+    Done, LockHolder, Outcome, RangeResult, Record, RevisionProblem, StepProblem, StepResult,
+    Written,
 };
 pub use query::{ChangeBatch, Found, Query, Reading};
 pub use sessions::SessionLimits;
@@ -67,7 +71,8 @@ pub struct MachineOptions {
     pub max_scanned_changes: usize,
     /// Maximum live leases.
     pub max_leases: usize,
-    /// A lease takes no more keys or locks once their names have this size, counting 64 bytes more for each.
+    /// A lease takes no more keys or locks once their names have this size, counting 64 bytes more
+    /// for each.
     pub max_lease_bytes: usize,
     /// Maximum size of the values that a transaction compares or increments.
     pub max_examined_bytes: usize,
@@ -119,7 +124,11 @@ impl Machine {
     ///
     /// Panics if `entry` is not the next one. Continuing would hide a divergence between replicas.
     pub fn apply(&mut self, entry: &Entry) -> Option<Outcome> {
-        assert_eq!(entry.index, self.state.applied.next(), "entries are applied in order, each once");
+        assert_eq!(
+            entry.index,
+            self.state.applied.next(),
+            "entries are applied in order, each once"
+        );
         self.state.applied = entry.index;
         let revision = self.state.keys.revision();
         let outcome = match &entry.payload {
@@ -174,7 +183,8 @@ impl Machine {
         self.state.applied
     }
 
-    /// Returns the digest up to and including `index`, or `None` if that is not applied yet or no longer retained.
+    /// Returns the digest up to and including `index`, or `None` if that is not applied yet or no
+    /// longer retained.
     pub fn digest(&self, index: LogIndex) -> Option<u64> {
         self.digests.at(index)
     }

@@ -43,7 +43,8 @@ pub struct Written {
 pub enum Done {
     /// The result of a single step.
     Step(StepResult),
-    /// The transaction was executed. `held` is true if all conditions held, so that `then` ran, and `results` has one item per step.
+    /// The transaction was executed. `held` is true if all conditions held, so that `then` ran, and
+    /// `results` has one item per step.
     Transaction { held: bool, results: Vec<StepResult> },
     /// The transaction changed nothing, because the step at zero-based position `step` failed.
     Aborted { held: bool, step: u32, problem: StepProblem },
@@ -120,7 +121,8 @@ pub enum StepProblem {
     WritesTooLarge,
     /// The lease is unknown or has expired.
     LeaseUnknown,
-    /// The transaction's ranges cover its own writes too often, or it compares too many large values.
+    /// The transaction's ranges cover its own writes too often, or it compares too many large
+    /// values.
     TooMuchWork,
     /// The lease has as many keys and locks as it may.
     LeaseFull,

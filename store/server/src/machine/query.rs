@@ -18,7 +18,8 @@ pub const MAX_PREVIOUS_BYTES: usize = 64 * 1024 * 1024;
 #[allow(missing_docs, reason = "the variants document their fields")]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Query {
-    /// Reads the number of the current revision, and no keys. An interactive transaction begins with this.
+    /// Reads the number of the current revision, and no keys. An interactive transaction begins
+    /// with this.
     Revision,
     /// Reads a key.
     Get { key: Bytes, revision: Option<Revision> },
@@ -68,17 +69,24 @@ pub struct ChangeBatch {
 }
 
 impl Machine {
-    /// Runs a query in O(log n), plus O(items) for a range. A range at an old revision costs O(k), where k counts
-    /// every key in the range that has a current or a retained past version.
+    /// Runs a query in O(log n), plus O(items) for a range. A range at an old revision costs O(k),
+    /// where k counts every key in the range that has a current or a retained past version.
     pub fn read(&self, query: &Query) -> Reading {
         let keys = &self.state.keys;
         let readable = |requested: &Option<Revision>| {
-            keys.readable(if self.config.defects.has(Defect::TxnReadsLatest) { None } else { *requested })
+            keys.readable(if self.config.defects.has(Defect::TxnReadsLatest) {
+                None
+            } else {
+                *requested
+            })
         };
         let scan = |range, revision, select: fn(Version) -> Version| match readable(revision) {
-            Ok(revision) => {
-                Found::Range(keys.range(range, revision, self.config.options.max_transaction_bytes, select))
-            }
+            Ok(revision) => Found::Range(keys.range(
+                range,
+                revision,
+                self.config.options.max_transaction_bytes,
+                select,
+            )),
             Err(problem) => Found::Problem(problem),
         };
         let found = match query {
@@ -105,8 +113,9 @@ impl Machine {
 
     /// Returns the changes in `range` from revision `from` on, in order and in whole revisions.
     ///
-    /// Scans at most `max_revisions`, and returns at most `max_bytes` of keys and values unless the first revision
-    /// alone is larger. If the changes of `from` are compacted, the error is the oldest revision whose changes are available.
+    /// Scans at most `max_revisions`, and returns at most `max_bytes` of keys and values unless the
+    /// first revision alone is larger. If the changes of `from` are compacted, the error is the
+    /// oldest revision whose changes are available.
     pub fn changes(
         &self,
         from: Revision,
@@ -118,14 +127,17 @@ impl Machine {
         if from < keys.compacted() {
             return Err(keys.compacted());
         }
-        let mut batch =
-            ChangeBatch { revisions: Vec::new(), through: Revision(from.0.saturating_sub(1).max(1)) };
+        let mut batch = ChangeBatch {
+            revisions: Vec::new(),
+            through: Revision(from.0.saturating_sub(1).max(1)),
+        };
         let mut bytes = 0;
         let mut scanned_bytes = 0;
         for (revision, all) in keys.changed_from(from).take(max_revisions) {
             let changed = keys.changes_of(revision, all.iter().filter(|key| range.contains(key)));
             for change in &changed.changes {
-                bytes += change.key.len() + change.record.as_deref().map_or(RECORD_BYTES, Record::size_bytes);
+                bytes += change.key.len()
+                    + change.record.as_deref().map_or(RECORD_BYTES, Record::size_bytes);
             }
             if bytes > max_bytes && !batch.revisions.is_empty() {
                 break;
@@ -142,8 +154,9 @@ impl Machine {
         Ok(batch)
     }
 
-    /// Adds the previous records to a batch, and ends it after the revision at which they exceed `max_bytes`. Those of one revision may
-    /// be as large as the store, so no more are added once their values exceed [`MAX_PREVIOUS_BYTES`].
+    /// Adds the previous records to a batch, and ends it after the revision at which they exceed
+    /// `max_bytes`. Those of one revision may be as large as the store, so no more are added once
+    /// their values exceed [`MAX_PREVIOUS_BYTES`].
     pub fn add_previous(&self, batch: &mut ChangeBatch, max_bytes: usize) {
         let keys = &self.state.keys;
         let mut bytes = 0;

@@ -1,38 +1,43 @@
 //! Client sessions, which deduplicate retried writes (thesis 6.3).
 //!
-//! Each write carries a session id and a sequence number. A client runs one operation at a time, so a session stores
-//! only the last number and its outcome. A write with the same number is a retry, and gets the stored outcome. A write with a lower
-//! number is a late duplicate, and is refused.
+//! Each write carries a session id and a sequence number. A client runs one operation at a time, so
+//! a session stores only the last number and its outcome. A write with the same number is a retry,
+//! and gets the stored outcome. A write with a lower number is a late duplicate, and is refused.
 //!
 //! # Implicit session creation
 //!
-//! Session ids are 128 random bits, so they do not collide, and the first write creates the session. The thesis
-//! registers sessions through the log to distinguish an *expired* session from a *new* one. Here the client makes the
-//! distinction: once a reply has proved that the cluster knows the session, the client marks its writes as `established`.
-//! An established write of an unknown session is refused instead of being executed again.
+//! Session ids are 128 random bits, so they do not collide, and the first write creates the
+//! session. The thesis registers sessions through the log to distinguish an *expired* session from
+//! a *new* one. Here the client makes the distinction: once a reply has proved that the cluster
+//! knows the session, the client marks its writes as `established`. An established write of an
+//! unknown session is refused instead of being executed again.
 //!
 //! # Eviction
 //!
-//! A session is *established* once a write with that mark has been executed. Evicting an established session is always safe, because
-//! its later writes are refused. Evicting any other session is not: a retry of its first write may still be in flight, and would look
-//! like a new session and be executed a second time. Therefore:
+//! A session is *established* once a write with that mark has been executed. Evicting an
+//! established session is always safe, because its later writes are refused. Evicting any other
+//! session is not: a retry of its first write may still be in flight, and would look like a new
+//! session and be executed a second time. Therefore:
 //!
-//! - An established session expires after [`SessionLimits::ttl_ms`] of idle log time. Any other session expires after `ttl_ms` or
-//!   [`SessionLimits::first_write_ms`], whichever is longer.
-//! - If the table is full, a new session evicts the least recently used one that is established or has been idle for
-//!   [`SessionLimits::first_write_ms`]. If there is none, the new session is refused definitely ([`Outcome::TooManySessions`]).
+//! - An established session expires after [`SessionLimits::ttl_ms`] of idle log time. Any other
+//!   session expires after `ttl_ms` or [`SessionLimits::first_write_ms`], whichever is longer.
+//! - If the table is full, a new session evicts the least recently used one that is established or
+//!   has been idle for [`SessionLimits::first_write_ms`]. If there is none, the new session is
+//!   refused definitely ([`Outcome::TooManySessions`]).
 //!
 //! Both rules use log time, so all nodes decide alike.
 //!
-//! **No write is executed twice**, provided that no two attempts of a session's first write are applied more than
-//! `first_write_ms` of log time apart. The first attempt creates the session, and neither rule evicts it before the
-//! second arrives. Log time never runs faster than real time (`server/log_clock.rs`), and attempts stop at the
-//! operation's deadline, so the assumption fails only if an operation lasts, or the network delays a request, for more
-//! than ten minutes. Later writes are established and need no assumption. `machine/tests/sessions.rs` has the property
+//! **No write is executed twice**, provided that no two attempts of a session's first write are
+//! applied more than `first_write_ms` of log time apart. The first attempt creates the session, and
+//! neither rule evicts it before the second arrives. Log time never runs faster than real time
+//! (`server/log_clock.rs`), and attempts stop at the operation's deadline, so the assumption fails
+//! only if an operation lasts, or the network delays a request, for more than ten minutes. Later
+//! writes are established and need no assumption. `machine/tests/sessions.rs` has the property
 //! test.
 //!
-//! A reply may be large, and sessions are many. So the oldest large replies are [forgotten](Outcome::Forgotten) when they exceed a limit.
-//! Their sessions stay, and a retry is still not executed.
+//! A reply may be large, and sessions are many. So the oldest large replies are
+//! [forgotten](Outcome::Forgotten) when they exceed a limit. Their sessions stay, and a retry is
+//! still not executed.
 //!
 //! Complexity: O(log sessions) per operation.
 
@@ -74,8 +79,8 @@ pub struct SessionLimits {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Sessions {
     by_id: Table<{ id::SESSIONS }, SessionId, Session>,
-    /// Ordered from least to most recently used. The key is the log index of the session's last use, which is unique.
-    /// The value has the log time of that use.
+    /// Ordered from least to most recently used. The key is the log index of the session's last
+    /// use, which is unique. The value has the log time of that use.
     by_use: OrdMap<LogIndex, (SessionId, u64)>,
     /// The keys in `by_use` of the established sessions.
     established: OrdSet<LogIndex>,
@@ -85,8 +90,8 @@ pub(super) struct Sessions {
 }
 
 impl Sessions {
-    /// Returns the stored outcome of a duplicate write, or the reason to refuse it. Returns `None` if the write should
-    /// be executed, after making room for its session if that is new.
+    /// Returns the stored outcome of a duplicate write, or the reason to refuse it. Returns `None`
+    /// if the write should be executed, after making room for its session if that is new.
     pub(super) fn deduplicate(
         &mut self,
         write_id: &WriteId,
@@ -105,7 +110,13 @@ impl Sessions {
     }
 
     /// Stores the outcome of a write executed at `index` and log time `now_ms`.
-    pub(super) fn record(&mut self, write_id: &WriteId, outcome: Outcome, index: LogIndex, now_ms: u64) {
+    pub(super) fn record(
+        &mut self,
+        write_id: &WriteId,
+        outcome: Outcome,
+        index: LogIndex,
+        now_ms: u64,
+    ) {
         let before = self.remove(write_id.session);
         let established = write_id.established || before.is_some_and(|session| session.established);
         let sequence = write_id.sequence;
@@ -147,7 +158,9 @@ impl Sessions {
     fn make_room(&mut self, limits: &SessionLimits, now_ms: u64) -> bool {
         while self.len() >= limits.count.max(1) {
             let oldest = if_unused_for(self.lru(), limits.first_write_ms, now_ms);
-            let Some(id) = oldest.or_else(|| self.lru_established().map(|(id, _)| id)) else { return false };
+            let Some(id) = oldest.or_else(|| self.lru_established().map(|(id, _)| id)) else {
+                return false;
+            };
             self.remove(id);
         }
         true
@@ -211,7 +224,11 @@ impl Sessions {
     }
 }
 
-fn if_unused_for(last_use: Option<(SessionId, u64)>, duration_ms: u64, now_ms: u64) -> Option<SessionId> {
+fn if_unused_for(
+    last_use: Option<(SessionId, u64)>,
+    duration_ms: u64,
+    now_ms: u64,
+) -> Option<SessionId> {
     let (id, used_ms) = last_use?;
     (used_ms.saturating_add(duration_ms) <= now_ms).then_some(id)
 }

@@ -1,6 +1,8 @@
-//! Checkpoints of the state machine. The state is its tables, and one row with all that is not in a table.
+//! Checkpoints of the state machine. The state is its tables, and one row with all that is not in a
+//! table.
 //!
-//! The rows depend only on the state, so equal replicas have equal snapshots. The log position is not among them.
+//! The rows depend only on the state, so equal replicas have equal snapshots. The log position is
+//! not among them.
 
 use std::collections::BTreeMap;
 use std::io::{self, Write};
@@ -44,12 +46,17 @@ const HEAD_KEY: Bytes = Bytes::from_static(b"version 5");
 impl State {
     fn tables(&mut self) -> impl Iterator<Item = (u8, &mut Rows)> {
         let single = [self.locks.untyped(), self.sessions.table()];
-        single.into_iter().chain(self.keys.tables()).chain(self.leases.tables()).chain(self.shard.tables())
+        single
+            .into_iter()
+            .chain(self.keys.tables())
+            .chain(self.leases.tables())
+            .chain(self.shard.tables())
     }
 }
 
 impl Machine {
-    /// Opens the state in a checkpoint. Reads only the leases and sessions, whose number is limited.
+    /// Opens the state in a checkpoint. Reads only the leases and sessions, whose number is
+    /// limited.
     pub fn open(
         checkpoint: &Arc<Checkpoint>,
         options: MachineOptions,
@@ -95,8 +102,11 @@ impl Machine {
             deferred: state.deferred.clone(),
         };
         heads.insert(&HEAD_KEY, &head);
-        let tables =
-            state.tables().chain([heads.untyped()]).map(|(id, rows)| (id, std::mem::take(rows))).collect();
+        let tables = state
+            .tables()
+            .chain([heads.untyped()])
+            .map(|(id, rows)| (id, std::mem::take(rows)))
+            .collect();
         MachineSnapshot { applied: state.applied, tables }
     }
 
@@ -106,7 +116,8 @@ impl Machine {
         self.snapshot()
     }
 
-    /// Frees the memory of the changes in `checkpoint`, which must be the one that was begun last. O(changes since then).
+    /// Frees the memory of the changes in `checkpoint`, which must be the one that was begun last.
+    /// O(changes since then).
     pub fn end_checkpoint(&mut self, checkpoint: &Arc<Checkpoint>) {
         self.state.tables().for_each(|(_, rows)| rows.rebase(checkpoint));
     }

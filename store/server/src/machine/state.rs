@@ -1,5 +1,5 @@
-//! The replicated state and command execution. Execution depends only on the state and the log; it reads
-//! [`LocalContext`] only when a defect is enabled.
+//! The replicated state and command execution. Execution depends only on the state and the log; it
+//! reads [`LocalContext`] only when a defect is enabled.
 
 use labrys_raft::{Defect, Defects, LogIndex};
 
@@ -10,13 +10,13 @@ use super::outcome::{Done, RevisionProblem, StepProblem, StepResult, Written};
 use super::sessions::Sessions;
 use super::transaction::{self, Overlay};
 use super::{
-    Body, Command, Commit, LeaseId, LockToken, MachineOptions, Operation, Outcome, Revision, Stamped, Step,
-    Transaction, WriteId,
+    Body, Command, Commit, LeaseId, LockToken, MachineOptions, Operation, Outcome, Revision,
+    Stamped, Step, Transaction, WriteId,
 };
 use crate::percolator::shard::Shard;
 
-/// Number of changes swept per applied entry; see [`Keys::sweep`]. Only a transaction or the end of a lease can add more changes than
-/// this in one entry, so sweeping normally keeps up with writes.
+/// Number of changes swept per applied entry; see [`Keys::sweep`]. Only a transaction or the end of
+/// a lease can add more changes than this in one entry, so sweeping normally keeps up with writes.
 const SWEEP_PER_ENTRY: usize = 64;
 
 /// Replica-local context. A correct machine never uses it, because replicas would diverge.
@@ -54,20 +54,27 @@ pub(super) struct State {
 }
 
 impl State {
-    /// Returns the log time, or the replica's own clock if the defect passed as `own_clock` is enabled.
+    /// Returns the log time, or the replica's own clock if the defect passed as `own_clock` is
+    /// enabled.
     fn clock_ms(&self, config: &LocalConfig, own_clock: Defect) -> u64 {
         if config.defects.has(own_clock) { config.context.clock_ms } else { self.time_ms }
     }
 
     /// Applies the command at `index`. Returns `None` for a tick.
-    pub(super) fn apply(&mut self, bytes: &[u8], index: LogIndex, config: &LocalConfig) -> Option<Outcome> {
+    pub(super) fn apply(
+        &mut self,
+        bytes: &[u8],
+        index: LogIndex,
+        config: &LocalConfig,
+    ) -> Option<Outcome> {
         let Ok(Stamped { time_ms, body }) = Stamped::decode(bytes) else {
             return Some(Outcome::Malformed);
         };
         self.time_ms = self.time_ms.max(time_ms);
         let deferred = std::mem::take(&mut self.deferred);
         self.expire_leases(config);
-        self.sessions.expire(&config.options.sessions, self.clock_ms(config, Defect::DedupExpiryClock));
+        self.sessions
+            .expire(&config.options.sessions, self.clock_ms(config, Defect::DedupExpiryClock));
         let outcome = match body {
             Body::Client(Command { write_id: WriteId::NONE, operation }) => {
                 Some(self.outcome_of(operation, index, config))
@@ -88,7 +95,8 @@ impl State {
     /// Executes a command unless it is a duplicate.
     fn execute_once(&mut self, command: Command, index: LogIndex, config: &LocalConfig) -> Outcome {
         let now_ms = self.clock_ms(config, Defect::DedupExpiryClock);
-        let records_session = config.context.proposed_here || !config.defects.has(Defect::DedupNotReplicated);
+        let records_session =
+            config.context.proposed_here || !config.defects.has(Defect::DedupNotReplicated);
         match self.sessions.deduplicate(&command.write_id, &config.options.sessions, now_ms) {
             None => {}
             Some(Outcome::Done(_)) if config.defects.has(Defect::NoRequestDeduplication) => {}
@@ -109,7 +117,12 @@ impl State {
         outcome
     }
 
-    fn outcome_of(&mut self, operation: Operation, index: LogIndex, config: &LocalConfig) -> Outcome {
+    fn outcome_of(
+        &mut self,
+        operation: Operation,
+        index: LogIndex,
+        config: &LocalConfig,
+    ) -> Outcome {
         let done = self.execute(operation, config);
         Outcome::Done(Written { index, revision: self.keys.revision(), done })
     }
@@ -132,7 +145,9 @@ impl State {
                     Done::Compacted { first: self.keys.compacted() }
                 }
             },
-            Operation::GrantLeaseAs { lease, .. } if self.leases.get(lease).is_some() => Done::LeaseExists,
+            Operation::GrantLeaseAs { lease, .. } if self.leases.get(lease).is_some() => {
+                Done::LeaseExists
+            }
             Operation::GrantLease { .. } | Operation::GrantLeaseAs { .. }
                 if self.leases.len() >= config.options.max_leases =>
             {
@@ -182,13 +197,14 @@ impl State {
     }
 
     fn transact(&mut self, transaction: Transaction, config: &LocalConfig) -> Done {
-        if transaction::examined_bytes(&transaction, &self.keys) > config.options.max_examined_bytes {
+        if transaction::examined_bytes(&transaction, &self.keys) > config.options.max_examined_bytes
+        {
             return Done::Aborted { held: false, step: 0, problem: StepProblem::TooMuchWork };
         }
         let Transaction { conditions, then, otherwise } = transaction;
-        let held = conditions
-            .iter()
-            .all(|condition| transaction::holds(condition, &self.keys, &self.locks, config.defects));
+        let held = conditions.iter().all(|condition| {
+            transaction::holds(condition, &self.keys, &self.locks, config.defects)
+        });
         match self.execute_steps(if held { then } else { otherwise }, config) {
             Ok(results) => Done::Transaction { held, results },
             Err((step, problem)) => Done::Aborted { held, step, problem },
@@ -196,12 +212,15 @@ impl State {
     }
 
     fn commit_interactive(&mut self, commit: Commit, config: &LocalConfig) -> Done {
-        if let Some(conflict) = transaction::conflict(&commit, &self.keys, &config.options, config.defects) {
+        if let Some(conflict) =
+            transaction::conflict(&commit, &self.keys, &config.options, config.defects)
+        {
             return conflict;
         }
         let mut writes = Writes::new();
         for (key, value) in commit.writes {
-            // The key keeps its lease, as it does after a compare-and-set, an append or an increment.
+            // The key keeps its lease, as it does after a compare-and-set, an append or an
+            // increment.
             let lease = self.keys.version(&key).and_then(|version| version.record.lease);
             writes.insert(key, value.map(|value| super::keys::NewValue { value, lease }));
         }
@@ -216,12 +235,16 @@ impl State {
         {
             self.deferred.append(&mut writes.split_off(&second));
         }
-        // Replicas would diverge if a local clock entered the state, so a correct store uses log time here.
+        // Replicas would diverge if a local clock entered the state, so a correct store uses log
+        // time here.
         let now_ms = self.clock_ms(config, Defect::NondeterministicApply);
-        self.keys.commit(writes, now_ms, |key, from, to| self.leases.reattach(Attached::Key, key, from, to));
+        self.keys.commit(writes, now_ms, |key, from, to| {
+            self.leases.reattach(Attached::Key, key, from, to)
+        });
     }
 
-    /// If the expired leases have very many keys, some are left to the next entries. A lease may always last longer.
+    /// If the expired leases have very many keys, some are left to the next entries. A lease may
+    /// always last longer.
     fn expire_leases(&mut self, config: &LocalConfig) {
         let now_ms = self.clock_ms(config, Defect::TtlWallClock);
         let before = self.leases.attached_bytes;
@@ -232,8 +255,8 @@ impl State {
         }
     }
 
-    /// Deletes a lease's keys, in as few revisions as the size limit allows, and releases its locks. Returns false for
-    /// an unknown lease.
+    /// Deletes a lease's keys, in as few revisions as the size limit allows, and releases its
+    /// locks. Returns false for an unknown lease.
     fn end_lease(&mut self, id: LeaseId, config: &LocalConfig) -> bool {
         if self.leases.remove(id).is_none() {
             return false;

@@ -2,26 +2,29 @@
 //!
 //! # Single-entry transactions
 //!
-//! The steps run on an `Overlay` of the transaction's own writes over the state. If a step fails, the overlay is dropped; otherwise its
-//! writes become one revision. Commands are applied in log order and acknowledged afterwards, so these transactions are strictly
-//! serializable: the log is a serial order consistent with real time.
+//! The steps run on an `Overlay` of the transaction's own writes over the state. If a step fails,
+//! the overlay is dropped; otherwise its writes become one revision. Commands are applied in log
+//! order and acknowledged afterwards, so these transactions are strictly serializable: the log is a
+//! serial order consistent with real time.
 //!
 //! # Interactive transactions
 //!
-//! A client reads at one revision, its snapshot, for as long as it likes, and then commits its writes. `conflict`
-//! validates the commit at its log position, from the state alone, so all replicas decide alike.
+//! A client reads at one revision, its snapshot, for as long as it likes, and then commits its
+//! writes. `conflict` validates the commit at its log position, from the state alone, so all
+//! replicas decide alike.
 //!
-//! - *Snapshot isolation* (Berenson et al., "A Critique of ANSI SQL Isolation Levels", SIGMOD 1995, section 4.2): the
-//!   first committer wins. A commit aborts if a key that it writes has changed since its snapshot. Write skew is
-//!   possible.
-//! - *Serializable*: a commit also aborts if anything that it read has changed, including phantoms in its ranges
-//!   (optimistic concurrency control with backward validation: Kung and Robinson, TODS 1981, section 3). Its reads are
-//!   then still valid at its log position, so the log is again the serial order. The snapshot comes from a linearizable
-//!   read, so this order is also consistent with real time. A read-only transaction needs no commit: it serializes at
-//!   its snapshot.
+//! - *Snapshot isolation* (Berenson et al., "A Critique of ANSI SQL Isolation Levels", SIGMOD 1995,
+//!   section 4.2): the first committer wins. A commit aborts if a key that it writes has changed
+//!   since its snapshot. Write skew is possible.
+//! - *Serializable*: a commit also aborts if anything that it read has changed, including phantoms
+//!   in its ranges (optimistic concurrency control with backward validation: Kung and Robinson,
+//!   TODS 1981, section 3). Its reads are then still valid at its log position, so the log is again
+//!   the serial order. The snapshot comes from a linearizable read, so this order is also
+//!   consistent with real time. A read-only transaction needs no commit: it serializes at its
+//!   snapshot.
 //!
-//! A commit with a compacted snapshot is refused, because the tombstones needed to validate it may be gone. So is one
-//! whose ranges would have to be compared with too many changes.
+//! A commit with a compacted snapshot is refused, because the tombstones needed to validate it may
+//! be gone. So is one whose ranges would have to be compared with too many changes.
 
 use bytes::Bytes;
 use labrys_raft::{Defect, Defects};
@@ -31,8 +34,8 @@ use super::leases::Leases;
 use super::locks::Locks;
 use super::outcome::{Done, RECORD_BYTES, RangeResult, Record, StepProblem, StepResult};
 use super::{
-    Commit, Condition, Isolation, LeaseId, MachineOptions, Operand, RangeQuery, ReadItem, Relation, Revision,
-    RevisionProblem, Step, Transaction,
+    Commit, Condition, Isolation, LeaseId, MachineOptions, Operand, RangeQuery, ReadItem, Relation,
+    Revision, RevisionProblem, Step, Transaction,
 };
 
 use std::sync::Arc;
@@ -71,7 +74,12 @@ impl<'a> Overlay<'a> {
     fn version(&self, key: &Bytes) -> Option<Version> {
         let previous = self.keys.version(key);
         let Some(written) = self.writes.get(key) else { return previous };
-        Some(next_version(previous.as_ref(), written.clone()?, self.keys.revision().next(), self.now_ms))
+        Some(next_version(
+            previous.as_ref(),
+            written.clone()?,
+            self.keys.revision().next(),
+            self.now_ms,
+        ))
     }
 
     fn get(&self, key: &Bytes) -> Option<Arc<Record>> {
@@ -79,16 +87,20 @@ impl<'a> Overlay<'a> {
     }
 
     fn check_lease(&self, key: &Bytes, id: LeaseId) -> Result<(), StepProblem> {
-        let is_full =
-            self.leases.get(id).ok_or(StepProblem::LeaseUnknown)?.attached_bytes >= self.max_lease_bytes;
+        let is_full = self.leases.get(id).ok_or(StepProblem::LeaseUnknown)?.attached_bytes
+            >= self.max_lease_bytes;
         if is_full && self.version(key).is_none_or(|version| version.record.lease != Some(id)) {
             return Err(StepProblem::LeaseFull);
         }
         Ok(())
     }
 
-    /// Executes the steps and returns their results and writes. The error names the first step that failed.
-    pub(super) fn all(mut self, steps: Vec<Step>) -> Result<(Vec<StepResult>, Writes), (u32, StepProblem)> {
+    /// Executes the steps and returns their results and writes. The error names the first step that
+    /// failed.
+    pub(super) fn all(
+        mut self,
+        steps: Vec<Step>,
+    ) -> Result<(Vec<StepResult>, Writes), (u32, StepProblem)> {
         let mut results = Vec::with_capacity(steps.len());
         for (position, step) in (0..).zip(steps) {
             results.push(self.step(step).map_err(|problem| (position, problem))?);
@@ -104,7 +116,9 @@ impl<'a> Overlay<'a> {
                 RangeResult { more: true, .. } => return Err(StepProblem::ResultTooLarge),
                 whole => StepResult::Range(whole),
             },
-            Step::DeleteRange(query) => StepResult::DeletedRange { count: self.delete_range(&query)? },
+            Step::DeleteRange(query) => {
+                StepResult::DeletedRange { count: self.delete_range(&query)? }
+            }
             Step::Put { key, value, lease } => {
                 if let Some(lease) = lease {
                     self.check_lease(&key, lease)?;
@@ -146,7 +160,8 @@ impl<'a> Overlay<'a> {
                 StepResult::Incremented { value }
             }
         };
-        // A range is already truncated to the remaining bytes, so it fails here only if its first item does not fit.
+        // A range is already truncated to the remaining bytes, so it fails here only if its first
+        // item does not fit.
         self.remaining_result_bytes = self
             .remaining_result_bytes
             .checked_sub(result.size_bytes())
@@ -154,8 +169,8 @@ impl<'a> Overlay<'a> {
         Ok(result)
     }
 
-    /// Buffers a write and charges it to the size limit. Overwritten values count too, which bounds the copying that a
-    /// transaction can cause.
+    /// Buffers a write and charges it to the size limit. Overwritten values count too, which bounds
+    /// the copying that a transaction can cause.
     fn change(&mut self, key: Bytes, value: Option<NewValue>) -> Result<(), StepProblem> {
         let bytes = write_bytes(key.len(), value.as_ref().map_or(0, |value| value.value.len()));
         self.remaining_write_bytes =
@@ -189,9 +204,13 @@ impl<'a> Overlay<'a> {
     /// Reads a range, merging the transaction's writes over the state. O(result limit + writes).
     fn range(&mut self, query: &RangeQuery) -> Result<RangeResult, StepProblem> {
         let own = self.own_keys(query)?;
-        let mut stored =
-            self.keys.current_range(query).filter(|(key, _)| !self.writes.contains_key(key)).peekable();
-        let mut own = own.iter().filter_map(|key| Some((key.clone(), self.version(key)?))).peekable();
+        let mut stored = self
+            .keys
+            .current_range(query)
+            .filter(|(key, _)| !self.writes.contains_key(key))
+            .peekable();
+        let mut own =
+            own.iter().filter_map(|key| Some((key.clone(), self.version(key)?))).peekable();
         let mut collected = RangeCollector::new(query, self.remaining_result_bytes);
         loop {
             let item = match (stored.peek(), own.peek()) {
@@ -212,7 +231,10 @@ pub(super) fn write_bytes(key_bytes: usize, value_bytes: usize) -> usize {
 }
 
 fn parse_number(value: &[u8]) -> Result<i64, StepProblem> {
-    std::str::from_utf8(value).ok().and_then(|text| text.parse().ok()).ok_or(StepProblem::NotANumber)
+    std::str::from_utf8(value)
+        .ok()
+        .and_then(|text| text.parse().ok())
+        .ok_or(StepProblem::NotANumber)
 }
 
 /// Returns the size of the values that a transaction may read without returning or writing them.
@@ -243,8 +265,10 @@ pub(super) fn holds(condition: &Condition, keys: &Keys, locks: &Locks, defects: 
                 Operand::Value(value) => {
                     keys.get(key).is_some_and(|record| relation.holds(&record.value, value))
                 }
-                Operand::Lease(id) => relation
-                    .holds(&record.and_then(|record| record.lease).unwrap_or_default().0.cast_signed(), id),
+                Operand::Lease(id) => relation.holds(
+                    &record.and_then(|record| record.lease).unwrap_or_default().0.cast_signed(),
+                    id,
+                ),
                 Operand::Version(version) => {
                     relation.holds(&record.map_or(0, |record| record.version), version)
                 }
@@ -253,7 +277,9 @@ pub(super) fn holds(condition: &Condition, keys: &Keys, locks: &Locks, defects: 
             }
         }
         Condition::LockHeld { .. } if defects.has(Defect::LockWithoutFencing) => true,
-        Condition::LockHeld { name, token } => locks.get(name).is_some_and(|holder| holder.token == *token),
+        Condition::LockHeld { name, token } => {
+            locks.get(name).is_some_and(|holder| holder.token == *token)
+        }
     }
 }
 
@@ -285,7 +311,8 @@ pub(super) fn conflict(
             }
         }
     }
-    if commit.isolation == Isolation::Serializable && !defects.has(Defect::TxnCommitSkipsReadCheck) {
+    if commit.isolation == Isolation::Serializable && !defects.has(Defect::TxnCommitSkipsReadCheck)
+    {
         let mut ranges = Vec::new();
         for item in &commit.reads {
             match item {
@@ -325,16 +352,21 @@ fn ranges_changed_since(
             return Some(Done::Revision(RevisionProblem::Compacted { first: revision }));
         }
     }
-    // Without the ranges that lie inside others, the ends ascend as the starts do. Then only one range need be asked about a key.
+    // Without the ranges that lie inside others, the ends ascend as the starts do. Then only one
+    // range need be asked about a key.
     ranges.sort_by_key(|range| &range.start);
-    ranges
-        .dedup_by(|later, earlier| earlier.end.is_none() || later.end.is_some() && later.end <= earlier.end);
+    ranges.dedup_by(|later, earlier| {
+        earlier.end.is_none() || later.end.is_some() && later.end <= earlier.end
+    });
     let is_read = |key: &Bytes| {
         ranges[..ranges.partition_point(|range| range.start <= key)]
             .last()
             .is_some_and(|range| range.contains(key))
     };
     keys.changed_from(snapshot.next()).find_map(|(revision, changed)| {
-        changed.iter().find(|key| is_read(key)).map(|key| Done::Conflict { key: key.clone(), revision })
+        changed
+            .iter()
+            .find(|key| is_read(key))
+            .map(|key| Done::Conflict { key: key.clone(), revision })
     })
 }

@@ -1,24 +1,30 @@
-//! The transaction protocol, as a gateway runs it. A coordinator keeps no state between requests, and may stop at any `await`.
+//! The transaction protocol, as a gateway runs it. A coordinator keeps no state between requests,
+//! and may stop at any `await`.
 //!
 //! A transaction reads at a snapshot timestamp and buffers its writes. Its commit has two phases:
 //!
-//! 1. **Prewrite** locks all written keys. One of these keys is chosen as the *primary*, and every lock names it.
-//! 2. **Commit** takes a commit timestamp and replaces the primary's lock with a version. This is the commit point. The
-//!    other keys, the *secondaries*, are committed in the background.
+//! 1. **Prewrite** locks all written keys. One of these keys is chosen as the *primary*, and every
+//!    lock names it.
+//! 2. **Commit** takes a commit timestamp and replaces the primary's lock with a version. This is
+//!    the commit point. The other keys, the *secondaries*, are committed in the background.
 //!
-//! A transaction that encounters another transaction's lock looks up the primary that the lock names. If the primary is committed, it
-//! commits the locked key too ("rolls it forward"); if the primary is rolled back, it rolls back the locked key. If the lock has expired,
-//! it first tries to roll back the primary. This rollback may race with the lock owner's commit, but both act on the same key, so the one
-//! that comes first in the shard's log wins. Expiry therefore affects only which transaction aborts, never safety.
+//! A transaction that encounters another transaction's lock looks up the primary that the lock
+//! names. If the primary is committed, it commits the locked key too ("rolls it forward"); if the
+//! primary is rolled back, it rolls back the locked key. If the lock has expired, it first tries to
+//! roll back the primary. This rollback may race with the lock owner's commit, but both act on the
+//! same key, so the one that comes first in the shard's log wins. Expiry therefore affects only
+//! which transaction aborts, never safety.
 //!
-//! **A read sees every commit below its snapshot.** A transaction with a lower commit timestamp got that timestamp before the snapshot was
-//! issued, and had finished its prewrites even earlier. So on each key that the transaction wrote, the read finds either its lock or its
-//! committed version.
+//! **A read sees every commit below its snapshot.** A transaction with a lower commit timestamp got
+//! that timestamp before the snapshot was issued, and had finished its prewrites even earlier. So
+//! on each key that the transaction wrote, the read finds either its lock or its committed version.
 //!
-//! There are two differences from the paper. First, prewrites go to all shards in parallel, as in TiKV. The primary can then be rolled
-//! back before its prewrite arrives, so a rollback leaves a *rollback record*, which makes the shard refuse the late prewrite. Second, a
-//! transaction is identified by a timestamp taken when its commit begins, not by its snapshot. As a result, the time to live of its locks
-//! counts from the start of the commit, and several transactions may share a snapshot.
+//! There are two differences from the paper. First, prewrites go to all shards in parallel, as in
+//! TiKV. The primary can then be rolled back before its prewrite arrives, so a rollback leaves a
+//! *rollback record*, which makes the shard refuse the late prewrite. Second, a transaction is
+//! identified by a timestamp taken when its commit begins, not by its snapshot. As a result, the
+//! time to live of its locks counts from the start of the commit, and several transactions may
+//! share a snapshot.
 
 use std::collections::BTreeMap;
 
@@ -30,15 +36,18 @@ use tracing::info;
 use super::shard::{Command, Lock, Query, Reply, Status};
 use super::{Error, KeyRange, Page, Timestamp, Write};
 
-/// Access to the oracle and the shards. Shards are numbered from 0 in key order. Calls fail once the request's deadline has passed.
+/// Access to the oracle and the shards. Shards are numbered from 0 in key order. Calls fail once
+/// the request's deadline has passed.
 pub trait Cluster {
-    /// Returns a timestamp that is higher than every timestamp returned to any caller before this call began.
+    /// Returns a timestamp that is higher than every timestamp returned to any caller before this
+    /// call began.
     fn timestamp(&self) -> impl Future<Output = Result<Timestamp, Error>>;
 
     /// Runs a linearizable read.
     fn read(&self, shard: usize, query: Query) -> impl Future<Output = Result<Reply, Error>>;
 
-    /// Runs a command. Even if this returns an error, the shard may still execute the command at any later time.
+    /// Runs a command. Even if this returns an error, the shard may still execute the command at
+    /// any later time.
     fn write(&self, shard: usize, command: Command) -> impl Future<Output = Result<Reply, Error>>;
 
     /// Sends a command in the background. It may be lost.
@@ -51,10 +60,11 @@ pub trait Cluster {
 /// The configuration of a coordinator.
 #[derive(Clone, Debug)]
 pub struct Settings {
-    /// The boundaries between shards, in ascending order: `splits[i]` is the first key of shard `i + 1`. All coordinators must use the
-    /// same boundaries.
+    /// The boundaries between shards, in ascending order: `splits[i]` is the first key of shard
+    /// `i + 1`. All coordinators must use the same boundaries.
     pub splits: Vec<Bytes>,
-    /// Age at which a lock expires. Other transactions may then roll back the transaction that holds it.
+    /// Age at which a lock expires. Other transactions may then roll back the transaction that
+    /// holds it.
     pub lock_ttl_ms: u64,
     /// Age up to which a snapshot stays readable.
     pub retention_ms: u64,
@@ -85,7 +95,8 @@ impl<C: Cluster> Coordinator<'_, C> {
             next.take_if(|_| rows.iter().map(Page::row_bytes).sum::<usize>() < Page::FULL_BYTES)
         {
             let shard = self.settings.shard_of(&start);
-            let split = self.settings.splits.get(shard).filter(|split| range.contains(split)).cloned();
+            let split =
+                self.settings.splits.get(shard).filter(|split| range.contains(split)).cloned();
             let part = KeyRange { start, end: split.clone().or(range.end.clone()) };
             let page = self.scan(shard, part, snapshot).await?;
             rows.extend(page.rows);
@@ -94,12 +105,22 @@ impl<C: Cluster> Coordinator<'_, C> {
         Ok(Page { rows, next })
     }
 
-    /// Reads a page from one shard. First resolves, or waits for, every lock whose transaction might commit below the snapshot.
-    async fn scan(&self, shard: usize, range: KeyRange, snapshot: Timestamp) -> Result<Page, Error> {
+    /// Reads a page from one shard. First resolves, or waits for, every lock whose transaction
+    /// might commit below the snapshot.
+    async fn scan(
+        &self,
+        shard: usize,
+        range: KeyRange,
+        snapshot: Timestamp,
+    ) -> Result<Page, Error> {
         let mut now = snapshot;
         let mut waits = 0;
         loop {
-            let lock = match self.cluster.read(shard, Query::Scan { range: range.clone(), snapshot }).await? {
+            let lock = match self
+                .cluster
+                .read(shard, Query::Scan { range: range.clone(), snapshot })
+                .await?
+            {
                 Reply::Page(page) => return Ok(page),
                 Reply::Locked(lock) => lock,
                 refusal => return Err(error_of(refusal)),
@@ -111,9 +132,13 @@ impl<C: Cluster> Coordinator<'_, C> {
         }
     }
 
-    /// Commits the writes of a transaction that read at `snapshot`, and returns its commit timestamp. If `writes` has a key more than
-    /// once, the last value wins.
-    pub async fn commit(&self, snapshot: Timestamp, writes: Vec<Write>) -> Result<Timestamp, Error> {
+    /// Commits the writes of a transaction that read at `snapshot`, and returns its commit
+    /// timestamp. If `writes` has a key more than once, the last value wins.
+    pub async fn commit(
+        &self,
+        snapshot: Timestamp,
+        writes: Vec<Write>,
+    ) -> Result<Timestamp, Error> {
         let writes: BTreeMap<Bytes, Option<Bytes>> = writes.into_iter().collect();
         let Some(primary) = writes.keys().next().cloned() else { return Ok(snapshot) };
         let txn = self.cluster.timestamp().await?;
@@ -136,27 +161,33 @@ impl<C: Cluster> Coordinator<'_, C> {
             let prewrites: Vec<_> = by_shard.iter().map(prewrite).collect();
             join_all(prewrites).await.into_iter().collect::<Result<(), Error>>()?;
             let at = self.cluster.timestamp().await?;
-            self.commit_primary(primary_shard, Command::Commit { txn, at, keys: keys(primary_shard) }).await
+            self.commit_primary(
+                primary_shard,
+                Command::Commit { txn, at, keys: keys(primary_shard) },
+            )
+            .await
         };
         let outcome = decide.await;
 
-        // Release the remaining locks in the background. This is only an optimization: if a lock is left behind, the next transaction
-        // that encounters it resolves it.
+        // Release the remaining locks in the background. This is only an optimization: if a lock is
+        // left behind, the next transaction that encounters it resolves it.
         for &shard in by_shard.keys() {
             match &outcome {
                 Ok(_) if shard == primary_shard => {}
-                Ok(at) => {
-                    self.cluster.write_later(shard, Command::Commit { txn, at: *at, keys: keys(shard) })
-                }
+                Ok(at) => self
+                    .cluster
+                    .write_later(shard, Command::Commit { txn, at: *at, keys: keys(shard) }),
                 Err(Error::Unknown(_)) => {}
-                Err(_) => self.cluster.write_later(shard, Command::Rollback { txn, keys: keys(shard) }),
+                Err(_) => {
+                    self.cluster.write_later(shard, Command::Rollback { txn, keys: keys(shard) })
+                }
             }
         }
         outcome
     }
 
-    /// Locks the keys of one shard. Fails with a conflict if a key is locked by a transaction that may still commit. Writers never wait
-    /// for a lock, so they cannot deadlock.
+    /// Locks the keys of one shard. Fails with a conflict if a key is locked by a transaction that
+    /// may still commit. Writers never wait for a lock, so they cannot deadlock.
     async fn prewrite(&self, shard: usize, prewrite: Command, now: Timestamp) -> Result<(), Error> {
         loop {
             match self.cluster.write(shard, prewrite.clone()).await? {
@@ -171,13 +202,17 @@ impl<C: Cluster> Coordinator<'_, C> {
         }
     }
 
-    /// Commits the primary, which is the commit point. Only a transaction's own coordinator commits its primary, so a failure in any
-    /// earlier step is a definite abort. This is the only step whose failure leaves the outcome unknown.
+    /// Commits the primary, which is the commit point. Only a transaction's own coordinator commits
+    /// its primary, so a failure in any earlier step is a definite abort. This is the only step
+    /// whose failure leaves the outcome unknown.
     async fn commit_primary(&self, shard: usize, commit: Command) -> Result<Timestamp, Error> {
         match self.cluster.write(shard, commit).await {
             Ok(Reply::Status(Status::Committed(at))) => Ok(at),
             Ok(Reply::Status(Status::RolledBack)) => {
-                info!(event = "commit_refused", "a transaction was rolled back before its commit point");
+                info!(
+                    event = "commit_refused",
+                    "a transaction was rolled back before its commit point"
+                );
                 Err(Error::RolledBack)
             }
             Ok(other) => Err(Error::Unknown(format!("the primary's shard answered {other:?}"))),
@@ -185,13 +220,20 @@ impl<C: Cluster> Coordinator<'_, C> {
         }
     }
 
-    /// Rolls another transaction's lock forward or back, according to the state of that transaction's primary. Returns false, and leaves
-    /// the lock in place, if that transaction may still commit.
-    async fn resolve(&self, Lock { key, txn, primary }: Lock, now: Timestamp) -> Result<bool, Error> {
+    /// Rolls another transaction's lock forward or back, according to the state of that
+    /// transaction's primary. Returns false, and leaves the lock in place, if that transaction may
+    /// still commit.
+    async fn resolve(
+        &self,
+        Lock { key, txn, primary }: Lock,
+        now: Timestamp,
+    ) -> Result<bool, Error> {
         let is_expired = now > txn.plus_ms(self.settings.lock_ttl_ms);
         let primary_shard = self.settings.shard_of(&primary);
         let reply = if is_expired {
-            self.cluster.write(primary_shard, Command::Rollback { txn, keys: vec![primary.clone()] }).await?
+            self.cluster
+                .write(primary_shard, Command::Rollback { txn, keys: vec![primary.clone()] })
+                .await?
         } else {
             self.cluster.read(primary_shard, Query::Status { txn, key: primary.clone() }).await?
         };
@@ -215,12 +257,13 @@ impl<C: Cluster> Coordinator<'_, C> {
         self.cluster.write(shard, command).await.map(|_| true)
     }
 
-    /// Drops the versions that no snapshot within the retention time needs. Returns the *safe point*: the oldest snapshot that can
-    /// still be read.
+    /// Drops the versions that no snapshot within the retention time needs. Returns the *safe
+    /// point*: the oldest snapshot that can still be read.
     ///
-    /// A primary's committed version is the only proof that its secondaries must be rolled forward, so it must not be dropped while any
-    /// of them is still locked. Collection therefore has three steps, and each finishes on all shards before the next begins: refuse new
-    /// locks below the safe point, resolve the existing locks below it, and only then drop versions.
+    /// A primary's committed version is the only proof that its secondaries must be rolled forward,
+    /// so it must not be dropped while any of them is still locked. Collection therefore has three
+    /// steps, and each finishes on all shards before the next begins: refuse new locks below the
+    /// safe point, resolve the existing locks below it, and only then drop versions.
     pub async fn collect_garbage(&self) -> Result<Timestamp, Error> {
         let now = self.cluster.timestamp().await?;
         let safe_point = now.minus_ms(self.settings.retention_ms);
@@ -229,7 +272,9 @@ impl<C: Cluster> Coordinator<'_, C> {
             self.cluster.write(shard, Command::RaiseSafePoint(safe_point)).await?;
         }
         for shard in shards.clone() {
-            while let Reply::Locked(lock) = self.cluster.read(shard, Query::LockBelow(safe_point)).await? {
+            while let Reply::Locked(lock) =
+                self.cluster.read(shard, Query::LockBelow(safe_point)).await?
+            {
                 if !self.resolve(lock.clone(), now).await? {
                     return Err(Error::Conflict(lock.key));
                 }

@@ -1,12 +1,14 @@
-//! Transactions across shards with snapshot isolation, using the Percolator protocol (Peng and Dabek, "Large-scale Incremental Processing
-//! Using Distributed Transactions and Notifications", OSDI 2010). `docs/sharded.md` is the guide.
+//! Transactions across shards with snapshot isolation, using the Percolator protocol (Peng and
+//! Dabek, "Large-scale Incremental Processing Using Distributed Transactions and Notifications",
+//! OSDI 2010). `docs/sharded.md` is the guide.
 //!
 //! - [`shard`]: locks, versions and rollback records, as a part of each Raft group's state machine
-//! - [`coordinator`]: reads, two-phase commit, lock resolution and garbage collection, as a gateway runs them
+//! - [`coordinator`]: reads, two-phase commit, lock resolution and garbage collection, as a gateway
+//!   runs them
 //! - [`oracle`]: strictly increasing timestamps below a persisted bound
 //!
-//! Nothing here has a socket or a clock. The coordinator and the oracle do all I/O through small `async` traits, so their tests
-//! can control how concurrent requests interleave.
+//! Nothing here has a socket or a clock. The coordinator and the oracle do all I/O through small
+//! `async` traits, so their tests can control how concurrent requests interleave.
 
 pub mod coordinator;
 pub mod oracle;
@@ -19,7 +21,8 @@ use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
 labrys_raft::number! {
-    /// A timestamp from the oracle. Timestamps are unique, and advance by about one per microsecond.
+    /// A timestamp from the oracle. Timestamps are unique, and advance by about one per
+    /// microsecond.
     Timestamp
 }
 
@@ -89,7 +92,8 @@ impl Page {
     }
 }
 
-/// The failure of a read or a commit. A commit that fails has had no effect, unless the error is [`Error::Unknown`].
+/// The failure of a read or a commit. A commit that fails has had no effect, unless the error is
+/// [`Error::Unknown`].
 #[derive(Clone, Debug, Error, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Error {
     /// Another transaction has written this key since the snapshot, or is committing it.

@@ -1,14 +1,16 @@
 //! The rows of one shard: locks, committed versions and rollback records.
 //!
-//! Each [`Command`] is one entry of the shard's Raft log, so it is atomic. A transaction is identified by a timestamp, `txn`,
-//! which lies between its snapshot and its commit timestamp. On each key that it writes, its state can only follow these arrows:
+//! Each [`Command`] is one entry of the shard's Raft log, so it is atomic. A transaction is
+//! identified by a timestamp, `txn`, which lies between its snapshot and its commit timestamp. On
+//! each key that it writes, its state can only follow these arrows:
 //!
 //! ```text
 //! nothing ──prewrite──► lock ──commit──► version
 //!    └─────rollback───────┴──rollback──► rollback record
 //! ```
 //!
-//! The shard does not know which key is a transaction's primary. That is a convention of the [`super::coordinator`].
+//! The shard does not know which key is a transaction's primary. That is a convention of the
+//! [`super::coordinator`].
 //!
 //! Complexity: O(log n) per key. Cloning a shard is O(1).
 
@@ -24,7 +26,8 @@ use crate::database::{Rows, Table, id};
 #[allow(missing_docs, reason = "the variants document their fields")]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Command {
-    /// Locks all keys of `writes` and stages their values, or does nothing if any of them has changed since `snapshot`.
+    /// Locks all keys of `writes` and stages their values, or does nothing if any of them has
+    /// changed since `snapshot`.
     Prewrite {
         txn: Timestamp,
         snapshot: Timestamp,
@@ -32,23 +35,27 @@ pub enum Command {
         #[serde(deserialize_with = "bounded_list")]
         writes: Vec<Write>,
     },
-    /// Turns the transaction's locks on `keys` into versions at the timestamp `at`. Does nothing if any of those locks was rolled back.
+    /// Turns the transaction's locks on `keys` into versions at the timestamp `at`. Does nothing if
+    /// any of those locks was rolled back.
     Commit {
         txn: Timestamp,
         at: Timestamp,
         #[serde(deserialize_with = "bounded_list")]
         keys: Vec<Bytes>,
     },
-    /// Replaces the transaction's locks on `keys` with rollback records. Does nothing if it has committed any of those keys.
+    /// Replaces the transaction's locks on `keys` with rollback records. Does nothing if it has
+    /// committed any of those keys.
     Rollback {
         txn: Timestamp,
         #[serde(deserialize_with = "bounded_list")]
         keys: Vec<Bytes>,
     },
-    /// Raises the *safe point* to this timestamp. The shard refuses reads and prewrites whose snapshot is below the safe point.
+    /// Raises the *safe point* to this timestamp. The shard refuses reads and prewrites whose
+    /// snapshot is below the safe point.
     RaiseSafePoint(Timestamp),
-    /// Drops the versions and rollback records that only snapshots below this timestamp need. The caller must first ensure that no shard
-    /// has, or will accept, a lock of a transaction below this timestamp.
+    /// Drops the versions and rollback records that only snapshots below this timestamp need. The
+    /// caller must first ensure that no shard has, or will accept, a lock of a transaction below
+    /// this timestamp.
     Collect(Timestamp),
 }
 
@@ -71,8 +78,8 @@ pub enum Reply {
     Done,
     /// The result of a scan.
     Page(Page),
-    /// The transaction's state, in reply to a commit, a rollback or a `Status` query. A prewrite also gets this reply if it is refused
-    /// because the transaction was already rolled back.
+    /// The transaction's state, in reply to a commit, a rollback or a `Status` query. A prewrite
+    /// also gets this reply if it is refused because the transaction was already rolled back.
     Status(Status),
     /// This lock must be resolved first.
     Locked(Lock),
@@ -82,7 +89,8 @@ pub enum Reply {
     TooOld,
 }
 
-/// The state of a transaction on one key. On its primary key, this is the state of the whole transaction.
+/// The state of a transaction on one key. On its primary key, this is the state of the whole
+/// transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Status {
     /// The key is locked, or its prewrite has not arrived.
@@ -91,7 +99,8 @@ pub enum Status {
     Committed(Timestamp),
     /// Rolled back.
     RolledBack,
-    /// Committed or rolled back so long ago that garbage collection may have dropped the evidence. No lock of the transaction is left.
+    /// Committed or rolled back so long ago that garbage collection may have dropped the evidence.
+    /// No lock of the transaction is left.
     Forgotten,
 }
 
@@ -156,12 +165,17 @@ impl Shard {
                 }
                 for (key, value) in writes {
                     self.unlock(&key, txn);
-                    self.marks.data_bytes += data_bytes(&key, value.as_ref()) + primary.len() as u64;
-                    self.locks
-                        .insert(&key, &(Lock { key: key.clone(), txn, primary: primary.clone() }, value));
+                    self.marks.data_bytes +=
+                        data_bytes(&key, value.as_ref()) + primary.len() as u64;
+                    self.locks.insert(
+                        &key,
+                        &(Lock { key: key.clone(), txn, primary: primary.clone() }, value),
+                    );
                 }
             }
-            Command::Commit { txn, at, keys } => return Reply::Status(self.commit(txn, at, keys, defects)),
+            Command::Commit { txn, at, keys } => {
+                return Reply::Status(self.commit(txn, at, keys, defects));
+            }
             Command::Rollback { txn, keys } => return Reply::Status(self.roll_back(txn, keys)),
             Command::RaiseSafePoint(safe_point) => {
                 self.marks.safe_point = self.marks.safe_point.max(safe_point)
@@ -177,7 +191,8 @@ impl Shard {
             Query::Scan { range, snapshot } => self.scan(range, *snapshot, defects),
             Query::Status { txn, key } => Reply::Status(self.status(key, *txn)),
             Query::LockBelow(limit) => {
-                let found = self.locks.iter().map(|(_, (lock, _))| lock).find(|lock| lock.txn < *limit);
+                let found =
+                    self.locks.iter().map(|(_, (lock, _))| lock).find(|lock| lock.txn < *limit);
                 found.map_or(Reply::Done, Reply::Locked)
             }
         }
@@ -194,8 +209,11 @@ impl Shard {
         if snapshot < self.marks.safe_point {
             return Some(Reply::TooOld);
         }
-        // A delayed prewrite must not revive a transaction whose other keys are already rolled back.
-        if self.rollbacks.get(&(txn, key.clone())).is_some() && !defects.has(Defect::ShardedLatePrewrite) {
+        // A delayed prewrite must not revive a transaction whose other keys are already rolled
+        // back.
+        if self.rollbacks.get(&(txn, key.clone())).is_some()
+            && !defects.has(Defect::ShardedLatePrewrite)
+        {
             return Some(Reply::Status(Status::RolledBack));
         }
         // The first committer wins.
@@ -206,10 +224,19 @@ impl Shard {
         (lock.txn != txn).then_some(Reply::Locked(lock))
     }
 
-    fn commit(&mut self, txn: Timestamp, at: Timestamp, keys: Vec<Bytes>, defects: Defects) -> Status {
-        // The locks may have expired since the prewrite, and another transaction may have rolled them back.
+    fn commit(
+        &mut self,
+        txn: Timestamp,
+        at: Timestamp,
+        keys: Vec<Bytes>,
+        defects: Defects,
+    ) -> Status {
+        // The locks may have expired since the prewrite, and another transaction may have rolled
+        // them back.
         let unlocked = keys.iter().filter(|key| !self.is_locked_by(key, txn));
-        let lost = unlocked.map(|key| self.status(key, txn)).find(|status| *status != Status::Committed(at));
+        let lost = unlocked
+            .map(|key| self.status(key, txn))
+            .find(|status| *status != Status::Committed(at));
         if let Some(status) = lost
             && !defects.has(Defect::ShardedCommitSkipsLockCheck)
         {
@@ -227,7 +254,8 @@ impl Shard {
     }
 
     fn roll_back(&mut self, txn: Timestamp, keys: Vec<Bytes>) -> Status {
-        let is_too_late = |status: &Status| matches!(status, Status::Committed(_) | Status::Forgotten);
+        let is_too_late =
+            |status: &Status| matches!(status, Status::Committed(_) | Status::Forgotten);
         if let Some(status) = keys.iter().map(|key| self.status(key, txn)).find(is_too_late) {
             return status;
         }
@@ -259,11 +287,14 @@ impl Shard {
             return Reply::TooOld;
         }
         let page = self.page(range, snapshot);
-        let covered = KeyRange { start: range.start.clone(), end: page.next.clone().or(range.end.clone()) };
+        let covered =
+            KeyRange { start: range.start.clone(), end: page.next.clone().or(range.end.clone()) };
         let locks = self.locks.range(&range.start, None).map(|(_, (lock, _))| lock);
-        // Only locks with `txn` below the snapshot block the read, because their transactions may have a commit timestamp below the
-        // snapshot. Any other transaction will commit above the snapshot, since a commit timestamp is always above `txn`.
-        match locks.take_while(|lock| covered.contains(&lock.key)).find(|lock| lock.txn < snapshot) {
+        // Only locks with `txn` below the snapshot block the read, because their transactions may
+        // have a commit timestamp below the snapshot. Any other transaction will commit above the
+        // snapshot, since a commit timestamp is always above `txn`.
+        match locks.take_while(|lock| covered.contains(&lock.key)).find(|lock| lock.txn < snapshot)
+        {
             Some(lock) if !defects.has(Defect::ShardedReadIgnoresLock) => Reply::Locked(lock),
             _ => Reply::Page(page),
         }
@@ -271,9 +302,11 @@ impl Shard {
 
     /// Returns the committed rows at `snapshot`, regardless of locks.
     fn page(&self, range: &KeyRange, snapshot: Timestamp) -> Page {
-        let key_from =
-            |from: Bytes| self.versions.range(&(from, Timestamp(0)), None).next().map(|((key, _), _)| key);
-        let keys = std::iter::successors(key_from(range.start.clone()), |key| key_from(successor(key)));
+        let key_from = |from: Bytes| {
+            self.versions.range(&(from, Timestamp(0)), None).next().map(|((key, _), _)| key)
+        };
+        let keys =
+            std::iter::successors(key_from(range.start.clone()), |key| key_from(successor(key)));
         let mut rows = Vec::new();
         let mut bytes = 0;
         for key in keys.take_while(|key| range.contains(key)) {
@@ -289,21 +322,25 @@ impl Shard {
         Page { rows, next: None }
     }
 
-    /// Drops each key's versions below `below`, except for the newest of them. If that version is a tombstone, it is dropped too.
-    /// Complexity: O(commits and rollbacks since the last collection).
+    /// Drops each key's versions below `below`, except for the newest of them. If that version is a
+    /// tombstone, it is dropped too. Complexity: O(commits and rollbacks since the last
+    /// collection).
     fn collect(&mut self, below: Timestamp) {
         self.marks.collected = self.marks.collected.max(below);
         for (at, key) in remove_below(&mut self.uncollected, below) {
             let replaced = self.version_at(&key, Timestamp(at.0.saturating_sub(1)));
-            let tombstone = self.versions.get(&(key.clone(), at)).filter(|version| version.value.is_none());
-            for (at, version) in replaced.into_iter().chain(tombstone.map(|version| (at, version))) {
+            let tombstone =
+                self.versions.get(&(key.clone(), at)).filter(|version| version.value.is_none());
+            for (at, version) in replaced.into_iter().chain(tombstone.map(|version| (at, version)))
+            {
                 self.commits.remove(&(version.txn, key.clone()));
                 self.versions.remove(&(key.clone(), at));
                 self.marks.data_bytes =
                     self.marks.data_bytes.saturating_sub(data_bytes(&key, version.value.as_ref()));
             }
         }
-        // These rollback records are no longer needed: a late prewrite of their transactions is now refused as below the safe point.
+        // These rollback records are no longer needed: a late prewrite of their transactions is now
+        // refused as below the safe point.
         for (_, key) in remove_below(&mut self.rollbacks, below) {
             self.marks.data_bytes -= data_bytes(&key, None);
         }
@@ -322,8 +359,10 @@ impl Shard {
     fn unlock(&mut self, key: &Bytes, txn: Timestamp) -> Option<Option<Bytes>> {
         let (lock, value) = self.locks.get(key).filter(|(lock, _)| lock.txn == txn)?;
         self.locks.remove(key);
-        self.marks.data_bytes =
-            self.marks.data_bytes.saturating_sub(data_bytes(key, value.as_ref()) + lock.primary.len() as u64);
+        self.marks.data_bytes = self
+            .marks
+            .data_bytes
+            .saturating_sub(data_bytes(key, value.as_ref()) + lock.primary.len() as u64);
         Some(value)
     }
 

@@ -1,13 +1,14 @@
-//! Authentication: optional mutual TLS and bearer tokens, loaded from files at startup. A node uses the same files both
-//! when it accepts connections and when it connects to its peers.
+//! Authentication: optional mutual TLS and bearer tokens, loaded from files at startup. A node uses
+//! the same files both when it accepts connections and when it connects to its peers.
 //!
-//! - TLS (1.2 and 1.3, by rustls): each side presents a certificate signed by the CA. The client also verifies the
-//!   server's DNS name or IP address. A build without the feature `tls` refuses the flags of TLS.
-//! - Token: each call carries `authorization: Bearer TOKEN` (RFC 6750, section 2.1), which the node checks before it
-//!   reads the request. Without TLS, the token is visible on the network.
+//! - TLS (1.2 and 1.3, by rustls): each side presents a certificate signed by the CA. The client
+//!   also verifies the server's DNS name or IP address. A build without the feature `tls` refuses
+//!   the flags of TLS.
+//! - Token: each call carries `authorization: Bearer TOKEN` (RFC 6750, section 2.1), which the node
+//!   checks before it reads the request. Without TLS, the token is visible on the network.
 //!
-//! Raft traffic also needs a peer's credentials: see [`Security::admit_peer`]. Clients have no roles: any admitted client may make every
-//! call except delivering Raft messages.
+//! Raft traffic also needs a peer's credentials: see [`Security::admit_peer`]. Clients have no
+//! roles: any admitted client may make every call except delivering Raft messages.
 
 #[cfg_attr(not(feature = "tls"), path = "without_tls.rs")]
 mod tls;
@@ -80,7 +81,10 @@ impl Security {
 
     /// Loads the token that Raft traffic must carry, if `file` is given.
     pub fn with_peer_token(self, file: Option<&Path>) -> Result<Security, SecurityError> {
-        Ok(Security { peer_token: Token::load("peer-token-file", file, PEER_AUTHORIZATION)?, ..self })
+        Ok(Security {
+            peer_token: Token::load("peer-token-file", file, PEER_AUTHORIZATION)?,
+            ..self
+        })
     }
 
     /// Returns a server builder, with TLS if it is configured.
@@ -111,8 +115,9 @@ impl Security {
 
     /// Rejects Raft traffic from a caller that lacks the peer credentials, if any are configured.
     ///
-    /// The call must carry the peer token. Under TLS, the caller must also present a chain that this node would accept if it
-    /// connected to the caller's `address`: valid for that host, and not restricted to client authentication.
+    /// The call must carry the peer token. Under TLS, the caller must also present a chain that
+    /// this node would accept if it connected to the caller's `address`: valid for that host, and
+    /// not restricted to client authentication.
     pub fn admit_peer<T>(&self, request: &Request<T>, address: Option<&str>) -> Result<(), Status> {
         self.peer_token.verify(request.metadata(), "peer token", "--peer-token-file")?;
         self.tls.admit_peer(request, address)
@@ -124,14 +129,24 @@ impl Security {
 pub struct Token(Option<(&'static str, MetadataValue<Ascii>)>);
 
 impl Token {
-    fn load(flag: &'static str, file: Option<&Path>, header: &'static str) -> Result<Token, SecurityError> {
-        let Some((file, text)) = file.zip(read(flag, file, "")?) else { return Ok(Token::default()) };
+    fn load(
+        flag: &'static str,
+        file: Option<&Path>,
+        header: &'static str,
+    ) -> Result<Token, SecurityError> {
+        let Some((file, text)) = file.zip(read(flag, file, "")?) else {
+            return Ok(Token::default());
+        };
         let secret = text.trim();
         let is_word = !secret.is_empty() && secret.bytes().all(|byte| byte.is_ascii_graphic());
-        let value =
-            if is_word { format!("Bearer {secret}").parse::<MetadataValue<Ascii>>().ok() } else { None };
+        let value = if is_word {
+            format!("Bearer {secret}").parse::<MetadataValue<Ascii>>().ok()
+        } else {
+            None
+        };
         let problem = "a token must be one word of visible ASCII characters".to_owned();
-        let mut value = value.ok_or_else(|| SecurityError { flag, file: file.to_owned(), problem })?;
+        let mut value =
+            value.ok_or_else(|| SecurityError { flag, file: file.to_owned(), problem })?;
         // Keeps the token out of debug output and HPACK tables.
         value.set_sensitive(true);
         Ok(Token(Some((header, value))))
@@ -143,7 +158,8 @@ impl Token {
         }
     }
 
-    /// Checks that `metadata` carries this token. The comparison is constant-time, so timing reveals only the token's length.
+    /// Checks that `metadata` carries this token. The comparison is constant-time, so timing
+    /// reveals only the token's length.
     fn verify(&self, metadata: &MetadataMap, name: &str, flag: &str) -> Result<(), Status> {
         let Some((header, expected)) = &self.0 else { return Ok(()) };
         let problem = match metadata.get(*header) {
@@ -165,7 +181,11 @@ impl Interceptor for Token {
 }
 
 /// Reads the file given for `flag`, and checks that it contains `marker`.
-fn read(flag: &'static str, file: Option<&Path>, marker: &str) -> Result<Option<String>, SecurityError> {
+fn read(
+    flag: &'static str,
+    file: Option<&Path>,
+    marker: &str,
+) -> Result<Option<String>, SecurityError> {
     let Some(file) = file else { return Ok(None) };
     let problem = match std::fs::read_to_string(file) {
         Ok(text) if text.contains(marker) => return Ok(Some(text)),
@@ -184,7 +204,10 @@ pub fn hint(error: &str) -> Option<&'static str> {
             "the other side requires a certificate. Give --tls-certificate and --tls-key",
         ),
         ("UnknownIssuer", "the CA in --tls-ca has not signed the certificate of the other side"),
-        ("UnknownCA", "the CA of the other side has not signed the certificate in --tls-certificate"),
+        (
+            "UnknownCA",
+            "the CA of the other side has not signed the certificate in --tls-certificate",
+        ),
         ("NotValidForName", "the other side's certificate is not valid for its address"),
         // An HTTP/2 client reads a TLS alert as the beginning of a frame.
         ("FRAME_SIZE_ERROR", "the other side may require TLS. Give --tls-ca"),

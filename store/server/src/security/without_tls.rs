@@ -19,7 +19,8 @@ impl Tls {
         ];
         for (flag, file) in flags {
             if let Some(file) = file {
-                let problem = "this build has no TLS. Build Labrys with its default features".to_owned();
+                let problem =
+                    "this build has no TLS. Build Labrys with its default features".to_owned();
                 return Err(SecurityError { flag, file: file.clone(), problem });
             }
         }
@@ -34,7 +35,11 @@ impl Tls {
         Endpoint::from_shared(format!("http://{address}"))
     }
 
-    pub fn admit_peer<T>(&self, _request: &Request<T>, _address: Option<&str>) -> Result<(), Status> {
+    pub fn admit_peer<T>(
+        &self,
+        _request: &Request<T>,
+        _address: Option<&str>,
+    ) -> Result<(), Status> {
         Ok(())
     }
 }

@@ -1,13 +1,15 @@
-//! The addresses of the nodes. They come from the command line, from the configurations in the log, and from peers that announce their own
-//! address when they connect. The last source lets a joining or lagging node reply to a leader that it does not know yet. The first address
-//! learned for a node is kept.
+//! The addresses of the nodes. They come from the command line, from the configurations in the log,
+//! and from peers that announce their own address when they connect. The last source lets a joining
+//! or lagging node reply to a leader that it does not know yet. The first address learned for a
+//! node is kept.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use labrys_raft::{Membership, NodeId};
 
-/// Maximum number of nodes that are known only because they announced their own address. Each costs an outbound connection.
+/// Maximum number of nodes that are known only because they announced their own address. Each costs
+/// an outbound connection.
 const MAX_UNCONFIRMED: usize = 16;
 
 /// The address book, shared by the node loop and the services.
@@ -19,7 +21,8 @@ pub struct Addresses {
 #[derive(Debug, Default)]
 struct Book {
     known: BTreeMap<NodeId, String>,
-    /// The nodes in `known` that neither the command line nor a configuration has named, oldest first.
+    /// The nodes in `known` that neither the command line nor a configuration has named, oldest
+    /// first.
     unconfirmed: VecDeque<NodeId>,
 }
 
@@ -40,8 +43,8 @@ impl Addresses {
         self.lock().known.clone()
     }
 
-    /// Records the address that `node` claims, unless an address for it is already known. If too many nodes are known only from
-    /// their own claims, forgets the oldest of them.
+    /// Records the address that `node` claims, unless an address for it is already known. If too
+    /// many nodes are known only from their own claims, forgets the oldest of them.
     pub fn learn_introduced(&self, node: NodeId, address: &str) {
         let mut book = self.lock();
         if address.is_empty() || book.known.contains_key(&node) {
@@ -58,7 +61,9 @@ impl Addresses {
 
     pub fn learn_members(&self, membership: &Membership) {
         let mut book = self.lock();
-        for (node, address) in membership.addresses.iter().filter(|(_, address)| !address.is_empty()) {
+        for (node, address) in
+            membership.addresses.iter().filter(|(_, address)| !address.is_empty())
+        {
             book.known.entry(*node).or_insert_with(|| address.clone());
         }
         book.unconfirmed.retain(|node| !membership.contains(*node));

@@ -1,4 +1,5 @@
-//! [`ClusterId`]: keeps a node from acting on the calls of another cluster, which has its address by mistake.
+//! [`ClusterId`]: keeps a node from acting on the calls of another cluster, which has its address
+//! by mistake.
 //!
 //! It is no secret, so only [credentials](crate::security) stop an attacker.
 
@@ -47,7 +48,8 @@ impl ClusterId {
     pub fn admit(&self, metadata: &MetadataMap) -> Result<(), Status> {
         match of_caller(metadata).zip(self.get()) {
             Some((theirs, ours)) if theirs != ours => Err(Status::unauthenticated(format!(
-                "the node at this address belongs to cluster {ours}, not to {theirs}. The founders of a cluster need the same --peers, or the same --cluster-id"
+                "the node at this address belongs to cluster {ours}, not to {theirs}. The \
+                 founders of a cluster need the same --peers, or the same --cluster-id"
             ))),
             Some(_) | None => Ok(()),
         }

@@ -1,9 +1,10 @@
-//! Bounds the number of inbound connections, so that they cannot use up the file descriptors that the log, the snapshots and the
-//! outbound links need.
+//! Bounds the number of inbound connections, so that they cannot use up the file descriptors that
+//! the log, the snapshots and the outbound links need.
 //!
-//! A node at the limit keeps accepting: refusing would let idle connections lock out clients and peers. Each new connection evicts
-//! the least recently used connection of the most populous [`Class`]. A flood of one class therefore evicts only its own members,
-//! and never the few peer connections.
+//! A node at the limit keeps accepting: refusing would let idle connections lock out clients and
+//! peers. Each new connection evicts the least recently used connection of the most populous
+//! [`Class`]. A flood of one class therefore evicts only its own members, and never the few peer
+//! connections.
 //!
 //! Complexity: O(log connections) per accept below the limit, O(connections) at the limit.
 
@@ -27,9 +28,11 @@ use tracing::debug;
 
 use crate::security::Security;
 
-/// Upper bound on the connection limit. It keeps memory use bounded when the file descriptor limit is high.
+/// Upper bound on the connection limit. It keeps memory use bounded when the file descriptor limit
+/// is high.
 const MAX_CONNECTIONS: usize = 16_384;
-/// Delay after a failed `accept`. The connection stays in the backlog, so an immediate retry would spin.
+/// Delay after a failed `accept`. The connection stays in the backlog, so an immediate retry would
+/// spin.
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(20);
 
 /// Returns the connection limit for this process: three quarters of its file descriptors.
@@ -47,7 +50,8 @@ pub enum Class {
     Peer,
 }
 
-/// The class and last use of one connection. Request handlers find it among the request's extensions.
+/// The class and last use of one connection. Request handlers find it among the request's
+/// extensions.
 #[derive(Debug)]
 pub struct Usage {
     class: AtomicU8,
@@ -101,13 +105,17 @@ impl Connections {
         self.open.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Registers `stream`. At the limit, first evicts another connection and waits until its socket is closed.
+    /// Registers `stream`. At the limit, first evicts another connection and waits until its socket
+    /// is closed.
     async fn admit(self: &Arc<Self>, stream: TcpStream) -> Connection {
         let permit = match Arc::clone(&self.permits).try_acquire_owned() {
             Ok(permit) => permit,
             Err(_) => {
                 self.evict();
-                Arc::clone(&self.permits).acquire_owned().await.expect("the semaphore is never closed")
+                Arc::clone(&self.permits)
+                    .acquire_owned()
+                    .await
+                    .expect("the semaphore is never closed")
             }
         };
         let id = self.clock.fetch_add(1, Ordering::Relaxed);
@@ -122,14 +130,16 @@ impl Connections {
 
     fn evict(&self) {
         let mut open = self.lock();
-        // Indexed by class: its size, and the last use and id of its least recently used connection.
+        // Indexed by class: its size, and the last use and id of its least recently used
+        // connection.
         let mut classes = [(0_usize, (u64::MAX, u64::MAX)); 3];
         for (id, usage) in open.iter() {
             let (size, oldest) = &mut classes[usize::from(usage.class.load(Ordering::Relaxed))];
             *size += 1;
             *oldest = (*oldest).min((usage.last_used.load(Ordering::Relaxed), *id));
         }
-        // `max_by_key` returns the last maximum, so on a tie the less privileged class loses a connection.
+        // `max_by_key` returns the last maximum, so on a tie the less privileged class loses a
+        // connection.
         if let Some((_, (_, id))) = classes.iter().rev().max_by_key(|(size, _)| *size)
             && let Some(usage) = open.remove(id)
         {
@@ -150,7 +160,8 @@ impl Listener {
         loop {
             match self.socket.accept().await {
                 Ok((stream, address)) => {
-                    // Fails only for a connection that is already broken, which its first read reports.
+                    // Fails only for a connection that is already broken, which its first read
+                    // reports.
                     let _ = stream.set_nodelay(true);
                     return (self.connections.admit(stream).await, address);
                 }
@@ -194,10 +205,14 @@ pub struct Connection {
 }
 
 impl Connection {
-    /// Returns the socket unless the connection was evicted. Registers the task to be woken by an eviction.
+    /// Returns the socket unless the connection was evicted. Registers the task to be woken by an
+    /// eviction.
     fn socket(&mut self, context: &mut Context<'_>) -> io::Result<Pin<&mut TcpStream>> {
         if self.evicted.is_terminated() || Pin::new(&mut self.evicted).poll(context).is_ready() {
-            return Err(io::Error::new(io::ErrorKind::ConnectionAborted, "evicted at a limit of the node"));
+            return Err(io::Error::new(
+                io::ErrorKind::ConnectionAborted,
+                "evicted at a limit of the node",
+            ));
         }
         Ok(Pin::new(&mut self.stream))
     }
@@ -263,7 +278,8 @@ mod tests {
 
     use super::*;
 
-    /// Opens a connection of `class`, served by a task that reads until an error. Returns its id and the client's end.
+    /// Opens a connection of `class`, served by a task that reads until an error. Returns its id
+    /// and the client's end.
     async fn open(listener: &Listener, class: Class) -> (u64, TcpStream) {
         let client = TcpStream::connect(listener.socket.local_addr().unwrap()).await.unwrap();
         let (mut connection, _) = listener.next().await;

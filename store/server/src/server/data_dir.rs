@@ -1,8 +1,9 @@
 //! The data directory: its identity file and its lock.
 //!
-//! `identity.json` ([`Identity`]) records the node's id, and the cluster's id and initial members. A node refuses a directory
-//! that records another id, because running on another node's log and votes violates Raft's safety. The `lock` file is held with
-//! `flock`, which the kernel releases however the process exits.
+//! `identity.json` ([`Identity`]) records the node's id, and the cluster's id and initial members.
+//! A node refuses a directory that records another id, because running on another node's log and
+//! votes violates Raft's safety. The `lock` file is held with `flock`, which the kernel releases
+//! however the process exits.
 
 use std::collections::BTreeMap;
 use std::fs::{File, OpenOptions, TryLockError};
@@ -25,28 +26,32 @@ const FORMAT: u32 = 3;
 #[derive(Debug, Error)]
 pub enum DataDirError {
     #[error(
-        "the data directory {directory} belongs to node {found}, not to node {expected}: wrong --id or wrong --data-dir"
+        "the data directory {directory} belongs to node {found}, not to node {expected}: wrong \
+         --id or wrong --data-dir"
     )]
     OtherNode { directory: PathBuf, found: NodeId, expected: NodeId },
     #[error("the data directory {directory} is in use by another process")]
     InUse { directory: PathBuf },
-    /// The flags name initial members that differ from those recorded at the first start, and the log has no configuration yet.
+    /// The flags name initial members that differ from those recorded at the first start, and the
+    /// log has no configuration yet.
     #[error(
-        "this node was created with {recorded}, but started with {asked}. Restarting cannot change the membership; use \
-         `labrys-store ctl members`. Until the first such change, start the node with the ids that it was created with \
-         (their addresses may differ)"
+        "this node was created with {recorded}, but started with {asked}. Restarting cannot \
+         change the membership; use `labrys-store ctl members`. Until the first such change, \
+         start the node with the ids that it was created with (their addresses may differ)"
     )]
     OtherMembers { recorded: String, asked: String },
-    #[error("{file} cannot be parsed: {detail}. Restore it from a backup of this node's data directory")]
+    #[error(
+        "{file} cannot be parsed: {detail}. Restore it from a backup of this node's data directory"
+    )]
     BadIdentity { file: PathBuf, detail: String },
     #[error(
-        "{file} is missing although there is a log beside it, so the cluster's initial members are unknown. \
-         Restore it from a backup of this node's data directory"
+        "{file} is missing although there is a log beside it, so the cluster's initial members \
+         are unknown. Restore it from a backup of this node's data directory"
     )]
     NoIdentity { file: PathBuf },
     #[error(
-        "the log is missing from {directory}, so this node has lost votes and acknowledged entries. Remove it from the \
-         cluster, empty its data directory, and add it as a new node"
+        "the log is missing from {directory}, so this node has lost votes and acknowledged \
+         entries. Remove it from the cluster, empty its data directory, and add it as a new node"
     )]
     NoLog { directory: PathBuf },
     #[error("{file} has format version {found}; this program reads version {supported}")]
@@ -57,8 +62,9 @@ pub enum DataDirError {
 
 /// The contents of `identity.json`.
 ///
-/// The initial members are recorded because they define the quorum until the log holds a configuration. If they came
-/// from the command line at every start, an edited `--peers` could elect a second leader.
+/// The initial members are recorded because they define the quorum until the log holds a
+/// configuration. If they came from the command line at every start, an edited `--peers` could
+/// elect a second leader.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Identity {
     format: u32,
@@ -104,7 +110,11 @@ impl Identity {
         let identity: Identity = serde_json::from_slice(&bytes).map_err(bad)?;
         if identity.node != node {
             let directory = directory.to_owned();
-            return Err(DataDirError::OtherNode { directory, found: identity.node, expected: node });
+            return Err(DataDirError::OtherNode {
+                directory,
+                found: identity.node,
+                expected: node,
+            });
         }
         Ok(identity)
     }
@@ -138,7 +148,8 @@ fn as_flag(members: &BTreeMap<u64, String>) -> String {
     if members.is_empty() {
         return "--join".to_owned();
     }
-    let members: Vec<String> = members.iter().map(|(id, address)| format!("{id}={address}")).collect();
+    let members: Vec<String> =
+        members.iter().map(|(id, address)| format!("{id}={address}")).collect();
     format!("--peers {}", members.join(","))
 }
 
@@ -155,8 +166,8 @@ pub struct OpenedDirectory {
     pub lock: File,
 }
 
-/// Opens and locks the directory of `node`. A new directory records `cluster`, and `members` as the initial members. For a joining node,
-/// `members` is empty.
+/// Opens and locks the directory of `node`. A new directory records `cluster`, and `members` as the
+/// initial members. For a joining node, `members` is empty.
 pub fn open(
     directory: &Path,
     node: NodeId,
@@ -169,11 +180,16 @@ pub fn open(
     };
     let mut disk = RealDisk::open(directory).map_err(failed("create or open files"))?;
     let lock_path = directory.join(LOCK_FILE);
-    let lock =
-        OpenOptions::new().create(true).append(true).open(lock_path).map_err(failed("open the lock file"))?;
+    let lock = OpenOptions::new()
+        .create(true)
+        .append(true)
+        .open(lock_path)
+        .map_err(failed("open the lock file"))?;
     match lock.try_lock() {
         Ok(()) => {}
-        Err(TryLockError::WouldBlock) => return Err(DataDirError::InUse { directory: directory.to_owned() }),
+        Err(TryLockError::WouldBlock) => {
+            return Err(DataDirError::InUse { directory: directory.to_owned() });
+        }
         Err(TryLockError::Error(source)) => return Err(failed("lock the lock file")(source)),
     }
     let names = disk.list().map_err(failed("list the files"))?;
@@ -184,7 +200,8 @@ pub fn open(
         return Err(DataDirError::NoIdentity { file: directory.join(IDENTITY_FILE) });
     } else {
         let cluster = cluster.or((!members.is_empty()).then(|| cluster_of(members)));
-        let identity = Identity { format: FORMAT, node, cluster, members: members.clone(), has_log: false };
+        let identity =
+            Identity { format: FORMAT, node, cluster, members: members.clone(), has_log: false };
         identity.write(&mut disk).map_err(failed("write the identity file"))?;
         identity
     };
@@ -240,9 +257,11 @@ mod tests {
         let second = open(directory.path(), NodeId(1), &members(&[1]), None).unwrap().identity;
         assert_eq!(second, first);
         assert!(
-            second.has_initial_members(&members(&[1, 2, 3])) && !second.has_initial_members(&members(&[1]))
+            second.has_initial_members(&members(&[1, 2, 3]))
+                && !second.has_initial_members(&members(&[1]))
         );
-        let moved = members(&[1, 2, 3]).into_keys().map(|id| (id, "elsewhere:1".to_owned())).collect();
+        let moved =
+            members(&[1, 2, 3]).into_keys().map(|id| (id, "elsewhere:1".to_owned())).collect();
         assert!(second.has_initial_members(&moved), "addresses may change");
     }
 

@@ -1,11 +1,12 @@
-//! The log writer thread. It takes all queued batches, makes them durable with one `fdatasync` (group commit), and
-//! reports to the node loop that they are durable.
+//! The log writer thread. It takes all queued batches, makes them durable with one `fdatasync`
+//! (group commit), and reports to the node loop that they are durable.
 //!
-//! On a slower disk, more batches queue up during each sync, so the groups are larger. The node loop never waits for this thread's
-//! I/O: it reads the sequence number of the last durable batch from an atomic.
+//! On a slower disk, more batches queue up during each sync, so the groups are larger. The node
+//! loop never waits for this thread's I/O: it reads the sequence number of the last durable batch
+//! from an atomic.
 //!
-//! The queue needs no limit of its own, because the Raft core bounds it (`max_pending` on a leader, `max_inflight_batches`
-//! on a follower).
+//! The queue needs no limit of its own, because the Raft core bounds it (`max_pending` on a leader,
+//! `max_inflight_batches` on a follower).
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
@@ -91,8 +92,8 @@ impl DiskQueue {
         Sequence(self.persisted.load(Ordering::Acquire))
     }
 
-    /// Waits for work, or returns `None` when the queue is drained and stopped. Does not wait if `more` is true, which
-    /// means that compacted segments remain to be deleted.
+    /// Waits for work, or returns `None` when the queue is drained and stopped. Does not wait if
+    /// `more` is true, which means that compacted segments remain to be deleted.
     fn take(&self, compacted: LogIndex, more: bool) -> Option<Queue> {
         let mut queue = self.lock();
         while !more
@@ -105,13 +106,14 @@ impl DiskQueue {
             }
             queue = self.filled.wait(queue).unwrap_or_else(PoisonError::into_inner);
         }
-        let left = Queue { compact_up_to: queue.compact_up_to, stop: queue.stop, ..Queue::default() };
+        let left =
+            Queue { compact_up_to: queue.compact_up_to, stop: queue.stop, ..Queue::default() };
         Some(std::mem::replace(&mut *queue, left))
     }
 }
 
-/// Runs the thread, calling `wake` after each group commit. Returns on the first error, which leaves the disk's state
-/// unknown.
+/// Runs the thread, calling `wake` after each group commit. Returns on the first error, which
+/// leaves the disk's state unknown.
 pub fn run(mut wal: Wal, queue: &DiskQueue, wake: impl Fn()) -> Result<(), StorageError> {
     let note_size = |wal: &Wal| queue.log_bytes.store(wal.bytes(), Ordering::Relaxed);
     note_size(&wal);
@@ -125,7 +127,8 @@ pub fn run(mut wal: Wal, queue: &DiskQueue, wake: impl Fn()) -> Result<(), Stora
             queue.persisted.store(last.sequence.0, Ordering::Release);
             wake();
         }
-        // Delete one segment at a time, so that a queued group waits for at most one large deletion.
+        // Delete one segment at a time, so that a queued group waits for at most one large
+        // deletion.
         more = wal.compact_one(compact_up_to)?;
         compacted = compact_up_to;
         if !shrinking.is_empty() {

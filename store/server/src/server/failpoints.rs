@@ -1,18 +1,21 @@
 //! Failpoints: named points in the code where a node can be made to pause, fail or exit.
 //!
-//! They exist to test consistency testers. Some bugs appear only if a node pauses or crashes at one exact point, which an external
-//! signal almost never hits.
+//! They exist to test consistency testers. Some bugs appear only if a node pauses or crashes at one
+//! exact point, which an external signal almost never hits.
 //!
-//! The design follows gofail (etcd: `raftBeforeSave`, `raftAfterSave`, `walBeforeSync`, `raftBeforeFollowerSend`) and fail-rs
-//! (TiKV), but the registry is per node instead of per process. Failpoints cost nothing while they are disabled. When they
-//! are enabled, passing an unarmed failpoint costs two atomic operations.
+//! The design follows gofail (etcd: `raftBeforeSave`, `raftAfterSave`, `walBeforeSync`,
+//! `raftBeforeFollowerSend`) and fail-rs (TiKV), but the registry is per node instead of per
+//! process. Failpoints cost nothing while they are disabled. When they are enabled, passing an
+//! unarmed failpoint costs two atomic operations.
 //!
 //! `--failpoints` enables them, if the environment allows it
-//! ([`FAILPOINTS_VARIABLE`](crate::options::FAILPOINTS_VARIABLE)). Commands come from `labrys-store ctl failpoint` and
-//! are not persisted. They are served outside the node loop, so they work even while a failpoint has paused the loop.
+//! ([`FAILPOINTS_VARIABLE`](crate::options::FAILPOINTS_VARIABLE)). Commands come from
+//! `labrys-store ctl failpoint` and are not persisted. They are served outside the node loop, so
+//! they work even while a failpoint has paused the loop.
 //!
-//! All failpoints are in the I/O threads, none in the Raft core or the state machine. A correct node tolerates every
-//! action at every point: a pause is a slow thread, an exit is a crash, and an injected error is handled like a real one.
+//! All failpoints are in the I/O threads, none in the Raft core or the state machine. A correct
+//! node tolerates every action at every point: a pause is a slow thread, an exit is a crash, and an
+//! injected error is handled like a real one.
 
 use std::fmt;
 use std::str::FromStr;
@@ -55,23 +58,29 @@ points! {
     BeforeIntake "before-intake"
         "The node loop has woken up but not yet read its queue. An error stops the node."
     BeforeStep "before-step"
-        "The node loop has read its queue and the clock, but handled nothing yet. An error stops the node."
+        "The node loop has read its queue and the clock, but handled nothing yet. An error stops \
+         the node."
     BeforeVoteReply "before-vote-reply"
         "A vote reply is about to be sent, with the vote already durable. An error drops the reply."
     BeforeAppendReply "before-append-reply"
-        "An append reply is about to be sent, with its entries already durable. An error drops the reply."
+        "An append reply is about to be sent, with its entries already durable. An error drops \
+         the reply."
     BeforeReadAnswer "before-read-answer"
-        "A read has been evaluated; a lease read has yet to recheck the clock. An error refuses the read."
+        "A read has been evaluated; a lease read has yet to recheck the clock. An error refuses \
+         the read."
     BeforeWriteAnswer "before-write-answer"
-        "A write has been applied but not acknowledged. An error leaves the client with an unknown outcome."
+        "A write has been applied but not acknowledged. An error leaves the client with an \
+         unknown outcome."
     BeforeWalSync "before-wal-sync"
-        "The disk thread has written to the log but not synced it. An error acts as a failed sync and stops the node."
+        "The disk thread has written to the log but not synced it. An error acts as a failed sync \
+         and stops the node."
     AfterWalSync "after-wal-sync"
         "The disk thread has synced the log but not reported it. An error stops the node."
     BeforeLogRemove "before-log-remove"
         "The disk thread is about to delete a compacted segment. An error stops the node."
     BeforeSnapshotRename "before-snapshot-rename"
-        "The snapshot thread has synced a checkpoint, and its manifest under a temporary name. An error stops the node."
+        "The snapshot thread has synced a checkpoint, and its manifest under a temporary name. An \
+         error stops the node."
 }
 
 impl FromStr for Point {
@@ -243,7 +252,8 @@ impl Failpoints {
             return Ok(());
         }
         let mut commands = self.lock();
-        let Command { action: Some(action), times_left, serial, .. } = commands[point as usize] else {
+        let Command { action: Some(action), times_left, serial, .. } = commands[point as usize]
+        else {
             return Ok(());
         };
         let command = &mut commands[point as usize];
@@ -256,10 +266,12 @@ impl Failpoints {
         warn!(event = "failpoint", point = point.name(), action = %action, "failpoint fired");
         match action {
             Action::Error => Err(Reached { point }),
-            // Exits under the lock, so that a concurrent `clear` cannot report success just before the process exits.
+            // Exits under the lock, so that a concurrent `clear` cannot report success just before
+            // the process exits.
             Action::Exit => std::process::exit(Exit::Failpoint as i32),
             Action::Pause(time) => {
-                let is_same = |commands: &mut [Command; POINTS]| commands[point as usize].serial == serial;
+                let is_same =
+                    |commands: &mut [Command; POINTS]| commands[point as usize].serial == serial;
                 drop(self.changed.wait_timeout_while(commands, time, is_same));
                 Ok(())
             }
@@ -296,12 +308,20 @@ mod tests {
         for text in ["pause 1", "pause 600000", "exit", "error"] {
             assert_eq!(text.parse::<Action>().unwrap().to_string(), text);
         }
-        for text in ["", "pause", "pause 0", "pause 600001", "pause -1", "pause 1 2", "sleep 3", "exit 1"] {
+        for text in
+            ["", "pause", "pause 0", "pause 600001", "pause -1", "pause 1 2", "sleep 3", "exit 1"]
+        {
             let refusal = text.parse::<Action>().unwrap_err();
-            assert!(refusal.starts_with(&format!("`{text}` is not a failpoint action")), "{refusal}");
+            assert!(
+                refusal.starts_with(&format!("`{text}` is not a failpoint action")),
+                "{refusal}"
+            );
         }
         let refusal = "before-lunch".parse::<Point>().unwrap_err();
-        assert!(refusal.contains("before-lunch") && refusal.contains("before-wal-sync"), "{refusal}");
+        assert!(
+            refusal.contains("before-lunch") && refusal.contains("before-wal-sync"),
+            "{refusal}"
+        );
     }
 
     #[test]

@@ -58,7 +58,8 @@ impl Feed {
         }
     }
 
-    /// Adds a watch whose id is not in use. Returns the node's revision, or `None` if it is shutting down.
+    /// Adds a watch whose id is not in use. Returns the node's revision, or `None` if it is
+    /// shutting down.
     pub async fn add(
         &mut self,
         id: WatchId,
@@ -67,8 +68,9 @@ impl Feed {
         wants_previous: bool,
         room: OwnedSemaphorePermit,
     ) -> Option<Revision> {
-        let begin =
-            self.node.inspect_state(move |state| (state.watch_from(from), state.machine().revision()));
+        let begin = self
+            .node
+            .inspect_state(move |state| (state.watch_from(from), state.machine().revision()));
         let (next, revision) = begin.await?;
         self.watches.insert(id, Watched { range, next, wants_previous, _room: room });
         self.lagging.push_back(id);
@@ -91,9 +93,11 @@ impl Feed {
     }
 
     /// Waits for the next batch of any watch, which may be empty. An error is that of
-    /// [`Machine::changes`](crate::machine::Machine::changes), and ends its watch. Returns `None` if the node is shutting down. Cancel-safe.
+    /// [`Machine::changes`](crate::machine::Machine::changes), and ends its watch. Returns `None`
+    /// if the node is shutting down. Cancel-safe.
     ///
-    /// The batch counts as an unsent reply until the next call, so the caller must first wait until it has been encoded.
+    /// The batch counts as an unsent reply until the next call, so the caller must first wait until
+    /// it has been encoded.
     pub async fn next(&mut self) -> Option<(WatchId, Result<ChangeBatch, Revision>)> {
         self.reservation = None;
         self.take_alarms();
@@ -120,7 +124,8 @@ impl Feed {
             let range = self.watches[&id].range.clone();
             let memory = self.node.reply_memory().clone();
             let read = self.node.inspect_state(move |state| {
-                let mut changes = state.machine().changes(next, &range, BATCH_REVISIONS, BATCH_BYTES);
+                let mut changes =
+                    state.machine().changes(next, &range, BATCH_REVISIONS, BATCH_BYTES);
                 if wants_previous && let Ok(batch) = &mut changes {
                     state.machine().add_previous(batch, BATCH_BYTES);
                 }
@@ -169,7 +174,9 @@ impl Feed {
 /// Estimates the memory that a batch takes.
 fn size_bytes(batch: &ChangeBatch) -> usize {
     let of_change = |Change { key, record, previous }: &Change| {
-        ITEM_BYTES + key.len() + record.iter().chain(previous).map(|record| record.value.len()).sum::<usize>()
+        ITEM_BYTES
+            + key.len()
+            + record.iter().chain(previous).map(|record| record.value.len()).sum::<usize>()
     };
     batch.revisions.iter().flat_map(|changed| &changed.changes).map(of_change).sum()
 }

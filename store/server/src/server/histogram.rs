@@ -20,13 +20,16 @@ pub struct Histogram {
 
 impl Histogram {
     pub fn record(&self, time: Duration) {
-        self.counts[bounds().take_while(|bound| *bound < time).count()].fetch_add(1, Ordering::Relaxed);
-        self.sum_us.fetch_add(u64::try_from(time.as_micros()).unwrap_or(u64::MAX), Ordering::Relaxed);
+        self.counts[bounds().take_while(|bound| *bound < time).count()]
+            .fetch_add(1, Ordering::Relaxed);
+        self.sum_us
+            .fetch_add(u64::try_from(time.as_micros()).unwrap_or(u64::MAX), Ordering::Relaxed);
     }
 
     pub fn text(&self, name: &str, help: &str) -> String {
         let mut text = format!("# HELP {name} {help}\n# TYPE {name} histogram\n");
-        let labels = bounds().map(|bound| bound.as_secs_f64().to_string()).chain(["+Inf".to_owned()]);
+        let labels =
+            bounds().map(|bound| bound.as_secs_f64().to_string()).chain(["+Inf".to_owned()]);
         let mut total = 0;
         for (label, count) in labels.zip(&self.counts) {
             total += count.load(Ordering::Relaxed);
@@ -48,7 +51,8 @@ mod tests {
             histogram.record(Duration::from_millis(time_ms));
         }
         let text = histogram.text("t", "");
-        for (bound, count) in [("0.0005", 0), ("0.001", 1), ("0.004", 2), ("8.192", 2), ("+Inf", 3)] {
+        for (bound, count) in [("0.0005", 0), ("0.001", 1), ("0.004", 2), ("8.192", 2), ("+Inf", 3)]
+        {
             assert!(text.contains(&format!("t_bucket{{le=\"{bound}\"}} {count}\n")), "{text}");
         }
         assert!(text.ends_with("t_sum 60\nt_count 3\n"), "{text}");

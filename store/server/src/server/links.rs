@@ -1,8 +1,9 @@
 //! Outbound links to peers: one task, bounded queue and gRPC stream per peer.
 //!
-//! Raft tolerates loss, so messages are dropped when the queue is full, and on reconnection. A link must recover
-//! quickly after a partition heals, but TCP's retransmissions back off to many seconds. HTTP/2 pings therefore detect a
-//! dead connection within about a second, and reconnection is tried several times a second with a short timeout.
+//! Raft tolerates loss, so messages are dropped when the queue is full, and on reconnection. A link
+//! must recover quickly after a partition heals, but TCP's retransmissions back off to many
+//! seconds. HTTP/2 pings therefore detect a dead connection within about a second, and reconnection
+//! is tried several times a second with a short timeout.
 
 use std::error::Error;
 use std::hash::{BuildHasher, Hasher, RandomState};
@@ -30,8 +31,8 @@ const BATCH_BYTES: usize = 1024 * 1024;
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(300);
 const PING_INTERVAL: Duration = Duration::from_millis(300);
 const PING_TIMEOUT: Duration = Duration::from_secs(1);
-/// Initial reconnection backoff. It doubles after each failure, up to `MAX_BACKOFF`. Jitter shortens it by up to half, so that the nodes do
-/// not all dial a returning peer at once.
+/// Initial reconnection backoff. It doubles after each failure, up to `MAX_BACKOFF`. Jitter
+/// shortens it by up to half, so that the nodes do not all dial a returning peer at once.
 const MIN_BACKOFF: Duration = Duration::from_millis(50);
 const MAX_BACKOFF: Duration = Duration::from_millis(400);
 /// HTTP/2 window size, enough for several batches.
@@ -90,7 +91,12 @@ pub(crate) fn start(peer: NodeId, remote: Remote, own: Introduction) -> Link {
     Link { queue }
 }
 
-async fn run(peer: NodeId, remote: Remote, own: Introduction, mut waiting: mpsc::Receiver<Message>) {
+async fn run(
+    peer: NodeId,
+    remote: Remote,
+    own: Introduction,
+    mut waiting: mpsc::Receiver<Message>,
+) {
     let mut reported = None;
     let mut backoff = MIN_BACKOFF;
     loop {
@@ -99,12 +105,14 @@ async fn run(peer: NodeId, remote: Remote, own: Introduction, mut waiting: mpsc:
                 // Queued messages are stale; the core resends anything that still matters.
                 while waiting.try_recv().is_ok() {}
                 debug!(peer = peer.0, "connected to a peer");
-                let ControlFlow::Continue(status) = forward(connection, &own, &mut waiting).await else {
+                let ControlFlow::Continue(status) = forward(connection, &own, &mut waiting).await
+                else {
                     return;
                 };
                 debug!(peer = peer.0, "lost the connection to a peer");
                 let refused = status.and_then(|status| auth_failure(&status));
-                // Keep backing off from a peer that accepts connections but rejects the credentials.
+                // Keep backing off from a peer that accepts connections but rejects the
+                // credentials.
                 if refused.is_none() {
                     backoff = MIN_BACKOFF;
                 }
@@ -131,7 +139,8 @@ fn with_jitter(backoff: Duration, random: u64) -> Duration {
     backoff / 2 + backoff / 2 * parts / 1023
 }
 
-/// Returns the error's text if it means that this node or the peer rejected the other's credentials.
+/// Returns the error's text if it means that this node or the peer rejected the other's
+/// credentials.
 fn auth_failure(error: &(dyn Error + 'static)) -> Option<String> {
     let code = error.downcast_ref::<Status>().map(Status::code);
     let is_refusal = code == Some(Code::Unauthenticated);
@@ -139,8 +148,8 @@ fn auth_failure(error: &(dyn Error + 'static)) -> Option<String> {
     (is_refusal || hint(&text).is_some()).then_some(text)
 }
 
-/// Forwards messages. Returns `Continue` when the connection ends, with the error if there was one, and `Break` when the link
-/// is dropped.
+/// Forwards messages. Returns `Continue` when the connection ends, with the error if there was one,
+/// and `Break` when the link is dropped.
 async fn forward(
     mut connection: Connection,
     own: &Introduction,
@@ -148,7 +157,9 @@ async fn forward(
 ) -> ControlFlow<(), Option<Status>> {
     let (batches, stream) = mpsc::channel(4);
     let mut request = tonic::Request::new(ReceiverStream::new(stream));
-    for (name, value) in [(NODE_HEADER, own.node.to_string()), (ADDRESS_HEADER, own.address.clone())] {
+    for (name, value) in
+        [(NODE_HEADER, own.node.to_string()), (ADDRESS_HEADER, own.address.clone())]
+    {
         if let Ok(value) = value.parse() {
             request.metadata_mut().insert(name, value);
         }
@@ -187,7 +198,9 @@ fn size_bytes(message: &Message) -> usize {
         Payload::Membership(membership) => 64 * membership.members().len(),
     };
     match &message.body {
-        MessageBody::Append { entries, .. } => entries.iter().map(|entry| 32 + payload(&entry.payload)).sum(),
+        MessageBody::Append { entries, .. } => {
+            entries.iter().map(|entry| 32 + payload(&entry.payload)).sum()
+        }
         MessageBody::InstallSnapshot { data, .. } => 256 + data.len(),
         _ => 32,
     }
@@ -232,7 +245,10 @@ mod tests {
     fn jitter_shortens_the_backoff_by_at_most_half() {
         let shortest = with_jitter(MAX_BACKOFF, 0);
         assert_eq!((shortest, with_jitter(MAX_BACKOFF, 1023)), (MAX_BACKOFF / 2, MAX_BACKOFF));
-        assert!((0..5000).all(|random| (shortest..=MAX_BACKOFF).contains(&with_jitter(MAX_BACKOFF, random))));
+        assert!(
+            (0..5000)
+                .all(|random| (shortest..=MAX_BACKOFF).contains(&with_jitter(MAX_BACKOFF, random)))
+        );
     }
 
     #[test]

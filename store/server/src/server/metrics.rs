@@ -1,6 +1,7 @@
 //! The plain HTTP endpoints: `/metrics`, in the Prometheus text format, and `/health`.
 //!
-//! Each scrape asks the node loop for the current values. The exception is the request counters, which are updated as requests complete.
+//! Each scrape asks the node loop for the current values. The exception is the request counters,
+//! which are updated as requests complete.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -39,12 +40,16 @@ impl RequestMetrics {
 
     /// Renders the counters, omitting results that have not occurred.
     fn text(&self) -> String {
-        let failed = AttemptError::ALL.iter().map(|error| (error.name(), &self.failed[*error as usize]));
+        let failed =
+            AttemptError::ALL.iter().map(|error| (error.name(), &self.failed[*error as usize]));
         let counts = std::iter::once(("ok", &self.ok)).chain(failed);
         let counts = counts.map(|(result, count)| (result, count.load(Ordering::Relaxed)));
-        let line = |(result, count)| format!("labrys_store_requests_total{{result=\"{result}\"}} {count}\n");
+        let line = |(result, count)| {
+            format!("labrys_store_requests_total{{result=\"{result}\"}} {count}\n")
+        };
         let lines: String = counts.filter(|(_, count)| *count > 0).map(line).collect();
-        let latency = self.latency.text("labrys_store_request_seconds", "Time from a request to its reply");
+        let latency =
+            self.latency.text("labrys_store_request_seconds", "Time from a request to its reply");
         format!(
             "# HELP labrys_store_requests_total Requests answered, by result\n\
              # TYPE labrys_store_requests_total counter\n{lines}{latency}"
@@ -67,8 +72,9 @@ async fn health(State(services): State<Services>) -> (StatusCode, &'static str) 
 }
 
 async fn metrics(State(services): State<Services>) -> (StatusCode, String) {
-    let inspect =
-        services.handle.inspect(|node| (node.status(), node.waiting(), node.replica().progress().data_bytes));
+    let inspect = services
+        .handle
+        .inspect(|node| (node.status(), node.waiting(), node.replica().progress().data_bytes));
     let Some((status, waiting, data_bytes)) = inspect.await else {
         return (StatusCode::SERVICE_UNAVAILABLE, "the node is shutting down\n".to_owned());
     };
@@ -79,7 +85,11 @@ async fn metrics(State(services): State<Services>) -> (StatusCode, String) {
         ("last_index", "Last index of the log", status.last_index),
         ("commit_index", "Last index known to be committed", status.commit_index),
         ("applied_index", "Last index applied to the state machine", status.applied_index),
-        ("snapshot_index", "Last index in the newest snapshot; 0: there is none", status.snapshot_index),
+        (
+            "snapshot_index",
+            "Last index in the newest snapshot; 0: there is none",
+            status.snapshot_index,
+        ),
         ("keys", "Keys that exist", status.key_count),
         ("data_bytes", "Size of the data, as --max-data-bytes counts it", data_bytes),
         ("log_bytes", "Size of the log's files", services.disk.log_bytes()),
@@ -91,6 +101,7 @@ async fn metrics(State(services): State<Services>) -> (StatusCode, String) {
         format!("# HELP {name} {help}\n# TYPE {name} gauge\n{name} {value}\n")
     };
     let gauges: String = gauges.into_iter().map(gauge).collect();
-    let syncs = services.disk.syncs.text("labrys_store_sync_seconds", "Time to write and sync the log");
+    let syncs =
+        services.disk.syncs.text("labrys_store_sync_seconds", "Time to write and sync the log");
     (StatusCode::OK, gauges + &services.requests.text() + &syncs)
 }

@@ -28,7 +28,7 @@ pub mod snapshot_thread;
 mod watches;
 
 pub use replica::{
-    Applier, ApplyJob, ClientRequest, Replica, ReplicaInput, ReplicaOutput, SnapshotEvent, SnapshotJob,
-    SnapshotPolicy,
+    Applier, ApplyJob, ClientRequest, Replica, ReplicaInput, ReplicaOutput, SnapshotEvent,
+    SnapshotJob, SnapshotPolicy,
 };
 pub use run::{Fatal, Restored, Server, ServerOptions, StartError, create_from_backup, restore};

@@ -1,6 +1,7 @@
 //! Serves timestamps: [`Oracle`] on this node's own Raft group.
 //!
-//! The bound is an ordinary key. Requests go to the local node and are never forwarded, so only the leader can allocate.
+//! The bound is an ordinary key. Requests go to the local node and are never forwarded, so only the
+//! leader can allocate.
 
 use std::time::Instant;
 
@@ -32,7 +33,8 @@ pub struct OracleService {
 impl OracleService {
     pub fn new(clock: Clock, defects: Defects) -> OracleService {
         // Writes are never retried, so the session need not outlive any of them.
-        let write_id = WriteId { session: SessionId(random_session()), sequence: 0, established: false };
+        let write_id =
+            WriteId { session: SessionId(random_session()), sequence: 0, established: false };
         OracleService { state: Mutex::new((Oracle::new(defects), write_id)), clock }
     }
 
@@ -44,7 +46,9 @@ impl OracleService {
         deadline: Instant,
     ) -> Result<Timestamp, Error> {
         let (oracle, write_id) = &mut *self.state.lock().await;
-        oracle.allocate(&mut Bound { node, write_id, deadline }, count, self.clock.elapsed_ms()).await
+        oracle
+            .allocate(&mut Bound { node, write_id, deadline }, count, self.clock.elapsed_ms())
+            .await
     }
 }
 
@@ -56,14 +60,15 @@ struct Bound<'a> {
 
 impl StoredBound for Bound<'_> {
     async fn load(&mut self) -> Result<Timestamp, Error> {
-        let read = ClientRequest::Read(Query::Get { key: KEY, revision: None }, ReadMode::ReadIndex);
+        let read =
+            ClientRequest::Read(Query::Get { key: KEY, revision: None }, ReadMode::ReadIndex);
         match self.node.request(read, self.deadline).await {
             Reply::Ok(Success::Read(Reading { found: Found::Value(None), .. })) => Ok(Timestamp(0)),
             Reply::Ok(Success::Read(Reading { found: Found::Value(Some(record)), .. })) => {
                 let bound = str::from_utf8(&record.value).ok().and_then(|text| text.parse().ok());
-                bound
-                    .map(Timestamp)
-                    .ok_or_else(|| Error::Unavailable("the stored bound is not a number".to_owned()))
+                bound.map(Timestamp).ok_or_else(|| {
+                    Error::Unavailable("the stored bound is not a number".to_owned())
+                })
             }
             other => Err(unavailable(other)),
         }
@@ -75,7 +80,9 @@ impl StoredBound for Bound<'_> {
         let operation = Operation::compare_and_set(KEY, expected, new.to_string());
         let write = ClientRequest::Write(Command { write_id: *self.write_id, operation });
         match self.node.request(write, self.deadline).await {
-            Reply::Ok(Success::Written(Written { done: Done::Step(StepResult::Swapped), .. })) => Ok(()),
+            Reply::Ok(Success::Written(Written {
+                done: Done::Step(StepResult::Swapped), ..
+            })) => Ok(()),
             other => Err(unavailable(other)),
         }
     }

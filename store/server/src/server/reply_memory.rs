@@ -1,9 +1,9 @@
 //! Bounds the memory of replies that have not been sent yet.
 //!
-//! A request of a few bytes can read megabytes, and its client may never take them. So whoever holds a large
-//! reply also holds a [`Reservation`]: first the queues, then the handler, and at last the connection. While
-//! the memory is full, new large replies are replaced with errors, and watches wait. A client that does not
-//! take its replies then loses its connection.
+//! A request of a few bytes can read megabytes, and its client may never take them. So whoever
+//! holds a large reply also holds a [`Reservation`]: first the queues, then the handler, and at
+//! last the connection. While the memory is full, new large replies are replaced with errors, and
+//! watches wait. A client that does not take its replies then loses its connection.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -28,7 +28,8 @@ use crate::machine::{Done, Found, Reading, StepResult, Written};
 
 /// Twice the largest range that etcd's API returns.
 const MAX_BYTES: usize = 128 * 1024 * 1024;
-/// Up to this size, a reply is no larger than the buffer that tonic gives each call anyway. It is not counted.
+/// Up to this size, a reply is no larger than the buffer that tonic gives each call anyway. It is
+/// not counted.
 const SMALL_BYTES: usize = 8 * 1024;
 
 /// About what a decoded key and its record take, beyond their encoding.
@@ -96,7 +97,8 @@ impl ReplyMemory {
     }
 
     pub fn has_room_for(&self, bytes: usize) -> bool {
-        let fits = bytes <= SMALL_BYTES || self.0.bytes.load(Ordering::Relaxed) + bytes <= MAX_BYTES;
+        let fits =
+            bytes <= SMALL_BYTES || self.0.bytes.load(Ordering::Relaxed) + bytes <= MAX_BYTES;
         if !fits {
             self.0.refusals.fetch_add(1, Ordering::Relaxed);
         }
@@ -139,13 +141,14 @@ impl ReplyMemory {
 }
 
 fn items_in(reply: &Reply) -> usize {
-    let of_step = |step: &StepResult| if let StepResult::Range(range) = step { range.items.len() } else { 1 };
+    let of_step =
+        |step: &StepResult| if let StepResult::Range(range) = step { range.items.len() } else { 1 };
     match reply {
         Reply::Ok(Success::Read(Reading { found: Found::Range(range), .. })) => range.items.len(),
         Reply::Ok(Success::Written(Written { done: Done::Step(step), .. })) => of_step(step),
-        Reply::Ok(Success::Written(Written { done: Done::Transaction { results, .. }, .. })) => {
-            results.iter().map(of_step).sum()
-        }
+        Reply::Ok(Success::Written(Written {
+            done: Done::Transaction { results, .. }, ..
+        })) => results.iter().map(of_step).sum(),
         _ => 1,
     }
 }
@@ -170,7 +173,9 @@ impl Service<Request<Body>> for CountReplies {
         let memory = self.memory.clone();
         let connection = Usage::of(request.extensions());
         let response = self.routes.call(request);
-        Box::pin(async move { Ok(response.await?.map(|body| memory.hold_until_sent(body, connection))) })
+        Box::pin(
+            async move { Ok(response.await?.map(|body| memory.hold_until_sent(body, connection))) },
+        )
     }
 }
 

@@ -56,7 +56,8 @@ impl Services {
     fn admit_peer<T>(&self, request: &Request<T>) -> Result<(), Status> {
         let introduction = links::introduction(request.metadata());
         // A known address takes precedence over the one that the caller claims.
-        let address = introduction.clone().map(|(peer, claimed)| self.addresses.of(peer).unwrap_or(claimed));
+        let address =
+            introduction.clone().map(|(peer, claimed)| self.addresses.of(peer).unwrap_or(claimed));
         self.security.admit_peer(request, address.as_deref())?;
         self.cluster.admit_peer(request.metadata())?;
         if let Some((peer, claimed)) = introduction {
@@ -65,19 +66,26 @@ impl Services {
         Ok(())
     }
 
-    /// Waits until a majority of the voters after a change has shown that it is up. A node that has just died would still count otherwise.
+    /// Waits until a majority of the voters after a change has shown that it is up. A node that has
+    /// just died would still count otherwise.
     async fn await_confirmation(&self, change: &Change, deadline: Instant) -> Result<(), Reply> {
         /// A small part of the interval between heartbeats.
         const POLL_INTERVAL: Duration = Duration::from_millis(5);
         let stopped = || Reply::failed(AttemptError::ShuttingDown, "the node is shutting down");
-        let since_ms = self.handle.inspect(|node| node.status().uptime_ms).await.ok_or_else(stopped)?;
+        let since_ms =
+            self.handle.inspect(|node| node.status().uptime_ms).await.ok_or_else(stopped)?;
         let is_in_doubt = |change: Change| {
             self.handle.inspect(move |node| {
                 let replica = node.replica();
-                replica.raft().is_in_doubt(&change, since_ms).map_err(|reason| replica.refusal(reason))
+                replica
+                    .raft()
+                    .is_in_doubt(&change, since_ms)
+                    .map_err(|reason| replica.refusal(reason))
             })
         };
-        while Instant::now() < deadline && is_in_doubt(change.clone()).await.ok_or_else(stopped)?? {
+        while Instant::now() < deadline
+            && is_in_doubt(change.clone()).await.ok_or_else(stopped)??
+        {
             tokio::time::sleep(POLL_INTERVAL).await;
         }
         Ok(())
@@ -92,7 +100,8 @@ impl Services {
         Ok(())
     }
 
-    /// Streams changes until the watcher disconnects, the node stops, or the next revision is compacted.
+    /// Streams changes until the watcher disconnects, the node stops, or the next revision is
+    /// compacted.
     async fn send_changes(
         mut feed: Feed,
         request: WatchRequest,
@@ -102,7 +111,8 @@ impl Services {
         feed.add(0, request.range, request.from, false, room).await?;
         let mut reported = None;
         loop {
-            // The first batch is sent even if it is empty, so that the watcher has a revision to resume from.
+            // The first batch is sent even if it is empty, so that the watcher has a revision to
+            // resume from.
             let batch = tokio::select! {
                 next = feed.next() => match next? {
                     (_, Ok(batch)) if batch.revisions.is_empty() && reported.is_some() => continue,
@@ -141,18 +151,29 @@ impl Node for Services {
 
     type WatchStream = ReceiverStream<Result<WatchReply, Status>>;
 
-    async fn watch(&self, request: Request<WatchRequest>) -> Result<Response<Self::WatchStream>, Status> {
-        let room =
-            self.handle.sleepers().reserve(&request.get_ref().range).map_err(Status::resource_exhausted)?;
+    async fn watch(
+        &self,
+        request: Request<WatchRequest>,
+    ) -> Result<Response<Self::WatchStream>, Status> {
+        let room = self
+            .handle
+            .sleepers()
+            .reserve(&request.get_ref().range)
+            .map_err(Status::resource_exhausted)?;
         // At most one batch is buffered while the previous one is sent.
         let (sender, replies) = mpsc::channel(1);
         let feed = Feed::new(self.handle.clone(), Usage::of(request.extensions()));
-        tokio::spawn(async move { Self::send_changes(feed, request.into_inner(), room, &sender).await });
+        tokio::spawn(
+            async move { Self::send_changes(feed, request.into_inner(), room, &sender).await },
+        );
         Ok(Response::new(ReceiverStream::new(replies)))
     }
 
     /// Receives a peer's stream of Raft messages.
-    async fn deliver(&self, request: Request<Streaming<Vec<Message>>>) -> Result<Response<()>, Status> {
+    async fn deliver(
+        &self,
+        request: Request<Streaming<Vec<Message>>>,
+    ) -> Result<Response<()>, Status> {
         self.admit_peer(&request)?;
         let usage = request.extensions().get::<Arc<Usage>>().cloned();
         let record_use = || usage.iter().for_each(|usage| usage.record(Class::Peer));
@@ -168,16 +189,21 @@ impl Node for Services {
     }
 
     async fn status(&self, request: Request<Option<u64>>) -> Result<Response<NodeStatus>, Status> {
-        let mut status = self.handle.inspect(|node| node.status()).await.ok_or_else(shutting_down)?;
+        let mut status =
+            self.handle.inspect(|node| node.status()).await.ok_or_else(shutting_down)?;
         if let Some(index) = request.into_inner() {
-            let digest = self.handle.inspect_state(move |state| state.machine().digest(LogIndex(index)));
+            let digest =
+                self.handle.inspect_state(move |state| state.machine().digest(LogIndex(index)));
             status.digest_at_index = digest.await.ok_or_else(shutting_down)?;
         }
         status.leader_address = status.leader.and_then(|leader| self.addresses.of(NodeId(leader)));
         Ok(Response::new(status))
     }
 
-    async fn take_snapshot(&self, request: Request<bool>) -> Result<Response<SnapshotTaken>, Status> {
+    async fn take_snapshot(
+        &self,
+        request: Request<bool>,
+    ) -> Result<Response<SnapshotTaken>, Status> {
         let index = self.handle.take_snapshot().await.ok_or_else(shutting_down)?.0;
         if request.into_inner() {
             self.disk.shrink().await.map_err(|_| shutting_down())?;
@@ -198,7 +224,8 @@ impl Node for Services {
     ) -> Result<Response<Vec<PointStatus>>, Status> {
         let failpoints = self.failpoints.as_ref().ok_or_else(|| {
             Status::failed_precondition(format!(
-                "failpoints are disabled: this node was not started with --failpoints and {FAILPOINTS_VARIABLE}=1"
+                "failpoints are disabled: this node was not started with --failpoints and \
+                 {FAILPOINTS_VARIABLE}=1"
             ))
         })?;
         failpoints.execute(request.into_inner());

@@ -1,7 +1,8 @@
-//! The snapshot I/O thread. It is separate from the log writer, so that snapshots do not delay writes.
+//! The snapshot I/O thread. It is separate from the log writer, so that snapshots do not delay
+//! writes.
 //!
-//! Its queue needs no limit: at any time, at most one snapshot is being taken, at most one is being received, and at most one chunk is
-//! being read for each follower (see [`labrys_raft::Effect`]).
+//! Its queue needs no limit: at any time, at most one snapshot is being taken, at most one is being
+//! received, and at most one chunk is being read for each follower (see [`labrys_raft::Effect`]).
 
 use std::sync::mpsc::Receiver;
 use std::time::Instant;
@@ -13,7 +14,8 @@ use super::replica::{SnapshotEvent, SnapshotJob};
 use crate::disk::StorageError;
 use crate::snapshots::{Received, SnapshotStore};
 
-/// Runs jobs until the queue closes or one fails, and passes each result to `report`. Stops early when `should_continue` returns false.
+/// Runs jobs until the queue closes or one fails, and passes each result to `report`. Stops early
+/// when `should_continue` returns false.
 pub fn run(
     id: NodeId,
     mut store: SnapshotStore,
@@ -56,7 +58,9 @@ pub fn work(
         SnapshotJob::Receive { snapshot, offset, data } => {
             let index = snapshot.index();
             Ok(Some(match store.receive(&snapshot, offset, &data)? {
-                Received::Part { end } => SnapshotEvent::Other(Input::SnapshotChunkWritten { index, end }),
+                Received::Part { end } => {
+                    SnapshotEvent::Other(Input::SnapshotChunkWritten { index, end })
+                }
                 Received::Whole(machine) => SnapshotEvent::Received(snapshot, machine),
                 Received::Damaged => {
                     warn!(
@@ -71,7 +75,9 @@ pub fn work(
         }
         SnapshotJob::Read { to, index, offset, length } => {
             let read = store.read(to, index, offset, length)?;
-            Ok(read.map(|data| SnapshotEvent::Other(Input::SnapshotChunkRead { to, index, offset, data })))
+            Ok(read.map(|data| {
+                SnapshotEvent::Other(Input::SnapshotChunkRead { to, index, offset, data })
+            }))
         }
         SnapshotJob::DropBelow { index } => {
             store.drop_below(index)?;

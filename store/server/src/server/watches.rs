@@ -1,5 +1,6 @@
-//! Watches. One that lags asks the applier for one batch at a time, so a slow client does not accumulate memory. One that has caught
-//! up sleeps in an index, and is looked at only if a key with the prefix of its range changes.
+//! Watches. One that lags asks the applier for one batch at a time, so a slow client does not
+//! accumulate memory. One that has caught up sleeps in an index, and is looked at only if a key
+//! with the prefix of its range changes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -52,7 +53,8 @@ impl Sleepers {
     }
 }
 
-/// Each watch is filed under the prefix that all keys of its range share, so a key finds its watches by its own prefixes.
+/// Each watch is filed under the prefix that all keys of its range share, so a key finds its
+/// watches by its own prefixes.
 #[derive(Default)]
 pub struct Index {
     /// No revision up to this one has anything for a sleeper.
@@ -68,7 +70,9 @@ const MAX_PREFIX_BYTES: usize = 256;
 
 fn prefix_of(range: &RangeQuery) -> Bytes {
     let pairs = range.start.iter().zip(range.end.iter().flatten());
-    range.start.slice(..pairs.take(MAX_PREFIX_BYTES).take_while(|(start, end)| start == end).count())
+    range
+        .start
+        .slice(..pairs.take(MAX_PREFIX_BYTES).take_while(|(start, end)| start == end).count())
 }
 
 impl Index {
@@ -102,7 +106,9 @@ impl Index {
             Some(changed) => self.wake(&changed.collect(), from),
             // Each will learn that it may have missed changes.
             None => {
-                for ((_, id), sleeper) in std::mem::take(&mut self.by_prefix).into_values().flatten() {
+                for ((_, id), sleeper) in
+                    std::mem::take(&mut self.by_prefix).into_values().flatten()
+                {
                     let _ = sleeper.alarm.send((id, from));
                 }
             }
@@ -111,9 +117,11 @@ impl Index {
 
     /// Looks at each sleeper at most once, however many keys have changed.
     fn wake(&mut self, keys: &BTreeSet<Bytes>, revision: Revision) {
-        let prefixes =
-            keys.iter().flat_map(|key| self.lengths.range(..=key.len()).map(|&length| &key[..length]));
-        for prefix in prefixes.filter(|prefix| self.by_prefix.contains_key(*prefix)).collect::<BTreeSet<_>>()
+        let prefixes = keys
+            .iter()
+            .flat_map(|key| self.lengths.range(..=key.len()).map(|&length| &key[..length]));
+        for prefix in
+            prefixes.filter(|prefix| self.by_prefix.contains_key(*prefix)).collect::<BTreeSet<_>>()
         {
             let Some(sleepers) = self.by_prefix.get_mut(prefix) else { continue };
             sleepers.retain(|&(_, id), sleeper| {

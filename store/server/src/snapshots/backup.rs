@@ -4,7 +4,8 @@
 //! magic │ applied index u64 │ length u64 │ the stream of all rows │ zeros │ CRC32C of all before u32
 //! ```
 //!
-//! Numbers are little-endian. The zeros make the size 32 more than a multiple of 512, without which etcdctl takes it for truncated.
+//! Numbers are little-endian. The zeros make the size 32 more than a multiple of 512, without which
+//! etcdctl takes it for truncated.
 
 use std::io::{self, BufReader, Read, Write};
 
@@ -59,7 +60,8 @@ impl Backup {
     pub fn write_to(&self, sink: impl Write) -> io::Result<()> {
         let mut sink = Crc32cWriter::new(sink);
         sink.write_all(
-            [MAGIC, self.state.applied().0.to_le_bytes(), self.state_bytes.to_le_bytes()].as_flattened(),
+            [MAGIC, self.state.applied().0.to_le_bytes(), self.state_bytes.to_le_bytes()]
+                .as_flattened(),
         )?;
         self.state.write_to(&mut sink)?;
         io::copy(&mut io::repeat(0).take(padding_bytes(self.state_bytes)), &mut sink)?;
@@ -69,8 +71,13 @@ impl Backup {
     }
 }
 
-/// Stores a backup as the first snapshot of a new cluster, and returns its checksum. Fails if the backup is damaged or truncated.
-pub fn restore(source: impl Read, store: &mut SnapshotStore, membership: Membership) -> io::Result<u32> {
+/// Stores a backup as the first snapshot of a new cluster, and returns its checksum. Fails if the
+/// backup is damaged or truncated.
+pub fn restore(
+    source: impl Read,
+    store: &mut SnapshotStore,
+    membership: Membership,
+) -> io::Result<u32> {
     let mut source = Crc32cReader::new(BufReader::new(source));
     let mut header = [[0; 8]; 3];
     source.read_exact(header.as_flattened_mut())?;

@@ -1,7 +1,8 @@
 //! The snapshots of a node: taking, sending, receiving and recovery.
 //!
-//! A snapshot is a [`Checkpoint`] of the [`database`](crate::database), so taking one costs only the changes since the last. One that
-//! is received goes into a new database, `state-NUMBER.redb`. The old one is removed once nothing reads it any more.
+//! A snapshot is a [`Checkpoint`] of the [`database`](crate::database), so taking one costs only
+//! the changes since the last. One that is received goes into a new database, `state-NUMBER.redb`.
+//! The old one is removed once nothing reads it any more.
 
 pub mod backup;
 #[cfg(test)]
@@ -63,9 +64,11 @@ impl SnapshotStore {
         options: MachineOptions,
         defects: Defects,
     ) -> Result<SnapshotStore, StorageError> {
-        let names = disk.list().map_err(|source| StorageError::of("list", "the data directory", source))?;
-        let numbers =
-            names.iter().filter_map(|name| name.strip_prefix("state-")?.split_once('.')?.0.parse().ok());
+        let names =
+            disk.list().map_err(|source| StorageError::of("list", "the data directory", source))?;
+        let numbers = names
+            .iter()
+            .filter_map(|name| name.strip_prefix("state-")?.split_once('.')?.0.parse().ok());
         let databases: BTreeMap<u64, _> = numbers.map(|number| (number, Weak::new())).collect();
         let disk = Arc::new(Mutex::new(disk));
         let mut store = SnapshotStore {
@@ -89,8 +92,13 @@ impl SnapshotStore {
 
     /// Returns the newest snapshot with its state machine.
     pub fn newest(&self) -> Result<Option<(Snapshot, Machine)>, StorageError> {
-        let Some((_, Kept { checkpoint, .. })) = self.kept.last_key_value() else { return Ok(None) };
-        Ok(Some((checkpoint.snapshot.clone(), Machine::open(checkpoint, self.options, self.defects)?)))
+        let Some((_, Kept { checkpoint, .. })) = self.kept.last_key_value() else {
+            return Ok(None);
+        };
+        Ok(Some((
+            checkpoint.snapshot.clone(),
+            Machine::open(checkpoint, self.options, self.defects)?,
+        )))
     }
 
     /// Durably writes the state at `point`.
@@ -118,10 +126,14 @@ impl SnapshotStore {
     ) -> Result<Received, StorageError> {
         if offset == 0 {
             self.receiving = None;
-            self.receiving =
-                Some(Receiving { snapshot: snapshot.clone(), writer: self.new_database()?, end: 0 });
+            self.receiving = Some(Receiving {
+                snapshot: snapshot.clone(),
+                writer: self.new_database()?,
+                end: 0,
+            });
         }
-        let Some(mut receiving) = self.receiving.take_if(|it| it.snapshot == *snapshot && it.end == offset)
+        let Some(mut receiving) =
+            self.receiving.take_if(|it| it.snapshot == *snapshot && it.end == offset)
         else {
             return Ok(Received::Damaged); // Unreachable with a correct core. Triggers a full resend.
         };
@@ -137,14 +149,20 @@ impl SnapshotStore {
     }
 
     /// A durable snapshot may replace the log, so it must prove usable first.
-    fn finish_import(&mut self, writer: Writer, point: SnapshotPoint) -> Result<Machine, StorageError> {
-        let open = |checkpoint| Ok((Machine::open(&checkpoint, self.options, self.defects)?, checkpoint));
+    fn finish_import(
+        &mut self,
+        writer: Writer,
+        point: SnapshotPoint,
+    ) -> Result<Machine, StorageError> {
+        let open =
+            |checkpoint| Ok((Machine::open(&checkpoint, self.options, self.defects)?, checkpoint));
         let (machine, checkpoint) = writer.commit(point, open)?;
         self.keep(checkpoint);
         Ok(machine)
     }
 
-    /// Reads a chunk of snapshot `index` for a follower, or returns `None` if that snapshot has been dropped.
+    /// Reads a chunk of snapshot `index` for a follower, or returns `None` if that snapshot has
+    /// been dropped.
     pub fn read(
         &mut self,
         to: NodeId,
@@ -152,8 +170,12 @@ impl SnapshotStore {
         offset: u64,
         length: u64,
     ) -> Result<Option<Bytes>, StorageError> {
-        let Some(Kept { checkpoint, followers }) = self.kept.get_mut(&index) else { return Ok(None) };
-        catch_failure(|| Some(followers.entry(to).or_default().read(checkpoint, offset, length as usize)))
+        let Some(Kept { checkpoint, followers }) = self.kept.get_mut(&index) else {
+            return Ok(None);
+        };
+        catch_failure(|| {
+            Some(followers.entry(to).or_default().read(checkpoint, offset, length as usize))
+        })
     }
 
     /// Drops the snapshots below `index`, which must not be above the newest.
@@ -164,7 +186,8 @@ impl SnapshotStore {
     }
 
     fn keep(&mut self, checkpoint: Arc<Checkpoint>) {
-        self.kept.insert(checkpoint.snapshot.index(), Kept { checkpoint, followers: BTreeMap::new() });
+        self.kept
+            .insert(checkpoint.snapshot.index(), Kept { checkpoint, followers: BTreeMap::new() });
     }
 
     fn new_database(&mut self) -> Result<Writer, StorageError> {

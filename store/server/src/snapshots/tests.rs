@@ -36,8 +36,9 @@ struct Node {
 impl Node {
     fn on(disk: &SimulatedDisk, defects: Defects) -> Result<Node, StorageError> {
         let store = open(disk, defects)?;
-        let machine =
-            store.newest()?.map_or_else(|| Machine::new(MachineOptions::default(), defects), |(_, it)| it);
+        let machine = store
+            .newest()?
+            .map_or_else(|| Machine::new(MachineOptions::default(), defects), |(_, it)| it);
         Ok(Node { disk: disk.clone(), store, machine })
     }
 
@@ -52,14 +53,17 @@ impl Node {
 
     fn apply_up_to(&mut self, last: u64) {
         for index in self.machine.applied().0 + 1..=last {
-            let operation = Operation::put(format!("key {}", index % 7), index.to_string().repeat(500));
+            let operation =
+                Operation::put(format!("key {}", index % 7), index.to_string().repeat(500));
             self.apply(operation);
         }
     }
 
     fn apply(&mut self, operation: Operation) {
-        let command =
-            Stamped { time_ms: 0, body: Body::Client(Command { write_id: WriteId::NONE, operation }) };
+        let command = Stamped {
+            time_ms: 0,
+            body: Body::Client(Command { write_id: WriteId::NONE, operation }),
+        };
         let payload = Payload::Command(command.encode().unwrap());
         self.machine.apply(&Entry { term: Term(3), index: self.machine.applied().next(), payload });
     }
@@ -81,7 +85,8 @@ impl Node {
     }
 }
 
-/// Returns the index at which a node restarts, after comparing all its rows with those of a machine that has no disk.
+/// Returns the index at which a node restarts, after comparing all its rows with those of a machine
+/// that has no disk.
 fn recovered(disk: &SimulatedDisk) -> Result<u64, StorageError> {
     let node = Node::on(disk, Defects::NONE)?;
     let mut bytes = Vec::new();
@@ -105,7 +110,8 @@ fn taking_and_receiving_are_atomic_at_every_crash_point() {
         for operations in 0.. {
             let mut node = Node::after(before, Defects::NONE);
             node.disk.kill_process_after(operations);
-            let outcome = if receives { node.receive(&snapshot, &bytes) } else { node.take(20).map(drop) };
+            let outcome =
+                if receives { node.receive(&snapshot, &bytes) } else { node.take(20).map(drop) };
             let was_killed = node.disk.start_process();
             node.disk.lose_power(&mut |limit| rng.random_range(0..=limit));
             let index = recovered(&node.disk).unwrap();
@@ -161,14 +167,17 @@ fn no_damage_to_any_page_or_to_the_manifest_is_served() {
                 let damage = node.disk.corrupt(&name, |bytes| match kind {
                     "flip" => bytes[start + 20] ^= 1,
                     "truncate" => bytes.truncate(start),
-                    "stale" => bytes[start..start + step].copy_from_slice(&stale[start..start + step]),
+                    "stale" => {
+                        bytes[start..start + step].copy_from_slice(&stale[start..start + step])
+                    }
                     _ => bytes.copy_within(start - step..start, start),
                 });
                 match recovered(&node.disk) {
                     Ok(index) => assert_eq!(index, 12),
                     Err(error) => {
                         assert!(
-                            Exit::from(&error) == Exit::Corrupt && error.to_string().contains(&name),
+                            Exit::from(&error) == Exit::Corrupt
+                                && error.to_string().contains(&name),
                             "{error}"
                         );
                         noticed += 1;
@@ -191,10 +200,12 @@ fn a_snapshot_is_sent_in_any_chunks_while_later_ones_are_taken() {
     assert!(leader.store.read(NodeId(2), LogIndex(4), 0, 1).unwrap().is_none());
     for (number, expected) in (0..).zip(bytes.chunks(333)) {
         leader.apply_up_to(10 + number);
-        let later = leader.store.take(point(10 + number), &leader.machine.begin_checkpoint()).unwrap();
+        let later =
+            leader.store.take(point(10 + number), &leader.machine.begin_checkpoint()).unwrap();
         leader.machine.end_checkpoint(&later);
-        let mut read =
-            |offset, length| leader.store.read(NodeId(2), LogIndex(9), offset, length).unwrap().unwrap();
+        let mut read = |offset, length| {
+            leader.store.read(NodeId(2), LogIndex(9), offset, length).unwrap().unwrap()
+        };
         assert_eq!(read(number * 111, 1)[0], bytes[number as usize * 111]);
         assert_eq!(read(number * 333, expected.len() as u64), expected);
         assert_eq!(recovered(&follower.disk).unwrap(), 2);
@@ -213,7 +224,10 @@ fn a_damaged_snapshot_is_refused_and_its_files_are_removed() {
     for position in (0..bytes.len()).step_by(7) {
         let mut damaged = bytes.clone();
         damaged[position] ^= 1;
-        assert!(matches!(follower.store.receive(&snapshot, 0, &damaged).unwrap(), Received::Damaged));
+        assert!(matches!(
+            follower.store.receive(&snapshot, 0, &damaged).unwrap(),
+            Received::Damaged
+        ));
     }
     follower.receive(&snapshot, &bytes).unwrap();
     assert_eq!(follower.disk.files().len(), 2);
@@ -225,8 +239,9 @@ fn any_damage_to_a_backup_and_any_truncation_is_noticed() {
     let mut file = Vec::new();
     backup.write_to(&mut file).unwrap();
     assert_eq!((file.len() as u64, file.len() % 512), (backup.size_bytes(), 32));
-    let restore =
-        |file: &[u8]| backup::restore(file, &mut Node::after(&[], Defects::NONE).store, point(1).membership);
+    let restore = |file: &[u8]| {
+        backup::restore(file, &mut Node::after(&[], Defects::NONE).store, point(1).membership)
+    };
     assert!(restore(&file).is_ok());
     for position in 0..file.len() {
         let mut damaged = file.clone();

@@ -21,9 +21,15 @@ const MAGIC: [u8; 4] = *b"LbrW";
 /// The content of a frame.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum FramePayload<'a> {
-    /// The segment header. It repeats the hard state and the next log index, so that recovery still has them after earlier segments are
-    /// deleted.
-    Segment { version: u32, node: NodeId, segment: u64, next_index: LogIndex, hard_state: HardState },
+    /// The segment header. It repeats the hard state and the next log index, so that recovery still
+    /// has them after earlier segments are deleted.
+    Segment {
+        version: u32,
+        node: NodeId,
+        segment: u64,
+        next_index: LogIndex,
+        hard_state: HardState,
+    },
     /// Changes of the log and the hard state, in order.
     Changes(Cow<'a, [PersistBatch]>),
 }
@@ -36,9 +42,10 @@ pub(super) fn encode(
 ) -> Result<Vec<u8>, StorageError> {
     buffer.clear();
     buffer.extend_from_slice(&[0; HEADER_BYTES]);
-    // Serialisation into memory cannot fail for these types: they hold no maps of unknown length and no floats.
-    let mut buffer =
-        postcard::to_extend(payload, buffer).map_err(|_| StorageError::TooLarge { length: usize::MAX })?;
+    // Serialisation into memory cannot fail for these types: they hold no maps of unknown length
+    // and no floats.
+    let mut buffer = postcard::to_extend(payload, buffer)
+        .map_err(|_| StorageError::TooLarge { length: usize::MAX })?;
     let length = buffer.len() - HEADER_BYTES;
     let length_u32 = u32::try_from(length).map_err(|_| StorageError::TooLarge { length })?;
     buffer[0..4].copy_from_slice(&MAGIC);
@@ -81,8 +88,9 @@ pub(super) fn decode(bytes: &[u8], defects: Defects) -> Result<Found<'_>, &'stat
     Ok(Found { number, payload: &frame[HEADER_BYTES..], length: frame.len() })
 }
 
-/// Returns whether `bytes` contains an intact frame numbered above `after`. O(bytes), unless the magic number occurs often in `bytes`:
-/// each occurrence can cost a checksum.
+/// Returns whether `bytes` contains an intact frame numbered above `after`. O(bytes), unless the
+/// magic number occurs often in `bytes`: each occurrence can cost a checksum.
 pub(super) fn any_intact(bytes: &[u8], after: u64) -> bool {
-    (0..bytes.len()).any(|at| decode(&bytes[at..], Defects::NONE).is_ok_and(|found| found.number > after))
+    (0..bytes.len())
+        .any(|at| decode(&bytes[at..], Defects::NONE).is_ok_and(|found| found.number > after))
 }

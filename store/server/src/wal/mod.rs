@@ -1,25 +1,31 @@
 //! The log on disk: the entries and the hard state of a node, in one sequence of frames.
 //!
-//! A *frame* is what one group commit wrote: any number of [`PersistBatch`]es, encoded together, under one CRC32C. (Error messages call
-//! a frame a *record*.) Each frame is synced with `fdatasync` before the next one is begun. This has two consequences:
+//! A *frame* is what one group commit wrote: any number of [`PersistBatch`]es, encoded together,
+//! under one CRC32C. (Error messages call a frame a *record*.) Each frame is synced with
+//! `fdatasync` before the next one is begun. This has two consequences:
 //!
 //! - entries and hard state that belong together are found together after a crash, or not at all;
-//! - a damaged frame followed by an intact frame *had been* durable. That indicates a failing medium, not a torn write, so the node
-//!   refuses to open the log ([`StorageError::CorruptLog`]): truncating the log there would silently lose votes and acknowledged
-//!   entries (Alagappan et al., *Protocol-Aware Recovery for Consensus-Based Storage*, FAST 2018). A damaged frame at the end of the
-//!   log is assumed to be the write that the crash interrupted, and is truncated with a warning. Corruption of the very last frame
-//!   after its sync is indistinguishable from such a torn write. This is a known limitation of a log without a second copy.
+//! - a damaged frame followed by an intact frame *had been* durable. That indicates a failing
+//!   medium, not a torn write, so the node refuses to open the log ([`StorageError::CorruptLog`]):
+//!   truncating the log there would silently lose votes and acknowledged entries (Alagappan et al.,
+//!   *Protocol-Aware Recovery for Consensus-Based Storage*, FAST 2018). A damaged frame at the end
+//!   of the log is assumed to be the write that the crash interrupted, and is truncated with a
+//!   warning. Corruption of the very last frame after its sync is indistinguishable from such a
+//!   torn write. This is a known limitation of a log without a second copy.
 //!
-//! Frames are stored in segments such as `wal-0000000001-00000000000000000001.log`, named by the segment's number and the next log
-//! index at its creation. A segment is synced before the next is created, and the directory is synced before the first batch is written
-//! to the new segment. Reopening reads the whole log, and syncs the last segment and the directory.
+//! Frames are stored in segments such as `wal-0000000001-00000000000000000001.log`, named by the
+//! segment's number and the next log index at its creation. A segment is synced before the next is
+//! created, and the directory is synced before the first batch is written to the new segment.
+//! Reopening reads the whole log, and syncs the last segment and the directory.
 //!
 //! # Compaction
 //!
-//! [`Wal::compact`] deletes the oldest segments whose entries are all in a durable snapshot. Each segment header repeats the hard
-//! state, and recovery needs nothing else from earlier segments. A truncation recorded in a remaining segment may refer to entries of a
-//! deleted one, but that is harmless: the entries in a snapshot are committed and never truncated, so it can only refer to entries that
-//! have since been overwritten. Segments are deleted oldest first, each durably before the next, so that a crash leaves no gap.
+//! [`Wal::compact`] deletes the oldest segments whose entries are all in a durable snapshot. Each
+//! segment header repeats the hard state, and recovery needs nothing else from earlier segments. A
+//! truncation recorded in a remaining segment may refer to entries of a deleted one, but that is
+//! harmless: the entries in a snapshot are committed and never truncated, so it can only refer to
+//! entries that have since been overwritten. Segments are deleted oldest first, each durably before
+//! the next, so that a crash leaves no gap.
 //!
 //! [`PersistBatch`]: labrys_raft::PersistBatch
 
@@ -62,7 +68,8 @@ struct Segment {
     last_index: LogIndex,
 }
 
-/// The open log. After the first error it refuses all operations, because the disk's contents are then unknown.
+/// The open log. After the first error it refuses all operations, because the disk's contents are
+/// then unknown.
 pub struct Wal {
     disk: Box<dyn Disk>,
     node: NodeId,
@@ -106,9 +113,13 @@ pub fn segment_name(segment: u64, next_index: LogIndex) -> String {
 }
 
 impl Wal {
-    /// Opens the log of `node`, creating it or repairing a torn tail as needed. Everything returned is durable, even if
-    /// a crashed process wrote it without syncing.
-    pub fn open(mut disk: Box<dyn Disk>, node: NodeId, options: WalOptions) -> Result<Opened, StorageError> {
+    /// Opens the log of `node`, creating it or repairing a torn tail as needed. Everything returned
+    /// is durable, even if a crashed process wrote it without syncing.
+    pub fn open(
+        mut disk: Box<dyn Disk>,
+        node: NodeId,
+        options: WalOptions,
+    ) -> Result<Opened, StorageError> {
         let mut found = recovery::recover(disk.as_mut(), node, options.defects)?;
         let segment = found.segments.pop_back();
         let is_new = segment.is_none();
@@ -131,8 +142,11 @@ impl Wal {
         if is_new {
             wal.begin_segment()?;
         }
-        let recovered =
-            Recovered { hard_state: found.hard_state, entries: found.entries, ..Recovered::default() };
+        let recovered = Recovered {
+            hard_state: found.hard_state,
+            entries: found.entries,
+            ..Recovered::default()
+        };
         Ok(Opened { wal, recovered, repairs: found.repairs })
     }
 
@@ -141,7 +155,8 @@ impl Wal {
         if self.failed {
             return Err(StorageError::FailedBefore);
         }
-        // Assume failure, so that any early return leaves the log unusable. Only success clears the flag.
+        // Assume failure, so that any early return leaves the log unusable. Only success clears the
+        // flag.
         self.failed = true;
         if self.segment.bytes >= self.options.segment_bytes {
             self.begin_segment()?;
@@ -156,14 +171,16 @@ impl Wal {
         Ok(())
     }
 
-    /// Drops the segments whose entries are all at or below `up_to`, which a durable snapshot contains.
+    /// Drops the segments whose entries are all at or below `up_to`, which a durable snapshot
+    /// contains.
     pub fn compact(&mut self, up_to: LogIndex) -> Result<(), StorageError> {
         while self.compact_one(up_to)? {}
         Ok(())
     }
 
-    /// Deletes the oldest segment if all its entries are at or below `up_to`, and returns whether it did. Deleting one segment at a
-    /// time lets the caller write between deletions, which can be slow.
+    /// Deletes the oldest segment if all its entries are at or below `up_to`, and returns whether
+    /// it did. Deleting one segment at a time lets the caller write between deletions, which can be
+    /// slow.
     pub fn compact_one(&mut self, up_to: LogIndex) -> Result<bool, StorageError> {
         if self.failed {
             return Err(StorageError::FailedBefore);
@@ -180,7 +197,8 @@ impl Wal {
         Ok(true)
     }
 
-    /// Starts a new segment even if the current one is not full, so that compaction can delete the current one.
+    /// Starts a new segment even if the current one is not full, so that compaction can delete the
+    /// current one.
     pub fn rotate(&mut self) -> Result<(), StorageError> {
         if self.failed {
             return Err(StorageError::FailedBefore);
@@ -213,10 +231,12 @@ impl Wal {
         self.hard_state = batch.hard_state.unwrap_or(self.hard_state);
     }
 
-    /// Starts a new segment. The previous one needs no sync, because every frame was synced when it was written.
+    /// Starts a new segment. The previous one needs no sync, because every frame was synced when it
+    /// was written.
     fn begin_segment(&mut self) -> Result<(), StorageError> {
         let number = self.segment.number + 1;
-        let next = Segment { number, name: segment_name(number, self.next_index), ..Segment::default() };
+        let next =
+            Segment { number, name: segment_name(number, self.next_index), ..Segment::default() };
         let previous = std::mem::replace(&mut self.segment, next);
         if previous.number > 0 {
             self.closed.push_back(previous);
@@ -238,7 +258,9 @@ impl Wal {
     }
 
     fn sync_directory(&mut self) -> Result<(), StorageError> {
-        self.disk.sync_directory().map_err(|source| StorageError::of_sync("the data directory", source))
+        self.disk
+            .sync_directory()
+            .map_err(|source| StorageError::of_sync("the data directory", source))
     }
 
     fn write_frame(&mut self, payload: &FramePayload<'_>) -> Result<(), StorageError> {
@@ -246,7 +268,8 @@ impl Wal {
         self.buffer = frame::encode(self.next_frame, payload, std::mem::take(&mut self.buffer))?;
         let appended = self.disk.append(name, &self.buffer);
         match appended.map_err(|source| StorageError::of("append to", name, source)) {
-            Err(StorageError::Full { .. }) if self.options.defects.has(Defect::DiskFullSwallowed) => {}
+            Err(StorageError::Full { .. })
+                if self.options.defects.has(Defect::DiskFullSwallowed) => {}
             written => written?,
         }
         let mut synced = self.disk.sync(name);

@@ -1,13 +1,15 @@
 //! Log recovery: reads the segments, repairs a torn tail, and makes the result durable.
 //!
-//! Readable data is not necessarily durable. After a process crash between a write and its sync, the data is only in
-//! the page cache. After a *failed* sync, no later sync will write it, because the kernel has marked those pages clean
-//! (Rebello et al., *Can Applications Recover from fsync Failures?*, ATC 2020).
+//! Readable data is not necessarily durable. After a process crash between a write and its sync,
+//! the data is only in the page cache. After a *failed* sync, no later sync will write it, because
+//! the kernel has marked those pages clean (Rebello et al., *Can Applications Recover from fsync
+//! Failures?*, ATC 2020).
 //!
-//! The node will acknowledge whatever it recovers, so all of that must be durable. Recovery therefore copies the last segment into a
-//! new file, syncs the copy, and renames it over the original. Earlier segments need no copy, because they were synced before the last
-//! one was created. Merely syncing the last segment is not enough: when recovery did that, the simulator found zeros in the middle of
-//! the log after a power loss.
+//! The node will acknowledge whatever it recovers, so all of that must be durable. Recovery
+//! therefore copies the last segment into a new file, syncs the copy, and renames it over the
+//! original. Earlier segments need no copy, because they were synced before the last one was
+//! created. Merely syncing the last segment is not enough: when recovery did that, the simulator
+//! found zeros in the middle of the log after a power loss.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -20,8 +22,9 @@ use crate::disk::{Disk, StorageError};
 
 /// A repair made during recovery: an invalid frame at the end of the log was cut off.
 ///
-/// If the frame was a torn write, nothing depended on it, because the node acknowledges only after a sync. If the medium corrupted the
-/// last synced frame, acknowledged data is lost. The two cases are indistinguishable.
+/// If the frame was a torn write, nothing depended on it, because the node acknowledges only after
+/// a sync. If the medium corrupted the last synced frame, acknowledged data is lost. The two cases
+/// are indistinguishable.
 #[allow(missing_docs, reason = "the other fields are self-explanatory")]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Repair {
@@ -37,7 +40,8 @@ impl fmt::Display for Repair {
         let Repair { file, offset, dropped_bytes, detail } = self;
         write!(
             formatter,
-            "cut {dropped_bytes} bytes off {file} at byte {offset}: {detail}, and nothing intact follows (a torn write, unless the disk corrupted the last record)"
+            "cut {dropped_bytes} bytes off {file} at byte {offset}: {detail}, and nothing intact \
+             follows (a torn write, unless the disk corrupted the last record)"
         )
     }
 }
@@ -46,7 +50,8 @@ impl fmt::Display for Repair {
 #[derive(Default)]
 pub(super) struct RecoveredLog {
     pub hard_state: HardState,
-    /// Consecutive entries. They start above index 1 if the log was compacted or reset by a snapshot.
+    /// Consecutive entries. They start above index 1 if the log was compacted or reset by a
+    /// snapshot.
     pub entries: Vec<Entry>,
     pub repairs: Vec<Repair>,
     pub segments: VecDeque<Segment>,
@@ -75,7 +80,8 @@ pub(super) fn recover(
     for segment in segments {
         if !reader.log.repairs.is_empty() {
             // Reached only with a defect that truncated an earlier segment.
-            disk.remove(&segment.name).map_err(|source| StorageError::of("remove", &segment.name, source))?;
+            disk.remove(&segment.name)
+                .map_err(|source| StorageError::of("remove", &segment.name, source))?;
             continue;
         }
         let is_last = Some(segment.number) == last;
@@ -88,8 +94,8 @@ pub(super) fn recover(
 /// Temporary name for the rewritten last segment.
 const REWRITTEN: &str = "wal-rewritten.tmp";
 
-/// Makes the last segment and the directory durable, in O(segment size). A crash during the rewrite leaves the original segment intact,
-/// and possibly a partial copy under the temporary name.
+/// Makes the last segment and the directory durable, in O(segment size). A crash during the rewrite
+/// leaves the original segment intact, and possibly a partial copy under the temporary name.
 fn make_durable(disk: &mut dyn Disk, last: Option<&Segment>) -> Result<(), StorageError> {
     if let Some(Segment { name, .. }) = last {
         let content = disk.read(name).map_err(|source| StorageError::of("read", name, source))?;
@@ -98,20 +104,25 @@ fn make_durable(disk: &mut dyn Disk, last: Option<&Segment>) -> Result<(), Stora
         disk.append(REWRITTEN, &content)
             .map_err(|source| StorageError::of("append to", REWRITTEN, source))?;
         disk.sync(REWRITTEN).map_err(|source| StorageError::of_sync(REWRITTEN, source))?;
-        disk.rename(REWRITTEN, name).map_err(|source| StorageError::of("rename", REWRITTEN, source))?;
+        disk.rename(REWRITTEN, name)
+            .map_err(|source| StorageError::of("rename", REWRITTEN, source))?;
     }
     disk.sync_directory().map_err(|source| StorageError::of_sync("the data directory", source))
 }
 
 /// Lists the segments in order and checks for gaps. The oldest ones may have been compacted.
 fn segments(disk: &dyn Disk) -> Result<Vec<Segment>, StorageError> {
-    let names = disk.list().map_err(|source| StorageError::of("list", "the data directory", source))?;
+    let names =
+        disk.list().map_err(|source| StorageError::of("list", "the data directory", source))?;
     let mut segments: Vec<Segment> = names.iter().filter_map(|name| segment_of(name)).collect();
     segments.sort_unstable_by_key(|segment| segment.number);
     for pair in segments.windows(2) {
         let expected = pair[0].number + 1;
         if pair[1].number != expected {
-            return Err(StorageError::MissingSegment { number: expected, after: pair[0].name.clone() });
+            return Err(StorageError::MissingSegment {
+                number: expected,
+                after: pair[0].name.clone(),
+            });
         }
     }
     Ok(segments)
@@ -179,7 +190,8 @@ impl Reader {
         if offset == 0 {
             disk.remove(&name).map_err(|source| StorageError::of("remove", &name, source))?;
         } else {
-            disk.truncate(&name, offset as u64).map_err(|source| StorageError::of("cut", &name, source))?;
+            disk.truncate(&name, offset as u64)
+                .map_err(|source| StorageError::of("cut", &name, source))?;
             self.log.segments.push_back(Segment { bytes: offset as u64, ..segment });
         }
         let dropped_bytes = (length - offset) as u64;
@@ -220,9 +232,15 @@ impl Reader {
                 })
             }
             FramePayload::Segment { node, .. } if node != self.node => {
-                Err(StorageError::OtherNode { file: segment.name.clone(), found: node, expected: self.node })
+                Err(StorageError::OtherNode {
+                    file: segment.name.clone(),
+                    found: node,
+                    expected: self.node,
+                })
             }
-            FramePayload::Segment { segment: written, .. } if written != segment.number || offset != 0 => {
+            FramePayload::Segment { segment: written, .. }
+                if written != segment.number || offset != 0 =>
+            {
                 Ok(Some(format!("unexpected header of segment {written}")))
             }
             FramePayload::Segment { next_index, hard_state, .. } => {
@@ -232,10 +250,13 @@ impl Reader {
                 }
                 Ok(None)
             }
-            FramePayload::Changes(_) if offset == 0 => Ok(Some("the segment has no header".to_owned())),
-            FramePayload::Changes(changes) => {
-                Ok(changes.into_owned().into_iter().find_map(|change| self.replay_batch(segment, change)))
+            FramePayload::Changes(_) if offset == 0 => {
+                Ok(Some("the segment has no header".to_owned()))
             }
+            FramePayload::Changes(changes) => Ok(changes
+                .into_owned()
+                .into_iter()
+                .find_map(|change| self.replay_batch(segment, change))),
         }
     }
 
@@ -253,7 +274,10 @@ impl Reader {
         }
         for entry in change.entries {
             if entry.index != log.next_index {
-                return Some(format!("found entry {} instead of entry {}", entry.index, log.next_index));
+                return Some(format!(
+                    "found entry {} instead of entry {}",
+                    entry.index, log.next_index
+                ));
             }
             log.next_index = entry.index.next();
             segment.last_index = segment.last_index.max(entry.index);

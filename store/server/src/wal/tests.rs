@@ -1,14 +1,17 @@
 //! Tests of the log on the simulated disk.
 
 use bytes::Bytes;
-use labrys_raft::{Entry, HardState, LogIndex, NodeId, Payload, PersistBatch, Recovered, Sequence, Term};
+use labrys_raft::{
+    Entry, HardState, LogIndex, NodeId, Payload, PersistBatch, Recovered, Sequence, Term,
+};
 use proptest::prelude::*;
 
 use super::*;
 use crate::disk::{FailureKind, SimulatedDisk};
 
 const NODE: NodeId = NodeId(1);
-const SMALL: WalOptions = WalOptions { must_exist: false, segment_bytes: 300, defects: Defects::NONE };
+const SMALL: WalOptions =
+    WalOptions { must_exist: false, segment_bytes: 300, defects: Defects::NONE };
 
 fn entry(index: u64, term: u64, size_bytes: usize) -> Entry {
     let payload = match size_bytes {
@@ -19,7 +22,8 @@ fn entry(index: u64, term: u64, size_bytes: usize) -> Entry {
 }
 
 fn batch(sequence: u64, entries: Vec<Entry>) -> PersistBatch {
-    let hard_state = Some(HardState { term: Term(sequence), voted_for: Some(NodeId(sequence % 3 + 1)) });
+    let hard_state =
+        Some(HardState { term: Term(sequence), voted_for: Some(NodeId(sequence % 3 + 1)) });
     let sequence = Sequence(sequence);
     PersistBatch { sequence, reset_after: None, truncate_from: None, entries, hard_state }
 }
@@ -63,7 +67,8 @@ fn a_group_of_batches_costs_one_sync() {
     let disk = SimulatedDisk::new();
     let mut wal = open(&disk).wal;
     let before = disk.sync_count();
-    let group: Vec<PersistBatch> = (1..=5).map(|index| batch(index, vec![entry(index, 1, 8)])).collect();
+    let group: Vec<PersistBatch> =
+        (1..=5).map(|index| batch(index, vec![entry(index, 1, 8)])).collect();
     wal.write(&group).unwrap();
     assert_eq!(disk.sync_count() - before, 1);
     assert_eq!(open(&disk).recovered.entries.len(), 5);
@@ -114,7 +119,8 @@ fn any_flipped_bit_before_the_last_frame_is_refused_with_file_and_offset() {
         let text = error.to_string();
         assert!(matches!(error, StorageError::CorruptLog { .. }), "byte {offset}: {text}");
         assert!(
-            text.contains("wal-0000000001-00000000000000000001.log at byte") && text.contains("backup"),
+            text.contains("wal-0000000001-00000000000000000001.log at byte")
+                && text.contains("backup"),
             "{text}"
         );
     }
@@ -136,7 +142,10 @@ fn a_missing_segment_is_named() {
     let second = disk.list().unwrap().swap_remove(1);
     disk.remove(&second).unwrap();
     let error = open_error(&disk).to_string();
-    assert!(error.contains(&format!("segment 2 is missing, which follows {}", first_segment())), "{error}");
+    assert!(
+        error.contains(&format!("segment 2 is missing, which follows {}", first_segment())),
+        "{error}"
+    );
 }
 
 #[test]
@@ -167,7 +176,10 @@ fn full_disk_and_failed_sync_are_distinct_fatal_errors() {
             }
         }
         let second = wal.write(&[batch(1, vec![entry(1, 1, 8)])]).unwrap_err();
-        assert!(matches!(second, StorageError::FailedBefore), "a second try proves nothing: {second}");
+        assert!(
+            matches!(second, StorageError::FailedBefore),
+            "a second try proves nothing: {second}"
+        );
     }
 }
 
@@ -176,7 +188,8 @@ fn compaction_deletes_whole_segments_and_preserves_the_hard_state() {
     let disk = SimulatedDisk::new();
     let mut wal = open(&disk).wal;
     for index in 1..=20 {
-        wal.write(&[PersistBatch { hard_state: None, ..batch(index, vec![entry(index, 1, 40)]) }]).unwrap();
+        wal.write(&[PersistBatch { hard_state: None, ..batch(index, vec![entry(index, 1, 40)]) }])
+            .unwrap();
         if index == 1 {
             wal.write(&[batch(7, vec![])]).unwrap();
         }
@@ -209,7 +222,10 @@ fn crash_during_compaction_leaves_no_gap() {
             let entries = open(&disk).recovered.entries;
             assert!(entries[0].index <= LogIndex(19), "{operations}: {}", entries[0].index);
             assert_eq!(entries.last(), Some(&entry(20, 1, 40)));
-            assert!(was_killed || entries[0].index > LogIndex(10), "an uninterrupted compaction finishes");
+            assert!(
+                was_killed || entries[0].index > LogIndex(10),
+                "an uninterrupted compaction finishes"
+            );
         }
     }
 }
@@ -228,7 +244,8 @@ fn log_reset_by_a_snapshot_is_recovered() {
     assert_eq!(open(&disk).recovered.entries, [entry(31, 3, 8)]);
 }
 
-/// Writes three groups with `defect` enabled, each large enough to fill a segment, and then simulates a power loss.
+/// Writes three groups with `defect` enabled, each large enough to fill a segment, and then
+/// simulates a power loss.
 fn three_groups(defect: Defect, kept: u64) -> SimulatedDisk {
     let disk = SimulatedDisk::new();
     let mut wal = open_with(&disk, defect).unwrap().wal;
@@ -251,7 +268,11 @@ fn with_no_dir_fsync_power_loss_loses_a_segment() {
 fn with_hard_state_and_entries_not_atomic_the_entries_outlive_their_term() {
     let disk = three_groups(Defect::HardStateAndEntriesNotAtomic, 0);
     let recovered = open(&disk).recovered;
-    assert_eq!((recovered.entries.len(), recovered.hard_state.term), (3, Term(2)), "the third vote is gone");
+    assert_eq!(
+        (recovered.entries.len(), recovered.hard_state.term),
+        (3, Term(2)),
+        "the third vote is gone"
+    );
 }
 
 #[test]
@@ -305,8 +326,8 @@ fn with_fsync_failure_retry_a_second_sync_acknowledges_dropped_data() {
     }
 }
 
-/// A step of the property test: batches in the group, entries per batch, bytes per entry, and entries that the first
-/// batch truncates.
+/// A step of the property test: batches in the group, entries per batch, bytes per entry, and
+/// entries that the first batch truncates.
 type GroupShape = (usize, usize, usize, u64);
 
 fn group(step: GroupShape, state: &Recovered, sequence: &mut u64) -> Vec<PersistBatch> {
@@ -319,7 +340,9 @@ fn group(step: GroupShape, state: &Recovered, sequence: &mut u64) -> Vec<Persist
     let mut group = Vec::new();
     for position in 0..batches {
         *sequence += 1;
-        let new = (1..=entries as u64).map(|offset| entry(last + offset, *sequence, size_bytes)).collect();
+        let new = (1..=entries as u64)
+            .map(|offset| entry(last + offset, *sequence, size_bytes))
+            .collect();
         last += entries as u64;
         let truncate_from = if position == 0 { truncate_from } else { None };
         group.push(PersistBatch { truncate_from, ..batch(*sequence, new) });
@@ -327,9 +350,11 @@ fn group(step: GroupShape, state: &Recovered, sequence: &mut u64) -> Vec<Persist
     group
 }
 
-/// Opens the log and writes `groups` groups. Stops early if [`SimulatedDisk::kill_process_after`] crashes the process.
+/// Opens the log and writes `groups` groups. Stops early if [`SimulatedDisk::kill_process_after`]
+/// crashes the process.
 fn use_disk(disk: &SimulatedDisk, groups: u64) {
-    let Ok(Opened { mut wal, recovered, .. }) = Wal::open(Box::new(disk.clone()), NODE, SMALL) else {
+    let Ok(Opened { mut wal, recovered, .. }) = Wal::open(Box::new(disk.clone()), NODE, SMALL)
+    else {
         return;
     };
     let last = recovered.entries.len() as u64;
@@ -365,15 +390,16 @@ fn recovered_state_survives_a_power_loss_for_every_crash_point() {
             );
         }
     }
-    // Startup syncs the directory (one operation). Each of the two segments takes four operations, and each of the six groups takes two.
+    // Startup syncs the directory (one operation). Each of the two segments takes four operations,
+    // and each of the six groups takes two.
     assert_eq!(kills, 5 * (1 + 2 * 4 + 6 * 2), "every operation was a crash point");
 }
 
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(256))]
 
-    /// The process crashes during group k, optionally followed by a power loss with any tearing. Recovery yields
-    /// exactly the state after group k-1 or k, and writing continues from there.
+    /// The process crashes during group k, optionally followed by a power loss with any tearing.
+    /// Recovery yields exactly the state after group k-1 or k, and writing continues from there.
     #[test]
     fn recovery_keeps_all_synced_groups_and_no_partial_one(
         steps in prop::collection::vec((1..4usize, 0..4usize, 0..120usize, 0..3u64), 1..12),
@@ -427,7 +453,11 @@ fn rotated_log_is_compacted_one_segment_at_a_time_and_reopens() {
     let mut dropped = 0;
     while wal.compact_one(LogIndex(6)).unwrap() {
         dropped += 1;
-        assert_eq!(disk.list().unwrap().len(), wal.closed.len() + 1, "one segment is deleted at a time");
+        assert_eq!(
+            disk.list().unwrap().len(),
+            wal.closed.len() + 1,
+            "one segment is deleted at a time"
+        );
     }
     assert!(dropped >= 3 && wal.closed.is_empty() && wal.bytes() < before, "{dropped}");
     let hard_state = wal.hard_state;

@@ -22,7 +22,11 @@ fn write_until_exit(address: &str) -> usize {
         let mut client = client(address);
         let mut acknowledged = 0;
         // The write in flight when the node exits fails with a lost connection.
-        while client.put(format!("{acknowledged}"), vec![7; 4096], Duration::from_secs(5)).await.is_ok() {
+        while client
+            .put(format!("{acknowledged}"), vec![7; 4096], Duration::from_secs(5))
+            .await
+            .is_ok()
+        {
             acknowledged += 1;
             assert!(acknowledged < 10_000, "the disk limit has no effect");
         }
@@ -30,7 +34,8 @@ fn write_until_exit(address: &str) -> usize {
     })
 }
 
-/// Asserts that a node restarted from `data_dir` has all acknowledged writes, which are numbered from 0.
+/// Asserts that a node restarted from `data_dir` has all acknowledged writes, which are numbered
+/// from 0.
 fn assert_has_writes(data_dir: &Path, acknowledged: usize) {
     let address = free_address();
     let node = Node::start(&single_node_arguments(&address, data_dir), false);
@@ -72,7 +77,8 @@ fn invalid_timing_exits_with_code_2() {
     let address = free_address();
     let data_dir = directory.path().display().to_string();
     let peers = format!("1={address}");
-    let arguments = ["--id", "1", "--peers", &peers, "--data-dir", &data_dir, "--election-timeout-ms", "0"];
+    let arguments =
+        ["--id", "1", "--peers", &peers, "--data-dir", &data_dir, "--election-timeout-ms", "0"];
     let (error, code) = Node::start(&arguments.map(str::to_owned), false).fatal();
     assert_eq!(code, 2, "{error}");
 }
@@ -82,12 +88,16 @@ fn defects_are_listed_and_logged() {
     let output = run(&["defects"]);
     assert!(output.status.success());
     let text = String::from_utf8(output.stdout).unwrap();
-    for name in ["local-leader-read", "follower-read", "no-request-deduplication", "async-replication-ack"] {
+    for name in
+        ["local-leader-read", "follower-read", "no-request-deduplication", "async-replication-ack"]
+    {
         assert!(text.contains(name), "{text}");
     }
     let directory = tempfile::tempdir().unwrap();
     let mut arguments = single_node_arguments(&free_address(), directory.path());
-    arguments.extend(["--defect", "follower-read", "--defect", "async-replication-ack"].map(str::to_owned));
+    arguments.extend(
+        ["--defect", "follower-read", "--defect", "async-replication-ack"].map(str::to_owned),
+    );
     let node = Node::start(&arguments, true);
     assert_eq!(node.event("starting")["defects"], "async-replication-ack,follower-read");
 }
@@ -145,8 +155,8 @@ fn a_damaged_log_exits_with_code_5_and_names_file_and_offset() {
     );
 }
 
-/// The node runs on a small tmpfs in its own user, mount and PID namespaces, so that nothing outlives it. Its data is
-/// copied out before the tmpfs disappears.
+/// The node runs on a small tmpfs in its own user, mount and PID namespaces, so that nothing
+/// outlives it. Its data is copied out before the tmpfs disappears.
 #[test]
 fn a_full_disk_exits_with_code_6_and_loses_nothing_acknowledged() {
     const NAMESPACE: [&str; 3] = ["unshare", "-rmpf", "--kill-child"];
@@ -156,12 +166,14 @@ fn a_full_disk_exits_with_code_6_and_loses_nothing_acknowledged() {
     fs::create_dir_all(&disk).unwrap();
     fs::create_dir_all(&copy).unwrap();
     let mount = format!("mount -t tmpfs -o size=256k none {disk:?}");
-    let possible = Command::new(NAMESPACE[0]).args(&NAMESPACE[1..]).args(["sh", "-c", &mount]).output();
+    let possible =
+        Command::new(NAMESPACE[0]).args(&NAMESPACE[1..]).args(["sh", "-c", &mount]).output();
     let is_possible = possible.is_ok_and(|output| output.status.success());
     assert!(is_possible, "this test needs `unshare -rmpf` and a tmpfs mount inside it");
     let address = free_address();
     let script = format!("{mount} && {{ \"$@\"; code=$?; cp {disk:?}/* {copy:?}; exit $code; }}");
-    let mut node = Node::start_in_shell(&NAMESPACE, &script, &single_node_arguments(&address, &disk));
+    let mut node =
+        Node::start_in_shell(&NAMESPACE, &script, &single_node_arguments(&address, &disk));
     node.event("leader");
     let acknowledged = write_until_exit(&address);
     let (error, code) = node.fatal();
@@ -175,10 +187,11 @@ fn a_full_disk_exits_with_code_6_and_loses_nothing_acknowledged() {
 fn a_disk_that_fails_exits_with_code_7_and_loses_nothing_acknowledged() {
     let directory = tempfile::tempdir().unwrap();
     let address = free_address();
-    // SIGXFSZ is ignored, so that the write fails instead of killing the node. The unit of `ulimit -f` is 512 or 1024 bytes, depending
-    // on the shell.
+    // SIGXFSZ is ignored, so that the write fails instead of killing the node. The unit of
+    // `ulimit -f` is 512 or 1024 bytes, depending on the shell.
     let script = "trap '' XFSZ; ulimit -f 256; exec \"$@\"";
-    let mut node = Node::start_in_shell(&[], script, &single_node_arguments(&address, directory.path()));
+    let mut node =
+        Node::start_in_shell(&[], script, &single_node_arguments(&address, directory.path()));
     node.event("leader");
     let acknowledged = write_until_exit(&address);
     let (error, code) = node.fatal();
@@ -196,9 +209,11 @@ fn a_broken_invariant_exits_with_code_8() {
     let directory = tempfile::tempdir().unwrap();
     let address = free_address();
     let members = BTreeMap::from([(1, address.clone()), (2, free_address()), (3, free_address())]);
-    let peers: Vec<String> = members.iter().map(|(id, address)| format!("{id}={address}")).collect();
+    let peers: Vec<String> =
+        members.iter().map(|(id, address)| format!("{id}={address}")).collect();
     let data_dir = directory.path().display().to_string();
-    let arguments = ["--id", "1", "--peers", &peers.join(","), "--data-dir", &data_dir].map(str::to_owned);
+    let arguments =
+        ["--id", "1", "--peers", &peers.join(","), "--data-dir", &data_dir].map(str::to_owned);
     let mut node = Node::start(&arguments, false);
     node.event("listening");
     let claim = |from| Message {
@@ -228,7 +243,11 @@ fn sigterm_stops_a_node_with_exit_code_0() {
     let directory = tempfile::tempdir().unwrap();
     let mut node = Node::start(&single_node_arguments(&free_address(), directory.path()), false);
     let leader = node.event("leader");
-    assert_eq!((&leader["node"], leader["term"].is_u64()), (&serde_json::json!(1), true), "{leader}");
+    assert_eq!(
+        (&leader["node"], leader["term"].is_u64()),
+        (&serde_json::json!(1), true),
+        "{leader}"
+    );
     node.signal(Signal::SIGTERM);
     node.event("stopped");
     assert_eq!(node.child.wait().unwrap().code(), Some(0));
@@ -267,25 +286,29 @@ async fn done(client: &mut StoreClient, operation: Operation) -> Done {
     client.write(operation, TIMEOUT).await.unwrap().done
 }
 
-/// A lock holder's lease expires while the leader is paused. A later write that is conditional on the old holder's fencing token must
-/// fail.
+/// A lock holder's lease expires while the leader is paused. A later write that is conditional on
+/// the old holder's fencing token must fail.
 #[test]
 fn a_paused_leader_becomes_a_follower_when_it_resumes_and_nothing_is_lost() {
     let directory = tempfile::tempdir().unwrap();
-    let listeners: Vec<TcpListener> = (0..3).map(|_| TcpListener::bind("127.0.0.1:0").unwrap()).collect();
+    let listeners: Vec<TcpListener> =
+        (0..3).map(|_| TcpListener::bind("127.0.0.1:0").unwrap()).collect();
     let addresses: Vec<String> =
         listeners.iter().map(|listener| listener.local_addr().unwrap().to_string()).collect();
     drop(listeners);
-    let peers: Vec<String> = (1..).zip(&addresses).map(|(id, address)| format!("{id}={address}")).collect();
+    let peers: Vec<String> =
+        (1..).zip(&addresses).map(|(id, address)| format!("{id}={address}")).collect();
     let start = |id: usize| {
         let data_dir = directory.path().join(id.to_string()).display().to_string();
-        let arguments = ["--id", &id.to_string(), "--peers", &peers.join(","), "--data-dir", &data_dir]
-            .map(str::to_owned);
+        let arguments =
+            ["--id", &id.to_string(), "--peers", &peers.join(","), "--data-dir", &data_dir]
+                .map(str::to_owned);
         Node::start(&arguments, false)
     };
     let nodes: Vec<Node> = (1..=3).map(start).collect();
     block_on(async {
-        let mut client = StoreClient::connect(addresses.clone(), 0, ClientOptions::default()).unwrap();
+        let mut client =
+            StoreClient::connect(addresses.clone(), 0, ClientOptions::default()).unwrap();
         client.put("x", "before", TIMEOUT).await.unwrap();
         let name = || Bytes::from("lock");
         let acquire = |lease| Operation::AcquireLock { name: name(), lease };
@@ -304,12 +327,15 @@ fn a_paused_leader_becomes_a_follower_when_it_resumes_and_nothing_is_lost() {
         let next = loop {
             match done(&mut client, acquire(lease)).await {
                 Done::LockAcquired { token } => break token,
-                busy => assert!(Instant::now() < deadline, "the first lease does not expire: {busy:?}"),
+                busy => {
+                    assert!(Instant::now() < deadline, "the first lease does not expire: {busy:?}")
+                }
             }
         };
         assert!(next > token);
         nodes[paused].signal(Signal::SIGCONT);
-        let mut woken = StoreClient::connect(addresses.clone(), paused, ClientOptions::default()).unwrap();
+        let mut woken =
+            StoreClient::connect(addresses.clone(), paused, ClientOptions::default()).unwrap();
         assert_eq!(woken.get("x", TIMEOUT).await.unwrap().as_deref(), Some(&b"during"[..]));
         let late = Operation::Transaction(Transaction {
             conditions: vec![Condition::LockHeld { name: name(), token }],

@@ -32,7 +32,10 @@ fn clients_of_any_node_see_each_others_writes() {
         for address in cluster.peers.values() {
             digests.push(status(address, Some(earlier)).await.unwrap().digest_at_index);
         }
-        assert!(digests[0].is_some() && digests.iter().all(|digest| *digest == digests[0]), "{digests:?}");
+        assert!(
+            digests[0].is_some() && digests.iter().all(|digest| *digest == digests[0]),
+            "{digests:?}"
+        );
     });
 }
 
@@ -80,7 +83,10 @@ fn a_cluster_that_was_stopped_as_a_whole_starts_from_its_disks() {
         }
         let mut client = cluster.client(1);
         for number in 0..50 {
-            assert_eq!(client.get(format!("{number}"), TIMEOUT).await.unwrap(), Some(bytes("value")));
+            assert_eq!(
+                client.get(format!("{number}"), TIMEOUT).await.unwrap(),
+                Some(bytes("value"))
+            );
         }
     });
 }
@@ -98,7 +104,10 @@ fn retry_is_executed_once() {
             outcomes.push(client.write(swap, TIMEOUT).await.unwrap());
             cluster.client(0).write(Operation::delete("x"), TIMEOUT).await.unwrap();
         }
-        assert_eq!(outcomes[0], outcomes[1], "the retry gets the original reply, including its index");
+        assert_eq!(
+            outcomes[0], outcomes[1],
+            "the retry gets the original reply, including its index"
+        );
         assert_eq!(cluster.client(0).get("x", TIMEOUT).await.unwrap(), None);
     });
 }
@@ -121,8 +130,9 @@ fn without_a_majority_a_write_ends_indefinite_and_a_read_definite() {
     });
 }
 
-/// The client prefers a follower. A correct follower would redirect the client to the leader. With the `follower-read` defect, the
-/// follower serves reads itself, so the client keeps reading there while it writes to the leader.
+/// The client prefers a follower. A correct follower would redirect the client to the leader. With
+/// the `follower-read` defect, the follower serves reads itself, so the client keeps reading there
+/// while it writes to the leader.
 #[test]
 fn with_follower_read_a_client_stays_with_its_follower() {
     block_on(async {
@@ -145,7 +155,8 @@ fn with_follower_read_a_client_stays_with_its_follower() {
     });
 }
 
-/// Without the `follower-read` defect, the follower redirects the client, so reads fail once the leader is gone.
+/// Without the `follower-read` defect, the follower redirects the client, so reads fail once the
+/// leader is gone.
 #[test]
 fn correct_follower_redirects_reads_to_the_leader() {
     block_on(async {
@@ -161,7 +172,8 @@ fn correct_follower_redirects_reads_to_the_leader() {
     });
 }
 
-/// Configures a snapshot every 20 entries, 5 log entries kept after compaction, and small log segments.
+/// Configures a snapshot every 20 entries, 5 log entries kept after compaction, and small log
+/// segments.
 fn small_snapshots(options: &mut ServerOptions) {
     options.snapshots.entries = 20;
     options.raft.kept_entries = 5;
@@ -193,7 +205,10 @@ fn lagging_node_gets_a_snapshot_and_all_nodes_restart_from_snapshots() {
         cluster.restart(follower);
         cluster.settled().await;
         let newcomer = status(&cluster.peers[&follower], None).await.unwrap();
-        assert!(newcomer.first_index > settled + 1, "its log starts after a snapshot: {newcomer:?}");
+        assert!(
+            newcomer.first_index > settled + 1,
+            "its log starts after a snapshot: {newcomer:?}"
+        );
 
         // All nodes restart, although none has the start of the log.
         for id in 1..=3 {
@@ -205,7 +220,11 @@ fn lagging_node_gets_a_snapshot_and_all_nodes_restart_from_snapshots() {
                 has_dropped && files(&cluster, id, "state-").len() == 2
             };
             while !is_compacted() {
-                assert!(std::time::Instant::now() < deadline, "node {id}: {:?}", files(&cluster, id, ""));
+                assert!(
+                    std::time::Instant::now() < deadline,
+                    "node {id}: {:?}",
+                    files(&cluster, id, "")
+                );
                 tokio::task::yield_now().await;
             }
             cluster.kill(id);

@@ -10,7 +10,9 @@ use crate::common::{Cluster, TIMEOUT, block_on};
 use bytes::Bytes;
 use labrys_store::api::limits::MAX_TRANSACTION_BYTES;
 use labrys_store::client::{StoreClient, Watch, WatchEnd, WatchEvent};
-use labrys_store::machine::{Done, LeaseId, Operation, Query, RangeQuery, Revision, Step, Transaction};
+use labrys_store::machine::{
+    Done, LeaseId, Operation, Query, RangeQuery, Revision, Step, Transaction,
+};
 use labrys_store::raft::{Defect, Defects};
 
 fn bytes(text: &str) -> Bytes {
@@ -47,7 +49,8 @@ fn lease_expires_without_client_writes_even_across_a_leader_change() {
         let mut client = cluster.client(0);
         for round in ["under one leader", "under the next"] {
             let lease = Some(grant(&mut client, 3_000).await);
-            transact(&mut client, vec![Step::Put { key: bytes("x"), value: bytes("1"), lease }]).await;
+            transact(&mut client, vec![Step::Put { key: bytes("x"), value: bytes("1"), lease }])
+                .await;
             if round == "under the next" {
                 let leader = cluster.leader().await;
                 cluster.kill(leader);
@@ -93,9 +96,11 @@ fn watch_sees_every_change_once_in_order_across_disconnects_and_crashes() {
             for number in 0..20u64 {
                 let key = format!("w/{}", number % 3);
                 let value = format!("{round}-{number}");
-                let steps = vec![put(&key, &value), put("other", "not watched"), put("w/all", &value)];
+                let steps =
+                    vec![put(&key, &value), put("other", "not watched"), put("w/all", &value)];
                 let revision = transact(&mut client, steps).await;
-                let changes = vec![(bytes(&key), Some(bytes(&value))), (bytes("w/all"), Some(bytes(&value)))];
+                let changes =
+                    vec![(bytes(&key), Some(bytes(&value))), (bytes("w/all"), Some(bytes(&value)))];
                 expected.push((revision.0, changes));
                 client.put("other", value, TIMEOUT).await.unwrap();
                 // Occasionally read part of the changes, disconnect, and resume on another node.
@@ -122,7 +127,8 @@ fn with_watch_gap_on_reconnect_a_resumed_watch_misses_changes() {
         block_on(async {
             let cluster = Cluster::start_with(1, defects);
             cluster.client(0).put("x", "1", TIMEOUT).await.unwrap();
-            let mut watch = Watch::new(&cluster.addresses(), 0, everything(), Some(Revision(1))).unwrap();
+            let mut watch =
+                Watch::new(&cluster.addresses(), 0, everything(), Some(Revision(1))).unwrap();
             matches!(watch.next(TIMEOUT).await, Ok(WatchEvent::Changes(_)))
         })
     };
@@ -153,13 +159,15 @@ fn watch_does_not_block_shutdown() {
     });
 }
 
-/// The watcher stops reading, and meanwhile a client writes far more data than the watch's buffers can hold.
+/// The watcher stops reading, and meanwhile a client writes far more data than the watch's buffers
+/// can hold.
 #[test]
 fn slow_watcher_gets_the_oldest_available_revision() {
     block_on(async {
         let cluster = Cluster::start(1);
         let mut client = cluster.client(0);
-        let mut watch = Watch::new(&cluster.addresses(), 0, everything(), Some(Revision(1))).unwrap();
+        let mut watch =
+            Watch::new(&cluster.addresses(), 0, everything(), Some(Revision(1))).unwrap();
         assert_eq!(watch.next(TIMEOUT).await, Ok(WatchEvent::Through(Revision(1))));
         for _ in 0..100 {
             client.put("x", vec![b'v'; 512 * 1024], TIMEOUT).await.unwrap();
@@ -195,7 +203,8 @@ fn revisions_of_the_maximum_size_reach_a_watch() {
             client.put(key, vec![b'v'; bytes - 1], TIMEOUT).await.unwrap();
         }
         let append = |key: &str| Step::Append { key: bytes(key), suffix: bytes("1") };
-        let revision = transact(&mut client, keys.iter().map(|(key, _)| append(key)).collect()).await;
+        let revision =
+            transact(&mut client, keys.iter().map(|(key, _)| append(key)).collect()).await;
         let mut watch = Watch::new(&cluster.addresses(), 0, everything(), Some(revision)).unwrap();
         let WatchEvent::Changes(seen) = watch.next(TIMEOUT).await.unwrap() else {
             panic!("expected changes")
@@ -206,12 +215,14 @@ fn revisions_of_the_maximum_size_reach_a_watch() {
         let lease = grant(&mut client, 3_600_000).await;
         let key = |number: usize| Bytes::from(format!("{number:04096}"));
         for first in (0..1024).step_by(128) {
-            let put = |number| Step::Put { key: key(number), value: Bytes::new(), lease: Some(lease) };
+            let put =
+                |number| Step::Put { key: key(number), value: Bytes::new(), lease: Some(lease) };
             transact(&mut client, (first..first + 128).map(put).collect()).await;
         }
         let before = client.read(Query::Revision, TIMEOUT).await.unwrap().revision;
         let last = client.write(Operation::RevokeLease { lease }, TIMEOUT).await.unwrap().revision;
-        let mut watch = Watch::new(&cluster.addresses(), 0, everything(), Some(before.next())).unwrap();
+        let mut watch =
+            Watch::new(&cluster.addresses(), 0, everything(), Some(before.next())).unwrap();
         let ended: Vec<usize> =
             collect(&mut watch, last).await.iter().map(|(_, changes)| changes.len()).collect();
         let fit = MAX_TRANSACTION_BYTES / (4096 + 64);
@@ -219,8 +230,8 @@ fn revisions_of_the_maximum_size_reach_a_watch() {
     });
 }
 
-/// Starts a TCP proxy to `to`. Returns its address and a flag. Setting the flag makes the proxy drop all traffic, like a paused process
-/// or a partition.
+/// Starts a TCP proxy to `to`. Returns its address and a flag. Setting the flag makes the proxy
+/// drop all traffic, like a paused process or a partition.
 fn proxy(to: String) -> (String, Arc<AtomicBool>) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap().to_string();
@@ -236,7 +247,9 @@ fn proxy(to: String) -> (String, Arc<AtomicBool>) {
                 std::thread::spawn(move || {
                     let mut buffer = [0; 4096];
                     while let Ok(count @ 1..) = from.read(&mut buffer) {
-                        if !drops_traffic.load(Ordering::Relaxed) && to.write_all(&buffer[..count]).is_err() {
+                        if !drops_traffic.load(Ordering::Relaxed)
+                            && to.write_all(&buffer[..count]).is_err()
+                        {
                             break;
                         }
                     }
@@ -269,9 +282,13 @@ fn an_idle_watch_outlives_the_compaction_of_other_keys() {
     block_on(async {
         let cluster = Cluster::start_adjusted(1, |options| options.machine.retained_revisions = 2);
         let mut client = cluster.client(0);
-        let mut watch =
-            Watch::new(&cluster.addresses(), 0, RangeQuery { start: bytes("x"), end: None, limit: 0 }, None)
-                .unwrap();
+        let mut watch = Watch::new(
+            &cluster.addresses(),
+            0,
+            RangeQuery { start: bytes("x"), end: None, limit: 0 },
+            None,
+        )
+        .unwrap();
         assert_eq!(watch.next(TIMEOUT).await, Ok(WatchEvent::Through(Revision(1))));
         for key in ["a", "b", "c", "d", "e", "x"] {
             client.put(key, "", TIMEOUT).await.unwrap();

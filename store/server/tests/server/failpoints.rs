@@ -37,7 +37,10 @@ async fn wait_until_reached(address: &str, point: Point) {
 /// Starts a single node with failpoints enabled.
 fn node(address: &str, data_dir: &Path) -> Node {
     let mut command = binary();
-    command.env("LABRYS_FAILPOINTS", "1").args(single_node_arguments(address, data_dir)).arg("--failpoints");
+    command
+        .env("LABRYS_FAILPOINTS", "1")
+        .args(single_node_arguments(address, data_dir))
+        .arg("--failpoints");
     let node = Node::spawn(command);
     node.event("failpoints");
     node.event("leader");
@@ -69,8 +72,8 @@ fn a_pause_before_a_sync_holds_writes_back_until_it_is_cleared() {
     });
 }
 
-/// At each failpoint on the write path, the node exits with the exit code for failpoints (14). After a restart, it still has all
-/// acknowledged writes.
+/// At each failpoint on the write path, the node exits with the exit code for failpoints (14).
+/// After a restart, it still has all acknowledged writes.
 #[test]
 fn a_node_exits_at_its_failpoint_and_keeps_acknowledged_writes() {
     block_on(async {
@@ -91,7 +94,8 @@ fn a_node_exits_at_its_failpoint_and_keeps_acknowledged_writes() {
                 let mut node = node(&address, directory.path());
                 let value = format!("{round} {action}");
                 client(&address).put("acknowledged", value.clone(), TIMEOUT).await.unwrap();
-                // The node may exit before it replies. Its exit code shows whether it got the command.
+                // The node may exit before it replies. Its exit code shows whether it got the
+                // command.
                 let set_command = FailpointCommand::Set { point, action, times: None };
                 let _ = StatusClient::new(&address).unwrap().failpoints(set_command, TIMEOUT).await;
                 let deadline = std::time::Instant::now() + TIMEOUT;
@@ -111,7 +115,11 @@ fn a_node_exits_at_its_failpoint_and_keeps_acknowledged_writes() {
                 let node = self::node(&address, directory.path());
                 let found = client(&address).get("acknowledged", TIMEOUT).await.unwrap();
                 assert_eq!(found.as_deref(), Some(value.as_bytes()), "{point:?} {action}");
-                assert_eq!(status_of(&address, point).await.action, None, "commands are not persisted");
+                assert_eq!(
+                    status_of(&address, point).await.action,
+                    None,
+                    "commands are not persisted"
+                );
                 drop(node);
             }
         }
@@ -141,8 +149,12 @@ fn without_acknowledgements_of_followers_nothing_is_committed() {
     block_on(async {
         let cluster = Cluster::start_adjusted(3, |options| options.failpoints = true);
         let leader = cluster.leader().await;
-        let followers: Vec<&String> =
-            cluster.peers.iter().filter(|(id, _)| **id != leader).map(|(_, address)| address).collect();
+        let followers: Vec<&String> = cluster
+            .peers
+            .iter()
+            .filter(|(id, _)| **id != leader)
+            .map(|(_, address)| address)
+            .collect();
         for follower in &followers {
             set(follower, Point::BeforeAppendReply, Action::Error, None).await;
             set(follower, Point::BeforeVoteReply, Action::Error, None).await;

@@ -10,14 +10,19 @@ fn ctl_commits_across_shards_and_the_rows_survive_a_restart_from_snapshots() {
     let [oracle, low, high, gateway] = [(); 4].map(|()| free_address());
     let start = || {
         [&oracle, &low, &high].map(|address| {
-            let node = Node::start(&single_node_arguments(address, &directory.path().join(address)), false);
+            let node = Node::start(
+                &single_node_arguments(address, &directory.path().join(address)),
+                false,
+            );
             node.event("leader");
             node
         })
     };
     let nodes = start();
     let words = |line: String| line.split(' ').map(str::to_owned).collect::<Vec<_>>();
-    let flags = format!("gateway --listen {gateway} --oracle {oracle} --shards 1={low},2={high} --splits m");
+    let flags = format!(
+        "gateway --listen {gateway} --oracle {oracle} --shards 1={low},2={high} --splits m"
+    );
     let serving = Node::start(&words(flags), false);
     serving.event("listening");
     let ctl = |address: &str, verb: &str| -> Value {
@@ -30,7 +35,8 @@ fn ctl_commits_across_shards_and_the_rows_survive_a_restart_from_snapshots() {
     let read = ctl(&gateway, "txn get a z none");
     assert_eq!(read["values"], json!({ "a": "1", "z": "3", "none": null }));
     let committed = ctl(&gateway, "txn write b z=4")["committed"].as_u64().unwrap();
-    let stale = format!("ctl --endpoints {gateway} txn write a=5 z=6 --snapshot {}", read["snapshot"]);
+    let stale =
+        format!("ctl --endpoints {gateway} txn write a=5 z=6 --snapshot {}", read["snapshot"]);
     let (code, error) = refused(&stale.split(' ').collect::<Vec<_>>());
     assert!(code == 11 && error.contains("write conflict on the key `z`"), "{code}: {error}");
 

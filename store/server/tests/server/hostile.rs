@@ -18,11 +18,15 @@ fn flood(address: &str) -> Vec<TcpStream> {
             stream.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n").unwrap();
         }
         if number.is_multiple_of(64) {
-            // Let the node catch up by waiting for its response. If its listen backlog overflowed, each further connection would have
-            // to wait a second for TCP to retry.
+            // Let the node catch up by waiting for its response. If its listen backlog overflowed,
+            // each further connection would have to wait a second for TCP to retry.
             stream.set_read_timeout(Some(TIMEOUT)).unwrap();
             let response = stream.read(&mut [0]).map_err(|error| error.kind());
-            assert_ne!(response, Err(std::io::ErrorKind::WouldBlock), "connection {number} was not accepted");
+            assert_ne!(
+                response,
+                Err(std::io::ErrorKind::WouldBlock),
+                "connection {number} was not accepted"
+            );
         }
         stream
     };
@@ -32,8 +36,11 @@ fn flood(address: &str) -> Vec<TcpStream> {
 /// Starts node `id` of a two-node cluster, with a hard limit of 1,024 file descriptors.
 fn start(directory: &Path, [first, second]: [&String; 2], id: u64, more: &[String]) -> Node {
     let data_dir = directory.join(id.to_string()).display().to_string();
-    let flags =
-        [format!("--id={id}"), format!("--peers=1={first},2={second}"), format!("--data-dir={data_dir}")];
+    let flags = [
+        format!("--id={id}"),
+        format!("--peers=1={first},2={second}"),
+        format!("--data-dir={data_dir}"),
+    ];
     let node = Node::start_in_shell(&[], "ulimit -n 1024 && exec \"$@\"", &[&flags, more].concat());
     node.event("listening");
     node
@@ -91,7 +98,10 @@ fn a_cluster_survives_huge_terms_from_a_non_member() {
             let mut intruder = NodeClient::connect(format!("http://{address}")).await.unwrap();
             for term in [u64::MAX, 1 << 40, (1 << 62) - 1].map(Term) {
                 let forge = |body| Message { from: NodeId(99), to: NodeId(id), term, body };
-                intruder.deliver(tokio_stream::once(bodies.clone().map(forge).to_vec())).await.unwrap();
+                intruder
+                    .deliver(tokio_stream::once(bodies.clone().map(forge).to_vec()))
+                    .await
+                    .unwrap();
             }
         }
         client(addresses[0]).put("x", "1", TIMEOUT).await.unwrap();

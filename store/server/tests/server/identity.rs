@@ -23,8 +23,8 @@ fn refused_start(mut node: Node) -> String {
     error
 }
 
-/// If a node took its members from `--peers` at every start, then one node of three, restarted with only itself in `--peers`, would
-/// elect itself without a real majority.
+/// If a node took its members from `--peers` at every start, then one node of three, restarted with
+/// only itself in `--peers`, would elect itself without a real majority.
 #[test]
 fn changed_peers_are_refused_until_the_log_has_a_configuration() {
     let directory = tempfile::tempdir().unwrap();
@@ -60,14 +60,27 @@ fn peers_only_give_addresses_once_the_log_has_a_configuration() {
     let one = free_address();
     let first = start(1, &[(1, &one)], directory.path(), &[]);
     first.event("leader");
-    let added =
-        run(&["ctl", "--timeout-ms", "30000", "--endpoints", &one, "members", "add", "4", "127.0.0.1:1"]);
+    let added = run(&[
+        "ctl",
+        "--timeout-ms",
+        "30000",
+        "--endpoints",
+        &one,
+        "members",
+        "add",
+        "4",
+        "127.0.0.1:1",
+    ]);
     assert!(added.status.success(), "{}", String::from_utf8_lossy(&added.stderr));
     drop(first);
     // Node 9 is in `--peers` but not in the log's configuration, so it does not become a member.
     let first = start(1, &[(1, &one), (9, "127.0.0.1:1")], directory.path(), &[]);
     let message = first.event("peers_give_addresses_only");
-    assert_eq!(message["configuration"].as_str().map(|text| text.contains('9')), Some(false), "{message}");
+    assert_eq!(
+        message["configuration"].as_str().map(|text| text.contains('9')),
+        Some(false),
+        "{message}"
+    );
     first.event("leader");
     block_on(async {
         client(&one).put("x", "1", TIMEOUT).await.unwrap();

@@ -5,7 +5,9 @@ use std::time::{Duration, Instant};
 
 use labrys_store::api::etcd::services::k_v_client::KVClient;
 use labrys_store::api::etcd::services::watch_client::WatchClient;
-use labrys_store::api::etcd::{RangeRequest, RequestOp, TxnRequest, WatchCreateRequest, WatchRequest};
+use labrys_store::api::etcd::{
+    RangeRequest, RequestOp, TxnRequest, WatchCreateRequest, WatchRequest,
+};
 use labrys_store::client::{ClientOptions, StoreClient};
 use labrys_store::machine::{Done, Operation, Step, Transaction};
 use prost::Message as _;
@@ -31,8 +33,13 @@ fn value(number: u64) -> String {
 /// The peak of all resident memory, which includes the program's code.
 fn assert_small(node: &Node) {
     let status = std::fs::read_to_string(format!("/proc/{}/status", node.child.id())).unwrap();
-    let peak_kib: u64 =
-        status.split_whitespace().skip_while(|word| *word != "VmHWM:").nth(1).unwrap().parse().unwrap();
+    let peak_kib: u64 = status
+        .split_whitespace()
+        .skip_while(|word| *word != "VmHWM:")
+        .nth(1)
+        .unwrap()
+        .parse()
+        .unwrap();
     println!("peak: {peak_kib} KiB");
     assert!(peak_kib * 1024 < 256_000_000);
 }
@@ -53,11 +60,15 @@ fn a_node_with_a_gigabyte_restarts_serves_and_catches_up_a_follower_in_256_megab
         Node::start(&flags, false)
     };
     block_on(async {
-        let mut client = StoreClient::connect(addresses.to_vec(), 0, ClientOptions::default()).unwrap();
+        let mut client =
+            StoreClient::connect(addresses.to_vec(), 0, ClientOptions::default()).unwrap();
         let founders = [1, 2].map(start);
         for first in (0..KEYS).step_by(BATCH_KEYS as usize) {
-            let put =
-                |number| Step::Put { key: key(number).into(), value: value(number).into(), lease: None };
+            let put = |number| Step::Put {
+                key: key(number).into(),
+                value: value(number).into(),
+                lease: None,
+            };
             let batch = Transaction {
                 then: (first..first + BATCH_KEYS).map(put).collect(),
                 ..Transaction::default()
@@ -104,18 +115,25 @@ fn a_client_that_takes_no_replies_cannot_fill_the_memory() {
             let mut writer = stalled.clone();
             let get = get.clone();
             let txn = txn.clone();
-            calls
-                .spawn(async move { (reader.range(get).await.unwrap_err().code(), Code::ResourceExhausted) });
-            calls.spawn(async move { (writer.txn(txn).await.unwrap_err().code(), Code::Unavailable) });
+            calls.spawn(async move {
+                (reader.range(get).await.unwrap_err().code(), Code::ResourceExhausted)
+            });
+            calls.spawn(
+                async move { (writer.txn(txn).await.unwrap_err().code(), Code::Unavailable) },
+            );
         }
-        // A reply is not counted while it is being encoded, so somewhat more than 128 may be admitted.
+        // A reply is not counted while it is being encoded, so somewhat more than 128 may be
+        // admitted.
         for _ in 0..512 - 160 {
             let (code, expected) = calls.join_next().await.unwrap().unwrap();
             assert_eq!(code, expected);
         }
         client(&address).put("small", "1", TIMEOUT).await.unwrap();
         // This succeeds once the node has closed the other connection.
-        assert_eq!(client(&address).get("large", 3 * TIMEOUT).await.unwrap().unwrap().len(), 1 << 20);
+        assert_eq!(
+            client(&address).get("large", 3 * TIMEOUT).await.unwrap().unwrap().len(),
+            1 << 20
+        );
         assert_small(&node);
     });
 }
@@ -124,12 +142,18 @@ fn a_client_that_takes_no_replies_cannot_fill_the_memory() {
 fn watchers_that_take_no_events_only_delay_another() {
     let directory = tempfile::tempdir().unwrap();
     let address = free_address();
-    let create =
-        WatchCreateRequest { key: "large".into(), start_revision: 1, ..WatchCreateRequest::default() };
+    let create = WatchCreateRequest {
+        key: "large".into(),
+        start_revision: 1,
+        ..WatchCreateRequest::default()
+    };
     let watch = async |channel: Channel| {
         let request = WatchRequest { create: Some(create.clone()), ..WatchRequest::default() };
-        let mut responses =
-            WatchClient::new(channel).watch(tokio_stream::once(request)).await.unwrap().into_inner();
+        let mut responses = WatchClient::new(channel)
+            .watch(tokio_stream::once(request))
+            .await
+            .unwrap()
+            .into_inner();
         assert!(responses.message().await.unwrap().unwrap().created);
         responses
     };
@@ -162,7 +186,9 @@ fn a_node_exits_when_it_reads_a_damaged_value_or_has_lost_its_log() {
     let address = free_address();
     let start = || Node::start(&single_node_arguments(&address, directory.path()), false);
     let ctl = |words: &[&str]| {
-        crate::common::process::run(&[&["ctl", "--endpoints", &address], words].concat()).status.success()
+        crate::common::process::run(&[&["ctl", "--endpoints", &address], words].concat())
+            .status
+            .success()
     };
     block_on(async {
         let node = start();
@@ -178,7 +204,8 @@ fn a_node_exits_when_it_reads_a_damaged_value_or_has_lost_its_log() {
         let (error, code) = node.fatal();
         assert!(code == 5 && error.starts_with("state-1.redb is damaged"), "{code}: {error}");
 
-        std::fs::write(directory.path().join("wal-0000000001-00000000000000000001.log"), "").unwrap();
+        std::fs::write(directory.path().join("wal-0000000001-00000000000000000001.log"), "")
+            .unwrap();
         assert_eq!(start().fatal().1, 5);
         let (error, code) = start().fatal();
         assert!(code == 5 && error.starts_with("the log is missing"), "{code}: {error}");

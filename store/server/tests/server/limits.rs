@@ -35,7 +35,8 @@ async fn channel(cluster: &Cluster) -> Channel {
     endpoint.connect().await.unwrap()
 }
 
-/// Sends waves of concurrent puts until some succeed and some are refused, then checks that exactly the successful ones took effect.
+/// Sends waves of concurrent puts until some succeed and some are refused, then checks that exactly
+/// the successful ones took effect.
 #[test]
 fn a_write_refused_as_overloaded_never_takes_effect() {
     block_on(async {
@@ -48,7 +49,8 @@ fn a_write_refused_as_overloaded_never_takes_effect() {
         let deadline = Instant::now() + TIMEOUT;
         for wave in 0.. {
             let put = |number| tokio::spawn(put(channel.clone(), number, 1, 30_000));
-            let attempts: Vec<_> = (wave * 32..(wave + 1) * 32).map(|number| (number, put(number))).collect();
+            let attempts: Vec<_> =
+                (wave * 32..(wave + 1) * 32).map(|number| (number, put(number))).collect();
             for (number, attempt) in attempts {
                 match attempt.await.unwrap().unwrap() {
                     Reply::Ok(_) => done.push(number),
@@ -80,7 +82,8 @@ async fn fetch(address: &str, path: &str) -> (u16, String) {
     let fetch = move || {
         let mut stream = TcpStream::connect(&address).unwrap();
         stream.set_read_timeout(Some(TIMEOUT)).unwrap();
-        write!(stream, "GET {path} HTTP/1.1\r\nhost: {address}\r\nconnection: close\r\n\r\n").unwrap();
+        write!(stream, "GET {path} HTTP/1.1\r\nhost: {address}\r\nconnection: close\r\n\r\n")
+            .unwrap();
         let mut reply = String::new();
         stream.read_to_string(&mut reply).unwrap();
         let (head, body) = reply.split_once("\r\n\r\n").unwrap();
@@ -100,13 +103,15 @@ fn oversized_and_expired_requests_are_refused_and_counted() {
         cluster.leader().await;
         let before = cluster.settled().await[0].last_index;
         let channel = channel(&cluster).await;
-        for (bytes, timeout_ms, expected) in
-            [(MAX_REQUEST_BYTES, 1000, AttemptError::TooLarge), (1, 0, AttemptError::DeadlineExpired)]
-        {
+        for (bytes, timeout_ms, expected) in [
+            (MAX_REQUEST_BYTES, 1000, AttemptError::TooLarge),
+            (1, 0, AttemptError::DeadlineExpired),
+        ] {
             let reply = put(channel.clone(), 1, bytes, timeout_ms).await.unwrap();
             assert!(matches!(reply, Reply::Failed { error, .. } if error == expected), "{reply:?}");
         }
-        // This request exceeds the gRPC message limit, so the transport rejects it before decoding it.
+        // This request exceeds the gRPC message limit, so the transport rejects it before decoding
+        // it.
         assert!(put(channel, 1, MAX_MESSAGE_BYTES, 1000).await.is_err());
         let mut client = cluster.client(0);
         let error = client.put("x", vec![7; MAX_MESSAGE_BYTES], TIMEOUT).await.unwrap_err();
@@ -129,9 +134,14 @@ fn oversized_and_expired_requests_are_refused_and_counted() {
         // Each metric has its help, its type and a value.
         for line in text.lines().filter(|line| !line.starts_with('#')) {
             let (name, value) = line.split_once([' ', '{']).unwrap();
-            let name =
-                ["_bucket", "_sum", "_count"].iter().find_map(|part| name.strip_suffix(part)).unwrap_or(name);
-            assert!(text.contains(&format!("# HELP {name} ")) && text.contains(&format!("# TYPE {name} ")));
+            let name = ["_bucket", "_sum", "_count"]
+                .iter()
+                .find_map(|part| name.strip_suffix(part))
+                .unwrap_or(name);
+            assert!(
+                text.contains(&format!("# HELP {name} "))
+                    && text.contains(&format!("# TYPE {name} "))
+            );
             assert!(value.rsplit(' ').next().unwrap().parse::<f64>().is_ok(), "{line}");
         }
         assert_eq!(fetch(&address, "/nonsense").await.0, 404);

@@ -1,5 +1,5 @@
-//! Integration tests of the server, in-process and as a binary. They share one test executable, because linking an executable
-//! takes longer than running most of the tests.
+//! Integration tests of the server, in-process and as a binary. They share one test executable,
+//! because linking an executable takes longer than running most of the tests.
 
 #![allow(clippy::disallowed_methods)] // Tests need to read real clocks and start programs.
 

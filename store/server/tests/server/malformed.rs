@@ -1,4 +1,5 @@
-//! Arbitrary bytes, at the HTTP/2 and gRPC levels, neither crash a node nor make it allocate without bound.
+//! Arbitrary bytes, at the HTTP/2 and gRPC levels, neither crash a node nor make it allocate
+//! without bound.
 
 use std::fs;
 use std::io::{Read, Write};
@@ -20,10 +21,11 @@ use tonic::client::Grpc;
 use tonic::transport::Channel;
 
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
-/// Every method of the service except `Deliver`, which carries Raft messages and is tested separately.
+/// Every method of the service except `Deliver`, which carries Raft messages and is tested
+/// separately.
 const METHODS: [&str; 5] = ["Ask", "Watch", "Status", "TakeSnapshot", "Failpoints"];
-/// Limit on the node's memory growth: more than the freed memory that the allocator keeps, and far less than the node would allocate if
-/// it trusted the length fields in the inputs.
+/// Limit on the node's memory growth: more than the freed memory that the allocator keeps, and far
+/// less than the node would allocate if it trusted the length fields in the inputs.
 const MAX_GROWTH_KIB: u64 = 64 * 1024;
 const CASES: usize = 200;
 
@@ -44,7 +46,8 @@ fn send(address: &str, bytes: &[u8]) {
     }
 }
 
-/// Generates an HTTP/2 frame (RFC 9113, section 4.1) with arbitrary type, flags, stream and content.
+/// Generates an HTTP/2 frame (RFC 9113, section 4.1) with arbitrary type, flags, stream and
+/// content.
 fn frame() -> impl Strategy<Value = Vec<u8>> {
     (any::<bool>(), 0..12_u8, any::<u8>(), 0..4_u32, vec(any::<u8>(), 0..64)).prop_map(
         |(honest, kind, flags, stream, content)| {
@@ -65,12 +68,16 @@ impl Serialize for Raw {
     }
 }
 
-/// Calls a method, and waits only briefly for the reply, because the bytes may happen to be a valid request that blocks forever.
+/// Calls a method, and waits only briefly for the reply, because the bytes may happen to be a valid
+/// request that blocks forever.
 async fn call(grpc: &mut Grpc<Channel>, method: &str, message: Vec<u8>) {
     let path = format!("/labrys.store.Node/{method}").parse().unwrap();
     grpc.ready().await.unwrap();
-    let reply =
-        grpc.server_streaming(tonic::Request::new(Raw(message)), path, Postcard::<Raw, ()>::default());
+    let reply = grpc.server_streaming(
+        tonic::Request::new(Raw(message)),
+        path,
+        Postcard::<Raw, ()>::default(),
+    );
     let _ = tokio::time::timeout(Duration::from_millis(50), reply).await;
 }
 
@@ -89,7 +96,8 @@ fn arbitrary_bytes_neither_crash_a_node_nor_exhaust_its_memory() {
     let mut runner = TestRunner::deterministic();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     let before = peak_kib(&node);
-    let channel = runtime.block_on(Channel::from_shared(format!("http://{address}")).unwrap().connect());
+    let channel =
+        runtime.block_on(Channel::from_shared(format!("http://{address}")).unwrap().connect());
     let mut grpc = Grpc::new(channel.unwrap());
     for _ in 0..CASES {
         send(&address, &bytes.new_tree(&mut runner).unwrap().current());
@@ -97,7 +105,8 @@ fn arbitrary_bytes_neither_crash_a_node_nor_exhaust_its_memory() {
             for method in METHODS {
                 call(&mut grpc, method, message.new_tree(&mut runner).unwrap().current()).await;
             }
-            // A node trusts well-formed Raft messages, so give the batch a huge length prefix, which makes it undecodable.
+            // A node trusts well-formed Raft messages, so give the batch a huge length prefix,
+            // which makes it undecodable.
             let message = message.new_tree(&mut runner).unwrap().current();
             call(&mut grpc, "Deliver", [&[0xff; 9][..], &[1], &message].concat()).await;
         });

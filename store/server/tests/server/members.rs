@@ -1,4 +1,5 @@
-//! Membership changes and other `ctl` commands. The nodes run in-process, and `ctl` runs as a child process.
+//! Membership changes and other `ctl` commands. The nodes run in-process, and `ctl` runs as a child
+//! process.
 
 use crate::common::process::binary;
 use crate::common::{Cluster, TIMEOUT, block_on};
@@ -9,7 +10,8 @@ use serde_json::{Value, json};
 const DONE: i32 = 0;
 const DID_NOT_HAPPEN: i32 = 11;
 
-/// Runs `ctl`, and returns its exit code together with either its JSON output or its one-line error message.
+/// Runs `ctl`, and returns its exit code together with either its JSON output or its one-line error
+/// message.
 async fn ctl(endpoints: &str, arguments: &[&str]) -> (i32, Value) {
     let mut command = binary();
     command.args(["ctl", "--timeout-ms", "20000", "--endpoints", endpoints]).args(arguments);
@@ -18,7 +20,8 @@ async fn ctl(endpoints: &str, arguments: &[&str]) -> (i32, Value) {
     let stdout_text = text(output.stdout);
     let error = text(output.stderr);
     assert!(error.lines().count() <= 1, "one line: {error}");
-    let printed = if error.is_empty() { serde_json::from_str(&stdout_text).unwrap() } else { json!(error) };
+    let printed =
+        if error.is_empty() { serde_json::from_str(&stdout_text).unwrap() } else { json!(error) };
     (output.status.code().unwrap(), printed)
 }
 
@@ -32,7 +35,9 @@ async fn done(cluster: &Cluster, arguments: &[&str]) -> Value {
 /// Returns the id and role of each member.
 async fn roles(cluster: &Cluster) -> Vec<(u64, String)> {
     let list = done(cluster, &["members", "list"]).await;
-    let role = |member: &Value| (member["id"].as_u64().unwrap(), member["role"].as_str().unwrap().to_owned());
+    let role = |member: &Value| {
+        (member["id"].as_u64().unwrap(), member["role"].as_str().unwrap().to_owned())
+    };
     list["members"].as_array().unwrap().iter().map(role).collect()
 }
 
@@ -107,7 +112,11 @@ fn invalid_commands_are_refused_definitely_with_a_reason() {
         cluster.leader().await;
         let endpoints = cluster.addresses().join(",");
         for (arguments, expected, reason) in [
-            (&["members", "add", "1", "127.0.0.1:1"][..], DID_NOT_HAPPEN, "a new member needs one above 1"),
+            (
+                &["members", "add", "1", "127.0.0.1:1"][..],
+                DID_NOT_HAPPEN,
+                "a new member needs one above 1",
+            ),
             (&["members", "add", "2", "nowhere"], DID_NOT_HAPPEN, "host:port"),
             (&["members", "promote", "1"], DID_NOT_HAPPEN, "node 1 is not a learner"),
             (&["members", "remove", "7"], DID_NOT_HAPPEN, "node 7 is not a member"),

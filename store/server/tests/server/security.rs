@@ -9,7 +9,9 @@ use crate::common::process::{Node, binary, free_address, refused};
 use crate::common::{TIMEOUT, block_on};
 use labrys_store::api::node_client::NodeClient;
 use labrys_store::security::{Security, SecurityFiles};
-use rcgen::{BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair};
+use rcgen::{
+    BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
+};
 use tonic::{Code, Request, Status};
 
 const SECRET: &str = "the-quick-brown-fox";
@@ -20,7 +22,8 @@ fn written(directory: &Path, name: &str, content: &str) -> Option<PathBuf> {
     Some(file)
 }
 
-/// A certificate authority generated per test, because checked-in certificates would eventually expire.
+/// A certificate authority generated per test, because checked-in certificates would eventually
+/// expire.
 struct Authority {
     directory: PathBuf,
     issuer: Issuer<'static, KeyPair>,
@@ -44,7 +47,12 @@ impl Authority {
     }
 
     /// Like `sign`, but restricts the certificate to `usages`, unless that is empty.
-    fn sign_for(&self, name: &str, hosts: &[&str], usages: Vec<ExtendedKeyUsagePurpose>) -> SecurityFiles {
+    fn sign_for(
+        &self,
+        name: &str,
+        hosts: &[&str],
+        usages: Vec<ExtendedKeyUsagePurpose>,
+    ) -> SecurityFiles {
         let hosts: Vec<String> = hosts.iter().map(|host| (*host).to_owned()).collect();
         let mut parameters = CertificateParams::new(hosts).unwrap();
         parameters.extended_key_usages = usages;
@@ -92,8 +100,16 @@ impl Nodes {
         let processes = (1..).zip(files).map(|(id, files)| {
             let mut command = binary();
             // Log at debug level, to check that no line contains the secret.
-            command.env("LABRYS_LOG", "debug").args(["--id", &id.to_string(), "--peers", &peers.join(",")]);
-            command.arg("--data-dir").arg(directory.path().join(format!("node-{id}"))).args(flags(files));
+            command.env("LABRYS_LOG", "debug").args([
+                "--id",
+                &id.to_string(),
+                "--peers",
+                &peers.join(","),
+            ]);
+            command
+                .arg("--data-dir")
+                .arg(directory.path().join(format!("node-{id}")))
+                .args(flags(files));
             command.args(more_flags);
             Node::spawn(command)
         });
@@ -128,8 +144,14 @@ fn invalid_credential_files_are_reported() {
     let missing = Some(directory.path().join("missing"));
     let base = ["--id", "1", "--peers", "1=127.0.0.1:1", "--data-dir", "/nonexistent/labrys"];
     for (files, expected) in [
-        (SecurityFiles { tls_certificate: missing.clone(), ..good.clone() }, "missing: No such file"),
-        (SecurityFiles { tls_certificate: nonsense.clone(), ..good.clone() }, "`BEGIN CERTIFICATE`"),
+        (
+            SecurityFiles { tls_certificate: missing.clone(), ..good.clone() },
+            "missing: No such file",
+        ),
+        (
+            SecurityFiles { tls_certificate: nonsense.clone(), ..good.clone() },
+            "`BEGIN CERTIFICATE`",
+        ),
         (SecurityFiles { tls_certificate: cut, ..good.clone() }, "--tls-certificate"),
         (SecurityFiles { tls_certificate: None, ..good.clone() }, "--tls-certificate"),
         (SecurityFiles { tls_key: good.tls_certificate.clone(), ..good.clone() }, "`PRIVATE KEY`"),
@@ -137,7 +159,10 @@ fn invalid_credential_files_are_reported() {
         (SecurityFiles { tls_key: None, ..good.clone() }, "--tls-key"),
         (SecurityFiles { tls_ca: nonsense, ..good.clone() }, "--tls-ca"),
         (SecurityFiles { tls_ca: None, ..good.clone() }, "--tls-ca"),
-        (SecurityFiles { tls_ca: good.tls_ca.clone(), ..SecurityFiles::default() }, "--tls-certificate"),
+        (
+            SecurityFiles { tls_ca: good.tls_ca.clone(), ..SecurityFiles::default() },
+            "--tls-certificate",
+        ),
         (SecurityFiles { token_file: missing, ..good.clone() }, "--token-file"),
         (SecurityFiles { token_file: file("empty", " \n"), ..good.clone() }, "one word"),
         (SecurityFiles { token_file: file("words", "open sesame\n"), ..good }, "one word"),
@@ -146,11 +171,15 @@ fn invalid_credential_files_are_reported() {
         let flags: Vec<&str> = flags.iter().map(String::as_str).collect();
         let (code, text) = refused(&[&base[..], &flags].concat());
         assert_eq!(code, 2, "{text}");
-        assert!(text.contains(expected) && !text.contains("sesame"), "`{expected}` is not in: {text}");
+        assert!(
+            text.contains(expected) && !text.contains("sesame"),
+            "`{expected}` is not in: {text}"
+        );
     }
 }
 
-/// This also tests authentication between peers: the three nodes reach a quorum only if they accept each other's credentials.
+/// This also tests authentication between peers: the three nodes reach a quorum only if they accept
+/// each other's credentials.
 #[test]
 fn client_needs_both_the_certificate_and_the_token() {
     let directory = tempfile::tempdir().unwrap();
@@ -158,7 +187,8 @@ fn client_needs_both_the_certificate_and_the_token() {
     let stranger = Authority::new(directory.path(), "stranger");
     let token = written(directory.path(), "token", &format!("{SECRET}\n"));
     let wrong = written(directory.path(), "wrong", "the-quick-brown-fix\n");
-    let node = SecurityFiles { token_file: token.clone(), ..authority.sign("node", &["127.0.0.1"]) };
+    let node =
+        SecurityFiles { token_file: token.clone(), ..authority.sign("node", &["127.0.0.1"]) };
     let user = SecurityFiles { token_file: token.clone(), ..authority.sign("user", &[]) };
     let nodes = Nodes::start(&[&node, &node, &node]);
 
@@ -169,8 +199,11 @@ fn client_needs_both_the_certificate_and_the_token() {
 
     let plaintext = SecurityFiles { token_file: token.clone(), ..SecurityFiles::default() };
     let anonymous = SecurityFiles { tls_certificate: None, tls_key: None, ..user.clone() };
-    let foreign =
-        SecurityFiles { token_file: token, tls_ca: node.tls_ca.clone(), ..stranger.sign("foreign", &[]) };
+    let foreign = SecurityFiles {
+        token_file: token,
+        tls_ca: node.tls_ca.clone(),
+        ..stranger.sign("foreign", &[])
+    };
     let wrong_ca = SecurityFiles { tls_ca: stranger.sign("other", &[]).tls_ca, ..user.clone() };
     for (files, expected) in [
         (SecurityFiles { token_file: None, ..user.clone() }, "missing token"),
@@ -181,9 +214,12 @@ fn client_needs_both_the_certificate_and_the_token() {
         (wrong_ca, "the CA in --tls-ca has not signed the certificate"),
     ] {
         let deadline = Instant::now() + TIMEOUT;
-        // The connection may close before `ctl` has read the TLS alert that explains the refusal, so retry. `ctl` reports only the
-        // error of its last attempt, so many short runs are more likely to show the alert than one long run.
-        for timeout_ms in ["1000"].into_iter().chain(["20", "20", "20", "20", "100"].into_iter().cycle()) {
+        // The connection may close before `ctl` has read the TLS alert that explains the refusal,
+        // so retry. `ctl` reports only the error of its last attempt, so many short runs are more
+        // likely to show the alert than one long run.
+        for timeout_ms in
+            ["1000"].into_iter().chain(["20", "20", "20", "20", "100"].into_iter().cycle())
+        {
             let refused = nodes.ctl(&files, timeout_ms, &["put", "stolen", "1"]);
             let text = String::from_utf8(refused.stderr).unwrap();
             assert!(!refused.status.success() && !text.contains("quick"), "{expected}: {text}");
@@ -202,7 +238,8 @@ fn client_needs_both_the_certificate_and_the_token() {
     }
 }
 
-/// One of three nodes has a different token or no TLS. The others continue without it, and both sides log the reason.
+/// One of three nodes has a different token or no TLS. The others continue without it, and both
+/// sides log the reason.
 #[test]
 fn peer_with_other_credentials_is_refused_and_both_sides_log_why() {
     let directory = tempfile::tempdir().unwrap();
@@ -210,12 +247,16 @@ fn peer_with_other_credentials_is_refused_and_both_sides_log_why() {
     let token = |name: &str, secret: &str| written(directory.path(), name, secret);
     let node = SecurityFiles { token_file: token("token", SECRET), ..signed.clone() };
     let other_token = SecurityFiles { token_file: token("other", "another"), ..signed };
-    let plaintext = SecurityFiles { token_file: node.token_file.clone(), ..SecurityFiles::default() };
-    for (outsider, node_error, outsider_error) in
-        [(&other_token, "wrong token", "wrong token"), (&plaintext, "uses plaintext", "may require TLS")]
-    {
+    let plaintext =
+        SecurityFiles { token_file: node.token_file.clone(), ..SecurityFiles::default() };
+    for (outsider, node_error, outsider_error) in [
+        (&other_token, "wrong token", "wrong token"),
+        (&plaintext, "uses plaintext", "may require TLS"),
+    ] {
         let mut nodes = Nodes::start(&[&node, &node, outsider]);
-        for (process, peer, expected) in [(0, 3, node_error), (1, 3, node_error), (2, 1, outsider_error)] {
+        for (process, peer, expected) in
+            [(0, 3, node_error), (1, 3, node_error), (2, 1, outsider_error)]
+        {
             let is_of_peer = |line: &serde_json::Value| line["peer"] == peer;
             let (_, line) = nodes.processes[process].event_matching("peer_refused", is_of_peer);
             assert!(line["error"].as_str().unwrap().contains(expected), "{line}");
@@ -226,7 +267,11 @@ fn peer_with_other_credentials_is_refused_and_both_sides_log_why() {
 }
 
 /// Opens a Raft stream to `address` with the credentials in `files` and the given headers.
-fn deliver(address: &str, files: &SecurityFiles, headers: &[(&'static str, &str)]) -> Result<(), Status> {
+fn deliver(
+    address: &str,
+    files: &SecurityFiles,
+    headers: &[(&'static str, &str)],
+) -> Result<(), Status> {
     let security = Security::load(files).unwrap();
     let endpoint = security.endpoint(address).unwrap();
     let mut request = Request::new(tokio_stream::once(Vec::new()));
@@ -234,7 +279,8 @@ fn deliver(address: &str, files: &SecurityFiles, headers: &[(&'static str, &str)
         request.metadata_mut().insert(*name, value.parse().unwrap());
     }
     block_on(async {
-        let mut client = NodeClient::with_interceptor(endpoint.connect().await.unwrap(), security.token());
+        let mut client =
+            NodeClient::with_interceptor(endpoint.connect().await.unwrap(), security.token());
         client.deliver(request).await.map(drop)
     })
 }
@@ -246,7 +292,8 @@ fn a_client_certificate_does_not_authorize_raft_traffic() {
     let node = authority.sign("node", &["127.0.0.1"]);
     let nameless = authority.sign("nameless", &[]);
     let other_host = authority.sign("other-host", &["10.9.9.9"]);
-    let client_only = authority.sign_for("client", &["127.0.0.1"], vec![ExtendedKeyUsagePurpose::ClientAuth]);
+    let client_only =
+        authority.sign_for("client", &["127.0.0.1"], vec![ExtendedKeyUsagePurpose::ClientAuth]);
     let nodes = Nodes::start(&[&node]);
     nodes.done(&client_only, &["put", "x", "1"]);
     let claim = |id, address| [("labrys-node", id), ("labrys-address", address)];
@@ -259,18 +306,23 @@ fn a_client_certificate_does_not_authorize_raft_traffic() {
         let status = deliver(&nodes.addresses[0], files, headers).unwrap_err();
         assert_eq!(status.code(), Code::Unauthenticated, "{status}");
     }
-    // With a node's certificate, even an unknown sender is accepted: it could be a leader that was added to the cluster later.
+    // With a node's certificate, even an unknown sender is accepted: it could be a leader that was
+    // added to the cluster later.
     deliver(&nodes.addresses[0], &node, &claim("9", "127.0.0.1:1")).unwrap();
 }
 
 #[test]
 fn the_client_token_does_not_authorize_raft_traffic_if_there_is_a_peer_token() {
     let directory = tempfile::tempdir().unwrap();
-    let files =
-        SecurityFiles { token_file: written(directory.path(), "token", SECRET), ..SecurityFiles::default() };
+    let files = SecurityFiles {
+        token_file: written(directory.path(), "token", SECRET),
+        ..SecurityFiles::default()
+    };
     let peer_token = written(directory.path(), "peer-token", "peers-only").unwrap();
-    let nodes =
-        Nodes::start_with(&[&files, &files], &[format!("--peer-token-file={}", peer_token.display())]);
+    let nodes = Nodes::start_with(
+        &[&files, &files],
+        &[format!("--peer-token-file={}", peer_token.display())],
+    );
     nodes.done(&files, &["put", "x", "1"]);
     let guess = format!("Bearer {SECRET}");
     for (headers, expected) in [
@@ -278,6 +330,9 @@ fn the_client_token_does_not_authorize_raft_traffic_if_there_is_a_peer_token() {
         (&[("labrys-peer-authorization", guess.as_str())], "wrong peer token"),
     ] {
         let status = deliver(&nodes.addresses[0], &files, headers).unwrap_err();
-        assert!(status.code() == Code::Unauthenticated && status.message().contains(expected), "{status}");
+        assert!(
+            status.code() == Code::Unauthenticated && status.message().contains(expected),
+            "{status}"
+        );
     }
 }

@@ -10,15 +10,16 @@ use labrys_store_simulator::explore::{Bounds, Defect, Explored, Found, explore};
 
 use crate::{Outcome, print_json, usage};
 
-const EXAMPLES: &str = "\
-Examples:
+const EXAMPLES: &str = "Examples:
   cargo xtask store explore                every state of 3 nodes up to term 3
   cargo xtask store explore --terms 2 --restarts 1 --defect vote-not-persisted
-  cargo xtask store explore --terms 4 --timeouts 5 --from-leader --defect commit-prior-term-by-count
+  cargo xtask store explore --terms 4 --timeouts 5 --from-leader --defect \
+    commit-prior-term-by-count
 
 The last one finds Figure 8 of the Raft paper.
 
-See docs/scenarios.md. Exit codes: 0 no violation within the bounds, 1 a violation (printed with a shortest path to it), 2 too many states.";
+See docs/scenarios.md. Exit codes: 0 no violation within the bounds, 1 a violation (printed with \
+    a shortest path to it), 2 too many states.";
 
 #[derive(clap::Args)]
 #[command(after_help = EXAMPLES)]
@@ -65,7 +66,8 @@ pub fn run(arguments: &Arguments) -> Outcome {
         restarts: arguments.restarts,
         states: arguments.states,
     };
-    let explored = explore(&bounds, arguments.defect.iter().copied().collect()).map_err(usage("explore"))?;
+    let explored =
+        explore(&bounds, arguments.defect.iter().copied().collect()).map_err(usage("explore"))?;
     if let (Some(file), Some(found)) = (&arguments.svg, &explored.violation) {
         write_file(file, draw(arguments, found))?;
     }
@@ -83,7 +85,8 @@ pub fn run(arguments: &Arguments) -> Outcome {
 
 fn draw(arguments: &Arguments, found: &Found) -> String {
     let defects: Vec<&str> = arguments.defect.iter().map(|defect| defect.name()).collect();
-    let with = if defects.is_empty() { String::new() } else { format!(" with {}", defects.join(", ")) };
+    let with =
+        if defects.is_empty() { String::new() } else { format!(" with {}", defects.join(", ")) };
     let title = format!("{} violated{with}, in {} steps", found.property, found.steps.len());
     let trace = &found.trace;
     let history = &History::default();
@@ -94,7 +97,8 @@ fn draw(arguments: &Arguments, found: &Found) -> String {
 fn print_result(explored: &Explored) {
     let Explored { states, transitions, node_states, messages, by_depth, .. } = explored;
     println!(
-        "{states} cluster states ({node_states} node states, {messages} messages), {transitions} transitions, depth {}",
+        "{states} cluster states ({node_states} node states, {messages} messages), {transitions} \
+         transitions, depth {}",
         by_depth.len() - 1
     );
     match &explored.violation {

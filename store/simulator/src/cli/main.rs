@@ -1,6 +1,9 @@
 //! `cargo xtask store`: the command line of the store's simulator.
 
-#![allow(clippy::disallowed_methods, reason = "only the simulation must not observe the real world")]
+#![allow(
+    clippy::disallowed_methods,
+    reason = "only the simulation must not observe the real world"
+)]
 
 mod explore;
 mod scenario;
@@ -42,7 +45,9 @@ fn main() -> ExitCode {
         Ok(Task::Shrink(arguments)) => shrink::run(&arguments),
         Ok(Task::Scenario(arguments)) => scenario::run(&arguments),
         Ok(Task::Explore(arguments)) => explore::run(&arguments),
-        Err(error) => error.print().map(|()| if error.use_stderr() { USAGE } else { 0 }).map_err(Into::into),
+        Err(error) => {
+            error.print().map(|()| if error.use_stderr() { USAGE } else { 0 }).map_err(Into::into)
+        }
     };
     ExitCode::from(outcome.unwrap_or_else(|error| {
         if ErrorKind::of(&error) == ErrorKind::Usage {

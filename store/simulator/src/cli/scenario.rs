@@ -43,13 +43,18 @@ fn list(json: bool) -> Outcome {
     let scenarios: Vec<Scenario> =
         SCENARIOS.iter().map(|(name, _)| Scenario::named(name)).collect::<Result<_, _>>()?;
     if json {
-        let listed = |it: &Scenario| json!({ "name": it.name, "title": it.title, "defects": it.defect });
+        let listed =
+            |it: &Scenario| json!({ "name": it.name, "title": it.title, "defects": it.defect });
         print_json(&scenarios.iter().map(listed).collect::<Vec<_>>())?;
         return Ok(0);
     }
     for Scenario { name, title, defect, .. } in &scenarios {
         let defects: Vec<&str> = defect.iter().map(|defect| defect.name.as_str()).collect();
-        println!("{name:28} {title}\n{:28} fails with --defect {}", "", defects.join(", --defect "));
+        println!(
+            "{name:28} {title}\n{:28} fails with --defect {}",
+            "",
+            defects.join(", --defect ")
+        );
     }
     Ok(0)
 }
@@ -101,14 +106,24 @@ fn load(name: &str) -> anyhow::Result<Scenario> {
 fn print_result(scenario: &Scenario, scenario_run: &ScenarioRun, as_expected: Option<bool>) {
     println!("{}\n\n{}\n", scenario.title, scenario.explanation.join("\n").trim());
     for Reported { at_ns, step, happened } in &scenario_run.steps {
-        let happened = if happened.is_empty() { String::new() } else { format!("  → {happened}") };
+        let happened =
+            if happened.is_empty() { String::new() } else { format!("  → {happened}") };
         println!("{:>12.3} ms  {step}{happened}", *at_ns as f64 / 1e6);
     }
     println!();
-    let failed_checks =
-        scenario_run.simulated.verdict.checks.iter().filter(|check| check.validity != Validity::Valid);
+    let failed_checks = scenario_run
+        .simulated
+        .verdict
+        .checks
+        .iter()
+        .filter(|check| check.validity != Validity::Valid);
     for check in failed_checks {
-        println!("{}: {}: {}", check.checker, labrys_reports::summary::word(check.validity), check.reason);
+        println!(
+            "{}: {}: {}",
+            check.checker,
+            labrys_reports::summary::word(check.validity),
+            check.reason
+        );
     }
     if !scenario_run.seen_by.is_empty() {
         println!("seen by {}", scenario_run.seen_by.join(", "));
@@ -118,5 +133,8 @@ fn print_result(scenario: &Scenario, scenario_run: &ScenarioRun, as_expected: Op
         Some(false) => ", which was not expected",
         None => "",
     };
-    println!("\n{}{expected}", labrys_reports::summary::word(scenario_run.simulated.verdict.validity));
+    println!(
+        "\n{}{expected}",
+        labrys_reports::summary::word(scenario_run.simulated.verdict.validity)
+    );
 }

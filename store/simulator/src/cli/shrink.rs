@@ -24,7 +24,8 @@ pub struct Arguments {
     /// Number of seeds to try for each smaller configuration
     #[arg(long, value_name = "N", default_value_t = Limits::default().seeds)]
     seeds_per_step: u64,
-    /// Number of seeds with which to try the faults of a run of `labrys`, and to measure how often the result fails
+    /// Number of seeds with which to try the faults of a run of `labrys`, and to measure how often
+    /// the result fails
     #[arg(long, value_name = "N", default_value_t = 20)]
     repeat: usize,
     /// Output file [default: RUN_DIR/shrunk.toml]
@@ -43,8 +44,10 @@ pub fn run(arguments: &Arguments) -> Outcome {
     let property = arguments.property.clone().or(config.simulation.violates.clone());
     let property = property.as_deref();
     if source.is_run_of_labrys() {
-        let failing =
-            reproductions(&config, property).take(*repeat).find_map(Result::transpose).transpose()?;
+        let failing = reproductions(&config, property)
+            .take(*repeat)
+            .find_map(Result::transpose)
+            .transpose()?;
         config = failing.unwrap_or(config);
     }
     let limits = Limits { runs: arguments.runs, seeds: arguments.seeds_per_step };
@@ -57,13 +60,18 @@ pub fn run(arguments: &Arguments) -> Outcome {
     for run in reproductions(&config, config.simulation.violates.as_deref()).take(*repeat) {
         failed += usize::from(run?.is_some());
     }
-    let comment = format!("{}\nThe same faults fail with {failed} of {repeat} seeds.", shrunk.comment());
+    let comment =
+        format!("{}\nThe same faults fail with {failed} of {repeat} seeds.", shrunk.comment());
     let directory = source.from.as_deref().filter(|from| from.is_dir()).unwrap_or(Path::new("."));
     let file = arguments.file.clone().unwrap_or(directory.canonicalize()?.join("shrunk.toml"));
     let picture = file.with_extension("svg");
     write_file(&file, config.to_campaign(&comment))?;
     diagram::draw_violation(&config, &picture)?;
-    eprintln!("{comment}\npicture {}\nrepeat  cargo xtask store sim {}", picture.display(), file.display());
+    eprintln!(
+        "{comment}\npicture {}\nrepeat  cargo xtask store sim {}",
+        picture.display(),
+        file.display()
+    );
     if arguments.json {
         print_json(&json!({
             "file": file,

@@ -23,15 +23,17 @@ use serde_json::json;
 
 use crate::{Outcome, exit_code, print_json};
 
-/// The file of a run directory that has all its options. `test.toml` has only those that `labrys` knows.
+/// The file of a run directory that has all its options. `test.toml` has only those that `labrys`
+/// knows.
 const CAMPAIGN: &str = "store.toml";
 
-const EXAMPLES: &str = "\
-Examples:
+const EXAMPLES: &str = "Examples:
   cargo xtask store sim --seed 42
-  cargo xtask store sim --test-count 1000                           seeds 1 to 1000, until a run is invalid
+  cargo xtask store sim --test-count 1000                           seeds 1 to 1000, until a run \
+    is invalid
   cargo xtask store sim --test-count 20 --defect quorum-off-by-one  find a known bug
-  cargo xtask store sim labrys-runs/latest                          repeat a run, or try the faults of one of `labrys`";
+  cargo xtask store sim labrys-runs/latest                          repeat a run, or try the \
+    faults of one of `labrys`";
 
 // Where the options of a run come from.
 #[derive(clap::Args)]
@@ -73,22 +75,32 @@ impl Source {
     pub fn options(&self) -> Result<Options> {
         let mut given = self.options.clone();
         if given.testbed.is_some_and(|testbed| testbed != TestbedKind::Sim) {
-            bail!(invalid("--testbed", "this command only simulates. Use `labrys test`".to_owned()));
+            bail!(invalid(
+                "--testbed",
+                "this command only simulates. Use `labrys test`".to_owned()
+            ));
         }
         // As in `labrys test`, a fault that the user has named must take effect.
-        if given.nemesis.as_ref().is_some_and(|kinds| !kinds.iter().any(|kind| kind.starts_with("all"))) {
+        if given
+            .nemesis
+            .as_ref()
+            .is_some_and(|kinds| !kinds.iter().any(|kind| kind.starts_with("all")))
+        {
             given.require_effect.get_or_insert_with(|| vec!["all".to_owned()]);
         }
         let file = match &self.from {
             None => TestOptions { swarm: Some(true), ..TestOptions::default() }.into(),
-            Some(run) if self.is_run_of_labrys() => with_recorded_faults(&RunDirectory::open(run)?)?.into(),
+            Some(run) if self.is_run_of_labrys() => {
+                with_recorded_faults(&RunDirectory::open(run)?)?.into()
+            }
             Some(run) if run.is_dir() => read(&run.join(CAMPAIGN))?,
             Some(file) => read(file)?,
         };
         Ok(Options { test: given.or(file.test), ..file })
     }
 
-    /// Returns whether the options are those of a run of real programs, whose seed means another run here.
+    /// Returns whether the options are those of a run of real programs, whose seed means another
+    /// run here.
     pub fn is_run_of_labrys(&self) -> bool {
         self.from.as_ref().is_some_and(|from| from.is_dir() && !from.join(CAMPAIGN).exists())
     }
@@ -135,8 +147,11 @@ pub fn run(arguments: &Arguments) -> Outcome {
 fn run_series(options: &Options, first: Seed, arguments: &Arguments) -> Outcome {
     let &Arguments { test_count, budget, jobs, shard, keep_going, json, .. } = arguments;
     let seeds = Seeds::consecutive(first.0, test_count, shard.unwrap_or_default())?;
-    let bar =
-        if test_count.is_some() { ProgressBar::new(seeds.remaining()) } else { ProgressBar::new_spinner() };
+    let bar = if test_count.is_some() {
+        ProgressBar::new(seeds.remaining())
+    } else {
+        ProgressBar::new_spinner()
+    };
     let series = Series { seeds, budget, jobs, keep_going };
     let checksums = Mutex::new(BTreeMap::new());
     let started = Instant::now();
@@ -151,8 +166,8 @@ fn run_series(options: &Options, first: Seed, arguments: &Arguments) -> Outcome 
         Ok(result_of(&config, &simulated))
     };
     let jobs = job_count(jobs, series.seeds.remaining());
-    let mut runs =
-        series.execute(jobs, |seed| run(seed).unwrap_or_else(|error| RunResult::failed(seed, &error)));
+    let mut runs = series
+        .execute(jobs, |seed| run(seed).unwrap_or_else(|error| RunResult::failed(seed, &error)));
     bar.finish_and_clear();
     if let Some(last) = runs.iter().position(|run| series.stops_at(run)) {
         runs.truncate(last + 1);
@@ -177,7 +192,8 @@ fn run_series(options: &Options, first: Seed, arguments: &Arguments) -> Outcome 
     Ok(exit_code(validity))
 }
 
-/// Returns the verdict on a series, and records the first run that has that verdict, unless it is valid.
+/// Returns the verdict on a series, and records the first run that has that verdict, unless it is
+/// valid.
 fn conclude(options: &Options, runs: &[RunResult]) -> Result<Validity> {
     let worst = runs.iter().filter_map(|run| run.validity).max().unwrap_or(Validity::Unknown);
     if interrupt::received().is_some() {
@@ -215,7 +231,10 @@ fn record(config: &Config) -> Result<RunResult> {
     let simulated = simulate(config)?;
     let directory = RunDirectory::create(&test.out, &test.name, SystemTime::now(), test.seed)?;
     directory.write_config(test)?;
-    write_file(&directory.path().join(CAMPAIGN), config.to_campaign("A run of `cargo xtask store sim`."))?;
+    write_file(
+        &directory.path().join(CAMPAIGN),
+        config.to_campaign("A run of `cargo xtask store sim`."),
+    )?;
     write_file(&directory.history(), history_of(&simulated)?)?;
     let mut schedule = ScheduleWriter::open(&directory.schedule())?;
     for fault in &simulated.schedule {
@@ -239,5 +258,8 @@ fn record(config: &Config) -> Result<RunResult> {
     if has_failed {
         eprintln!("next    cargo xtask store shrink {path}");
     }
-    Ok(RunResult { run_directory: Some(directory.path().to_owned()), ..result_of(config, &simulated) })
+    Ok(RunResult {
+        run_directory: Some(directory.path().to_owned()),
+        ..result_of(config, &simulated)
+    })
 }

@@ -7,8 +7,8 @@ use std::rc::Rc;
 
 use hashbrown::HashMap;
 use labrys_store::raft::{
-    Config, Defects, Effect, HardState, Input, LogIndex, Membership, Message, MessageBody, Node, NodeId,
-    Recovered, Role,
+    Config, Defects, Effect, HardState, Input, LogIndex, Membership, Message, MessageBody, Node,
+    NodeId, Recovered, Role,
 };
 use rustc_hash::FxBuildHasher;
 
@@ -63,7 +63,11 @@ impl fmt::Display for View {
         let log: Vec<String> = self.log.iter().map(u8::to_string).collect();
         let term = self.term;
         let commit = self.commit;
-        write!(formatter, "{role} in term {term}, log terms [{}], commitIndex {commit}", log.join(" "))
+        write!(
+            formatter,
+            "{role} in term {term}, log terms [{}], commitIndex {commit}",
+            log.join(" ")
+        )
     }
 }
 
@@ -92,7 +96,8 @@ impl Cluster {
         let mut cluster = Cluster { nodes, defects, ..Cluster::default() };
         for node in 0..nodes {
             let config = cluster.config(node as u64 + 1);
-            let started = Node::new(config, Recovered::default(), 0).map_err(|error| error.to_string())?;
+            let started =
+                Node::new(config, Recovered::default(), 0).map_err(|error| error.to_string())?;
             cluster.initial[node] = cluster.intern_node(started, 0);
         }
         Ok(cluster)
@@ -127,15 +132,17 @@ impl Cluster {
         self.messages.get(message as usize).map(label_of).unwrap_or_default()
     }
 
-    /// Returns whether `message` is a reply that has no effect on a node in this state or any later one.
+    /// Returns whether `message` is a reply that has no effect on a node in this state or any later
+    /// one.
     pub fn is_obsolete(&mut self, message: u32, node: u32) -> bool {
         let view = &self.node_states[node as usize].view;
         let Message { term, body, .. } = &self.messages[message as usize];
-        let is_late = term.0 < u64::from(view.term) || (term.0 == u64::from(view.term) && !view.is_leader);
+        let is_late =
+            term.0 < u64::from(view.term) || (term.0 == u64::from(view.term) && !view.is_leader);
         match body {
             MessageBody::AppendReply { .. } if is_late => true,
-            // If a vote or an acknowledgement has no effect now, it is a duplicate or outdated and cannot have one later either. It
-            // therefore suffices to try delivering it now.
+            // If a vote or an acknowledgement has no effect now, it is a duplicate or outdated and
+            // cannot have one later either. It therefore suffices to try delivering it now.
             MessageBody::VoteReply { .. } | MessageBody::AppendReply { outcome: Ok(_), .. } => {
                 let outcome = self.step(node, Stimulus::Receive(message));
                 outcome.node == node && outcome.sent.is_empty() && outcome.violation.is_none()
@@ -181,19 +188,25 @@ impl Cluster {
             node.step(input, &mut effects);
             for effect in effects.drain(..) {
                 match effect {
-                    Effect::Persist(batch) => inputs.push_back(Input::Persisted { sequence: batch.sequence }),
+                    Effect::Persist(batch) => {
+                        inputs.push_back(Input::Persisted { sequence: batch.sequence })
+                    }
                     Effect::Apply { entries } => {
-                        let last = entries.last().map(|(entry, _)| Input::Applied { index: entry.index });
+                        let last =
+                            entries.last().map(|(entry, _)| Input::Applied { index: entry.index });
                         inputs.extend(last);
                     }
                     Effect::Send(message) => sent.push(message),
                     Effect::InvariantBroken { what } => violation = Some(what),
-                    // The rest are informational, or concern snapshots, reads and transfers, which do not occur here.
+                    // The rest are informational, or concern snapshots, reads and transfers, which
+                    // do not occur here.
                     _ => {}
                 }
             }
         }
-        let sent = sent.into_iter().map(|message| (message.to.0 as usize - 1, self.intern_message(message)));
+        let sent = sent
+            .into_iter()
+            .map(|message| (message.to.0 as usize - 1, self.intern_message(message)));
         let sent = sent.collect();
         Outcome { node: self.intern_node(node, now_ms), sent, violation }
     }
@@ -223,10 +236,12 @@ impl Cluster {
     }
 }
 
-/// Returns the state that `node` would recover from its disk. Here, all writes are durable by the end of a step, so nothing is lost.
+/// Returns the state that `node` would recover from its disk. Here, all writes are durable by the
+/// end of a step, so nothing is lost.
 fn recovered(node: &Node) -> Recovered {
     let hard_state: HardState = node.hard_state();
-    let entries = (1..=node.status().last_index.0).filter_map(|index| node.entry(LogIndex(index)).cloned());
+    let entries =
+        (1..=node.status().last_index.0).filter_map(|index| node.entry(LogIndex(index)).cloned());
     Recovered { hard_state, entries: entries.collect(), ..Recovered::default() }
 }
 

@@ -1,37 +1,44 @@
-//! Explicit-state model checking (Clarke, Grumberg and Peled, *Model Checking*, 1999, chapter 2) of the real Raft core, not of a
-//! model of it. Visits every state that a tiny cluster can reach within given bounds. The search is breadth-first, so the counterexample
-//! that it finds is as short as possible.
+//! Explicit-state model checking (Clarke, Grumberg and Peled, *Model Checking*, 1999, chapter 2) of
+//! the real Raft core, not of a model of it. Visits every state that a tiny cluster can reach
+//! within given bounds. The search is breadth-first, so the counterexample that it finds is as
+//! short as possible.
 //!
 //! # What is explored
 //!
 //! The nodes are [`labrys_store::raft`] cores. In every state:
 //! - Any non-leader may time out. This covers unbounded clock skew and pauses of any length.
-//! - Any in-flight message may be delivered. A link holds one message in each direction, and a newer message replaces an undelivered one. A
-//!   message may also never be delivered, which covers partitions of any shape and length. Duplication and reordering within a link are not
-//!   covered.
-//! - A node may restart from its disk, up to [`Bounds::restarts`] times. A step's writes are atomic and durable when it ends;
-//!   torn and unsynced writes are left to the simulator.
+//! - Any in-flight message may be delivered. A link holds one message in each direction, and a
+//!   newer message replaces an undelivered one. A message may also never be delivered, which covers
+//!   partitions of any shape and length. Duplication and reordering within a link are not covered.
+//! - A node may restart from its disk, up to [`Bounds::restarts`] times. A step's writes are atomic
+//!   and durable when it ends; torn and unsynced writes are left to the simulator.
 //!
-//! There are no clients: the only entries are the no-ops that start each term. Leaders send no heartbeats after the first.
-//! Pre-vote and check-quorum are off, as in section 5 of the Raft paper, and a message carries at most one entry.
+//! There are no clients: the only entries are the no-ops that start each term. Leaders send no
+//! heartbeats after the first. Pre-vote and check-quorum are off, as in section 5 of the Raft
+//! paper, and a message carries at most one entry.
 //!
 //! # Termination and soundness
 //!
-//! Only a timeout creates a new term, and no term exceeds [`Bounds::highest_term`]. There are therefore finitely many terms, logs and
-//! messages, and so finitely many states. If the search finishes ([`Explored::is_complete`]), Raft's safety properties hold in *every*
-//! state that is reachable within the bounds. If a depth limit stops it, they hold in every state up to that depth. Node states are
-//! identified by 128 bits of [`labrys_store::raft::Node::fingerprint`], so the probability of a collision among n node states (n is a few
-//! thousand) is n²/2¹²⁹. Cluster states are compared in full.
+//! Only a timeout creates a new term, and no term exceeds [`Bounds::highest_term`]. There are
+//! therefore finitely many terms, logs and messages, and so finitely many states. If the search
+//! finishes ([`Explored::is_complete`]), Raft's safety properties hold in *every* state that is
+//! reachable within the bounds. If a depth limit stops it, they hold in every state up to that
+//! depth. Node states are identified by 128 bits of [`labrys_store::raft::Node::fingerprint`], so
+//! the probability of a collision among n node states (n is a few thousand) is n²/2¹²⁹. Cluster
+//! states are compared in full.
 //!
-//! Two reductions shrink the state space. First, nodes are symmetric and timeouts do not depend on IDs, so n1 times out first without loss
-//! of generality. Second, a reply that can never affect its receiver is *obsolete*, and is removed from its link. This applies to a reply
-//! from an earlier term, a vote that was already counted or whose receiver is no longer a candidate, and a redundant acknowledgement. The
-//! second reduction is turned off if an enabled defect could make a node act on a stale reply.
+//! Two reductions shrink the state space. First, nodes are symmetric and timeouts do not depend on
+//! IDs, so n1 times out first without loss of generality. Second, a reply that can never affect its
+//! receiver is *obsolete*, and is removed from its link. This applies to a reply from an earlier
+//! term, a vote that was already counted or whose receiver is no longer a candidate, and a
+//! redundant acknowledgement. The second reduction is turned off if an enabled defect could make a
+//! node act on a stale reply.
 //!
 //! # Complexity
 //!
-//! O(states × actions) lookups. A node's transitions do not depend on the rest of the cluster, so they are computed once for each of the
-//! few thousand node states. Each cluster state takes about 100 bytes.
+//! O(states × actions) lookups. A node's transitions do not depend on the rest of the cluster, so
+//! they are computed once for each of the few thousand node states. Each cluster state takes about
+//! 100 bytes.
 
 mod cluster;
 mod properties;
@@ -54,13 +61,15 @@ use crate::trace::{Trace, TracedMark, TracedMessage};
 pub struct Bounds {
     /// Number of nodes: 2 or 3.
     pub nodes: usize,
-    /// Whether to start with n1 elected by n2 in term 1 and its first messages in flight, rather than with fresh nodes.
+    /// Whether to start with n1 elected by n2 in term 1 and its first messages in flight, rather
+    /// than with fresh nodes.
     pub from_leader: bool,
     /// Highest term in which a node may campaign, from 1 to 7.
     pub highest_term: u64,
     /// Maximum number of steps from the initial state.
     pub depth: usize,
-    /// Maximum number of election timeouts per execution. With `None`, only `highest_term` limits them.
+    /// Maximum number of election timeouts per execution. With `None`, only `highest_term` limits
+    /// them.
     pub timeouts: Option<u8>,
     /// Maximum number of restarts per execution.
     pub restarts: u8,
@@ -93,8 +102,8 @@ pub struct Explored {
     pub messages: usize,
     /// Number of states first reached at each depth, starting at 0.
     pub by_depth: Vec<usize>,
-    /// Whether all states within the bounds on terms, timeouts and restarts were visited. False if a violation or the limit on depth or
-    /// states stopped the search.
+    /// Whether all states within the bounds on terms, timeouts and restarts were visited. False if
+    /// a violation or the limit on depth or states stopped the search.
     pub is_complete: bool,
     pub gave_up: bool,
     pub violation: Option<Found>,
@@ -103,7 +112,8 @@ pub struct Explored {
 /// A violation with a shortest counterexample.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Found {
-    /// The violated property, or `node-invariants` if the Raft core itself reported a broken invariant.
+    /// The violated property, or `node-invariants` if the Raft core itself reported a broken
+    /// invariant.
     pub property: String,
     /// Description of the violation.
     pub what: String,
@@ -153,11 +163,21 @@ fn search(bounds: &Bounds, defects: Defects, keeps_obsolete: bool) -> anyhow::Re
     if by_depth.last() == Some(&0) {
         by_depth.pop();
     }
-    let violation = found.map(|(position, action, violation)| search.explain(position, action, violation));
+    let violation =
+        found.map(|(position, action, violation)| search.explain(position, action, violation));
     let (node_states, messages) = search.cluster.sizes();
     let states = search.known.len();
     let transitions = search.transitions;
-    Ok(Explored { states, transitions, node_states, messages, by_depth, is_complete, gave_up, violation })
+    Ok(Explored {
+        states,
+        transitions,
+        node_states,
+        messages,
+        by_depth,
+        is_complete,
+        gave_up,
+        violation,
+    })
 }
 
 /// Returns whether a node with these defects may act on a reply from an earlier term.
@@ -184,7 +204,9 @@ impl Visited {
         let hash = |state: &State| FxBuildHasher.hash_one(state);
         let states = &self.states;
         let is_same = |position: &u32| states[*position as usize] == state;
-        let entry = self.positions.entry(hash(&state), is_same, |position| hash(&states[*position as usize]));
+        let entry = self
+            .positions
+            .entry(hash(&state), is_same, |position| hash(&states[*position as usize]));
         if let hashbrown::hash_table::Entry::Vacant(vacant) = entry {
             vacant.insert(self.states.len() as u32);
             self.states.push(state);
@@ -222,9 +244,11 @@ impl Search<'_> {
     fn elect_first(&mut self) {
         let from = 0;
         let to = 1;
-        for action in
-            [Action::Timeout(0), Action::Deliver { from, to }, Action::Deliver { from: to, to: from }]
-        {
+        for action in [
+            Action::Timeout(0),
+            Action::Deliver { from, to },
+            Action::Deliver { from: to, to: from },
+        ] {
             let position = self.known.len() - 1;
             let state = self.known.states[position];
             if let Ok(next) = self.take(&state, action) {
@@ -251,9 +275,11 @@ impl Search<'_> {
         let mut actions = Vec::new();
         for node in nodes.clone() {
             let view = self.cluster.view(state.nodes[node]);
-            let has_timeouts_left = self.bounds.timeouts.is_none_or(|timeouts| state.timeouts < timeouts);
-            let may_campaign =
-                has_timeouts_left && !view.is_leader && u64::from(view.term) < self.bounds.highest_term;
+            let has_timeouts_left =
+                self.bounds.timeouts.is_none_or(|timeouts| state.timeouts < timeouts);
+            let may_campaign = has_timeouts_left
+                && !view.is_leader
+                && u64::from(view.term) < self.bounds.highest_term;
             if may_campaign && (!is_first || node == 0) {
                 actions.push(Action::Timeout(node as u8));
             }
@@ -304,7 +330,8 @@ impl Search<'_> {
         for other in 0..self.bounds.nodes {
             for (from, to) in [(node, other), (other, node)] {
                 let message = state.link(from, to);
-                if message.is_some_and(|message| self.cluster.is_obsolete(message, state.nodes[to])) {
+                if message.is_some_and(|message| self.cluster.is_obsolete(message, state.nodes[to]))
+                {
                     state.take_from_link(from, to);
                 }
             }
@@ -335,8 +362,11 @@ impl Search<'_> {
             let outcome = self.cluster.step(state.nodes[node], stimulus);
             let after = self.cluster.view(outcome.node).clone();
             if !matches!(stimulus, Stimulus::Receive(_)) || (after.is_leader && !before.is_leader) {
-                let label =
-                    if after.is_leader { format!("leads term {}", after.term) } else { stimulus.to_string() };
+                let label = if after.is_leader {
+                    format!("leads term {}", after.term)
+                } else {
+                    stimulus.to_string()
+                };
                 trace.marks.push(TracedMark { at_ns, node, label });
             }
             for (to, message) in &outcome.sent {
@@ -344,11 +374,22 @@ impl Search<'_> {
                 let label = self.cluster.label(*message);
                 let sent_ns = at_ns;
                 let arrived_ns = None;
-                trace.messages.push(TracedMessage { sent_ns, arrived_ns, from: node, to: *to, label });
+                trace.messages.push(TracedMessage {
+                    sent_ns,
+                    arrived_ns,
+                    from: node,
+                    to: *to,
+                    label,
+                });
             }
             let what = match (action, stimulus) {
                 (Action::Deliver { from, .. }, Stimulus::Receive(message)) => {
-                    format!("n{} receives from n{}: {}", node + 1, from + 1, self.cluster.label(message))
+                    format!(
+                        "n{} receives from n{}: {}",
+                        node + 1,
+                        from + 1,
+                        self.cluster.label(message)
+                    )
                 }
                 _ => format!("n{}: {stimulus}", node + 1),
             };
@@ -375,7 +416,10 @@ mod tests {
                 (without.node_states, without.messages),
                 "{bounds:?}"
             );
-            assert!(with.states < without.states && with.is_complete && without.is_complete, "{bounds:?}");
+            assert!(
+                with.states < without.states && with.is_complete && without.is_complete,
+                "{bounds:?}"
+            );
         }
     }
 }

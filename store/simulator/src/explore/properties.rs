@@ -1,10 +1,12 @@
-//! The properties of figure 3 of the Raft paper, except Leader Append-Only, which the core checks itself.
+//! The properties of figure 3 of the Raft paper, except Leader Append-Only, which the core checks
+//! itself.
 
 use super::cluster::{Cluster, View};
 use super::state::State;
 use crate::oracles::Property;
 
-/// Checks the properties that a step of `node` can violate, and records new leaders and commits in `state`.
+/// Checks the properties that a step of `node` can violate, and records new leaders and commits in
+/// `state`.
 pub(super) fn check(
     cluster: &Cluster,
     state: &mut State,
@@ -26,7 +28,8 @@ pub(super) fn check(
         if let Some(index) = mismatch(view, cluster.view(state.nodes[other])) {
             let one = node + 1;
             let other = other + 1;
-            let what = format!("n{one} and n{other} differ at index {index}, but share a later entry");
+            let what =
+                format!("n{one} and n{other} differ at index {index}, but share a later entry");
             return violated(Property::LogMatching, what);
         }
     }
@@ -47,8 +50,8 @@ fn elections(state: &mut State, node: usize, view: &View) -> Option<String> {
 /// A leader has every entry that was committed in an earlier term (5.4).
 fn leaders(state: &State, node: usize, view: &View) -> Option<String> {
     let committed = state.committed.iter().enumerate();
-    let earlier =
-        committed.filter(|(_, (term, in_term))| view.is_leader && *term != 0 && *in_term < view.term);
+    let earlier = committed
+        .filter(|(_, (term, in_term))| view.is_leader && *term != 0 && *in_term < view.term);
     earlier
         .map(|(position, (term, _))| (position, *term))
         .find(|(position, term)| view.log.get(*position) != Some(term))
@@ -61,7 +64,8 @@ fn leaders(state: &State, node: usize, view: &View) -> Option<String> {
             let index = position + 1;
             let leader_term = view.term;
             format!(
-                "n{node} leads term {leader_term} without the committed entry {index} of term {term}{actual}"
+                "n{node} leads term {leader_term} without the committed entry {index} of term \
+                 {term}{actual}"
             )
         })
 }
@@ -78,14 +82,16 @@ fn commits(state: &mut State, node: usize, view: &View) -> Option<String> {
             let index = position + 1;
             let before = committed.0;
             return Some(format!(
-                "n{node} commits an entry of term {term} at {index}, where one of term {before} is committed"
+                "n{node} commits an entry of term {term} at {index}, where one of term {before} \
+                 is committed"
             ));
         }
     }
     None
 }
 
-/// Checks log matching (5.3). Returns the last index at which two logs differ although they share a later entry, or `None` if they match.
+/// Checks log matching (5.3). Returns the last index at which two logs differ although they share a
+/// later entry, or `None` if they match.
 fn mismatch(one: &View, other: &View) -> Option<usize> {
     let is_same = |index: &usize| one.log[*index] == other.log[*index];
     let both = 0..one.log.len().min(other.log.len());

@@ -10,9 +10,11 @@ pub(super) struct State {
     pub nodes: [u32; MAX_NODES],
     /// The message ID on each link plus 1, or 0 if the link is empty.
     links: [u32; MAX_NODES * MAX_NODES],
-    /// Indexed by term, starting at term 1: the leader's node index plus 1, or 0 if the term has had no leader.
+    /// Indexed by term, starting at term 1: the leader's node index plus 1, or 0 if the term has
+    /// had no leader.
     pub leaders: [u8; MAX_TERMS],
-    /// Indexed by log index, starting at 1: the committed entry's term and the term in which it was committed, or zeros if uncommitted.
+    /// Indexed by log index, starting at 1: the committed entry's term and the term in which it was
+    /// committed, or zeros if uncommitted.
     pub committed: [(u8, u8); MAX_TERMS],
     pub restarts: u8,
     /// Number of election timeouts so far if they are limited, otherwise 0.

@@ -1,13 +1,15 @@
-//! The commit index never decreases during a process's life, no two nodes commit different entries at the same index, and a leader commits
-//! an entry by counting its replicas only if the entry is from the leader's own term.
+//! The commit index never decreases during a process's life, no two nodes commit different entries
+//! at the same index, and a leader commits an entry by counting its replicas only if the entry is
+//! from the leader's own term.
 
 use std::collections::BTreeMap;
 
 use labrys_store::raft::{LogIndex, Status, Term};
 use labrys_store::server::Replica;
 
-/// Checks that the entry at a leader's commit index is from the leader's own term. Called when the leader is the first node to commit that
-/// index. An entry from an earlier term can be overwritten even after a majority has stored it (Raft paper, figure 8).
+/// Checks that the entry at a leader's commit index is from the leader's own term. Called when the
+/// leader is the first node to commit that index. An entry from an earlier term can be overwritten
+/// even after a majority has stored it (Raft paper, figure 8).
 pub(super) fn check_commit_term(node: usize, replica: &Replica, status: &Status) -> Option<String> {
     let name = node + 1;
     let Status { commit, term: leader_term, .. } = status;
@@ -19,7 +21,8 @@ pub(super) fn check_commit_term(node: usize, replica: &Replica, status: &Status)
 pub struct Commits {
     /// The commit index of each node.
     by_node: BTreeMap<usize, u64>,
-    /// The term of each committed entry, from index 1. 0 if the entry was already compacted when it was first seen committed.
+    /// The term of each committed entry, from index 1. 0 if the entry was already compacted when it
+    /// was first seen committed.
     terms: Vec<u64>,
 }
 
@@ -47,7 +50,8 @@ impl Commits {
         self.by_node.remove(&node);
     }
 
-    /// Returns two possible violations: a decreasing commit index, and a conflicting committed entry.
+    /// Returns two possible violations: a decreasing commit index, and a conflicting committed
+    /// entry.
     pub(super) fn stepped(
         &mut self,
         node: usize,
@@ -72,7 +76,11 @@ impl Commits {
                 (0, term) => *known = term,
                 (one, other) if other != 0 && one != other => {
                     conflict.get_or_insert_with(|| {
-                        format!("n{} commits an entry of term {other} at {index}, where one of term {one} is committed", node + 1)
+                        format!(
+                            "n{} commits an entry of term {other} at {index}, where one of term \
+                             {one} is committed",
+                            node + 1
+                        )
                     });
                 }
                 _ => {}
@@ -86,7 +94,8 @@ impl Commits {
 mod tests {
     use super::*;
 
-    /// None of the store's defects decreases the commit index, so no simulated run can test this oracle.
+    /// None of the store's defects decreases the commit index, so no simulated run can test this
+    /// oracle.
     #[test]
     fn a_decreasing_commit_index_and_a_changed_entry_are_detected() {
         let mut commits = Commits::default();

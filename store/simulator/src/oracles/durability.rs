@@ -1,6 +1,6 @@
-//! Terms, votes and acknowledged entries are durable before any message reveals them, and a leader commits only entries that are
-//! durable on a majority (Raft paper, figure 2: "updated on stable storage before responding"; sections 5.3 and 5.4). Durable
-//! state survives a restart.
+//! Terms, votes and acknowledged entries are durable before any message reveals them, and a leader
+//! commits only entries that are durable on a majority (Raft paper, figure 2: "updated on stable
+//! storage before responding"; sections 5.3 and 5.4). Durable state survives a restart.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -24,7 +24,8 @@ struct Disk {
     begins_after: u64,
     /// Index of the newest snapshot.
     snapshot: u64,
-    /// The last index of each received snapshot whose term differs from that of the log entry at that index. Kept until the log is reset.
+    /// The last index of each received snapshot whose term differs from that of the log entry at
+    /// that index. Kept until the log is reset.
     conflicting: BTreeSet<u64>,
     waiting: VecDeque<PendingWrite>,
 }
@@ -51,21 +52,26 @@ impl Disk {
         if hard_state.term == term
             && let Some(vote) = voted_for.filter(|vote| hard_state.voted_for != Some(*vote))
         {
-            return Some(format!("n{name} restarts without its durable vote for n{vote} in term {term}"));
+            return Some(format!(
+                "n{name} restarts without its durable vote for n{vote} in term {term}"
+            ));
         }
-        // A pending truncation may have reached the disk, in which case the log is correctly shorter than before.
+        // A pending truncation may have reached the disk, in which case the log is correctly
+        // shorter than before.
         let pending_ends = self.waiting.iter().filter_map(|pending| pending.last_index);
-        // The node's own snapshot can reach the disk before the entries that it covers. If those entries were about to overwrite older
-        // ones, the snapshot conflicts with the log on disk. Recovery then discards that log, so the node may correctly restart with
-        // nothing after the snapshot.
+        // The node's own snapshot can reach the disk before the entries that it covers. If those
+        // entries were about to overwrite older ones, the snapshot conflicts with the log on disk.
+        // Recovery then discards that log, so the node may correctly restart with nothing after the
+        // snapshot.
         let mut truncations = self.waiting.iter().filter_map(|pending| pending.truncate_from);
-        let conflicts =
-            self.conflicting.contains(&now.snapshot) || truncations.any(|from| from <= now.snapshot);
+        let conflicts = self.conflicting.contains(&now.snapshot)
+            || truncations.any(|from| from <= now.snapshot);
         let replaced = conflicts.then_some(now.snapshot);
         let min_last_index = pending_ends.chain(replaced).fold(self.last_index, u64::min);
         (last < min_last_index).then(|| {
             format!(
-                "n{name} restarts with entries up to {last}, but entries up to {min_last_index} were durable"
+                "n{name} restarts with entries up to {last}, but entries up to {min_last_index} \
+                 were durable"
             )
         })
     }
@@ -98,8 +104,9 @@ impl Durability {
         self.disks.remove(&node);
     }
 
-    /// Records that a received snapshot conflicts with the log's term at `index`. Once the snapshot is on disk, it replaces the whole log
-    /// (Raft paper, figure 13, step 7), even if the process exits before the replica learns that the snapshot was written.
+    /// Records that a received snapshot conflicts with the log's term at `index`. Once the snapshot
+    /// is on disk, it replaces the whole log (Raft paper, figure 13, step 7), even if the process
+    /// exits before the replica learns that the snapshot was written.
     pub fn snapshot_conflicts(&mut self, node: usize, index: LogIndex) {
         self.disks.entry(node).or_default().conflicting.insert(index.0);
     }
@@ -109,8 +116,9 @@ impl Durability {
         disk.snapshot = disk.snapshot.max(index.0);
     }
 
-    /// Checks that a newly committed entry is durable on a majority. The step may have changed the configuration, and the leader may have
-    /// counted replicas with either the old configuration (`before`) or the new one. A majority of either therefore suffices.
+    /// Checks that a newly committed entry is durable on a majority. The step may have changed the
+    /// configuration, and the leader may have counted replicas with either the old configuration
+    /// (`before`) or the new one. A majority of either therefore suffices.
     pub(super) fn committing(
         &self,
         node: usize,
@@ -123,12 +131,14 @@ impl Durability {
             disk.is_some_and(|disk| disk.last_index >= commit.0)
         };
         let lacks_majority = |voter_set: &&Vec<NodeId>| {
-            !voter_set.is_empty() && voter_set.iter().filter(has_entry).count() * 2 <= voter_set.len()
+            !voter_set.is_empty()
+                && voter_set.iter().filter(has_entry).count() * 2 <= voter_set.len()
         };
-        let [voter_set, voter_set_before] = [Some(replica.raft().membership()), before].map(|membership| {
-            let Membership { voters, outgoing, .. } = membership?;
-            [voters, outgoing].into_iter().find(lacks_majority)
-        });
+        let [voter_set, voter_set_before] =
+            [Some(replica.raft().membership()), before].map(|membership| {
+                let Membership { voters, outgoing, .. } = membership?;
+                [voters, outgoing].into_iter().find(lacks_majority)
+            });
         if before.is_some() && voter_set_before.is_none() {
             return None;
         }
@@ -136,7 +146,9 @@ impl Durability {
         let name = node + 1;
         let count = voter_set.iter().filter(has_entry).count();
         let voters = voter_set.len();
-        Some(format!("n{name} commits entry {commit}, which is durable on only {count} of {voters} voters"))
+        Some(format!(
+            "n{name} commits entry {commit}, which is durable on only {count} of {voters} voters"
+        ))
     }
 
     pub(super) fn persisting(&mut self, node: usize, batch: &PersistBatch) {
@@ -172,7 +184,8 @@ impl Durability {
         let name = node + 1;
         let durable = disk.hard_state;
         let Message { to, term, body, .. } = message;
-        let is_pre_vote = matches!(body, MessageBody::PreVote { .. } | MessageBody::PreVoteReply { .. });
+        let is_pre_vote =
+            matches!(body, MessageBody::PreVote { .. } | MessageBody::PreVoteReply { .. });
         if !is_pre_vote && *term > durable.term {
             return Some(format!(
                 "n{name} sends a message in term {term}, but only term {} is durable",
@@ -190,7 +203,10 @@ impl Durability {
                 let log = if disk.begins_after > disk.snapshot { 0 } else { disk.last_index };
                 let durable = LogIndex(log.max(disk.snapshot));
                 (*matched > durable).then(|| {
-                    format!("n{name} acknowledges entry {matched} to n{to}, but only entries up to {durable} are durable")
+                    format!(
+                        "n{name} acknowledges entry {matched} to n{to}, but only entries up to \
+                         {durable} are durable"
+                    )
                 })
             }
             _ => None,
@@ -208,7 +224,9 @@ mod tests {
             let mut oracle = Durability::default();
             oracle.disks.insert(0, Disk { last_index: 390, ..Disk::default() });
             oracle.snapshot_conflicts(0, LogIndex(conflicting));
-            oracle.disks[&0].missing_from(1, &Disk { snapshot, last_index, ..Disk::default() }).is_some()
+            oracle.disks[&0]
+                .missing_from(1, &Disk { snapshot, last_index, ..Disk::default() })
+                .is_some()
         };
         assert!(is_missing(300, 387, 387) && !is_missing(300, 387, 390));
         assert!(is_missing(387, 387, 386) && !is_missing(387, 387, 387));
@@ -226,9 +244,14 @@ mod tests {
                 begins_after: None,
             };
             let before = Disk { last_index: 645, waiting: [pending].into(), ..Disk::default() };
-            before.missing_from(1, &Disk { snapshot: 643, last_index: 643, ..Disk::default() }).is_some()
+            before
+                .missing_from(1, &Disk { snapshot: 643, last_index: 643, ..Disk::default() })
+                .is_some()
         };
-        assert_eq!([Some(633), Some(643), Some(644), None].map(is_missing), [false, false, true, true]);
+        assert_eq!(
+            [Some(633), Some(643), Some(644), None].map(is_missing),
+            [false, false, true, true]
+        );
     }
 
     #[test]

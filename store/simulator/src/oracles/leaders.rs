@@ -1,5 +1,6 @@
-//! Leader completeness: a committed entry is in the log of every later leader (Raft paper, section 5.4). It suffices to check the
-//! last committed entry when a node becomes leader; log matching implies the rest.
+//! Leader completeness: a committed entry is in the log of every later leader (Raft paper, section
+//! 5.4). It suffices to check the last committed entry when a node becomes leader; log matching
+//! implies the rest.
 
 use std::collections::BTreeMap;
 
@@ -37,12 +38,13 @@ impl Leaders {
         }
         let found = replica.raft().term_at(LogIndex(index));
         (found.map(|found| found.0) != Some(term)).then(|| {
-            let actual =
-                found.map_or_else(String::new, |found| format!(" (its entry there is of term {found})"));
+            let actual = found
+                .map_or_else(String::new, |found| format!(" (its entry there is of term {found})"));
             let name = node + 1;
             let leader_term = status.term;
             format!(
-                "n{name} leads term {leader_term} without the committed entry {index} of term {term}{actual}"
+                "n{name} leads term {leader_term} without the committed entry {index} of term \
+                 {term}{actual}"
             )
         })
     }

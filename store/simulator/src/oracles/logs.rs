@@ -1,5 +1,6 @@
-//! Log matching: if two logs contain an entry with the same index and term, they are identical up to it (Raft paper, section 5.3).
-//! By induction, it suffices that such entries have the same payload and the same preceding term.
+//! Log matching: if two logs contain an entry with the same index and term, they are identical up
+//! to it (Raft paper, section 5.3). By induction, it suffices that such entries have the same
+//! payload and the same preceding term.
 
 use std::collections::BTreeMap;
 
@@ -27,7 +28,8 @@ impl Logs {
         batch: &PersistBatch,
     ) -> Option<String> {
         let first = batch.entries.first()?;
-        // The preceding term, if the log still has it. Later batches of the same step cannot have changed it.
+        // The preceding term, if the log still has it. Later batches of the same step cannot have
+        // changed it.
         let mut previous = replica.raft().term_at(LogIndex(first.index.0 - 1)).map(|term| term.0);
         let mut what = None;
         for entry in &batch.entries {
@@ -37,12 +39,22 @@ impl Logs {
         what
     }
 
-    fn appended(&mut self, node: usize, entry: &Entry, previous_term: Option<u64>) -> Option<String> {
+    fn appended(
+        &mut self,
+        node: usize,
+        entry: &Entry,
+        previous_term: Option<u64>,
+    ) -> Option<String> {
         let content = payload_hash(entry);
         let key = (entry.index.0, entry.term.0);
         let seen = self.seen.entry(key).or_insert(Seen { content, previous_term, node });
-        let description =
-            format!("entry {} of term {} in the logs of n{} and n{}", key.0, key.1, seen.node + 1, node + 1);
+        let description = format!(
+            "entry {} of term {} in the logs of n{} and n{}",
+            key.0,
+            key.1,
+            seen.node + 1,
+            node + 1
+        );
         if seen.content != content {
             return Some(format!("{description} has different payloads"));
         }

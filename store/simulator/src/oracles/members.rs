@@ -1,13 +1,15 @@
-//! Membership changes follow chapter 4 of Ongaro's thesis; otherwise majorities of successive configurations might not intersect.
-//! A leader starts a change only after it has committed both the previous change and an entry of its own term (Ongaro, raft-dev, 2015). A
-//! change takes effect as soon as it is in the log. Member IDs are never reused.
+//! Membership changes follow chapter 4 of Ongaro's thesis; otherwise majorities of successive
+//! configurations might not intersect. A leader starts a change only after it has committed both
+//! the previous change and an entry of its own term (Ongaro, raft-dev, 2015). A change takes effect
+//! as soon as it is in the log. Member IDs are never reused.
 
 use std::collections::BTreeMap;
 
 use labrys_store::raft::{Entry, LogIndex, Membership, Payload, PersistBatch, Role};
 use labrys_store::server::Replica;
 
-/// The newest configuration in each node's log before the current step, and the index of that configuration.
+/// The newest configuration in each node's log before the current step, and the index of that
+/// configuration.
 #[derive(Debug, Default)]
 pub struct Members {
     newest: BTreeMap<usize, (LogIndex, Membership)>,
@@ -38,8 +40,9 @@ impl Members {
             let Payload::Membership(next) = &entry.payload else { continue };
             let before = self.newest.insert(node, (entry.index, Membership::clone(next)));
             let rule = broken_rule(replica, before.as_ref(), entry, next);
-            broken = broken.or(rule
-                .map(|rule| format!("n{} changes the membership at index {}{rule}", node + 1, entry.index)));
+            broken = broken.or(rule.map(|rule| {
+                format!("n{} changes the membership at index {}{rule}", node + 1, entry.index)
+            }));
         }
         self.newest.insert(node, newest(replica));
         broken
@@ -50,7 +53,8 @@ fn newest(replica: &Replica) -> (LogIndex, Membership) {
     (replica.raft().membership_index(), replica.raft().membership().clone())
 }
 
-/// Describes the rule that is broken, if any, when the configuration `next` follows the configuration `before` in a log.
+/// Describes the rule that is broken, if any, when the configuration `next` follows the
+/// configuration `before` in a log.
 fn broken_rule(
     replica: &Replica,
     before: Option<&(LogIndex, Membership)>,

@@ -14,8 +14,9 @@
 //! | no acknowledged write is lost | `acknowledgements` | `async-replication-ack` |
 //! | membership changes are safe | `members` | `membership-two-at-once` |
 //!
-//! Oracles see the nodes' internal state, which a real run cannot. A violation makes the run invalid immediately, even if no
-//! client has noticed. `checks = "black-box"` in a campaign turns the oracles off. Each oracle costs O(1) map operations per entry, message or step.
+//! Oracles see the nodes' internal state, which a real run cannot. A violation makes the run
+//! invalid immediately, even if no client has noticed. `checks = "black-box"` in a campaign turns
+//! the oracles off. Each oracle costs O(1) map operations per entry, message or step.
 
 mod acknowledgements;
 mod commits;
@@ -37,9 +38,11 @@ use labrys_store::server::Replica;
 pub enum Property {
     /// At most one leader per term (Raft paper, section 5.2).
     ElectionSafety,
-    /// No later term has a leader while a leader serves reads under its lease (thesis, section 6.4.1).
+    /// No later term has a leader while a leader serves reads under its lease (thesis, section
+    /// 6.4.1).
     ExclusiveLease,
-    /// Entries with the same index and term are identical, and so are all entries before them (5.3).
+    /// Entries with the same index and term are identical, and so are all entries before them
+    /// (5.3).
     LogMatching,
     /// A leader has every previously committed entry (5.4).
     LeaderCompleteness,
@@ -47,17 +50,18 @@ pub enum Property {
     StateMachineSafety,
     /// A process's commit index never decreases.
     CommitNeverFalls,
-    /// A leader commits an entry by counting its replicas only if the entry is from the leader's own term (5.4.2).
+    /// A leader commits an entry by counting its replicas only if the entry is from the leader's
+    /// own term (5.4.2).
     CommitOfOwnTerm,
-    /// Terms, votes and acknowledged entries are durable before a message reveals them, and entries are durable on a majority
-    /// before they are committed (5.1, 5.2, 5.3).
+    /// Terms, votes and acknowledged entries are durable before a message reveals them, and entries
+    /// are durable on a majority before they are committed (5.1, 5.2, 5.3).
     DurableBeforePromised,
     /// Durable state survives a restart.
     DurableIsKept,
     /// An acknowledged write is committed and is never lost.
     NothingAcknowledgedIsLost,
-    /// The membership changes by one node at a time or through a joint configuration, and only after the leader has committed an entry of
-    /// its own term (thesis, chapter 4).
+    /// The membership changes by one node at a time or through a joint configuration, and only
+    /// after the leader has committed an entry of its own term (thesis, chapter 4).
     SafeMemberChanges,
 }
 
@@ -114,7 +118,8 @@ pub(crate) struct Oracles {
     leaders: leaders::Leaders,
     states: states::States,
     commits: commits::Commits,
-    /// Public so that the simulator can report disk events directly to this oracle, the only one that needs them.
+    /// Public so that the simulator can report disk events directly to this oracle, the only one
+    /// that needs them.
     pub durability: durability::Durability,
     acknowledgements: acknowledgements::Acknowledgements,
     members: members::Members,
@@ -140,7 +145,8 @@ impl Oracles {
         let status = replica.raft().status();
         let what = self.elections.stepped(node, &status);
         self.note(at_ns, Property::ElectionSafety, what);
-        // Check before recording this step's commits: a new leader must have the entries committed before it.
+        // Check before recording this step's commits: a new leader must have the entries committed
+        // before it.
         let what = self.leaders.stepped(node, replica, &status, self.commits.last());
         self.note(at_ns, Property::LeaderCompleteness, what);
         let committed_before = self.commits.count();
@@ -148,7 +154,8 @@ impl Oracles {
             self.commits.stepped(node, status.commit, |index| replica.raft().term_at(index));
         self.note(at_ns, Property::CommitNeverFalls, decrease);
         self.note(at_ns, Property::StateMachineSafety, conflict);
-        // This leader is the first node to commit this index, so it must have counted the replicas itself.
+        // This leader is the first node to commit this index, so it must have counted the replicas
+        // itself.
         if status.role == Role::Leader && status.commit.0 > committed_before {
             let what = commits::check_commit_term(node, replica, &status);
             self.note(at_ns, Property::CommitOfOwnTerm, what);

@@ -1,6 +1,6 @@
-//! State-machine safety: nodes that have applied the same number of entries are in the same state (Raft paper, section 5.4.3). States are
-//! compared by digest. The digest at an index is a hash of all entries up to that index, of their results, and of the changes that they
-//! made.
+//! State-machine safety: nodes that have applied the same number of entries are in the same state
+//! (Raft paper, section 5.4.3). States are compared by digest. The digest at an index is a hash of
+//! all entries up to that index, of their results, and of the changes that they made.
 
 use std::collections::BTreeMap;
 
@@ -22,7 +22,12 @@ impl States {
         self.applied.insert(node, replica.raft().status().snapshot.0.saturating_sub(1));
     }
 
-    pub(super) fn stepped(&mut self, node: usize, machine: &Machine, status: &Status) -> Option<String> {
+    pub(super) fn stepped(
+        &mut self,
+        node: usize,
+        machine: &Machine,
+        status: &Status,
+    ) -> Option<String> {
         let before = self.applied.insert(node, status.applied.0).unwrap_or(0);
         let mut what = None;
         for index in before + 1..=status.applied.0 {
@@ -31,7 +36,8 @@ impl States {
             let (first, first_node) = *self.digests.entry(index).or_insert((digest, node));
             if first != digest && what.is_none() {
                 what = Some(format!(
-                    "after entry {index}, the state digest of n{} is {digest:016x}, but that of n{} was {first:016x}",
+                    "after entry {index}, the state digest of n{} is {digest:016x}, but that of \
+                     n{} was {first:016x}",
                     node + 1,
                     first_node + 1
                 ));

@@ -1,11 +1,13 @@
-//! Scenarios: scripted simulations of examples from the literature, with the expected verdicts for the correct store and a
-//! defective one.
+//! Scenarios: scripted simulations of examples from the literature, with the expected verdicts for
+//! the correct store and a defective one.
 //!
-//! A scenario is a file, `store/simulator/scenarios/NAME.toml`, with a two-paragraph explanation, test options, a script (see `step`) and the
-//! expected results. A scenario uses no randomness. Every latency is fixed (1 ms per message), and the election timeout defaults to 10 s,
-//! so that elections normally happen only when the script triggers them: `elect n2` advances n2's clock past its timeout. Pre-vote and
-//! check-quorum are off by default, as in section 5 of the Raft paper. The ordinary checkers and oracles give the verdict. The run
-//! continues after a violation, to show its consequences.
+//! A scenario is a file, `store/simulator/scenarios/NAME.toml`, with a two-paragraph explanation,
+//! test options, a script (see `step`) and the expected results. A scenario uses no randomness.
+//! Every latency is fixed (1 ms per message), and the election timeout defaults to 10 s, so that
+//! elections normally happen only when the script triggers them: `elect n2` advances n2's clock
+//! past its timeout. Pre-vote and check-quorum are off by default, as in section 5 of the Raft
+//! paper. The ordinary checkers and oracles give the verdict. The run continues after a violation,
+//! to show its consequences.
 
 mod runner;
 mod step;
@@ -31,7 +33,8 @@ static FILES: Dir<'_> = include_dir!("$CARGO_MANIFEST_DIR/scenarios");
 
 /// The name and file contents of each built-in scenario.
 pub static SCENARIOS: LazyLock<Vec<(&str, &str)>> = LazyLock::new(|| {
-    let named = |file: &'static File<'_>| Some((file.path().file_stem()?.to_str()?, file.contents_utf8()?));
+    let named =
+        |file: &'static File<'_>| Some((file.path().file_stem()?.to_str()?, file.contents_utf8()?));
     FILES.files().filter_map(named).collect()
 });
 
@@ -48,7 +51,8 @@ pub struct Scenario {
     /// Test options, such as `nodes` and `option`.
     #[serde(default)]
     pub options: TestOptions,
-    /// Whether a leader sends one entry at a time and waits for its reply, so that the script can intervene between entries.
+    /// Whether a leader sends one entry at a time and waits for its reply, so that the script can
+    /// intervene between entries.
     #[serde(default)]
     pub one_entry_per_message: bool,
     /// One step per line. Blank lines and `#` comments are ignored.
@@ -97,14 +101,16 @@ impl Scenario {
 
     /// Parses a scenario file. `name` is used in error messages.
     pub fn parse(name: &str, text: &str) -> Result<Scenario> {
-        let scenario: Scenario = toml::from_str(text).with_context(|| format!("scenario `{name}`"))?;
+        let scenario: Scenario =
+            toml::from_str(text).with_context(|| format!("scenario `{name}`"))?;
         scenario.steps()?;
         Ok(scenario)
     }
 
     /// Returns the script's lines, without comments and blank lines.
     pub fn lines(&self) -> impl Iterator<Item = &str> {
-        let lines = self.script.lines().map(|line| line.split('#').next().unwrap_or_default().trim());
+        let lines =
+            self.script.lines().map(|line| line.split('#').next().unwrap_or_default().trim());
         lines.filter(|line| !line.is_empty())
     }
 
@@ -112,7 +118,9 @@ impl Scenario {
     pub fn expectation(&self, defects: &[String]) -> Option<Validity> {
         match defects {
             [] => Some(self.expected),
-            [one] => self.defect.iter().find(|known| known.name == *one).map(|known| known.expected),
+            [one] => {
+                self.defect.iter().find(|known| known.name == *one).map(|known| known.expected)
+            }
             _ => None,
         }
     }

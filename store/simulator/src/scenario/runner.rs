@@ -69,7 +69,10 @@ const OPERATION_WAIT_MS: u64 = 5_000;
 const ELECTION_MS: u64 = 50;
 
 impl ScriptRunner {
-    pub fn new(config: &crate::Config, one_entry_per_message: bool) -> Result<ScriptRunner, ConfigError> {
+    pub fn new(
+        config: &crate::Config,
+        one_entry_per_message: bool,
+    ) -> Result<ScriptRunner, ConfigError> {
         let options_for_node = node_options(config)?;
         let options = |id| {
             let mut options = options_for_node(id);
@@ -78,7 +81,8 @@ impl ScriptRunner {
             }
             options
         };
-        let mut world = World::new(config, client_options(&config.test)?, options, &Schedule::default());
+        let mut world =
+            World::new(config, client_options(&config.test)?, options, &Schedule::default());
         world.trace.is_kept = true;
         world.origin_ns = 0;
         world.is_exact = true;
@@ -96,7 +100,8 @@ impl ScriptRunner {
 
     /// Executes a step and records its result.
     pub fn perform(&mut self, line: String, step: ScriptLine) -> Result<(), String> {
-        // Advance time slightly: if one operation started at the instant another ended, the checker would treat them as concurrent.
+        // Advance time slightly: if one operation started at the instant another ended, the checker
+        // would treat them as concurrent.
         self.advance(STEP_GAP_NS);
         let at_ns = self.world.now_ns;
         self.is_settled = step == ScriptLine::Settle || (self.is_settled && !changes_faults(&step));
@@ -122,7 +127,8 @@ impl ScriptRunner {
                 self.begin_interval(node, "cut off");
             }
             ScriptLine::Split(one, other) => {
-                let pairs = one.iter().flat_map(|a| other.iter().flat_map(|b| [(*a, *b), (*b, *a)]));
+                let pairs =
+                    one.iter().flat_map(|a| other.iter().flat_map(|b| [(*a, *b), (*b, *a)]));
                 self.cut(pairs.collect());
                 one.iter().for_each(|node| self.begin_interval(*node, "partitioned"));
             }
@@ -137,7 +143,11 @@ impl ScriptRunner {
             }
             ScriptLine::PauseMidway(node) => {
                 self.begin_interval(node, "paused");
-                self.world.pending_faults.entry(node).or_default().push((SCRIPT, ProcessFault::Pause));
+                self.world
+                    .pending_faults
+                    .entry(node)
+                    .or_default()
+                    .push((SCRIPT, ProcessFault::Pause));
             }
             ScriptLine::Resume(node) => self.resume(node),
             ScriptLine::Kill(node) => self.end_process(node, false, "down"),
@@ -175,7 +185,8 @@ impl ScriptRunner {
                     leader,
                     &format!("removal of n{} requested", member + 1),
                 );
-                self.world.request(leader, ClientRequest::Change(Change::Remove { id: id_of(member) }));
+                self.world
+                    .request(leader, ClientRequest::Change(Change::Remove { id: id_of(member) }));
             }
             ScriptLine::ExpectLeader(node) => return Ok(self.expect_leader(node)),
             ScriptLine::Advance(ms) => self.advance(ms * MILLISECOND),
@@ -189,7 +200,8 @@ impl ScriptRunner {
         self.advance_until(until_ns, |_| false);
     }
 
-    /// Advances the simulation until `condition` holds or the time reaches `until_ns`. Returns whether the condition holds.
+    /// Advances the simulation until `condition` holds or the time reaches `until_ns`. Returns
+    /// whether the condition holds.
     fn advance_until(&mut self, until_ns: u64, condition: impl Fn(&ScriptRunner) -> bool) -> bool {
         self.world.event_queue.push(until_ns, Event::Schedule);
         loop {
@@ -231,7 +243,9 @@ impl ScriptRunner {
         let leads = move |runner: &ScriptRunner| runner.world.leads(node);
         let before = self.world.term_of(node);
         let until_ns = self.world.now_ns + ELECTION_MS * MILLISECOND;
-        if self.advance_until(until_ns, |runner| leads(runner) && runner.world.term_of(node) > before) {
+        if self
+            .advance_until(until_ns, |runner| leads(runner) && runner.world.term_of(node) > before)
+        {
             return format!("n{} leads term {}", node + 1, self.world.term_of(node));
         }
         format!("n{} is not elected", node + 1)
@@ -278,8 +292,10 @@ impl ScriptRunner {
 
     fn end_intervals(&mut self, is_selected: impl Fn(&Interval) -> bool) {
         let now_ns = self.world.now_ns;
-        let open =
-            self.intervals.iter_mut().filter(|interval| interval.to_ns.is_none() && is_selected(interval));
+        let open = self
+            .intervals
+            .iter_mut()
+            .filter(|interval| interval.to_ns.is_none() && is_selected(interval));
         open.for_each(|interval| interval.to_ns = Some(now_ns));
     }
 
@@ -291,7 +307,9 @@ impl ScriptRunner {
         held.into_iter().for_each(|(from, to)| self.world.release_link(from, to));
         self.world.nodes.iter_mut().for_each(|node| node.slow_sync_ns = 0);
         self.world.lost_replies.clear();
-        self.end_intervals(|interval| matches!(&*interval.label, "cut off" | "partitioned" | "slow disk"));
+        self.end_intervals(|interval| {
+            matches!(&*interval.label, "cut off" | "partitioned" | "slow disk")
+        });
     }
 
     fn resume(&mut self, node: usize) {
@@ -335,7 +353,8 @@ impl ScriptRunner {
                 self.restart(node);
             }
         }
-        let timeout_ns = u64::try_from(self.world.config.recovery_timeout.as_nanos()).unwrap_or(u64::MAX);
+        let timeout_ns =
+            u64::try_from(self.world.config.recovery_timeout.as_nanos()).unwrap_or(u64::MAX);
         let until_ns = self.world.now_ns.saturating_add(timeout_ns);
         self.advance_until(until_ns, |runner| runner.world.members_have_converged());
         self.world.describe_nodes()
@@ -379,15 +398,17 @@ fn changes_faults(step: &ScriptLine) -> bool {
 }
 
 impl World {
-    /// Returns whether all members in the newest leader's configuration follow that leader and have applied every entry that it has
-    /// committed. Removed nodes are ignored.
+    /// Returns whether all members in the newest leader's configuration follow that leader and have
+    /// applied every entry that it has committed. Removed nodes are ignored.
     fn members_have_converged(&self) -> bool {
         let Some((_, leader)) = self.leading().first().copied() else { return false };
-        let (Some(newest), Some(process)) = (self.status_of(leader), &self.nodes[leader].process) else {
+        let (Some(newest), Some(process)) = (self.status_of(leader), &self.nodes[leader].process)
+        else {
             return false;
         };
         let has_converged = |status: Status| {
-            (status.term, status.leader) == (newest.term, newest.leader) && status.applied >= newest.commit
+            (status.term, status.leader) == (newest.term, newest.leader)
+                && status.applied >= newest.commit
         };
         process.replica.raft().membership().members().into_iter().all(|member| {
             let node = position(member);

@@ -109,7 +109,9 @@ impl ScriptLine {
             ["power-cut", one] => ScriptLine::PowerCut(node(one)?),
             ["restart", one] => ScriptLine::Restart(node(one)?),
             ["slow-disk", one, by] => ScriptLine::SlowDisk(node(one)?, milliseconds(by)?),
-            ["lose", "the", "reply", "to", client_name] => ScriptLine::LoseReply(client(client_name)?),
+            ["lose", "the", "reply", "to", client_name] => {
+                ScriptLine::LoseReply(client(client_name)?)
+            }
             ["clock", one, by] => ScriptLine::Clock(
                 node(one)?,
                 milliseconds(by.strip_prefix('+').ok_or("clocks only jump ahead: +5s")?)?,
@@ -137,7 +139,8 @@ fn numbered(word: &str, letter: char) -> Option<usize> {
 
 /// Parses a duration such as `100ms` or `5s`.
 fn milliseconds(word: &str) -> Result<u64, String> {
-    let (digits, unit) = word.split_at(word.find(|c: char| !c.is_ascii_digit()).unwrap_or(word.len()));
+    let (digits, unit) =
+        word.split_at(word.find(|c: char| !c.is_ascii_digit()).unwrap_or(word.len()));
     let duration = match (digits.parse::<u32>(), unit) {
         (Ok(number), "ms") => Duration::from_millis(u64::from(number)),
         (Ok(number), "s") => Duration::from_secs(u64::from(number)),
@@ -154,8 +157,9 @@ fn percent(word: &str) -> Result<i32, String> {
 }
 
 fn operation(words: &[&str]) -> Result<Op, String> {
-    let number =
-        |word: &str| word.parse::<i64>().map(Value::Int).map_err(|_| format!("`{word}` is not an integer"));
+    let number = |word: &str| {
+        word.parse::<i64>().map(Value::Int).map_err(|_| format!("`{word}` is not an integer"))
+    };
     let (f, key, value) = match words {
         ["read", key] => ("read", key, Value::Nil),
         ["write", key, value] => ("write", key, number(value)?),
@@ -181,10 +185,19 @@ mod tests {
         assert_eq!(ScriptLine::parse("cut n1 -> n3", 3), Ok(ScriptLine::Cut(0, 2)));
         assert_eq!(ScriptLine::parse("slow-disk n2 500ms", 3), Ok(ScriptLine::SlowDisk(1, 500)));
         assert_eq!(ScriptLine::parse("clock n2 +5s", 3), Ok(ScriptLine::Clock(1, 5_000)));
-        assert_eq!(ScriptLine::parse("cut n1 n2 | n3", 3), Ok(ScriptLine::Split(vec![0, 1], vec![2])));
+        assert_eq!(
+            ScriptLine::parse("cut n1 n2 | n3", 3),
+            Ok(ScriptLine::Split(vec![0, 1], vec![2]))
+        );
         assert_eq!(ScriptLine::parse("drift n1 -20%", 3), Ok(ScriptLine::Drift(0, -20)));
-        assert_eq!(ScriptLine::parse("pause n1 in its next step", 3), Ok(ScriptLine::PauseMidway(0)));
-        assert_eq!(ScriptLine::parse("remove n3 at n1", 3), Ok(ScriptLine::Remove { member: 2, leader: 0 }));
+        assert_eq!(
+            ScriptLine::parse("pause n1 in its next step", 3),
+            Ok(ScriptLine::PauseMidway(0))
+        );
+        assert_eq!(
+            ScriptLine::parse("remove n3 at n1", 3),
+            Ok(ScriptLine::Remove { member: 2, leader: 0 })
+        );
         let op = Op::new("write", Value::Int(1)).on_key(Value::from("x"));
         assert_eq!(
             ScriptLine::parse("client c1 at n2: write x 1", 3),

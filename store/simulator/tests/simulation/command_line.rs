@@ -17,7 +17,8 @@ fn sim(directory: &Path, options: &str) -> Finished {
     run(
         directory,
         &format!(
-            "sim --swarm false --time-limit 5s --nemesis-interval 500ms --rate 100 --out runs --nemesis all {options}"
+            "sim --swarm false --time-limit 5s --nemesis-interval 500ms --rate 100 --out runs \
+             --nemesis all {options}"
         ),
     )
 }
@@ -30,11 +31,15 @@ fn latest(directory: &Path, file: &str) -> String {
 fn the_first_random_run_that_fails_is_recorded_replayed_and_shrunk() {
     let directory = tempfile::tempdir().unwrap();
     let directory = directory.path();
-    let series = "sim --test-count 50 --time-limit 5s --json --out runs --defect follower-acks-before-fsync";
+    let series =
+        "sim --test-count 50 --time-limit 5s --json --out runs --defect follower-acks-before-fsync";
     let report = run(directory, series).expect_code(INVALID).json();
     assert_eq!(report["runs_not_valid"].as_array().map(Vec::len), Some(1), "{report}");
     let history = latest(directory, "history.jsonl");
-    assert!(history.contains("durable-before-promised"), "what only an oracle saw must be in the history");
+    assert!(
+        history.contains("durable-before-promised"),
+        "what only an oracle saw must be in the history"
+    );
     run(directory, "sim runs/latest").expect_code(INVALID);
     assert!(history == latest(directory, "history.jsonl"), "the repetition differs");
     run(directory, "shrink runs/latest --runs 10 --repeat 2").expect_code(0);
@@ -45,8 +50,8 @@ fn the_first_random_run_that_fails_is_recorded_replayed_and_shrunk() {
 #[test]
 fn what_needs_real_programs_is_refused() {
     let directory = tempfile::tempdir().unwrap();
-    let fault =
-        "faults = [{ at-ms = 1, duration-ms = 1, kind = 'disk', target = 'one', fault = 'reads-fail' }]";
+    let fault = "faults = [{ at-ms = 1, duration-ms = 1, kind = 'disk', target = 'one', fault = \
+                 'reads-fail' }]";
     fs::write(directory.path().join("faults.toml"), fault).unwrap();
     for options in [
         "--nemesis application",
@@ -55,7 +60,8 @@ fn what_needs_real_programs_is_refused() {
         "--system etcd",
         "--workload mine.py",
     ] {
-        run(directory.path(), &format!("sim {options}")).expect_one_clear_error(USAGE, &["Use `labrys sim`"]);
+        run(directory.path(), &format!("sim {options}"))
+            .expect_one_clear_error(USAGE, &["Use `labrys sim`"]);
     }
 }
 
@@ -63,9 +69,11 @@ fn what_needs_real_programs_is_refused() {
 fn random_faults_expose_an_early_lease_expiry_to_clients() {
     let directory = tempfile::tempdir().unwrap();
     fs::write(directory.path().join("black-box.toml"), "checks = 'black-box'").unwrap();
-    let leases = "sim black-box.toml --swarm true --workload lease --seed 1 --test-count 5 --out runs";
+    let leases =
+        "sim black-box.toml --swarm true --workload lease --seed 1 --test-count 5 --out runs";
     run(directory.path(), leases).expect_code(0);
-    let defective = run(directory.path(), &format!("{leases} --defect lease-revoked-by-old-leader"));
+    let defective =
+        run(directory.path(), &format!("{leases} --defect lease-revoked-by-old-leader"));
     let printed = defective.expect_code(INVALID).stderr;
     assert!(printed.contains("lease-ttl is violated"), "{printed}");
 }
@@ -74,12 +82,16 @@ fn random_faults_expose_an_early_lease_expiry_to_clients() {
 fn results_do_not_depend_on_the_number_of_jobs() {
     let directory = tempfile::tempdir().unwrap();
     let report = |jobs: u64| {
-        let options = format!("--test-count 12 --json --keep-going --defect quorum-off-by-one --jobs {jobs}");
+        let options =
+            format!("--test-count 12 --json --keep-going --defect quorum-off-by-one --jobs {jobs}");
         sim(directory.path(), &options).expect_code(INVALID).json()
     };
     let alone = report(1);
     assert_eq!(alone["runs"], 12);
-    assert!(alone["runs_not_valid"].as_array().is_some_and(|not_valid| !not_valid.is_empty()), "{alone}");
+    assert!(
+        alone["runs_not_valid"].as_array().is_some_and(|not_valid| !not_valid.is_empty()),
+        "{alone}"
+    );
     assert_ne!(alone["histories_crc32c"], 0);
     assert_eq!(alone, report(4), "the results and the checksum of all histories must be equal");
 }
@@ -88,8 +100,8 @@ fn results_do_not_depend_on_the_number_of_jobs() {
 fn a_failed_run_has_a_picture_of_its_last_messages_and_a_valid_one_has_none() {
     let directory = tempfile::tempdir().unwrap();
     let directory = directory.path();
-    let options =
-        "--seed 1 --swarm false --time-limit 3s --nemesis all --nemesis-interval 2s --rate 100 --out runs";
+    let options = "--seed 1 --swarm false --time-limit 3s --nemesis all --nemesis-interval 2s \
+        --rate 100 --out runs";
     run(directory, &format!("sim {options} --defect quorum-off-by-one")).expect_code(INVALID);
     let drawn = latest(directory, "messages.svg");
     for part in ["seed 1 with quorum-off-by-one: until ", "leads term", "ll-arrow\""] {
@@ -110,7 +122,9 @@ fn scenarios_are_built_in_and_listed() {
     let directory = tempfile::tempdir().unwrap();
     let listed = listed(directory.path());
     let names: Vec<&str> = listed.iter().map(|known| known["name"].as_str().unwrap()).collect();
-    run(directory.path(), "scenario figure-9").expect_code(USAGE).expect_words(&["Did you mean `figure-"]);
+    run(directory.path(), "scenario figure-9")
+        .expect_code(USAGE)
+        .expect_words(&["Did you mean `figure-"]);
     let list = run(directory.path(), "scenario").expect_code(0).expect_words(&names);
     list.expect_words(&["--defect commit-prior-term-by-count"]);
 }
@@ -119,9 +133,12 @@ fn scenarios_are_built_in_and_listed() {
 fn the_exit_code_of_a_scenario_is_that_of_its_verdict_and_it_leaves_a_picture() {
     let directory = tempfile::tempdir().unwrap();
     run(directory.path(), "scenario figure-8").expect_code(0).expect_words(&["VALID, as expected"]);
-    run(directory.path(), "scenario figure-8 --defect commit-prior-term-by-count --svg 8.svg --out 8")
-        .expect_code(INVALID)
-        .expect_words(&["commit-of-own-term"]);
+    run(
+        directory.path(),
+        "scenario figure-8 --defect commit-prior-term-by-count --svg 8.svg --out 8",
+    )
+    .expect_code(INVALID)
+    .expect_words(&["commit-of-own-term"]);
     let drawn = fs::read_to_string(directory.path().join("8.svg")).unwrap();
     assert!(drawn.contains("figure-8 with commit-prior-term-by-count"));
     let mut files = names_in(directory.path().join("8"));
@@ -133,9 +150,12 @@ fn the_exit_code_of_a_scenario_is_that_of_its_verdict_and_it_leaves_a_picture() 
 fn explore_counts_states_and_draws_a_violation() {
     let directory = tempfile::tempdir().unwrap();
     let explore = |arguments: &str| run(directory.path(), &format!("explore {arguments}"));
-    explore("--nodes 2").expect_code(0).expect_words(&["every state within these bounds was checked"]);
-    let found =
-        explore("--terms 1 --defect quorum-off-by-one --svg found.svg --json").expect_code(INVALID).json();
+    explore("--nodes 2")
+        .expect_code(0)
+        .expect_words(&["every state within these bounds was checked"]);
+    let found = explore("--terms 1 --defect quorum-off-by-one --svg found.svg --json")
+        .expect_code(INVALID)
+        .json();
     assert_eq!(found["violation"]["property"], "election-safety");
     let drawn = fs::read_to_string(directory.path().join("found.svg")).unwrap();
     assert!(drawn.contains("election-safety violated with quorum-off-by-one, in 2 steps"));
@@ -148,13 +168,16 @@ fn a_scenario_file_runs_and_an_invalid_step_is_rejected() {
     let directory = tempfile::tempdir().unwrap();
     let run = |script: &str| {
         let head = "name = \"mine\"\ntitle = \"mine\"\nexpected = \"valid\"\nexplanation = []\n";
-        fs::write(directory.path().join("mine.toml"), format!("{head}script = {script:?}\n")).unwrap();
+        fs::write(directory.path().join("mine.toml"), format!("{head}script = {script:?}\n"))
+            .unwrap();
         run(directory.path(), "scenario mine.toml")
     };
-    let script =
-        "start all\nelect n2\nclient c1 at n2: write x 1\nwait for c1\nclient c1 at n2: read x\nwait for c1";
+    let script = "start all\nelect n2\nclient c1 at n2: write x 1\nwait for c1\n\
+        client c1 at n2: read x\nwait for c1";
     run(script).expect_code(0);
-    run("start all\nelect n4").expect_code(USAGE).expect_words(&["step 2: `n4` is not a node. Use n1 to n3"]);
+    run("start all\nelect n4")
+        .expect_code(USAGE)
+        .expect_words(&["step 2: `n4` is not a node. Use n1 to n3"]);
 }
 
 #[test]
@@ -163,12 +186,15 @@ fn the_exploration_picture_in_the_docs_is_up_to_date() {
     let directory = tempfile::tempdir().unwrap();
     let images = root().join("docs/images");
     let same = |drawn: &str, committed: &Path, command: &str| {
-        let [drawn, committed] =
-            [directory.path().join(drawn), committed.to_owned()].map(|file| fs::read(file).unwrap());
-        assert!(drawn == committed, "draw again with `cargo xtask store {command}`, and review the picture");
+        let [drawn, committed] = [directory.path().join(drawn), committed.to_owned()]
+            .map(|file| fs::read(file).unwrap());
+        assert!(
+            drawn == committed,
+            "draw again with `cargo xtask store {command}`, and review the picture"
+        );
     };
-    let options =
-        "explore --terms 4 --timeouts 5 --from-leader --defect commit-prior-term-by-count --svg found.svg";
+    let options = "explore --terms 4 --timeouts 5 --from-leader --defect \
+        commit-prior-term-by-count --svg found.svg";
     run(directory.path(), options).expect_code(INVALID);
     same("found.svg", &images.join("explored-figure-8.svg"), options);
 }
@@ -176,14 +202,19 @@ fn the_exploration_picture_in_the_docs_is_up_to_date() {
 #[test]
 fn the_documentation_has_every_scenario_with_its_title_its_defects_and_its_picture() {
     let text = fs::read_to_string(root().join("docs/scenarios.md")).unwrap();
-    let rows = text.lines().filter_map(|line| Some((line.strip_prefix("| [`")?.split_once("`](")?.0, line)));
+    let rows = text
+        .lines()
+        .filter_map(|line| Some((line.strip_prefix("| [`")?.split_once("`](")?.0, line)));
     let rows: BTreeMap<&str, &str> = rows.collect();
     let directory = tempfile::tempdir().unwrap();
     for known in listed(directory.path()) {
         let name = known["name"].as_str().unwrap();
-        let row = rows.get(name).unwrap_or_else(|| panic!("docs/scenarios.md has no row for {name}"));
-        let mut words =
-            vec![format!("(images/scenarios/{name}.svg)"), known["title"].as_str().unwrap().to_owned()];
+        let row =
+            rows.get(name).unwrap_or_else(|| panic!("docs/scenarios.md has no row for {name}"));
+        let mut words = vec![
+            format!("(images/scenarios/{name}.svg)"),
+            known["title"].as_str().unwrap().to_owned(),
+        ];
         for defect in known["defects"].as_array().unwrap() {
             let named = defect["seen-by"].as_array().unwrap().iter().chain([&defect["name"]]);
             words.extend(named.map(|named| format!("`{}`", named.as_str().unwrap())));

@@ -1,12 +1,13 @@
-//! Tests that each defect's campaign exposes the defect in the simulator, and that the correct store passes the same campaigns. This is a
-//! fast subset of `cargo xtask defects --in-process`.
+//! Tests that each defect's campaign exposes the defect in the simulator, and that the correct
+//! store passes the same campaigns. This is a fast subset of `cargo xtask defects --in-process`.
 
 use std::time::Duration;
 
 use labrys_seed::Seed;
 use labrys_store_simulator::defects::{DEFECTS, DefectFile, SearchBudget, search};
 
-/// Defects that a search finds quickly, chosen to exercise different kinds of faults, oracles and liveness checks.
+/// Defects that a search finds quickly, chosen to exercise different kinds of faults, oracles and
+/// liveness checks.
 const QUICK: &[&str] = &[
     "commit-index-not-min",
     "unclean-election",
@@ -35,7 +36,10 @@ fn every_defect_has_a_simulated_campaign_or_a_reason_for_having_none() {
         }
         match file.simulated(Seed(1), true).expect(name) {
             Some(config) => {
-                assert_eq!((config.test.defect, file.not_simulated()), (vec![name.to_owned()], None));
+                assert_eq!(
+                    (config.test.defect, file.not_simulated()),
+                    (vec![name.to_owned()], None)
+                );
                 let correct = file.simulated(Seed(1), false).expect(name).expect("a campaign");
                 assert!(correct.test.defect.is_empty());
             }

@@ -1,5 +1,5 @@
-//! Exhaustive exploration of tiny clusters: the correct Raft core violates no property, each defect is found, and `docs/scenarios.md`
-//! quotes the right numbers.
+//! Exhaustive exploration of tiny clusters: the correct Raft core violates no property, each defect
+//! is found, and `docs/scenarios.md` quotes the right numbers.
 
 use std::fs;
 use std::path::Path;
@@ -10,8 +10,8 @@ fn bounds(nodes: usize, highest_term: u64, restarts: u8) -> Bounds {
     Bounds { nodes, highest_term, restarts, ..Bounds::default() }
 }
 
-/// Returns bounds that are wide enough to reach figure 8 of the Raft paper: n1 starts as the leader of term 1, and later elections may
-/// go up to term 4.
+/// Returns bounds that are wide enough to reach figure 8 of the Raft paper: n1 starts as the leader
+/// of term 1, and later elections may go up to term 4.
 fn figure_8() -> Bounds {
     Bounds { from_leader: true, timeouts: Some(5), ..bounds(3, 4, 0) }
 }
@@ -93,21 +93,29 @@ fn three_nodes_are_safe_in_every_state_up_to_term_3() {
 /// Checks that `defect` is found as documented. Returns the counterexample, one step per line.
 fn assert_found(bounds: &Bounds, defect: Defect, property: &str) -> String {
     let explored = explored(bounds, [defect]);
-    let found =
-        explored.violation.unwrap_or_else(|| panic!("{defect} is not found: {:?}", explored.by_depth));
+    let found = explored
+        .violation
+        .unwrap_or_else(|| panic!("{defect} is not found: {:?}", explored.by_depth));
     assert_eq!(found.property, property, "{}", found.what);
     let steps = found.steps.len();
     let states = grouped(explored.states);
-    assert_documented(&format!("| `{defect}` | `{}` | `{property}` | {steps} | {states} |", options(bounds)));
+    assert_documented(&format!(
+        "| `{defect}` | `{}` | `{property}` | {steps} | {states} |",
+        options(bounds)
+    ));
     assert_eq!(found.trace.marks.last().map(|mark| mark.at_ns), Some(steps as u64 * 1_000_000));
-    let numbered = found.steps.iter().enumerate().map(|(number, step)| format!("{:>4}  {step}", number + 1));
+    let numbered =
+        found.steps.iter().enumerate().map(|(number, step)| format!("{:>4}  {step}", number + 1));
     numbered.collect::<Vec<_>>().join("\n")
 }
 
 #[test]
 fn figure_8_is_found_on_three_nodes_with_a_shortest_counterexample() {
     let steps = assert_found(&figure_8(), Defect::CommitPriorTermByCount, "leader-completeness");
-    assert!(documentation().contains(&steps), "docs/scenarios.md has a different counterexample:\n{steps}");
+    assert!(
+        documentation().contains(&steps),
+        "docs/scenarios.md has a different counterexample:\n{steps}"
+    );
 }
 
 #[test]

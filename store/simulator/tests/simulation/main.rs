@@ -1,6 +1,9 @@
 //! The simulator's integration tests, in one binary.
 
-#![allow(clippy::disallowed_methods, reason = "only the simulation must not observe the real world")]
+#![allow(
+    clippy::disallowed_methods,
+    reason = "only the simulation must not observe the real world"
+)]
 
 mod command_line;
 #[path = "../../../../tests/common/mod.rs"]

@@ -1,5 +1,5 @@
-//! Complete simulated runs: they are deterministic, the correct store is always valid, and each oracle (a check of the nodes'
-//! internal state) detects a defect.
+//! Complete simulated runs: they are deterministic, the correct store is always valid, and each
+//! oracle (a check of the nodes' internal state) detects a defect.
 
 use std::collections::BTreeSet;
 
@@ -11,12 +11,14 @@ use labrys_store_simulator::{Ended, Simulated, run};
 
 use crate::{bytes, config};
 
-const ALL_FAULTS: &str =
-    r#"nemesis = ["partition", "pause", "kill", "power-cut", "network", "clock", "disk", "membership"]"#;
+const ALL_FAULTS: &str = r#"nemesis = ["partition", "pause", "kill", "power-cut", "network", "clock", "disk", "membership"]"#;
 
 /// Returns the number of seeds to run: `LABRYS_SIMULATION_SEEDS`, or `default`.
 fn seeds(default: u64) -> u64 {
-    std::env::var("LABRYS_SIMULATION_SEEDS").ok().and_then(|text| text.parse().ok()).unwrap_or(default)
+    std::env::var("LABRYS_SIMULATION_SEEDS")
+        .ok()
+        .and_then(|text| text.parse().ok())
+        .unwrap_or(default)
 }
 
 fn simulate(toml: &str, seed: u64) -> Simulated {
@@ -25,7 +27,8 @@ fn simulate(toml: &str, seed: u64) -> Simulated {
 }
 
 fn assert_valid(simulated: &Simulated, run: &str) {
-    let reasons: Vec<&str> = simulated.verdict.checks.iter().map(|check| check.reason.as_str()).collect();
+    let reasons: Vec<&str> =
+        simulated.verdict.checks.iter().map(|check| check.reason.as_str()).collect();
     let found = (simulated.verdict.validity, &simulated.ended);
     assert_eq!(found, (Validity::Valid, &Ended::Completed), "{run}: {reasons:#?}");
 }
@@ -34,7 +37,8 @@ fn assert_valid(simulated: &Simulated, run: &str) {
 fn a_seed_gives_the_same_history_on_any_thread() {
     for seed in 0..5 {
         let here = simulate(ALL_FAULTS, seed);
-        let there = std::thread::spawn(move || bytes(&simulate(ALL_FAULTS, seed))).join().expect("a run");
+        let there =
+            std::thread::spawn(move || bytes(&simulate(ALL_FAULTS, seed))).join().expect("a run");
         assert_eq!(bytes(&here), there, "seed {seed}");
         assert!(here.history.events().len() > 300, "seed {seed} has too few events");
         assert_ne!(bytes(&here), bytes(&simulate(ALL_FAULTS, seed + 1)));
@@ -52,7 +56,8 @@ fn a_correct_store_is_valid_under_all_faults_and_every_kind_has_an_effect() {
         families_with_effect.extend(effective.map(|fault| fault.resolved.family().to_string()));
         snapshots += simulated.snapshots_installed;
     }
-    let families = ["clock", "disk", "kill", "membership", "network", "partition", "pause", "power-cut"];
+    let families =
+        ["clock", "disk", "kill", "membership", "network", "partition", "pause", "power-cut"];
     assert_eq!(families_with_effect.iter().map(String::as_str).collect::<Vec<_>>(), families);
     assert!(snapshots > 0, "no snapshot was ever installed");
 }
@@ -85,7 +90,8 @@ fn a_correct_store_is_valid_under_each_of_these_kinds_and_they_have_effects() {
 fn with_a_short_log_partitioned_nodes_receive_snapshots() {
     let installed = |short_log: bool| -> u64 {
         let toml = format!(
-            "nemesis = [\"partition:leader\"]\n[simulation]\nrandomize-store = false\nshort-log = {short_log}"
+            "nemesis = [\"partition:leader\"]\n[simulation]\nrandomize-store = false\n\
+             short-log = {short_log}"
         );
         let of_seed = |seed| {
             let simulated = simulate(&toml, seed);
@@ -125,8 +131,10 @@ fn faults_wait_for_their_triggers_and_skipped_faults_are_reported() {
         assert!((healed..healed + 100).contains(&killed), "seed {seed}: {healed} {killed}");
         assert_eq!(applied(Family::Clock), None);
         assert_eq!(simulated.verdict.validity, Validity::Unknown, "seed {seed}");
-        let reasons: Vec<&str> = simulated.verdict.checks.iter().map(|check| check.reason.as_str()).collect();
-        let expected = "fault 4 (clock) was never injected (it waited for: after 1000000 operations completed). To accept that, add --require-effect none";
+        let reasons: Vec<&str> =
+            simulated.verdict.checks.iter().map(|check| check.reason.as_str()).collect();
+        let expected = "fault 4 (clock) was never injected (it waited for: after 1000000 \
+            operations completed). To accept that, add --require-effect none";
         assert!(reasons.contains(&expected), "seed {seed}: {reasons:#?}");
     }
 }
@@ -141,8 +149,8 @@ fn first_seen(property: Property, toml: &str) -> Option<u64> {
 
 #[test]
 fn every_oracle_detects_a_defect() {
-    // Two properties are tested elsewhere: `commit-never-falls` in a unit test, and `exclusive-lease` by the `leader-transfer`
-    // scenario.
+    // Two properties are tested elsewhere: `commit-never-falls` in a unit test, and
+    // `exclusive-lease` by the `leader-transfer` scenario.
     let table = [
         (Property::ElectionSafety, "unclean-election"),
         (Property::LogMatching, "unclean-election"),
@@ -163,13 +171,15 @@ fn every_oracle_detects_a_defect() {
 
 #[test]
 fn black_box_runs_ignore_internal_violations() {
-    // The defect violates the durability oracle in every run, but no client can observe that unless unsynced writes are actually lost.
+    // The defect violates the durability oracle in every run, but no client can observe that unless
+    // unsynced writes are actually lost.
     let toml = "nemesis = [\"none\"]\ndefect = [\"follower-acks-before-fsync\"]";
     let seen = simulate(toml, 1);
     assert_eq!((seen.verdict.validity, seen.ended), (Validity::Invalid, Ended::Violated));
     let unseen = simulate(&format!("{toml}\nchecks = \"black-box\""), 1);
     assert_eq!((unseen.verdict.validity, unseen.ended), (Validity::Valid, Ended::Completed));
-    let names: Vec<&str> = unseen.verdict.checks.iter().map(|check| check.checker.as_str()).collect();
+    let names: Vec<&str> =
+        unseen.verdict.checks.iter().map(|check| check.checker.as_str()).collect();
     assert!(names.contains(&"linearizable") && names.contains(&"no-crashes"), "{names:?}");
     for internal_check in ["oracles", "one-leader-per-term", "replicas-agree", "node-invariants"] {
         assert!(!names.contains(&internal_check), "{names:?}");
@@ -182,9 +192,11 @@ fn a_cluster_that_makes_no_progress_is_unavailable() {
         nemesis = ["power-cut", "kill"]
         option = ["snapshot-entries=5"]
         defect = ["snapshot-not-atomic-file"]"#;
-    // The first seed is known to find it. The others are there in case a change shifts the schedule.
+    // The first seed is known to find it. The others are there in case a change shifts the
+    // schedule.
     let simulated = (25..125).map(|seed| simulate(toml, seed));
-    let mut unavailable = simulated.filter(|simulated| matches!(simulated.ended, Ended::Unavailable { .. }));
+    let mut unavailable =
+        simulated.filter(|simulated| matches!(simulated.ended, Ended::Unavailable { .. }));
     let found = unavailable.next().expect("a partial snapshot keeps a node from starting");
     let check = found
         .verdict

@@ -1,4 +1,5 @@
-//! Every scenario gives its expected verdict, both with the correct store and with each defect that the scenario lists.
+//! Every scenario gives its expected verdict, both with the correct store and with each defect that
+//! the scenario lists.
 
 use labrys_checker::verdict::Validity;
 use labrys_store_simulator::scenario::{SCENARIOS, Scenario, ScenarioRun};
@@ -53,7 +54,8 @@ fn every_scenario_exposes_its_defects_as_expected() {
     for scenario in all() {
         assert!(!scenario.defect.is_empty(), "{} exposes no defect", scenario.name);
         for defect in &scenario.defect {
-            let scenario_run = scenario.run(std::slice::from_ref(&defect.name)).expect("the scenario runs");
+            let scenario_run =
+                scenario.run(std::slice::from_ref(&defect.name)).expect("the scenario runs");
             let found = (scenario_run.simulated.verdict.validity, &scenario_run.seen_by);
             if found != (defect.expected, &defect.seen_by) {
                 wrong.push(format!(
@@ -72,8 +74,10 @@ fn every_scenario_exposes_its_defects_as_expected() {
 #[test]
 fn scenarios_are_deterministic() {
     let play = || {
-        let scenario_run =
-            Scenario::named("figure-8").expect("it is built in").run(&[]).expect("the scenario runs");
+        let scenario_run = Scenario::named("figure-8")
+            .expect("it is built in")
+            .run(&[])
+            .expect("the scenario runs");
         (bytes(&scenario_run.simulated), scenario_run.steps, scenario_run.simulated.trace)
     };
     assert_eq!(play(), play());
@@ -81,11 +85,19 @@ fn scenarios_are_deterministic() {
 
 #[test]
 fn drift_beyond_the_bound_breaks_lease_reads_in_the_correct_store() {
-    let (_, text) = SCENARIOS.iter().find(|(name, _)| *name == "lease-and-drift").expect("it is built in");
-    // The extra drift changes the time of n1's last heartbeat. So instead of electing n2 with an `elect` step, let time pass until n2
-    // or n3 is elected.
+    let (_, text) =
+        SCENARIOS.iter().find(|(name, _)| *name == "lease-and-drift").expect("it is built in");
+    // The extra drift changes the time of n1's last heartbeat. So instead of electing n2 with an
+    // `elect` step, let time pass until n2 or n3 is elected.
     let slower = text.replace("drift n1 -9%", "drift n1 -40%").replace("elect n2", "advance 500ms");
-    let scenario_run =
-        Scenario::parse("slower", &slower).expect("a scenario").run(&[]).expect("the scenario runs");
-    assert_eq!(scenario_run.seen_by, ["exclusive-lease", "linearizable"], "{}", describe(&scenario_run));
+    let scenario_run = Scenario::parse("slower", &slower)
+        .expect("a scenario")
+        .run(&[])
+        .expect("the scenario runs");
+    assert_eq!(
+        scenario_run.seen_by,
+        ["exclusive-lease", "linearizable"],
+        "{}",
+        describe(&scenario_run)
+    );
 }

@@ -1,9 +1,11 @@
-//! Replays the fault schedules in `tests/schedules`, which were shrunk from failing runs. Each must still expose its defect, and the
-//! correct store must pass under the same faults.
+//! Replays the fault schedules in `tests/schedules`, which were shrunk from failing runs. Each must
+//! still expose its defect, and the correct store must pass under the same faults.
 //!
-//! A run depends on the code as well as on its schedule file. A change to the simulator or the store can shift events so that a
-//! schedule no longer exposes its defect. In that case, regenerate the file:
-//! `cargo xtask defects --in-process --only NAME --no-correct-store --schedules store/simulator/tests/schedules`.
+//! A run depends on the code as well as on its schedule file. A change to the simulator or the
+//! store can shift events so that a schedule no longer exposes its defect. In that case, regenerate
+//! the file:
+//! `cargo xtask defects --in-process --only NAME --no-correct-store --schedules
+//! store/simulator/tests/schedules`.
 
 use std::path::{Path, PathBuf};
 
@@ -17,11 +19,15 @@ const MAX_FAULTS: usize = 12;
 /// Returns the path and contents of every schedule.
 fn files() -> Vec<(PathBuf, String)> {
     let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/schedules");
-    let entries =
-        std::fs::read_dir(directory).expect("the directory").map(|entry| entry.expect("an entry").path());
+    let entries = std::fs::read_dir(directory)
+        .expect("the directory")
+        .map(|entry| entry.expect("an entry").path());
     let mut paths: Vec<PathBuf> = entries.collect();
     paths.sort();
-    paths.into_iter().map(|path| (path.clone(), std::fs::read_to_string(path).expect("a file"))).collect()
+    paths
+        .into_iter()
+        .map(|path| (path.clone(), std::fs::read_to_string(path).expect("a file")))
+        .collect()
 }
 
 #[test]
@@ -49,6 +55,10 @@ fn every_schedule_violates_its_named_property_only_with_its_defect() {
         let correct = simulate(&correct).expect(name);
         let checks = correct.verdict.checks.iter();
         let reasons: Vec<&str> = checks.map(|check| check.reason.as_str()).collect();
-        assert_eq!(correct.verdict.validity, Validity::Valid, "{name} without its defect: {reasons:#?}");
+        assert_eq!(
+            correct.verdict.validity,
+            Validity::Valid,
+            "{name} without its defect: {reasons:#?}"
+        );
     }
 }

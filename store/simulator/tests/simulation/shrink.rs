@@ -15,8 +15,9 @@ fn campaign(defect: &str, run: u64, is_defective: bool) -> Config {
 
 /// Shrinks the first failing run of a defect.
 fn shrunk(defect: &str, limits: Limits) -> (Config, Shrunk) {
-    let mut shrunk = (0..50)
-        .filter_map(|run| shrink(&campaign(defect, run, true), None, limits, &mut |_, _| ()).expect("runs"));
+    let mut shrunk = (0..50).filter_map(|run| {
+        shrink(&campaign(defect, run, true), None, limits, &mut |_, _| ()).expect("runs")
+    });
     shrunk.next().unwrap_or_else(|| panic!("{defect} does not fail in 50 runs"))
 }
 
@@ -34,7 +35,8 @@ fn a_shrunk_run_fails_in_the_same_way_is_smaller_and_reads_back_as_the_same_run(
         Some(shrunk.violation.clone())
     );
     let text = config.to_campaign("");
-    let options = Options::parse(&text, Path::new("shrunk.toml")).expect("what was written is read");
+    let options =
+        Options::parse(&text, Path::new("shrunk.toml")).expect("what was written is read");
     let read = options.resolve(Seed(0)).expect("a configuration");
     assert_eq!(read, config, "{text}");
     assert_eq!(read.simulation.violates, Some(shrunk.violation.id.checker));

@@ -1,4 +1,5 @@
-//! End-to-end tests of leases, sessions, watches and transactions: a few short runs of the correct store and of each defect.
+//! End-to-end tests of leases, sessions, watches and transactions: a few short runs of the correct
+//! store and of each defect.
 
 use labrys_checker::verdict::{CheckVerdict, Validity, Verdict};
 use labrys_store_simulator::simulate;
@@ -42,9 +43,10 @@ fn leases_expire_consistently_unless_nodes_use_their_own_clocks() {
 
 #[test]
 fn sessions_expire_consistently_unless_nodes_use_their_own_clocks() {
-    // Clients that time out abandon their sessions. In half of the runs, the session TTL is short enough for those sessions to expire
-    // before the run ends.
-    let options = "time-limit = \"60s\"\nnemesis = [\"pause\"]\nnemesis-interval = \"1s\"\noperation-timeout = \"300ms\"\nrate = 50.0";
+    // Clients that time out abandon their sessions. In half of the runs, the session TTL is short
+    // enough for those sessions to expire before the run ends.
+    let options = "time-limit = \"60s\"\nnemesis = [\"pause\"]\nnemesis-interval = \"1s\"\n\
+        operation-timeout = \"300ms\"\nrate = 50.0";
     for seed in 1..=3 {
         let verdict = run("register", options, seed);
         assert_eq!(
@@ -54,13 +56,16 @@ fn sessions_expire_consistently_unless_nodes_use_their_own_clocks() {
         );
     }
     let defective = format!("{options}\ndefect = [\"dedup-expiry-clock\"]");
-    let fails = |seed| violation::first(&run("register", &defective, seed), Some("state-machine-safety"));
+    let fails =
+        |seed| violation::first(&run("register", &defective, seed), Some("state-machine-safety"));
     assert!(holds_for_any_seed(|seed| fails(seed).is_some()));
 }
 
 #[test]
 fn watches_survive_faults_unless_they_resume_with_a_gap() {
-    let run = |seed, more: &str| run("watch", &format!("rate = 300.0\ntime-limit = \"10s\"\n{more}"), seed);
+    let run = |seed, more: &str| {
+        run("watch", &format!("rate = 300.0\ntime-limit = \"10s\"\n{more}"), seed)
+    };
     for (seed, nemesis) in [(1, "none"), (2, "kill"), (3, "pause"), (4, "partition")] {
         let verdict = run(seed, &format!("nemesis = [\"{nemesis}\"]"));
         assert_eq!(
@@ -76,11 +81,18 @@ fn watches_survive_faults_unless_they_resume_with_a_gap() {
 
 #[test]
 fn transactions_of_a_correct_store_satisfy_their_requested_level() {
-    for (workload, seed) in [("list-append", 1), ("list-append", 2), ("rw-register", 1), ("rw-register", 2)] {
+    for (workload, seed) in
+        [("list-append", 1), ("list-append", 2), ("rw-register", 1), ("rw-register", 2)]
+    {
         for level in ["strict-serializable", "strong-snapshot-isolation"] {
-            let verdict = run(workload, &format!("{TRANSACTIONS}\nconsistency = \"{level}\""), seed);
+            let verdict =
+                run(workload, &format!("{TRANSACTIONS}\nconsistency = \"{level}\""), seed);
             let reason = &check_named("isolation", &verdict).reason;
-            assert_eq!(verdict.validity, Validity::Valid, "{workload}, seed {seed}, {level}: {reason}");
+            assert_eq!(
+                verdict.validity,
+                Validity::Valid,
+                "{workload}, seed {seed}, {level}: {reason}"
+            );
         }
     }
 }
@@ -90,7 +102,10 @@ fn with_snapshot_isolation_write_skew_is_possible_and_allowed() {
     let options = format!("{TRANSACTIONS}\nconsistency = \"strong-snapshot-isolation\"");
     assert!(holds_for_any_seed(|seed| {
         let verdict = run("list-append", &options, seed);
-        check_named("isolation", &verdict).levels.as_ref().is_some_and(|levels| !levels.violated.is_empty())
+        check_named("isolation", &verdict)
+            .levels
+            .as_ref()
+            .is_some_and(|levels| !levels.violated.is_empty())
     }));
 }
 
@@ -105,25 +120,32 @@ fn each_transaction_defect_is_visible_to_clients() {
         ("write-skew", "write-skew", "txn-commit-skips-read-check"),
     ] {
         let options = format!("{TRANSACTIONS}\ndefect = [\"{defect}\"]");
-        let is_found =
-            |seed| check_named(checker, &run(workload, &options, seed)).validity == Validity::Invalid;
+        let is_found = |seed| {
+            check_named(checker, &run(workload, &options, seed)).validity == Validity::Invalid
+        };
         assert!(holds_for_any_seed(is_found), "{defect}, {workload}");
     }
-    for (workload, checker) in [("bank", "bank"), ("write-skew", "write-skew"), ("ids", "unique-ids")] {
-        let is_valid =
-            |seed| check_named(checker, &run(workload, TRANSACTIONS, seed)).validity == Validity::Valid;
+    for (workload, checker) in
+        [("bank", "bank"), ("write-skew", "write-skew"), ("ids", "unique-ids")]
+    {
+        let is_valid = |seed| {
+            check_named(checker, &run(workload, TRANSACTIONS, seed)).validity == Validity::Valid
+        };
         assert!((1..=3).all(is_valid), "{workload}");
     }
 }
 
 #[test]
 fn session_guarantees_hold_unless_followers_serve_local_reads() {
-    let options = "nemesis = [\"partition\"]\nnemesis-interval = \"1s\"\ntime-limit = \"10s\"\nrate = 100.0\nkey-count = 2\n\
-                   option = [\"clients=own-node\"]";
+    let options = "nemesis = [\"partition\"]\nnemesis-interval = \"1s\"\ntime-limit = \"10s\"\n\
+        rate = 100.0\nkey-count = 2\n\
+        option = [\"clients=own-node\"]";
     let checked = |seed, defect: &str| {
         let verdict = run("sessions", &format!("{options}\n{defect}"), seed);
         check_named("session-guarantees", &verdict).validity
     };
     assert!((1..=3).all(|seed| checked(seed, "") == Validity::Valid));
-    assert!(holds_for_any_seed(|seed| checked(seed, "defect = [\"follower-read\"]") == Validity::Invalid));
+    assert!(holds_for_any_seed(
+        |seed| checked(seed, "defect = [\"follower-read\"]") == Validity::Invalid
+    ));
 }

@@ -1,5 +1,6 @@
-//! Models written as programs must give the same verdicts on random histories as the built-in models. Each random history has its own
-//! key, so that all of them can be merged and checked at once.
+//! Models written as programs must give the same verdicts on random histories as the built-in
+//! models. Each random history has its own key, so that all of them can be merged and checked at
+//! once.
 
 use std::path::Path;
 use std::process::Command;
@@ -49,9 +50,10 @@ fn kv(state: &mut Json, rng: &mut Rng) -> Json {
     let op;
     (op, *state) = match rng.random_range(0..7) {
         0 => (json!({"f": "put", "value": text}), text.into()),
-        1 | 2 => {
-            (json!({"f": "append", "value": text}), format!("{}{text}", state.as_str().unwrap_or("")).into())
-        }
+        1 | 2 => (
+            json!({"f": "append", "value": text}),
+            format!("{}{text}", state.as_str().unwrap_or("")).into(),
+        ),
         3 => (json!({"f": "delete"}), Json::Null),
         _ => (json!({"f": "get", "result": state}), state.clone()),
     };
@@ -68,7 +70,8 @@ fn versioned(state: &mut Json, rng: &mut Rng) -> Json {
     json!({"f": "put", "value": value, "fields": {"version": version}})
 }
 
-/// Returns overlapping operations on `key`. Some have unknown outcomes, and the object sometimes loses an update.
+/// Returns overlapping operations on `key`. Some have unknown outcomes, and the object sometimes
+/// loses an update.
 fn random_history(object: Object, key: u64, rng: &mut Rng) -> Vec<Json> {
     let mut state = Json::Null;
     let operation = |step: u64| {
@@ -91,16 +94,25 @@ fn random_history(object: Object, key: u64, rng: &mut Rng) -> Vec<Json> {
 
 fn assert_agreement(program: &Path, model: &str, object: Object, count: u64) {
     let mut rng = Seed(41).fork(model).rng();
-    let operations: Vec<Json> = (0..count).flat_map(|key| random_history(object, key, &mut rng)).collect();
+    let operations: Vec<Json> =
+        (0..count).flat_map(|key| random_history(object, key, &mut rng)).collect();
     let history = history(&operations);
     let by_key = |verdict: CheckVerdict| -> Vec<(Json, Validity)> {
-        verdict.partitions.into_iter().map(|partition| (partition.key, partition.validity)).collect()
+        verdict
+            .partitions
+            .into_iter()
+            .map(|partition| (partition.key, partition.validity))
+            .collect()
     };
     let context = Context { all: true, ..Context::default() };
     let expected = by_key(catalog::find(model, None).unwrap().check(&history, &context).unwrap());
     let found = by_key(check(&Program::load(program).unwrap(), &history).unwrap());
     assert_eq!((expected.len() as u64, found.len() as u64), (count, count));
-    assert_eq!(expected.iter().zip(&found).find(|(expected, found)| expected != found), None, "{model}");
+    assert_eq!(
+        expected.iter().zip(&found).find(|(expected, found)| expected != found),
+        None,
+        "{model}"
+    );
     for validity in [Validity::Valid, Validity::Invalid] {
         let share = found.iter().filter(|(_, found)| *found == validity).count() as u64;
         println!("{model}: {share} of {count} histories are {validity:?}");

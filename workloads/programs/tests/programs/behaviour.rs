@@ -25,7 +25,10 @@ fn python(source: &str, history: &History) -> Result<CheckVerdict, String> {
 }
 
 fn write_then_read(result: i64) -> History {
-    history(&[json!({"f": "write", "key": "x", "value": 1}), json!({"f": "read", "result": result})])
+    history(&[
+        json!({"f": "write", "key": "x", "value": 1}),
+        json!({"f": "read", "result": result}),
+    ])
 }
 
 fn assert_contains(text: &str, parts: &[&str]) {
@@ -38,8 +41,8 @@ fn a_counterexample_is_minimal_and_uses_the_descriptions_of_the_model() {
     let mut operations = vec![json!({"f": "write", "value": 1}), json!({"f": "write", "value": 2})];
     operations.extend(std::iter::repeat_n(json!({"f": "read", "result": 2}), 300));
     operations.push(json!({"f": "read", "result": 1}));
-    let describers =
-        "def describe(op): return f'{op.f}!{op.result}'\ndef describe_state(state): return f'<{state}>'";
+    let describers = "def describe(op): return f'{op.f}!{op.result}'\n\
+        def describe_state(state): return f'<{state}>'";
     for (more, state, steps) in [
         ("", "state = 2", ["write 1", "write 2", "read → 1"]),
         (describers, "state = <2>", ["write!1", "write!2", "read!1"]),
@@ -59,7 +62,8 @@ fn a_counterexample_is_minimal_and_uses_the_descriptions_of_the_model() {
 fn a_function_that_the_model_never_accepts_is_pointed_out() {
     let has_hint = |source: &str| {
         let operations = [json!({"f": "write", "value": 1}), json!({"f": "read", "result": null})];
-        format!("{:?}", python(source, &history(&operations)).unwrap()).contains("accepted no `read`")
+        format!("{:?}", python(source, &history(&operations)).unwrap())
+            .contains("accepted no `read`")
     };
     assert!(has_hint(&REGISTER.replace("op.unknown or op.result == state", "op.f == 'get'")));
     assert!(!has_hint(REGISTER));
@@ -83,11 +87,11 @@ fn a_read_decides_between_the_states_of_a_nondeterministic_model() {
 #[requires("python3")]
 #[test]
 fn lists_and_objects_can_be_states_and_compare_by_content() {
-    let source = REGISTER.replace("op.result == state", "op.result == state == {'a': [1, [2]], 'b': 2**70}");
+    let source =
+        REGISTER.replace("op.result == state", "op.result == state == {'a': [1, [2]], 'b': 2**70}");
     let big = json!({"$integer": "1180591620717411303424"});
     let write = json!({"f": "write", "value": {"a": [1, [2]], "b": big}});
-    let read =
-        json!({"f": "read", "result": {"$map": [["b", big], [{"$keyword": "a"}, {"$list": [1, [2]]}]]}});
+    let read = json!({"f": "read", "result": {"$map": [["b", big], [{"$keyword": "a"}, {"$list": [1, [2]]}]]}});
     assert_eq!(python(&source, &history(&[write, read])).unwrap().validity, Validity::Valid);
 }
 
@@ -106,14 +110,20 @@ fn every_misbehaviour_of_a_python_model_is_an_error_that_says_where() {
         (on_read("yield op.process"), &[r#"add `include = ["process"]`"#]),
         (on_read("import sys; sys.exit(0)"), &["SystemExit"]),
         (on_read("import os; os._exit(0)"), &["exited without responding (exit status: 0)"]),
-        (on_read("seen.append(0); yield len(seen)") + "seen = []", &["#2", "two different results"]),
+        (
+            on_read("seen.append(0); yield len(seen)") + "seen = []",
+            &["#2", "two different results"],
+        ),
         (on_read("yield object()"), &["states must compare by value"]),
         (
             "initial = 0\ndef step(state, op): return (state, 1)".into(),
             &["`step` must yield, but it returned (0, 1)"],
         ),
         ("initial = 0\ndef step(state, op): yield False".into(), &["Yield only the next state"]),
-        ("initial = ()\ndef step(state, op): yield True, state".into(), &["Yield only the next state"]),
+        (
+            "initial = ()\ndef step(state, op): yield True, state".into(),
+            &["Yield only the next state"],
+        ),
         (
             "initial = 0\ndef step(state, op):\n  return 1\n  yield".into(),
             &["`step` must yield, but it returned 1"],
@@ -134,7 +144,10 @@ fn every_misbehaviour_of_a_python_model_is_an_error_that_says_where() {
 #[test]
 fn an_error_in_a_description_is_reported_too() {
     let source = format!("{REGISTER}def describe_state(state): raise KeyError('oops')");
-    assert_contains(&python(&source, &write_then_read(2)).unwrap_err(), &["in describe_state", "oops"]);
+    assert_contains(
+        &python(&source, &write_then_read(2)).unwrap_err(),
+        &["in describe_state", "oops"],
+    );
 }
 
 #[requires("python3")]
@@ -144,21 +157,27 @@ fn a_model_that_hangs_is_stopped_with_its_traceback() {
     let hung = with_program("model.py", &source, |program| {
         check(&program.with_timeout(Duration::from_secs(2)), &write_then_read(1))
     });
-    assert_contains(&hung.unwrap_err(), &["failed on #2", "did not answer within 2s", "line 7, in step"]);
+    assert_contains(
+        &hung.unwrap_err(),
+        &["failed on #2", "did not answer within 2s", "line 7, in step"],
+    );
 }
 
-/// The clock is the number of steps that the model has logged, so the test does not depend on the machine's speed.
+/// The clock is the number of steps that the model has logged, so the test does not depend on the
+/// machine's speed.
 #[requires("python3")]
 #[test]
 fn a_slow_model_gets_few_steps_after_the_time_limit_and_no_blame() {
     let log = tempfile::NamedTempFile::new().unwrap();
     let slow = format!(
-        "import time\ninitial = ()\nlog = open({:?}, 'ab', buffering=0)\ndef step(state, op):\n  time.sleep(0.02); log.write(b'.')\n  \
-         if op.f == 'append': yield state + (op.value,)",
+        "import time\ninitial = ()\nlog = open({:?}, 'ab', buffering=0)\n\
+         def step(state, op):\n  time.sleep(0.02); log.write(b'.')\n  if op.f == 'append': yield \
+         state + (op.value,)",
         log.path()
     );
-    let mut operations: Vec<_> =
-        (0..12).map(|value| json!({"f": "append", "value": value, "during": [value, 50]})).collect();
+    let mut operations: Vec<_> = (0..12)
+        .map(|value| json!({"f": "append", "value": value, "during": [value, 50]}))
+        .collect();
     operations.push(json!({"f": "read", "during": [60, 70]}));
     let steps = || log.as_file().metadata().unwrap().len();
     let clock = || Duration::from_millis(20 * steps());
@@ -188,8 +207,9 @@ fn every_breach_of_the_protocol_is_an_error() {
         (r#"echo '{"error":"no","error_operation":2}'"#, "model failed on #2 (read → 1): no"),
         ("exit 3", "exit status: 3"),
     ] {
-        let checked =
-            with_program("model", &script(response), |program| check(&program, &write_then_read(1)));
+        let checked = with_program("model", &script(response), |program| {
+            check(&program, &write_then_read(1))
+        });
         assert_contains(&checked.expect_err(response), &[expected]);
     }
 }
@@ -211,7 +231,8 @@ def check(history):
 fn a_checker_yields_violations_with_their_operations() {
     let reads = |during| {
         let second = json!({"f": "read", "result": 1, "during": during});
-        python(MONOTONIC, &history(&[json!({"f": "read", "result": 2, "during": [0, 5]}), second])).unwrap()
+        python(MONOTONIC, &history(&[json!({"f": "read", "result": 2, "during": [0, 5]}), second]))
+            .unwrap()
     };
     assert_eq!(reads([4, 9]).validity, Validity::Valid);
     let verdict = reads([6, 9]);
@@ -257,7 +278,10 @@ fn a_checker_that_decides_nothing_is_not_valid() {
         ("return 'lost'; yield", "`check` must yield"),
         ("yield 3", "a message and operations"),
     ] {
-        assert_contains(&python(&format!("def check(history): {body}"), &failed).unwrap_err(), &[expected]);
+        assert_contains(
+            &python(&format!("def check(history): {body}"), &failed).unwrap_err(),
+            &[expected],
+        );
     }
     let ticks = AtomicU64::new(0);
     let clock = || Duration::from_secs(ticks.fetch_add(1, Ordering::Relaxed));

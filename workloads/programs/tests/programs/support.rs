@@ -14,8 +14,9 @@ pub fn in_repository(path: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(path)
 }
 
-/// Builds a history in which each operation has its own process. An operation is an object with `f`, and optionally `key`, `value`,
-/// `result`, `outcome`, `error`, `fields` and `during: [start, end]`. By default the operations are `ok` and sequential.
+/// Builds a history in which each operation has its own process. An operation is an object with
+/// `f`, and optionally `key`, `value`, `result`, `outcome`, `error`, `fields` and
+/// `during: [start, end]`. By default the operations are `ok` and sequential.
 pub fn history(operations: &[Json]) -> History {
     let value = |json: &Json| serde_json::from_value::<Value>(json.clone()).unwrap();
     let mut events = Vec::new();
@@ -24,7 +25,8 @@ pub fn history(operations: &[Json]) -> History {
             serde_json::from_value(op["during"].clone()).unwrap_or([10 * number, 10 * number + 5]);
         let outcome = EventKind::named(op["outcome"].as_str().unwrap_or("ok")).unwrap();
         let fields = op["fields"].as_object().into_iter().flatten();
-        let fields: Vec<(Text, Value)> = fields.map(|(name, json)| (name.into(), value(json))).collect();
+        let fields: Vec<(Text, Value)> =
+            fields.map(|(name, json)| (name.into(), value(json))).collect();
         let ends = [
             (start, EventKind::Invoke, &op["value"], Details::new(None, fields)),
             (
@@ -35,8 +37,14 @@ pub fn history(operations: &[Json]) -> History {
             ),
         ];
         for (time, kind, json, details) in ends {
-            let event =
-                Event::new(0, time, Process::Client(number), kind, op["f"].as_str().unwrap(), value(json));
+            let event = Event::new(
+                0,
+                time,
+                Process::Client(number),
+                kind,
+                op["f"].as_str().unwrap(),
+                value(json),
+            );
             events.push(Event { key: op.get("key").map(value), details, ..event });
         }
     }

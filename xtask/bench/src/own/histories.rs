@@ -67,12 +67,17 @@ pub(crate) fn rows() -> Vec<Row> {
         (Kind::Kv, 20_000, 20, 1),
         (Kind::Bank, 1_000, 10, 2),
     ];
-    let variants =
-        |(kind, operations, clients, timeouts)| {
-            [(0, true), (0, false), (timeouts, true), (timeouts, false)].map(
-                |(timeouts_percent, is_valid)| Row { kind, operations, clients, timeouts_percent, is_valid },
-            )
-        };
+    let variants = |(kind, operations, clients, timeouts)| {
+        [(0, true), (0, false), (timeouts, true), (timeouts, false)].map(
+            |(timeouts_percent, is_valid)| Row {
+                kind,
+                operations,
+                clients,
+                timeouts_percent,
+                is_valid,
+            },
+        )
+    };
     sizes.into_iter().flat_map(variants).collect()
 }
 
@@ -130,7 +135,10 @@ impl Row {
             *free = start + 100 + (-1_000.0 * (1.0 - rng.random::<f64>()).ln()) as u64;
             let start = start * clients + process;
             let end = *free * clients + process;
-            lines.push((rng.random_range(start..end), Line { process, start, end, ..Line::default() }));
+            lines.push((
+                rng.random_range(start..end),
+                Line { process, start, end, ..Line::default() },
+            ));
         }
         lines.sort_by_key(|&(effect, _)| effect);
         lines.into_iter().map(|(_, line)| line).collect()
@@ -138,8 +146,15 @@ impl Row {
 }
 
 impl Object {
-    /// Executes a random operation and writes it into `line`. If it is a read, returns a result that no state gives.
-    fn execute(&mut self, kind: Kind, unique: i64, line: &mut Line, rng: &mut Rng) -> Option<Value> {
+    /// Executes a random operation and writes it into `line`. If it is a read, returns a result
+    /// that no state gives.
+    fn execute(
+        &mut self,
+        kind: Kind,
+        unique: i64,
+        line: &mut Line,
+        rng: &mut Rng,
+    ) -> Option<Value> {
         let choice = rng.random_range(0..10);
         let one = rng.random_range(0..5);
         let other = rng.random_range(0..5);

@@ -1,6 +1,8 @@
-//! The rows for users' models: the same model in Rust, Go and Python, beside Porcupine with the Go model.
+//! The rows for users' models: the same model in Rust, Go and Python, beside Porcupine with the Go
+//! model.
 //!
-//! Times are CPU time, summed over all threads and processes, so they depend little on the machine's load. The limit is per process.
+//! Times are CPU time, summed over all threads and processes, so they depend little on the
+//! machine's load. The limit is per process.
 
 mod histories;
 mod models;
@@ -61,12 +63,16 @@ impl Measurement {
 
     pub fn is_wrong(&self) -> bool {
         let wrong = if self.row.is_valid { Validity::Invalid } else { Validity::Valid };
-        self.cells().iter().any(|cell| matches!(cell, Cell::Decided { validity, .. } if *validity == wrong))
+        self.cells()
+            .iter()
+            .any(|cell| matches!(cell, Cell::Decided { validity, .. } if *validity == wrong))
     }
 
     fn print(&self, table: &mut Table, limit_seconds: u64) {
         let text = |(column, cell): (usize, &Cell)| match (cell, &self.porcupine) {
-            (Cell::Decided { cpu_seconds, .. }, Cell::Decided { cpu_seconds: theirs, .. }) if column > 0 => {
+            (Cell::Decided { cpu_seconds, .. }, Cell::Decided { cpu_seconds: theirs, .. })
+                if column > 0 =>
+            {
                 format!("{cpu_seconds:.3} ({:.1}×)", cpu_seconds / theirs)
             }
             (Cell::Decided { cpu_seconds, .. }, _) => format!("{cpu_seconds:.3}"),
@@ -93,7 +99,9 @@ pub(crate) fn all(
         limit_seconds: options.time_limit().as_secs().max(1),
         go: build_go(&directory.path().join("go"), GO_MODULE, Path::new(GO_LIBRARY))?,
         porcupine: match &options.porcupine {
-            Some(checkout) => build_go(&directory.path().join("porcupine"), PORCUPINE_MODULE, checkout)?,
+            Some(checkout) => {
+                build_go(&directory.path().join("porcupine"), PORCUPINE_MODULE, checkout)?
+            }
             None => None,
         },
         directory: directory.path(),
@@ -108,7 +116,8 @@ pub(crate) fn all(
     Ok(measurements)
 }
 
-/// Builds `models/main.go` in `directory`, against the `module` whose source is in `library`. Returns `None` if Go is not installed.
+/// Builds `models/main.go` in `directory`, against the `module` whose source is in `library`.
+/// Returns `None` if Go is not installed.
 fn build_go(directory: &Path, module: &str, library: &Path) -> anyhow::Result<Option<PathBuf>> {
     let library = library.canonicalize().with_context(|| library.display().to_string())?;
     std::fs::create_dir(directory)?;
@@ -116,13 +125,15 @@ fn build_go(directory: &Path, module: &str, library: &Path) -> anyhow::Result<Op
         directory.join("main.go"),
         include_str!("../../models/main.go").replace(GO_MODULE, module),
     )?;
-    let manifest =
-        format!("module models\ngo 1.19\nrequire {module} v0.0.0\nreplace {module} => {library:?}\n");
+    let manifest = format!(
+        "module models\ngo 1.19\nrequire {module} v0.0.0\nreplace {module} => {library:?}\n"
+    );
     std::fs::write(directory.join("go.mod"), manifest)?;
-    let output = match Command::new("go").args(["build", "-o", "models"]).current_dir(directory).output() {
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
-        output => output.context("starting go")?,
-    };
+    let output =
+        match Command::new("go").args(["build", "-o", "models"]).current_dir(directory).output() {
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
+            output => output.context("starting go")?,
+        };
     ensure!(
         output.status.success(),
         "building against {}: {}",
@@ -144,7 +155,8 @@ impl Session<'_> {
     fn measure(&self, row: Row) -> anyhow::Result<Measurement> {
         let file = self.directory.join("history.jsonl");
         let history = row.history(Seed(self.options.seed));
-        let lines: Vec<String> = history.iter().map(serde_json::to_string).collect::<Result<_, _>>()?;
+        let lines: Vec<String> =
+            history.iter().map(serde_json::to_string).collect::<Result<_, _>>()?;
         std::fs::write(&file, lines.join("\n") + "\n").context("writing a history")?;
         let in_go = |program: &Option<PathBuf>| match program {
             Some(program) => {
@@ -153,7 +165,8 @@ impl Session<'_> {
             None => Ok(Cell::Missing("–".to_owned())),
         };
         let python = quoted(&Path::new(MODELS).join(row.kind.model()).with_extension("py"));
-        let in_rust = Job::CheckOwn { kind: row.kind, file: file.clone(), limit_seconds: self.limit_seconds };
+        let in_rust =
+            Job::CheckOwn { kind: row.kind, file: file.clone(), limit_seconds: self.limit_seconds };
         Ok(Measurement {
             row,
             porcupine: in_go(&self.porcupine)?,
@@ -168,25 +181,33 @@ impl Session<'_> {
         let output = self.directory.join("seconds");
         let mut cell = self.run(&format!("{command} > {}", quoted(&output)))?;
         if let Cell::Decided { cpu_seconds, .. } = &mut cell {
-            *cpu_seconds =
-                std::fs::read_to_string(output)?.trim().parse().context("reading the time of a Go model")?;
+            *cpu_seconds = std::fs::read_to_string(output)?
+                .trim()
+                .parse()
+                .context("reading the time of a Go model")?;
         }
         Ok(cell)
     }
 
-    /// Runs a shell command in the temporary directory, with the `labrys` of this build first on the path.
+    /// Runs a shell command in the temporary directory, with the `labrys` of this build first on
+    /// the path.
     fn run(&self, command: &str) -> anyhow::Result<Cell> {
         let programs = std::env::current_exe().context("finding this program")?.with_file_name("");
         let programs = quoted(&programs);
         let directory = quoted(self.directory);
-        let command =
-            format!("cd {directory} && ulimit -t {} && PATH={programs}:$PATH {command}", self.limit_seconds);
+        let command = format!(
+            "cd {directory} && ulimit -t {} && PATH={programs}:$PATH {command}",
+            self.limit_seconds
+        );
         let job = Job::Run { command, memory_limit_bytes: self.options.memory_limit_bytes() };
         match jobs::execute::<Ran>(&job, self.wall_clock_limit())? {
-            Ok(Ran { validity: Some(validity), cpu_seconds, .. }) if validity != Validity::Unknown => {
+            Ok(Ran { validity: Some(validity), cpu_seconds, .. })
+                if validity != Validity::Unknown =>
+            {
                 Ok(Cell::Decided { validity, cpu_seconds })
             }
-            // The kernel enforces the limit in ticks, which may add up to a little more than the time that it reports.
+            // The kernel enforces the limit in ticks, which may add up to a little more than the
+            // time that it reports.
             Ok(ran) if ran.cpu_seconds >= 0.8 * self.limit_seconds as f64 => Ok(Cell::OverLimit),
             Ok(ran) => Ok(Cell::Missing(ran.note)),
             Err(ended) => without_result(ended),
@@ -202,14 +223,19 @@ fn without_result(ended: Ended) -> anyhow::Result<Cell> {
     match ended {
         Ended::Failed(reason) => bail!("checking with a user's model: {reason}"),
         Ended::OutOfCpuTime => Ok(Cell::OverLimit),
-        Ended::TimedOut(_) | Ended::OutOfMemory | Ended::Exited(_) => Ok(Cell::Missing(ended.to_string())),
+        Ended::TimedOut(_) | Ended::OutOfMemory | Ended::Exited(_) => {
+            Ok(Cell::Missing(ended.to_string()))
+        }
     }
 }
 
-/// Checks the history in `file` with the Rust model. The kernel ends this process at the limit on its CPU time.
+/// Checks the history in `file` with the Rust model. The kernel ends this process at the limit on
+/// its CPU time.
 pub(crate) fn check_in_rust(kind: Kind, file: &Path, limit_seconds: u64) -> anyhow::Result<Cell> {
-    let lines: Vec<Line> =
-        std::fs::read_to_string(file)?.lines().map(serde_json::from_str).collect::<Result<_, _>>()?;
+    let lines: Vec<Line> = std::fs::read_to_string(file)?
+        .lines()
+        .map(serde_json::from_str)
+        .collect::<Result<_, _>>()?;
     setrlimit(Resource::RLIMIT_CORE, 0, 0)?;
     setrlimit(Resource::RLIMIT_CPU, limit_seconds, limit_seconds + 1)?;
     match kind {
@@ -225,7 +251,9 @@ fn check<M: Parse>(model: &M, lines: &[Line]) -> anyhow::Result<Cell> {
     let verdict = labrys_linearizability::check(model, &history);
     let cpu_seconds = cpu_used()?.saturating_sub(before).as_secs_f64();
     Ok(match verdict.validity() {
-        labrys_linearizability::Validity::Valid => Cell::Decided { validity: Validity::Valid, cpu_seconds },
+        labrys_linearizability::Validity::Valid => {
+            Cell::Decided { validity: Validity::Valid, cpu_seconds }
+        }
         labrys_linearizability::Validity::Invalid => {
             Cell::Decided { validity: Validity::Invalid, cpu_seconds }
         }

@@ -1,4 +1,5 @@
-//! The models in Rust, written as a user would and without hints. `models/` has the same ones in Go and Python.
+//! The models in Rust, written as a user would and without hints. `models/` has the same ones in Go
+//! and Python.
 
 use labrys_linearizability::{Model, Operation};
 use serde::{Deserialize, Serialize};
@@ -27,7 +28,8 @@ pub struct Line {
 
 /// A model that can read its operations from lines.
 pub trait Parse: Model {
-    /// Returns `None` if the line has the wrong shape. A result is missing if the operation timed out.
+    /// Returns `None` if the line has the wrong shape. A result is missing if the operation timed
+    /// out.
     fn op(line: &Line) -> Option<Self::Op>;
 
     fn history(lines: &[Line]) -> Option<Vec<Operation<Self::Op>>> {
@@ -72,9 +74,15 @@ impl Model for Register {
 impl Parse for Register {
     fn op(line: &Line) -> Option<RegisterOp> {
         Some(match line.f.as_str() {
-            "read" => RegisterOp::Read((line.status == "ok").then(|| line.result.as_i64().unwrap_or(0))),
+            "read" => {
+                RegisterOp::Read((line.status == "ok").then(|| line.result.as_i64().unwrap_or(0)))
+            }
             "write" => RegisterOp::Write(line.value.as_i64()?),
-            _ => RegisterOp::Cas(line.value[0].as_i64()?, line.value[1].as_i64()?, line.result.as_bool()),
+            _ => RegisterOp::Cas(
+                line.value[0].as_i64()?,
+                line.value[1].as_i64()?,
+                line.result.as_bool(),
+            ),
         })
     }
 }
@@ -99,7 +107,9 @@ impl Model for Kv {
 
     fn step(&self, state: &String, (_, op): &Self::Op) -> Option<String> {
         match op {
-            KvOp::Get(seen) => seen.as_ref().is_none_or(|seen| seen == state).then(|| state.clone()),
+            KvOp::Get(seen) => {
+                seen.as_ref().is_none_or(|seen| seen == state).then(|| state.clone())
+            }
             KvOp::Put(value) => Some(value.clone()),
             KvOp::Append(value) => Some(format!("{state}{value}")),
         }

@@ -1,4 +1,5 @@
-//! Closed-loop load, with one outstanding request per client, and the measurements of failover and restart.
+//! Closed-loop load, with one outstanding request per client, and the measurements of failover and
+//! restart.
 
 use std::time::{Duration, Instant};
 
@@ -53,12 +54,14 @@ struct Stats {
     errors: u64,
 }
 
-/// Runs the clients concurrently. Returns the figures without the warm-up, and the number of writes with it.
+/// Runs the clients concurrently. Returns the figures without the warm-up, and the number of writes
+/// with it.
 pub(super) async fn drive(
     clients: Vec<impl Client>,
     options: &LoadOptions,
 ) -> anyhow::Result<(Measured, u64)> {
-    let mut all = Stats { latencies_us: Histogram::new_with_max(MAX_LATENCY_US, 3)?, writes: 0, errors: 0 };
+    let mut all =
+        Stats { latencies_us: Histogram::new_with_max(MAX_LATENCY_US, 3)?, writes: 0, errors: 0 };
     let count_from = Instant::now() + options.warm_up;
     let mut tasks = JoinSet::new();
     for client in clients {
@@ -82,7 +85,12 @@ pub(super) async fn drive(
 }
 
 /// Runs one client. A request in flight at the end is not counted.
-async fn work(mut client: impl Client, mut stats: Stats, count_from: Instant, end: Instant) -> Stats {
+async fn work(
+    mut client: impl Client,
+    mut stats: Stats,
+    count_from: Instant,
+    end: Instant,
+) -> Stats {
     loop {
         let begin = Instant::now();
         let done = client.request().await;
@@ -99,7 +107,9 @@ async fn work(mut client: impl Client, mut stats: Stats, count_from: Instant, en
 /// Both systems get the same client, which neither retries nor looks for the leader.
 async fn connect(address: &str) -> anyhow::Result<etcd::Client> {
     let endpoint = Endpoint::from_shared(format!("http://{address}"))?;
-    Ok(etcd::Client::new(endpoint.tcp_nodelay(true).connect_timeout(Duration::from_secs(1)).connect().await?))
+    Ok(etcd::Client::new(
+        endpoint.tcp_nodelay(true).connect_timeout(Duration::from_secs(1)).connect().await?,
+    ))
 }
 
 struct KeyValueClient {
@@ -123,18 +133,24 @@ impl Client for KeyValueClient {
 }
 
 /// Applies `load` to the leader.
-pub(super) async fn run(cluster: &Cluster, load: Load, options: &LoadOptions) -> anyhow::Result<Measured> {
+pub(super) async fn run(
+    cluster: &Cluster,
+    load: Load,
+    options: &LoadOptions,
+) -> anyhow::Result<Measured> {
     let address = &cluster.addresses[cluster.leader().await?];
     let mut clients = Vec::new();
     for client in 0..load.clients {
-        let connection = connect(address).await.with_context(|| format!("connecting to {address}"))?;
+        let connection =
+            connect(address).await.with_context(|| format!("connecting to {address}"))?;
         let mut rng = SEED.fork("client").fork_index(client as u64).rng();
         let mut value = vec![0_u8; load.value_bytes];
         rng.fill_bytes(&mut value);
         let value = Bytes::from(value);
         clients.push(KeyValueClient { connection, reads_percent: load.reads_percent, value, rng });
     }
-    // Bytes and writes are counted over the whole load. A sample in the middle would come late on a busy machine, and miss some bytes.
+    // Bytes and writes are counted over the whole load. A sample in the middle would come late on a
+    // busy machine, and miss some bytes.
     let written_before = cluster.written_bytes()?;
     let after_warm_up = async {
         tokio::time::sleep(options.warm_up).await;
@@ -142,10 +158,15 @@ pub(super) async fn run(cluster: &Cluster, load: Load, options: &LoadOptions) ->
     };
     let (driven, cpu_before) = tokio::join!(drive(clients, options), after_warm_up);
     let (mut measured, puts) = driven?;
-    measured.per_cpu_second =
-        Some(measured.per_second * options.duration.as_secs_f64() / (cluster.cpu_seconds()? - cpu_before?));
+    measured.per_cpu_second = Some(
+        measured.per_second * options.duration.as_secs_f64()
+            / (cluster.cpu_seconds()? - cpu_before?),
+    );
     let written = cluster.written_bytes()?.saturating_sub(written_before);
-    Ok(Measured { written_bytes_per_put: (puts > 0).then(|| written as f64 / puts as f64), ..measured })
+    Ok(Measured {
+        written_bytes_per_put: (puts > 0).then(|| written as f64 / puts as f64),
+        ..measured
+    })
 }
 
 pub(super) fn key(number: u64) -> Bytes {
@@ -153,7 +174,11 @@ pub(super) fn key(number: u64) -> Bytes {
 }
 
 /// Writes `keys` keys of `value_bytes` each, in order, as fast as 64 clients can.
-pub(super) async fn fill(cluster: &Cluster, keys: u64, value_bytes: usize) -> anyhow::Result<Duration> {
+pub(super) async fn fill(
+    cluster: &Cluster,
+    keys: u64,
+    value_bytes: usize,
+) -> anyhow::Result<Duration> {
     const CLIENTS: u64 = 64;
     let address = cluster.addresses[cluster.leader().await?].clone();
     let value = Bytes::from(vec![b'v'; value_bytes]);
@@ -232,7 +257,9 @@ pub(super) async fn settle(cluster: &Cluster) -> anyhow::Result<()> {
             tokio::time::sleep(RETRY_INTERVAL).await;
         }
     };
-    tokio::time::timeout(Duration::from_secs(60), caught_up).await.context("the cluster did not settle")?
+    tokio::time::timeout(Duration::from_secs(60), caught_up)
+        .await
+        .context("the cluster did not settle")?
 }
 
 /// Measures the time from restarting a killed follower until it has caught up.
@@ -242,7 +269,8 @@ pub(super) async fn settle(cluster: &Cluster) -> anyhow::Result<()> {
 pub(super) async fn restart(cluster: &Cluster) -> anyhow::Result<Duration> {
     const GIVE_UP_AFTER: Duration = Duration::from_secs(120);
     let leader = cluster.leader().await?;
-    let follower = (0..cluster.addresses.len()).find(|node| *node != leader).context("no follower")?;
+    let follower =
+        (0..cluster.addresses.len()).find(|node| *node != leader).context("no follower")?;
     cluster.nodes.kill(follower).await?;
     let began = Instant::now();
     cluster.nodes.start(follower).await?;
@@ -251,6 +279,8 @@ pub(super) async fn restart(cluster: &Cluster) -> anyhow::Result<Duration> {
             tokio::time::sleep(RETRY_INTERVAL).await;
         }
     };
-    tokio::time::timeout(GIVE_UP_AFTER, caught_up).await.context("the restarted node did not catch up")?;
+    tokio::time::timeout(GIVE_UP_AFTER, caught_up)
+        .await
+        .context("the restarted node did not catch up")?;
     Ok(began.elapsed())
 }

@@ -1,7 +1,8 @@
-//! `cargo xtask bench store`: measures the reference store under load. If etcd is installed, it is measured under the same load.
+//! `cargo xtask bench store`: measures the reference store under load. If etcd is installed, it is
+//! measured under the same load.
 //!
-//! The clusters run one after the other, in network namespaces and on the same disk. Both systems sync every write. The load is closed-loop and
-//! goes directly to the leader.
+//! The clusters run one after the other, in network namespaces and on the same disk. Both systems
+//! sync every write. The load is closed-loop and goes directly to the leader.
 
 mod load;
 pub mod sharded;
@@ -55,7 +56,11 @@ pub struct StoreOptions {
 /// Parses a duration of at least 1 ms.
 fn parse_positive(text: &str) -> Result<Duration, String> {
     let duration = humantime::parse_duration(text).map_err(|error| error.to_string())?;
-    if duration < Duration::from_millis(1) { Err("must be at least 1ms".to_owned()) } else { Ok(duration) }
+    if duration < Duration::from_millis(1) {
+        Err("must be at least 1ms".to_owned())
+    } else {
+        Ok(duration)
+    }
 }
 
 /// The text below the options in `--help`.
@@ -112,7 +117,10 @@ pub async fn run(options: StoreOptions, namespaces: TestNamespaces) -> anyhow::R
     let machines = Machines::build(&namespaces, nodes, &options.load.directory)?;
     let mut systems = vec![System::LabrysStore];
     if options.no_etcd || !has_etcd() {
-        eprintln!("etcd is not measured{}", if options.no_etcd { "" } else { ": it is not installed" });
+        eprintln!(
+            "etcd is not measured{}",
+            if options.no_etcd { "" } else { ": it is not installed" }
+        );
     } else {
         systems.push(System::Etcd);
     }
@@ -123,11 +131,19 @@ pub async fn run(options: StoreOptions, namespaces: TestNamespaces) -> anyhow::R
     }
     let report = StoreReport { machine: table::machine(&machines.directory), rows, times };
     machines.remove_data();
-    Ok(Report { results: serde_json::to_value(&report)?, table: table::markdown(&report), is_wrong: false })
+    Ok(Report {
+        results: serde_json::to_value(&report)?,
+        table: table::markdown(&report),
+        is_wrong: false,
+    })
 }
 
 /// Measures three read/write mixes, and how writes scale.
-async fn loads(machines: &Machines, systems: &[System], options: &StoreOptions) -> anyhow::Result<Vec<Row>> {
+async fn loads(
+    machines: &Machines,
+    systems: &[System],
+    options: &StoreOptions,
+) -> anyhow::Result<Vec<Row>> {
     let put = Load { clients: CLIENTS, value_bytes: VALUE_BYTES, reads_percent: 0 };
     let mut wanted = vec![
         ("put", 3, put),
@@ -136,7 +152,8 @@ async fn loads(machines: &Machines, systems: &[System], options: &StoreOptions) 
     ];
     if !options.no_growth {
         wanted.extend([1, 8, 256].map(|clients| ("put", 3, Load { clients, ..put })));
-        wanted.extend([16, 4096, 65_536].map(|value_bytes| ("put", 3, Load { value_bytes, ..put })));
+        wanted
+            .extend([16, 4096, 65_536].map(|value_bytes| ("put", 3, Load { value_bytes, ..put })));
         wanted.extend([5, 7].map(|nodes| ("put", nodes, put)));
     }
     let mut rows = Vec::new();
@@ -144,7 +161,10 @@ async fn loads(machines: &Machines, systems: &[System], options: &StoreOptions) 
         let Load { clients, value_bytes, reads_percent } = load;
         let mut measured = Vec::new();
         for &system in systems {
-            eprintln!("{what}, {nodes} nodes, {clients} clients, {value_bytes} B: {}", system.name());
+            eprintln!(
+                "{what}, {nodes} nodes, {clients} clients, {value_bytes} B: {}",
+                system.name()
+            );
             let cluster = Cluster::start(system, machines, nodes).await?;
             if reads_percent > 0 {
                 // Reads of missing keys would be unrealistically fast.
@@ -174,13 +194,20 @@ async fn failovers(machines: &Machines, systems: &[System], rounds: u64) -> anyh
     Ok(Times { what: "from killing the leader (SIGKILL) to the next write".to_owned(), times_ms })
 }
 
-async fn restarts(machines: &Machines, systems: &[System], keys: u64) -> anyhow::Result<[Times; 2]> {
+async fn restarts(
+    machines: &Machines,
+    systems: &[System],
+    keys: u64,
+) -> anyhow::Result<[Times; 2]> {
     let mut filled = Vec::new();
     let mut restarted = Vec::new();
     for &system in systems {
         eprintln!("restart with {keys} keys: {}", system.name());
         let cluster = Cluster::start(system, machines, 3).await?;
-        filled.push((system, vec![load::fill(&cluster, keys, VALUE_BYTES).await?.as_secs_f64() * 1e3]));
+        filled.push((
+            system,
+            vec![load::fill(&cluster, keys, VALUE_BYTES).await?.as_secs_f64() * 1e3],
+        ));
         restarted.push((system, vec![load::restart(&cluster).await?.as_secs_f64() * 1e3]));
         system::kill_all(&cluster.nodes).await?;
     }

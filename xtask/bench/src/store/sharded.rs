@@ -1,4 +1,5 @@
-//! `cargo xtask bench sharded`: transactions on one, two and four shards, and timestamps from the oracle. The load is closed-loop.
+//! `cargo xtask bench sharded`: transactions on one, two and four shards, and timestamps from the
+//! oracle. The load is closed-loop.
 
 use std::time::Duration;
 
@@ -56,13 +57,18 @@ pub async fn run(options: LoadOptions, namespaces: TestNamespaces) -> anyhow::Re
         let cluster = start(&machines, shards).await?;
         let mut loads = vec![(Load::Transaction, 1), (Load::Transaction, CLIENTS)];
         if shards == 1 {
-            loads.splice(0..0, [(Load::Batch(1), 1), (Load::Batch(1000), 1), (Load::Timestamp, CLIENTS)]);
+            loads.splice(
+                0..0,
+                [(Load::Batch(1), 1), (Load::Batch(1000), 1), (Load::Timestamp, CLIENTS)],
+            );
         }
         for (load, clients) in loads {
             let (what, each) = match load {
                 Load::Transaction => ("transactions that read and write 2 keys".to_owned(), 1),
                 Load::Timestamp => ("timestamps through the gateways".to_owned(), 1),
-                Load::Batch(count) => (format!("timestamps from the oracle, in batches of {count}"), count),
+                Load::Batch(count) => {
+                    (format!("timestamps from the oracle, in batches of {count}"), count)
+                }
             };
             eprintln!("{what}, {shards} shards, {clients} clients");
             let measured = measure(&cluster, load, clients, &options).await?;
@@ -83,17 +89,23 @@ pub async fn run(options: LoadOptions, namespaces: TestNamespaces) -> anyhow::Re
     Ok(Report { results: json!({ "machine": machine, "rows": results }), table, is_wrong: false })
 }
 
-/// Starts a store with equally large shards and the gateway's own defaults, and waits until it is ready.
+/// Starts a store with equally large shards and the gateway's own defaults, and waits until it is
+/// ready.
 async fn start(machines: &Machines, shards: usize) -> anyhow::Result<Cluster> {
     let mut system = labrys_catalog::find(NAME)?;
     system.description.roles.get_mut("shard").context("the system has no shards")?.groups = shards;
-    let split = |shard| String::from_utf8_lossy(&key(KEYS * shard as u64 / shards as u64)).into_owned();
+    let split =
+        |shard| String::from_utf8_lossy(&key(KEYS * shard as u64 / shards as u64)).into_owned();
     let splits = format!("splits={}", (1..shards).map(split).collect::<Vec<_>>().join(","));
     let options = [&splits, "lock-ttl-ms=1000", "retention-ms=60000", "election-timeout-ms=1000"];
     let options = options.map(str::to_owned).to_vec();
-    let settings =
-        ClusterSettings { options, probe: None, ..ClusterSettings::new(find_program(&system)?, SEED) };
-    let cluster = machines.place(&system, system.description.node_count().unwrap_or(0), &settings)?;
+    let settings = ClusterSettings {
+        options,
+        probe: None,
+        ..ClusterSettings::new(find_program(&system)?, SEED)
+    };
+    let cluster =
+        machines.place(&system, system.description.node_count().unwrap_or(0), &settings)?;
     set_up_and_start(&cluster, Duration::from_secs(60)).await?;
     Ok(cluster)
 }

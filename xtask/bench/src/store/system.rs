@@ -46,12 +46,17 @@ impl System {
 /// The testbed on which the clusters run, one after the other.
 pub(super) struct Machines {
     testbed: NetnsTestbed,
-    /// Holds the nodes' data. It is a new subdirectory, because the user's directory may hold other files.
+    /// Holds the nodes' data. It is a new subdirectory, because the user's directory may hold other
+    /// files.
     pub directory: PathBuf,
 }
 
 impl Machines {
-    pub fn build(namespaces: &TestNamespaces, count: usize, parent: &Path) -> anyhow::Result<Machines> {
+    pub fn build(
+        namespaces: &TestNamespaces,
+        count: usize,
+        parent: &Path,
+    ) -> anyhow::Result<Machines> {
         let parent = std::path::absolute(parent)?;
         std::fs::create_dir_all(&parent).with_context(|| parent.display().to_string())?;
         let directory = tempfile::Builder::new().prefix("bench-").tempdir_in(&parent)?.keep();
@@ -82,7 +87,8 @@ impl Machines {
         Nodes::new(system, places, settings).context("placing the nodes")
     }
 
-    /// Removes the data, which can take gigabytes, and the user's directory if it holds nothing else.
+    /// Removes the data, which can take gigabytes, and the user's directory if it holds nothing
+    /// else.
     pub fn remove_data(&self) {
         if let Err(error) = std::fs::remove_dir_all(&self.directory) {
             eprintln!("labrys: warning: {}: {error}", self.directory.display());
@@ -118,8 +124,13 @@ pub(super) struct Cluster {
 }
 
 impl Cluster {
-    /// Starts the nodes on the first machines of the testbed, with empty directories, and waits for a leader.
-    pub async fn start(system: System, machines: &Machines, count: usize) -> anyhow::Result<Cluster> {
+    /// Starts the nodes on the first machines of the testbed, with empty directories, and waits for
+    /// a leader.
+    pub async fn start(
+        system: System,
+        machines: &Machines,
+        count: usize,
+    ) -> anyhow::Result<Cluster> {
         let hosts: Vec<Arc<dyn Host>> = machines.testbed.hosts().into_iter().take(count).collect();
         let described = labrys_catalog::find(system.name())?;
         let settings = ClusterSettings {
@@ -175,8 +186,10 @@ impl Cluster {
         for host in &self.hosts {
             let Some(daemon) = host.daemon()? else { continue };
             // The fields `utime` and `stime`.
-            for field in
-                std::fs::read_to_string(format!("/proc/{}/stat", daemon.pid))?.split(' ').skip(13).take(2)
+            for field in std::fs::read_to_string(format!("/proc/{}/stat", daemon.pid))?
+                .split(' ')
+                .skip(13)
+                .take(2)
             {
                 ticks += field.parse::<f64>()?;
             }
@@ -190,7 +203,8 @@ impl Cluster {
         for host in &self.hosts {
             let Some(daemon) = host.daemon()? else { continue };
             let file = PathBuf::from(format!("/proc/{}/io", daemon.pid));
-            let text = std::fs::read_to_string(&file).with_context(|| file.display().to_string())?;
+            let text =
+                std::fs::read_to_string(&file).with_context(|| file.display().to_string())?;
             let line = text.lines().find_map(|line| line.strip_prefix("write_bytes: "));
             sum += line.and_then(|number| number.parse::<u64>().ok()).unwrap_or(0);
         }

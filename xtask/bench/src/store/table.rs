@@ -7,12 +7,14 @@ use crate::table;
 
 pub(super) fn markdown(report: &StoreReport) -> String {
     let loads = table::markdown(
-        "load | nodes | clients | value | system | per second | per CPU second | median | 99 % below | written per put | errors",
+        "load | nodes | clients | value | system | per second | per CPU second | median | 99 % \
+         below | written per put | errors",
         &report.rows.iter().flat_map(load_rows).collect::<Vec<_>>(),
     );
     let times = table::markdown(
         &format!(
-            "time (election timeout {ELECTION_TIMEOUT_MS} ms) | system | median | largest | ratio of medians"
+            "time (election timeout {ELECTION_TIMEOUT_MS} ms) | system | median | largest | ratio \
+             of medians"
         ),
         &report.times.iter().flat_map(time_rows).collect::<Vec<_>>(),
     );
@@ -21,15 +23,19 @@ pub(super) fn markdown(report: &StoreReport) -> String {
 
 /// Returns the figures that those of `system` are compared with: etcd's, unless it is etcd.
 fn baseline<T>(all: &[(System, T)], system: System) -> Option<&T> {
-    all.iter().find(|(other, _)| *other == System::Etcd && *other != system).map(|(_, figures)| figures)
+    all.iter()
+        .find(|(other, _)| *other == System::Etcd && *other != system)
+        .map(|(_, figures)| figures)
 }
 
 fn load_rows(Row { what, nodes, clients, value_bytes, measured }: &Row) -> Vec<String> {
     let row = |(system, own): &(System, Measured)| {
         let ratio = baseline(measured, *system).map(|etcd| own.per_second / etcd.per_second);
         let ratio = ratio.map_or(String::new(), |ratio| format!(" ({ratio:.1} ×)"));
-        let per_cpu = own.per_cpu_second.map_or("–".to_owned(), |requests| format!("{requests:.0}"));
-        let written = own.written_bytes_per_put.map_or("–".to_owned(), |bytes| format!("{bytes:.0} B"));
+        let per_cpu =
+            own.per_cpu_second.map_or("–".to_owned(), |requests| format!("{requests:.0}"));
+        let written =
+            own.written_bytes_per_put.map_or("–".to_owned(), |bytes| format!("{bytes:.0} B"));
         let load = format!("{what} | {nodes} | {clients} | {value_bytes} B | {}", system.name());
         format!(
             "{load} | {:.0}{ratio} | {per_cpu} | {} | {written} | {}",
@@ -80,7 +86,8 @@ pub(super) fn machine(directory: &Path) -> String {
     let machine = table::machine();
     let memory_gib = memory_kb >> 20;
     format!(
-        "Machine: {machine}, {memory_gib} GiB, data on {kind} ({device}). All nodes and clients share it."
+        "Machine: {machine}, {memory_gib} GiB, data on {kind} ({device}). All nodes and clients \
+         share it."
     )
 }
 
@@ -89,7 +96,8 @@ fn file_system(mounts: &str, directory: &Path) -> (String, String) {
     let mut best = (0, "?", "?");
     for line in mounts.lines() {
         let mut fields = line.split(' ');
-        let (Some(device), Some(point), Some(kind)) = (fields.next(), fields.next(), fields.next()) else {
+        let (Some(device), Some(point), Some(kind)) = (fields.next(), fields.next(), fields.next())
+        else {
             continue;
         };
         if directory.starts_with(point) && point.len() >= best.0 {
@@ -125,7 +133,8 @@ mod tests {
         let report = StoreReport { machine: "M".to_owned(), rows: vec![row], times };
         let text = markdown(&report);
         assert!(text.contains(
-            "| put | 3 | 64 | 256 B | labrys-store | 300 (3.0 ×) | 70 | 1.50 ms | 20 ms | 1000 B | 0 |"
+            "| put | 3 | 64 | 256 B | labrys-store | 300 (3.0 ×) | 70 | 1.50 ms | 20 ms | 1000 B \
+             | 0 |"
         ));
         assert!(text.contains("| put | 3 | 64 | 256 B | etcd | 100 | 70 | 1.50 ms |"));
         assert!(text.contains("| failover | labrys-store | 3.00 ms | 20 ms | 0.50 × |"), "{text}");

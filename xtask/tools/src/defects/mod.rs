@@ -1,5 +1,5 @@
-//! `cargo xtask defects`: tests Labrys itself. It must find each defect of the reference store, and report no violation in the correct
-//! store.
+//! `cargo xtask defects`: tests Labrys itself. It must find each defect of the reference store, and
+//! report no violation in the correct store.
 
 mod simulated;
 
@@ -16,17 +16,20 @@ use serde_json::json;
 
 use crate::{docs, print_result, runner};
 
-const EXAMPLES: &str = "\
-Examples:
-  cargo xtask defects                              real nodes: three seeds per defect, then ten runs of the correct store
+const EXAMPLES: &str = "Examples:
+  cargo xtask defects                              real nodes: three seeds per defect, then ten \
+    runs of the correct store
   cargo xtask defects --only follower-read --seeds 1
   cargo xtask defects --markdown docs/defects.md   update the table in the documentation
-  cargo xtask defects --in-process                 the simulator: takes minutes, and is deterministic
-  cargo xtask defects --in-process --only quorum-off-by-one,no-dir-fsync --seeds 1 --no-correct-store
+  cargo xtask defects --in-process                 the simulator: takes minutes, and is \
+    deterministic
+  cargo xtask defects --in-process --only quorum-off-by-one,no-dir-fsync --seeds 1 \
+    --no-correct-store
 
 Each testbed supports only some defects; see --list.
 
-Exit codes: 0 all found and no false alarm, 1 otherwise, 254 usage error, 255 a run had no verdict (no file is written then).";
+Exit codes: 0 all found and no false alarm, 1 otherwise, 254 usage error, 255 a run had no \
+    verdict (no file is written then).";
 
 #[derive(clap::Args)]
 #[command(after_help = EXAMPLES)]
@@ -43,16 +46,19 @@ pub struct Arguments {
     /// The first seed
     #[arg(long, value_name = "U64", default_value_t = 1)]
     first_seed: u64,
-    /// Number of runs of the correct store, which must all be valid; with --in-process, this many per campaign and seed
+    /// Number of runs of the correct store, which must all be valid; with --in-process, this many
+    /// per campaign and seed
     #[arg(long, value_name = "N", default_value_t = 10)]
     correct_store_runs: u64,
     /// Do not run the correct store
     #[arg(long)]
     no_correct_store: bool,
-    /// Number of concurrent runs. Real nodes expose fewer bugs when starved of CPU [default: 1; in the simulator, the number of cores]
+    /// Number of concurrent runs. Real nodes expose fewer bugs when starved of CPU [default: 1; in
+    /// the simulator, the number of cores]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     jobs: Option<u64>,
-    /// With --in-process: save a shrunk run of each defect as DIR/NAME.toml, which `cargo xtask store sim` can replay
+    /// With --in-process: save a shrunk run of each defect as DIR/NAME.toml, which
+    /// `cargo xtask store sim` can replay
     #[arg(long, value_name = "DIR")]
     schedules: Option<PathBuf>,
     /// Directory for the run directories
@@ -102,8 +108,8 @@ impl Outcome {
     }
 }
 
-/// Prints the results and returns the exit code. If a run ended without a verdict, returns an error after printing, and leaves the
-/// documentation unchanged.
+/// Prints the results and returns the exit code. If a run ended without a verdict, returns an error
+/// after printing, and leaves the documentation unchanged.
 pub fn run(arguments: &Arguments) -> anyhow::Result<u8> {
     let files = selected(arguments)?;
     if arguments.list {
@@ -111,13 +117,14 @@ pub fn run(arguments: &Arguments) -> anyhow::Result<u8> {
     }
     validate(arguments)?;
     let trials = trials(&files, arguments)?;
-    let jobs = job_count(arguments.jobs.or((!arguments.in_process).then_some(1)), trials.len() as u64);
+    let jobs =
+        job_count(arguments.jobs.or((!arguments.in_process).then_some(1)), trials.len() as u64);
     let outcomes = in_parallel(trials.into_iter(), jobs, |trial| perform(trial, arguments));
     let (defective, correct): (Vec<_>, Vec<_>) =
         outcomes.into_iter().partition(|outcome| outcome.trial.is_defective);
     let table = markdown(&files, &defective, &correct, arguments.in_process);
-    let defects =
-        by_defect(&defective).map(|own| json!({ "defect": own[0].trial.name(), "runs": results(own) }));
+    let defects = by_defect(&defective)
+        .map(|own| json!({ "defect": own[0].trial.name(), "runs": results(own) }));
     let json = json!({
         "defects": defects.collect::<Vec<_>>(),
         "correct_store": results(&correct),
@@ -126,9 +133,14 @@ pub fn run(arguments: &Arguments) -> anyhow::Result<u8> {
         "false_alarms": false_alarms(&correct),
     });
     print_result(&table, arguments.json.then_some(&json))?;
-    let failed: Vec<_> = defective.iter().chain(&correct).filter(|run| run.result.error.is_some()).collect();
+    let failed: Vec<_> =
+        defective.iter().chain(&correct).filter(|run| run.result.error.is_some()).collect();
     if let Some(first) = failed.first() {
-        bail!("{} of the runs ended without a verdict; the first: {}", failed.len(), first.describe());
+        bail!(
+            "{} of the runs ended without a verdict; the first: {}",
+            failed.len(),
+            first.describe()
+        );
     }
     if let Some(file) = &arguments.markdown {
         let flag = if arguments.in_process { " --in-process" } else { "" };
@@ -146,7 +158,8 @@ fn trials(files: &[&'static DefectFile], arguments: &Arguments) -> Result<Vec<Tr
         }
     };
     if arguments.in_process {
-        let simulated: Vec<_> = files.iter().copied().filter(|file| file.not_simulated().is_none()).collect();
+        let simulated: Vec<_> =
+            files.iter().copied().filter(|file| file.not_simulated().is_none()).collect();
         for (position, &file) in simulated.iter().enumerate() {
             add(Some(file), true, arguments.seeds);
             // The correct store runs once per distinct campaign.
@@ -159,7 +172,8 @@ fn trials(files: &[&'static DefectFile], arguments: &Arguments) -> Result<Vec<Tr
             if file.has_real() {
                 add(Some(file), true, arguments.seeds);
             } else if !arguments.only.is_empty() {
-                let problem = format!("`{}` has no campaign for real nodes. Add --in-process", file.name());
+                let problem =
+                    format!("`{}` has no campaign for real nodes. Add --in-process", file.name());
                 return Err(invalid("--only", problem));
             }
         }
@@ -175,7 +189,8 @@ fn trials(files: &[&'static DefectFile], arguments: &Arguments) -> Result<Vec<Tr
 }
 
 fn perform(trial: Trial, arguments: &Arguments) -> Outcome {
-    let of_one_run = |result: RunResult| Outcome { trial, result, runs: 1, simulated_s: 0.0, shrunk: None };
+    let of_one_run =
+        |result: RunResult| Outcome { trial, result, runs: 1, simulated_s: 0.0, shrunk: None };
     let outcome = match trial.campaign {
         Some(file) if arguments.in_process => simulated::perform(file, trial, arguments),
         _ => run_on_real_nodes(trial, &arguments.out).map(of_one_run),
@@ -187,7 +202,8 @@ fn perform(trial: Trial, arguments: &Arguments) -> Outcome {
 
 fn run_on_real_nodes(trial: Trial, out: &Path) -> anyhow::Result<RunResult> {
     let options = if let Some(file) = trial.campaign {
-        let config = file.real(Seed(trial.seed))?.context("the defect has no campaign for real nodes")?;
+        let config =
+            file.real(Seed(trial.seed))?.context("the defect has no campaign for real nodes")?;
         let options = TestOptions::parse(&config.to_toml(), Path::new(file.name()))?;
         // Nothing after the first violation matters.
         TestOptions { fail_fast: Some(true), ..options }
@@ -202,14 +218,21 @@ fn run_on_real_nodes(trial: Trial, out: &Path) -> anyhow::Result<RunResult> {
 fn validate(arguments: &Arguments) -> Result<(), ConfigError> {
     let has_no_correct_run = arguments.no_correct_store || arguments.correct_store_runs == 0;
     if arguments.seeds == 0 && has_no_correct_run {
-        return Err(invalid("--seeds", "there is nothing to run. Use --seeds 1 or more".to_owned()));
+        return Err(invalid(
+            "--seeds",
+            "there is nothing to run. Use --seeds 1 or more".to_owned(),
+        ));
     }
     let runs = arguments.seeds.max(arguments.correct_store_runs);
     if arguments.first_seed.checked_add(runs).is_none_or(|end| end > i64::MAX as u64) {
-        return Err(invalid("--first-seed", format!("the seeds would exceed the largest one, {}", i64::MAX)));
+        return Err(invalid(
+            "--first-seed",
+            format!("the seeds would exceed the largest one, {}", i64::MAX),
+        ));
     }
     if arguments.markdown.is_some() && (arguments.seeds == 0 || has_no_correct_run) {
-        let problem = "the table needs runs with and without defects. Use --seeds 1 or more, and remove --no-correct-store";
+        let problem = "the table needs runs with and without defects. Use --seeds 1 or more, and \
+            remove --no-correct-store";
         return Err(invalid("--markdown", problem.to_owned()));
     }
     Ok(())
@@ -221,7 +244,8 @@ fn selected(arguments: &Arguments) -> Result<Vec<&'static DefectFile>, ConfigErr
         return Ok(DEFECTS.iter().collect());
     }
     let find = |name: &String| {
-        DefectFile::of(name).ok_or_else(|| invalid("--only", format!("unknown defect `{name}`. See --list")))
+        DefectFile::of(name)
+            .ok_or_else(|| invalid("--only", format!("unknown defect `{name}`. See --list")))
     };
     arguments.only.iter().map(find).collect()
 }
@@ -267,11 +291,19 @@ fn found(defective: &[Outcome]) -> usize {
 }
 
 fn false_alarms(correct: &[Outcome]) -> usize {
-    correct.iter().filter(|run| run.result.error.is_none() && !run.result.is(Validity::Valid)).count()
+    correct
+        .iter()
+        .filter(|run| run.result.error.is_none() && !run.result.is(Validity::Valid))
+        .count()
 }
 
 /// Returns a table of `docs/defects.md`.
-fn markdown(files: &[&DefectFile], defective: &[Outcome], correct: &[Outcome], in_process: bool) -> String {
+fn markdown(
+    files: &[&DefectFile],
+    defective: &[Outcome],
+    correct: &[Outcome],
+    in_process: bool,
+) -> String {
     let mut text = "| defect | found | time to detection, by seed | found by |".to_owned();
     if in_process {
         text += " runs | shrunk to (faults, nodes, operations) |";
@@ -282,7 +314,8 @@ fn markdown(files: &[&DefectFile], defective: &[Outcome], correct: &[Outcome], i
     let trials = if in_process { "searches" } else { "runs" };
     text += &format!("\n{} of {} {trials} found their defect.", found(defective), defective.len());
     let runs: u64 = correct.iter().map(|outcome| outcome.runs).sum();
-    text += &format!(" Runs of the correct store: {runs}, false alarms: {}.\n", false_alarms(correct));
+    text +=
+        &format!(" Runs of the correct store: {runs}, false alarms: {}.\n", false_alarms(correct));
     if in_process {
         let simulated_s = correct.iter().fold(0.0, |sum: f64, outcome| sum + outcome.simulated_s);
         text += &format!("Times are simulated. The correct store ran for {simulated_s:.0} s.\n\n");
@@ -299,11 +332,14 @@ fn markdown(files: &[&DefectFile], defective: &[Outcome], correct: &[Outcome], i
 fn row(outcomes: &[Outcome], in_process: bool) -> String {
     let name = outcomes[0].trial.name();
     let times = detection_times(&results(outcomes));
-    let by: BTreeSet<&str> = outcomes.iter().filter_map(|run| run.result.detected_by.as_deref()).collect();
+    let by: BTreeSet<&str> =
+        outcomes.iter().filter_map(|run| run.result.detected_by.as_deref()).collect();
     let by = by.into_iter().collect::<Vec<_>>().join(", ");
-    let mut text = format!("| `{name}` | {}/{} | {times} | {by} |", found(outcomes), outcomes.len());
+    let mut text =
+        format!("| `{name}` | {}/{} | {times} | {by} |", found(outcomes), outcomes.len());
     if in_process {
-        let runs = outcomes.iter().map(|outcome| outcome.runs.to_string()).collect::<Vec<_>>().join(", ");
+        let runs =
+            outcomes.iter().map(|outcome| outcome.runs.to_string()).collect::<Vec<_>>().join(", ");
         text += &format!(" {runs} | {} |", outcomes[0].shrunk.as_deref().unwrap_or("–"));
     }
     text + "\n"

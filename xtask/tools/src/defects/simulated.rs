@@ -1,4 +1,5 @@
-//! `cargo xtask defects --in-process`: a trial is a search in the store's simulator. The result does not depend on how many run at a time.
+//! `cargo xtask defects --in-process`: a trial is a search in the store's simulator. The result
+//! does not depend on how many run at a time.
 
 use std::time::Duration;
 
@@ -17,9 +18,11 @@ const BUDGET: Duration = Duration::from_secs(600);
 /// Runs the campaign of `file` with successive seeds, until one fails or the budget is spent.
 pub fn perform(file: &DefectFile, trial: Trial, arguments: &Arguments) -> anyhow::Result<Outcome> {
     let runs = if trial.is_defective { u64::MAX } else { arguments.correct_store_runs };
-    let searched = search(file, trial.seed, SearchBudget { simulated: BUDGET, runs }, trial.is_defective)?;
+    let searched =
+        search(file, trial.seed, SearchBudget { simulated: BUDGET, runs }, trial.is_defective)?;
     let simulated_s = searched.simulated.as_secs_f64();
-    let result = RunResult { seed: trial.seed, validity: Some(Validity::Valid), ..RunResult::default() };
+    let result =
+        RunResult { seed: trial.seed, validity: Some(Validity::Valid), ..RunResult::default() };
     let mut outcome = Outcome { trial, result, runs: searched.runs, simulated_s, shrunk: None };
     let Some((config, violation)) = &searched.found else { return Ok(outcome) };
     outcome.result.validity = Some(Validity::Invalid);

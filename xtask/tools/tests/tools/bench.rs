@@ -6,7 +6,9 @@ use std::process::{Command, Stdio};
 
 use labrys_prerequisites::requires;
 
-use crate::common::{ENVIRONMENT, USAGE, eventually, finish, leaked_since, lock_machine, names_in, traces};
+use crate::common::{
+    ENVIRONMENT, USAGE, eventually, finish, leaked_since, lock_machine, names_in, traces,
+};
 use crate::tools;
 
 /// The arguments that select the smallest benchmark in the table.
@@ -15,21 +17,29 @@ const ROW: [&str; 2] = ["--only", "unique ops=1000 clients=10 valid"];
 #[test]
 fn a_row_is_measured_in_a_process_of_its_own() {
     let directory = tempfile::tempdir().unwrap();
-    let finished = finish(tools(directory.path(), "bench check --quick --json").args(ROW)).expect_code(0);
+    let finished =
+        finish(tools(directory.path(), "bench check --quick --json").args(ROW)).expect_code(0);
     let report = finished.expect_words(&["unique, valid, by length"]).json();
     let rows = &report["series"][0]["rows"];
     assert_eq!(rows.as_array().map(Vec::len), Some(1));
     assert_eq!(rows[0]["validity"], "valid");
     let number = |name: &str| rows[0]["checked"][name].as_f64().unwrap();
-    assert!(number("rounds") >= 1.0 && number("milliseconds") <= number("first_milliseconds"), "{rows}");
-    assert!(0.0 < number("loaded_bytes") && number("loaded_bytes") <= number("peak_bytes"), "{rows}");
+    assert!(
+        number("rounds") >= 1.0 && number("milliseconds") <= number("first_milliseconds"),
+        "{rows}"
+    );
+    assert!(
+        0.0 < number("loaded_bytes") && number("loaded_bytes") <= number("peak_bytes"),
+        "{rows}"
+    );
 }
 
 #[test]
 fn other_checkers_report_by_exit_code_and_time_out() {
     let directory = tempfile::tempdir().unwrap();
     let commands =
-        ["cp {} copy", "test {model} != register # {}", "exit 2 # {}", "exit 7 # {}", SLEEPING].into_iter();
+        ["cp {} copy", "test {model} != register # {}", "exit 2 # {}", "exit 7 # {}", SLEEPING]
+            .into_iter();
     let mut bench = tools(directory.path(), "bench check --quick --json --row-time-limit 3s");
     bench.args(ROW).args(commands.flat_map(|command| ["--against", command]));
     let report = finish(&mut bench).expect_code(0).json();
@@ -38,7 +48,10 @@ fn other_checkers_report_by_exit_code_and_time_out() {
     let results: Vec<&str> =
         runs.iter().map(|run| run["validity"].as_str().or(run["note"].as_str()).unwrap()).collect();
     assert_eq!(results, ["valid", "valid", "invalid", "unknown", "exit 7", "> 3s"]);
-    assert!(runs[1]["ratio"].as_f64() > Some(0.0) && runs[1]["peak_bytes"].as_u64() > Some(0), "{runs:?}");
+    assert!(
+        runs[1]["ratio"].as_f64() > Some(0.0) && runs[1]["peak_bytes"].as_u64() > Some(0),
+        "{runs:?}"
+    );
     let text = fs::read_to_string(directory.path().join("copy")).unwrap();
     assert_eq!(text.lines().filter(|line| line.contains(":type :invoke")).count(), 1_000);
     expect_end_of_sleep(directory.path());
@@ -48,7 +61,9 @@ fn other_checkers_report_by_exit_code_and_time_out() {
 fn another_checker_gets_transactions_as_jepsen_writes_them() {
     let directory = tempfile::tempdir().unwrap();
     let filter = "list-append ops=1000";
-    let mark = |end: &str| format!("<!-- made by `cargo xtask bench check --only '{filter}'`: {end} -->\n");
+    let mark = |end: &str| {
+        format!("<!-- made by `cargo xtask bench check --only '{filter}'`: {end} -->\n")
+    };
     let page = directory.path().join("page.md");
     fs::write(&page, mark("begin") + &mark("end")).unwrap();
     let other = r"test {model} = list-append && grep -q ':type :ok, .*:f :txn, :value \[\[:' {}";
@@ -79,7 +94,8 @@ fn a_users_model_gets_the_same_verdict_in_every_language() {
 fn invalid_options_are_usage_errors() {
     let directory = tempfile::tempdir().unwrap();
     let refused = |words: [&str; 2], problem: &str| {
-        finish(tools(directory.path(), "bench check").args(words)).expect_one_clear_error(USAGE, &[problem]);
+        finish(tools(directory.path(), "bench check").args(words))
+            .expect_one_clear_error(USAGE, &[problem]);
     };
     refused(["--against", "true"], "--against: 'true': the command needs {} as a placeholder");
     refused(["--only", "nothing"], "no row matches");
@@ -96,7 +112,13 @@ fn an_interrupted_measurement_leaves_no_process() {
         let mut bench = crate::common::with_default_signals(&bench);
         let mut bench = bench.stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
         eventually(60, "the command runs", || sleeping(directory.path()).ok_or("not yet"));
-        assert!(Command::new("kill").args([signal, &bench.id().to_string()]).status().unwrap().success());
+        assert!(
+            Command::new("kill")
+                .args([signal, &bench.id().to_string()])
+                .status()
+                .unwrap()
+                .success()
+        );
         assert_eq!(bench.wait().unwrap().code(), expected_code);
         expect_end_of_sleep(directory.path());
         assert!(signal == "-KILL" || names_in(&temporary).is_empty());
@@ -128,8 +150,17 @@ fn the_store_is_measured_under_load_and_without_its_leader() {
     let begin = "<!-- made by `cargo xtask bench store`: begin -->\n";
     let end = "<!-- made by `cargo xtask bench store`: end -->\n";
     fs::write(&page, format!("before\n{begin}old\n{end}after\n")).unwrap();
-    let mut bench = tools(directory.path(), "bench store --no-etcd --no-growth --keys 500 --failovers 1");
-    bench.args(["--duration", "1s", "--warm-up", "100ms", "--json", "--markdown", "performance.md"]);
+    let mut bench =
+        tools(directory.path(), "bench store --no-etcd --no-growth --keys 500 --failovers 1");
+    bench.args([
+        "--duration",
+        "1s",
+        "--warm-up",
+        "100ms",
+        "--json",
+        "--markdown",
+        "performance.md",
+    ]);
     let report = finish(&mut bench).expect_code(0).json();
     let rows = report["rows"].as_array().unwrap();
     let done: Vec<&str> = rows.iter().map(|row| row["what"].as_str().unwrap()).collect();
@@ -138,16 +169,28 @@ fn the_store_is_measured_under_load_and_without_its_leader() {
         let system = &row["measured"][0][0];
         let measured = &row["measured"][0][1];
         assert_eq!(system, "labrys-store");
-        assert!(measured["per_second"].as_f64().unwrap() > 0.0 && measured["errors"] == 0, "{row:#}");
+        assert!(
+            measured["per_second"].as_f64().unwrap() > 0.0 && measured["errors"] == 0,
+            "{row:#}"
+        );
     }
     let written = rows[0]["measured"][0][1]["written_bytes_per_put"].as_f64().unwrap();
-    assert!(written > 2.0 * 256.0, "each put must reach at least two disks, but wrote only {written} B");
+    assert!(
+        written > 2.0 * 256.0,
+        "each put must reach at least two disks, but wrote only {written} B"
+    );
     let times = report["times"].as_array().unwrap();
     assert_eq!(times.len(), 3, "failover, filling, restart: {times:?}");
     let page = fs::read_to_string(page).unwrap();
-    assert!(page.starts_with("before\n") && page.ends_with("after\n") && !page.contains("old"), "{page}");
+    assert!(
+        page.starts_with("before\n") && page.ends_with("after\n") && !page.contains("old"),
+        "{page}"
+    );
     assert!(page.contains("| put | 3 | 64 | 256 B | labrys-store |"), "{page}");
-    assert!(!directory.path().join("labrys-runs/bench-store").exists(), "the nodes' data is removed");
+    assert!(
+        !directory.path().join("labrys-runs/bench-store").exists(),
+        "the nodes' data is removed"
+    );
     assert_eq!(leaked_since(&before), Vec::<String>::new());
 }
 
@@ -156,10 +199,12 @@ fn the_store_is_measured_under_load_and_without_its_leader() {
 fn the_sharded_store_is_measured_on_one_two_and_four_shards() {
     let _machine = lock_machine();
     let directory = tempfile::tempdir().unwrap();
-    let report =
-        finish(&mut tools(directory.path(), "bench sharded --duration 2s --json")).expect_code(0).json();
+    let report = finish(&mut tools(directory.path(), "bench sharded --duration 2s --json"))
+        .expect_code(0)
+        .json();
     let rows = report["rows"].as_array().unwrap();
-    let transactions = rows.iter().filter(|row| row["what"].as_str().unwrap().starts_with("transactions"));
+    let transactions =
+        rows.iter().filter(|row| row["what"].as_str().unwrap().starts_with("transactions"));
     assert_eq!(
         transactions.map(|row| row["shards"].as_u64().unwrap()).collect::<Vec<_>>(),
         [1, 1, 2, 2, 4, 4]

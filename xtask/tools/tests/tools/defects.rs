@@ -1,4 +1,5 @@
-//! Every defect's campaign ends invalid, with evidence in the report. `tests/leaks/runs.rs` checks that the correct store is valid.
+//! Every defect's campaign ends invalid, with evidence in the report. `tests/leaks/runs.rs` checks
+//! that the correct store is valid.
 
 use std::fs;
 use std::path::Path;
@@ -25,7 +26,8 @@ fn with_campaign() -> Vec<String> {
         file.contains_key("real")
     };
     let files = names_in(&directory).into_iter().filter(has_campaign);
-    let mut names: Vec<String> = files.map(|file| file.trim_end_matches(".toml").to_owned()).collect();
+    let mut names: Vec<String> =
+        files.map(|file| file.trim_end_matches(".toml").to_owned()).collect();
     names.sort_unstable();
     assert!(names.len() >= 30, "{names:?}");
     names
@@ -45,13 +47,14 @@ fn every_file_is_listed() {
 fn a_table_of_runs_that_failed_is_not_written() {
     let _machine = lock_machine();
     let directory = tempfile::tempdir().unwrap();
-    let page = "before\n<!-- made by `cargo xtask defects`: begin -->\nold\n<!-- made by `cargo xtask defects`: end -->\n";
+    let page = "before\n<!-- made by `cargo xtask defects`: begin -->\nold\n\
+                <!-- made by `cargo xtask defects`: end -->\n";
     let file = directory.path().join("defects.md");
     fs::write(&file, page).unwrap();
     let arguments = "defects --seeds 1 --correct-store-runs 1 --json --markdown defects.md";
     let mut command = tools(directory.path(), arguments);
-    let finished =
-        finish(command.env("LABRYS_STORE_BINARY", "/nowhere/labrys-store")).expect_code(ENVIRONMENT);
+    let finished = finish(command.env("LABRYS_STORE_BINARY", "/nowhere/labrys-store"))
+        .expect_code(ENVIRONMENT);
     let expected = format!("{} of the runs ended without a verdict", with_campaign().len() + 1);
     let table = finished.expect_words(&[&expected]).json();
     assert_eq!(fs::read_to_string(&file).unwrap(), page, "the old table must be kept");
@@ -68,7 +71,8 @@ fn partial_tables_and_empty_selections_are_rejected() {
         "--no-correct-store --markdown defects.md",
         "--first-seed 18446744073709551615",
     ] {
-        run(directory.path(), &format!("defects {arguments}")).expect_one_clear_error(USAGE, &["--"]);
+        run(directory.path(), &format!("defects {arguments}"))
+            .expect_one_clear_error(USAGE, &["--"]);
     }
 }
 
@@ -82,9 +86,11 @@ fn every_defect_is_found_within_its_budget_with_evidence_that_is_drawn() {
     assert_eq!(missed, Vec::<String>::new(), "not found on any of {SEEDS} seeds");
 }
 
-/// Returns whether the campaign finds its defect in time. Asserts that the timeline marks the violation.
+/// Returns whether the campaign finds its defect in time. Asserts that the timeline marks the
+/// violation.
 fn is_found(name: &str, seed: u64, directory: &Path) -> bool {
-    let arguments = format!("defects --only {name} --seeds 1 --first-seed {seed} --json --no-correct-store");
+    let arguments =
+        format!("defects --only {name} --seeds 1 --first-seed {seed} --json --no-correct-store");
     let finished = run(directory, &arguments);
     let table: Value = serde_json::from_str(&finished.stdout).unwrap_or_default();
     let run = &table["defects"][0]["runs"][0];
@@ -100,6 +106,9 @@ fn is_found(name: &str, seed: u64, directory: &Path) -> bool {
     let seconds = run["detected_after_s"].as_f64().unwrap_or_else(|| panic!("{name}: {run:#}"));
     let timeline = Path::new(run["run_directory"].as_str().unwrap()).join("report/timeline.svg");
     let timeline = fs::read_to_string(timeline).unwrap();
-    assert!(timeline.contains("lt-end-text"), "{name}: the timeline does not mark where it went wrong");
+    assert!(
+        timeline.contains("lt-end-text"),
+        "{name}: the timeline does not mark where it went wrong"
+    );
     seconds <= BUDGET_S
 }

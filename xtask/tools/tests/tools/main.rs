@@ -1,4 +1,5 @@
-//! End-to-end tests of `cargo xtask bench`, `defects` and `docs`. They need the `labrys` binary: use `cargo test --workspace`.
+//! End-to-end tests of `cargo xtask bench`, `defects` and `docs`. They need the `labrys` binary:
+//! use `cargo test --workspace`.
 
 mod bench;
 #[path = "../../../../tests/common/mod.rs"]
@@ -24,7 +25,10 @@ fn the_scenario_pictures_in_the_docs_are_up_to_date() {
         let directory = project.join("docs/images/scenarios");
         let mut names = names_in(&directory);
         names.sort_unstable();
-        names.into_iter().map(|name| (fs::read(directory.join(&name)).unwrap(), name)).collect::<Vec<_>>()
+        names
+            .into_iter()
+            .map(|name| (fs::read(directory.join(&name)).unwrap(), name))
+            .collect::<Vec<_>>()
     };
     let drawn = pictures(directory.path());
     assert!(

@@ -1,4 +1,5 @@
-//! Counts the steps of `solve` against an independent implementation of the plain algorithm, on models that declare nothing.
+//! Counts the steps of `solve` against an independent implementation of the plain algorithm, on
+//! models that declare nothing.
 
 mod models;
 mod reference;
@@ -45,7 +46,8 @@ struct Outcome {
     steps: u64,
 }
 
-/// Searches, and asserts that the order found is legal. A step of the model takes [`STEP`] on a clock that nothing else advances.
+/// Searches, and asserts that the order found is legal. A step of the model takes [`STEP`] on a
+/// clock that nothing else advances.
 fn solved(history: &[Timed], algorithm: Algorithm, max_steps: u32) -> Outcome {
     let interval = |(position, timed): (u64, &Timed)| Interval {
         call: Call(history.iter().position(|first| first.op == timed.op).unwrap() as u32),
@@ -124,7 +126,8 @@ fn the_search_takes_at_most_five_times_the_steps_of_the_plain_algorithm() {
             (ours + found.steps, theirs + steps, worst.max(found.steps as f64 / steps as f64));
     }
     println!(
-        "{valid} valid, {invalid} invalid: {ours} steps against {theirs}, at worst {worst:.2} times as many"
+        "{valid} valid, {invalid} invalid: {ours} steps against {theirs}, at worst {worst:.2} \
+         times as many"
     );
     assert!(valid > 200 && invalid > 100, "{valid} valid, {invalid} invalid");
 }
@@ -181,7 +184,8 @@ fn valid_histories_with_many_timeouts_take_few_steps_for_each_operation() {
 #[test]
 fn completed_operations_are_reordered_before_all_orders_of_crashed_ones_are_tried() {
     let timed = |op, start, end| Timed { op, start, end };
-    let mut history: Vec<Timed> = (0..12).map(|n| timed(Op::Append(10 + n), n as u64, None)).collect();
+    let mut history: Vec<Timed> =
+        (0..12).map(|n| timed(Op::Append(10 + n), n as u64, None)).collect();
     history.push(timed(Op::Clear, 100, Some(101)));
     history.extend((1..=3).map(|n| timed(Op::Append(n), 110 + n as u64, Some(120 + n as u64))));
     history.push(timed(Op::ReadAll(Some(vec![3, 2, 1])), 130, Some(131)));
@@ -191,12 +195,15 @@ fn completed_operations_are_reordered_before_all_orders_of_crashed_ones_are_trie
 #[test]
 fn reads_and_overwritten_writes_need_no_declaration() {
     let timed = |op, start, end| Timed { op, start, end: Some(end) };
-    // The plain algorithm tries the 2^20 subsets of these operations. The reads differ, and all are legal.
+    // The plain algorithm tries the 2^20 subsets of these operations. The reads differ, and all are
+    // legal.
     let reads = |n: usize| Op::Unequal(n as i64 + 100);
     let writes = |n: usize| Op::Write(0, n as i64 + 1);
     for concurrent in [&reads as &dyn Fn(usize) -> Op, &writes] {
-        let mut history: Vec<Timed> = (0..20).map(|n| timed(concurrent(n), 0, 10 + n as u64)).collect();
-        history.extend([timed(Op::Write(0, 77), 40, 41), timed(Op::ReadAll(Some(vec![-1])), 50, 51)]);
+        let mut history: Vec<Timed> =
+            (0..20).map(|n| timed(concurrent(n), 0, 10 + n as u64)).collect();
+        history
+            .extend([timed(Op::Write(0, 77), 40, 41), timed(Op::ReadAll(Some(vec![-1])), 50, 51)]);
         let found = solved(&history, Algorithm::BestFirst, 100_000);
         assert_eq!(found.level, Ok(21), "{:?}", history[0]);
     }

@@ -27,7 +27,9 @@ pub enum Op {
 pub fn step(state: &[i64], op: &Op) -> Option<Vec<i64>> {
     let mut next = state.to_vec();
     match *op {
-        Op::ReadAll(ref seen) => return seen.as_ref().is_none_or(|seen| seen == state).then_some(next),
+        Op::ReadAll(ref seen) => {
+            return seen.as_ref().is_none_or(|seen| seen == state).then_some(next);
+        }
         Op::ReadPair(from, seen) => {
             return seen.is_none_or(|seen| seen == state[from..from + 2]).then_some(next);
         }
@@ -54,7 +56,8 @@ pub enum Kind {
     Register,
     /// A register of three values with compare-and-set.
     FewValues,
-    /// A counter up to 2 that can be set. A write hides each increment alone, but not three together.
+    /// A counter up to 2 that can be set. A write hides each increment alone, but not three
+    /// together.
     Bounded,
     Appends,
     Bank,
@@ -64,17 +67,27 @@ pub enum Kind {
 }
 
 impl Kind {
-    pub const ALL: [Kind; 7] =
-        [Kind::Register, Kind::FewValues, Kind::Bounded, Kind::Appends, Kind::Bank, Kind::Map, Kind::Queue];
+    pub const ALL: [Kind; 7] = [
+        Kind::Register,
+        Kind::FewValues,
+        Kind::Bounded,
+        Kind::Appends,
+        Kind::Bank,
+        Kind::Map,
+        Kind::Queue,
+    ];
 
-    /// Returns an operation that is legal in `state`, with its result if `is_known`. `unique` is a value that was not used before.
+    /// Returns an operation that is legal in `state`, with its result if `is_known`. `unique` is a
+    /// value that was not used before.
     fn op(self, state: &[i64], unique: i64, is_known: bool, rng: &mut Rng) -> Op {
         let choice = rng.random_range(0..10);
         let cell = rng.random_range(0..4);
         let few = rng.random_range(0..3);
         match (self, choice) {
             (Kind::Queue, 0..5) => Op::Dequeue(is_known.then(|| state.first().copied())),
-            (Kind::Map, 0..5) => Op::ReadPair(cell, is_known.then(|| [state[cell], state[cell + 1]])),
+            (Kind::Map, 0..5) => {
+                Op::ReadPair(cell, is_known.then(|| [state[cell], state[cell + 1]]))
+            }
             (_, 0..4) => Op::ReadAll(is_known.then(|| state.to_vec())),
             (Kind::Register, _) => Op::Write(0, unique),
             (Kind::FewValues, 4..7) if few == state[0] => Op::Cas(few, rng.random_range(0..3)),
@@ -121,8 +134,9 @@ pub fn generate(shape: Shape, seed: u64) -> Vec<Timed> {
         times.push((rng.random_range(start..=*client), start, *client));
     }
     times.sort_unstable();
-    let wrong: Vec<usize> =
-        (0..shape.wrong_results).map(|_| rng.random_range(shape.operations / 2..shape.operations)).collect();
+    let wrong: Vec<usize> = (0..shape.wrong_results)
+        .map(|_| rng.random_range(shape.operations / 2..shape.operations))
+        .collect();
     let mut states = vec![INITIAL.to_vec()];
     let mut history = Vec::new();
     for (number, (_, start, end)) in times.into_iter().enumerate() {

@@ -1,10 +1,12 @@
-//! The algorithm of Wing and Gong with Lowe's cache, written from its definition. Crashed operations complete last.
+//! The algorithm of Wing and Gong with Lowe's cache, written from its definition. Crashed
+//! operations complete last.
 
 use std::collections::HashSet;
 
 use super::models::{INITIAL, Timed, step};
 
-/// Returns the number of completions that the best order gets past, and the number of steps. Returns `None` after `limit` steps.
+/// Returns the number of completions that the best order gets past, and the number of steps.
+/// Returns `None` after `limit` steps.
 pub fn search(history: &[Timed], limit: u64) -> Option<(usize, u64)> {
     assert!(history.is_sorted_by_key(|timed| timed.start));
     let mut by_end: Vec<usize> =
@@ -28,7 +30,8 @@ struct Search<'h> {
 }
 
 impl Search<'_> {
-    /// Returns whether the search is over. The first `passed` of `by_end` and the first `first` of the history are linearized.
+    /// Returns whether the search is over. The first `passed` of `by_end` and the first `first` of
+    /// the history are linearized.
     fn from(&mut self, state: &[i64], mut passed: usize, mut first: usize) -> bool {
         while self.by_end.get(passed).is_some_and(|&position| self.is_linearized(position)) {
             passed += 1;
@@ -51,7 +54,9 @@ impl Search<'_> {
             }
             let Some(next) = step(state, &timed.op) else { continue };
             self.linearized[position / 64] ^= 1 << (position % 64);
-            if self.cache.insert((self.linearized.clone(), next.clone())) && self.from(&next, passed, first) {
+            if self.cache.insert((self.linearized.clone(), next.clone()))
+                && self.from(&next, passed, first)
+            {
                 return true;
             }
             self.linearized[position / 64] ^= 1 << (position % 64);

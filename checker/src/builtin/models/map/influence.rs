@@ -11,7 +11,8 @@ pub(super) fn influence(crashed: &[MapStep], later: &[MapStep]) -> Influence {
     let mut cannot_follow = false;
     let mut overwrites_all = true;
     for (position, step) in crashed.iter().enumerate() {
-        if !changes(step) || crashed[position + 1..].iter().any(|next| next.key == step.key && changes(next))
+        if !changes(step)
+            || crashed[position + 1..].iter().any(|next| next.key == step.key && changes(next))
         {
             continue;
         }
@@ -24,12 +25,18 @@ pub(super) fn influence(crashed: &[MapStep], later: &[MapStep]) -> Influence {
                 }
                 cannot_follow = true;
             }
-            Some(RegisterCall::Append(_) | RegisterCall::CasUnequal(_)) => return Influence::Observed,
+            Some(RegisterCall::Append(_) | RegisterCall::CasUnequal(_)) => {
+                return Influence::Observed;
+            }
         }
     }
     let conflicts =
         later.iter().any(|step| changes(step) && crashed.iter().any(|other| other.key == step.key));
-    if cannot_follow || overwrites_all || !conflicts { Influence::Nothing } else { Influence::Order }
+    if cannot_follow || overwrites_all || !conflicts {
+        Influence::Nothing
+    } else {
+        Influence::Order
+    }
 }
 
 fn changes(step: &MapStep) -> bool {

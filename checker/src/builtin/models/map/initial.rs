@@ -28,7 +28,8 @@ pub(super) fn candidates(operations: &[Operation<'_>]) -> Candidates {
     if has_transactions(operations) {
         return Candidates::guesses([first_reads(operations)]);
     }
-    let accesses = TimedCall::all(&prepared(operations), operations, |mut steps| Some(steps.pop()?.action));
+    let accesses =
+        TimedCall::all(&prepared(operations), operations, |mut steps| Some(steps.pop()?.action));
     let mut candidates = register_initial::candidates(&accesses);
     let key = operations.iter().flat_map(meaning::keys).next().unwrap_or_default();
     for value in &mut candidates.values {
@@ -50,8 +51,9 @@ pub(super) fn is_plausible(operations: &[Operation<'_>], value: &Value) -> bool 
     }
 }
 
-/// Returns the map of the values that were read before any operation, even a failed one, began to write them, and before their keys were
-/// overwritten. Keys with appends are left out. Nil if there are no such values.
+/// Returns the map of the values that were read before any operation, even a failed one, began to
+/// write them, and before their keys were overwritten. Keys with appends are left out. Nil if there
+/// are no such values.
 fn first_reads(operations: &[Operation<'_>]) -> Value {
     let map = prepared(operations);
     let mut first_tried: FxHashMap<(Value, Value), u64> = FxHashMap::default();
@@ -65,7 +67,8 @@ fn first_reads(operations: &[Operation<'_>]) -> Value {
                 first_tried.entry((step.key.clone(), step.value.clone())).or_insert(began);
             }
         }
-        let Some((is_completed, steps)) = map.meaning(operation).ok().and_then(Meaning::call) else {
+        let Some((is_completed, steps)) = map.meaning(operation).ok().and_then(Meaning::call)
+        else {
             continue;
         };
         for MapStep { key, action } in steps {
@@ -86,12 +89,18 @@ fn first_reads(operations: &[Operation<'_>]) -> Value {
     let mut initial = BTreeMap::new();
     for (began, ended, key, value) in reads {
         let is_early = overwritten_at.get(&key).is_none_or(|at| began < *at);
-        if is_early && first_tried.get(&(key.clone(), value.clone())).is_none_or(|tried| ended < *tried) {
+        if is_early
+            && first_tried.get(&(key.clone(), value.clone())).is_none_or(|tried| ended < *tried)
+        {
             initial.entry(key).or_insert(value);
         }
     }
     initial.retain(|_, value| !value.is_nil());
-    if initial.is_empty() { Value::Nil } else { Value::map(initial.into_iter().collect::<Vec<_>>()) }
+    if initial.is_empty() {
+        Value::Nil
+    } else {
+        Value::map(initial.into_iter().collect::<Vec<_>>())
+    }
 }
 
 pub(super) fn open(operations: &[Operation<'_>]) -> Linearizable {
@@ -114,10 +123,14 @@ impl Cell {
             (Cell::Unknown(calls), RegisterCall::Append(_) | RegisterCall::CasUnequal(_)) => {
                 Some(Cell::Unknown(calls.with(call.clone())))
             }
-            (Cell::Unknown(calls), RegisterCall::Read(seen) | RegisterCall::Cas { expected: seen, .. }) => {
+            (
+                Cell::Unknown(calls),
+                RegisterCall::Read(seen) | RegisterCall::Cas { expected: seen, .. },
+            ) => {
                 let origin = calls.backwards().try_fold(seen.clone(), before)?;
-                let replay =
-                    |origin| calls.forwards().into_iter().try_fold(origin, |value, call| call.after(&value));
+                let replay = |origin| {
+                    calls.forwards().into_iter().try_fold(origin, |value, call| call.after(&value))
+                };
                 // An append makes the same of nil as of an empty string or vector.
                 [origin, Value::Nil]
                     .into_iter()
@@ -140,7 +153,11 @@ fn before(value: Value, call: &RegisterCall) -> Option<Value> {
 impl Open for Map {
     type Partial = Entries<Value, Cell>;
 
-    fn learn(&self, cells: &Self::Partial, call: &MapCall) -> Vec<Belief<Self::State, Self::Partial>> {
+    fn learn(
+        &self,
+        cells: &Self::Partial,
+        call: &MapCall,
+    ) -> Vec<Belief<Self::State, Self::Partial>> {
         let after = call.iter().try_fold(cells.clone(), |cells, MapStep { key, action }| {
             let cell = cells.get(key).unwrap_or(&Cell::Unknown(Chain::new())).after(action)?;
             Some(cells.with(key.clone(), cell))

@@ -18,12 +18,16 @@ pub(super) fn stores_vector(operation: &Operation) -> bool {
         _ => false,
     };
     match operation.f() {
-        "txn" => steps(operation).iter().filter_map(MicroOp::parse).any(|step| stores(step.f, step.value)),
+        "txn" => steps(operation)
+            .iter()
+            .filter_map(MicroOp::parse)
+            .any(|step| stores(step.f, step.value)),
         f => argument(operation).is_some_and(|(_, value)| stores(f, &value)),
     }
 }
 
-/// Returns the steps of a transaction: from its completion if it succeeded, and otherwise from its invocation.
+/// Returns the steps of a transaction: from its completion if it succeeded, and otherwise from its
+/// invocation.
 pub(super) fn steps<'h>(operation: &Operation<'h>) -> &'h [Value] {
     let steps = match operation.completion() {
         Completion::Ok { value, .. } => value,
@@ -77,24 +81,35 @@ pub(super) fn of(
 ) -> Result<Meaning<MapCall>, ModelError> {
     let model = declaration.name;
     let with_argument = || {
-        argument(operation)
-            .ok_or_else(|| shape::wrong_argument(model, operation, "a pair [key value], or a key of its own"))
+        argument(operation).ok_or_else(|| {
+            shape::wrong_argument(model, operation, "a pair [key value], or a key of its own")
+        })
     };
     match operation.f() {
         "get" | "read" => Ok(get(operation, has_vectors)),
         "put" | "write" => {
             let (key, value) = with_argument()?;
-            Ok(shape::of_update(operation.completion(), single_step(key, RegisterCall::Write(value))))
+            Ok(shape::of_update(
+                operation.completion(),
+                single_step(key, RegisterCall::Write(value)),
+            ))
         }
         "append" => {
             let (key, value) = with_argument()?;
-            Ok(shape::of_update(operation.completion(), single_step(key, RegisterCall::Append(value))))
+            Ok(shape::of_update(
+                operation.completion(),
+                single_step(key, RegisterCall::Append(value)),
+            ))
         }
         "delete" | "remove" => Ok(delete(operation)),
         "cas" => {
             let (key, pair) = with_argument()?;
             let Some([expected, new]) = pair.as_sequence() else {
-                return Err(shape::wrong_argument(model, operation, "a key and a pair [expected new]"));
+                return Err(shape::wrong_argument(
+                    model,
+                    operation,
+                    "a key and a pair [expected new]",
+                ));
             };
             Ok(cas(operation, key, expected, new))
         }
@@ -127,7 +142,9 @@ fn delete(operation: &Operation) -> Meaning<MapCall> {
         Completion::Fail { error, .. } if shape::is_text(error, NOT_FOUND) => {
             Meaning::Completed(single_step(key, RegisterCall::Read(Value::Nil)))
         }
-        completion => shape::of_update(completion, single_step(key, RegisterCall::Write(Value::Nil))),
+        completion => {
+            shape::of_update(completion, single_step(key, RegisterCall::Write(Value::Nil)))
+        }
     }
 }
 
@@ -136,11 +153,16 @@ fn cas(operation: &Operation, key: Value, expected: &Value, new: &Value) -> Mean
         Completion::Fail { error, .. } if shape::is_text(error, PRECONDITION_FAILED) => {
             RegisterCall::CasUnequal(expected.clone())
         }
-        Completion::Fail { error, .. } if shape::is_text(error, NOT_FOUND) => RegisterCall::Read(Value::Nil),
+        Completion::Fail { error, .. } if shape::is_text(error, NOT_FOUND) => {
+            RegisterCall::Read(Value::Nil)
+        }
         completion => {
             return shape::of_update(
                 completion,
-                single_step(key, RegisterCall::Cas { expected: expected.clone(), new: new.clone() }),
+                single_step(
+                    key,
+                    RegisterCall::Cas { expected: expected.clone(), new: new.clone() },
+                ),
             );
         }
     };

@@ -13,19 +13,21 @@
 //! | any | any other `fail` | no effect |
 //! | any | `info` | its writes may take effect at any later time; its reads are ignored |
 //!
-//! `read`, `write` and `remove` are aliases of `get`, `put` and `delete`. If the initial value is a map, it gives the value of
-//! each key. Any other initial value is the value of every key. It defaults to nil.
+//! `read`, `write` and `remove` are aliases of `get`, `put` and `delete`. If the initial value is a
+//! map, it gives the value of each key. Any other initial value is the value of every key. It
+//! defaults to nil.
 //!
 //! # Keys
 //!
-//! If an operation has a key field, its argument is just `v` or `[a b]`. Otherwise the argument includes the key: `[k v]` or
-//! `[k [a b]]`, and `[k nil]` or `k` for `get` and `delete`. A `get` may return `v` or `[k v]`; but if the history stores
-//! vectors, the result of `get k` is always `v`. Transactions carry their keys in their steps.
+//! If an operation has a key field, its argument is just `v` or `[a b]`. Otherwise the argument
+//! includes the key: `[k v]` or `[k [a b]]`, and `[k nil]` or `k` for `get` and `delete`. A `get`
+//! may return `v` or `[k v]`; but if the history stores vectors, the result of `get k` is always
+//! `v`. Transactions carry their keys in their steps.
 //!
 //! # Partitions
 //!
-//! Keys that no transaction connects are checked separately. If all operations touch one key each, every partition is a
-//! register with appends.
+//! Keys that no transaction connects are checked separately. If all operations touch one key each,
+//! every partition is a register with appends.
 
 mod influence;
 mod initial;
@@ -37,8 +39,8 @@ use labrys_history::{Operation, Value};
 use super::register::{CAS_REGISTER, REGISTER};
 use super::{RegisterCall, shape};
 use crate::builtin::declaration::{
-    Argument, Declaration, Detection, Function, Inference, InitialValue, Keys, Levels, Mode, Property,
-    Returns, Time,
+    Argument, Declaration, Detection, Function, Inference, InitialValue, Keys, Levels, Mode,
+    Property, Returns, Time,
 };
 use crate::linearizable::Linearizable;
 use crate::support::persistent::Entries;
@@ -49,7 +51,8 @@ use parts::Parts;
 
 pub(crate) static KV: Declaration = Declaration {
     name: "kv",
-    description: "keys with values: get, put, append, cas, delete, txn; --initial MAP, or the VALUE of every key (default: nil)",
+    description: "keys with values: get, put, append, cas, delete, txn; --initial MAP, or the \
+        VALUE of every key (default: nil)",
     functions: &[
         Function::new(&["get", "read"], Argument::Key, Returns::Value).with_mode(Mode::Read),
         Function::update(&["put", "write"]),
@@ -77,7 +80,8 @@ pub(crate) static KV: Declaration = Declaration {
 
 pub(crate) static MULTI_REGISTER: Declaration = Declaration {
     name: "multi-register",
-    description: "the same as kv, for transactions: txn [[f key value] …]; --initial MAP, or the VALUE of every key (default: nil)",
+    description: "the same as kv, for transactions: txn [[f key value] …]; --initial MAP, or the \
+        VALUE of every key (default: nil)",
     detection: Detection::Never,
     property: Property::Linearizable {
         start: |initial| Ok(Linearizable::new(Map::multi_register(initial))),
@@ -106,7 +110,8 @@ pub struct Map {
     initial: Entries<Value, Value>,
     /// The initial value of all other keys.
     default_value: Value,
-    /// Whether some operation stores a vector. If so, a result `[k v]` may be a stored vector rather than a key and its value.
+    /// Whether some operation stores a vector. If so, a result `[k v]` may be a stored vector
+    /// rather than a key and its value.
     has_vectors: bool,
     parts: Parts,
 }
@@ -119,7 +124,13 @@ impl Map {
             Value::Map(entries) => (entries.iter().cloned().collect(), Value::Nil),
             default_value => (Entries::new(), default_value.clone()),
         };
-        Map { declaration: &KV, initial, default_value, has_vectors: false, parts: Parts::default() }
+        Map {
+            declaration: &KV,
+            initial,
+            default_value,
+            has_vectors: false,
+            parts: Parts::default(),
+        }
     }
 
     /// Like [`Map::new`], but named `multi-register`.
@@ -136,9 +147,19 @@ impl Map {
         state.get(key).unwrap_or_else(|| self.initial_of(key))
     }
 
-    fn with_value(&self, state: &Entries<Value, Value>, key: &Value, value: Value) -> Entries<Value, Value> {
-        // A state stores only differences from the initial values, so that equal maps are equal states.
-        if value == *self.initial_of(key) { state.without(key) } else { state.with(key.clone(), value) }
+    fn with_value(
+        &self,
+        state: &Entries<Value, Value>,
+        key: &Value,
+        value: Value,
+    ) -> Entries<Value, Value> {
+        // A state stores only differences from the initial values, so that equal maps are equal
+        // states.
+        if value == *self.initial_of(key) {
+            state.without(key)
+        } else {
+            state.with(key.clone(), value)
+        }
     }
 
     /// Returns the state after `steps`, or the first illegal step and the value of its key.
@@ -174,7 +195,11 @@ impl Model for Map {
 
     fn prepared(&self, operations: &[Operation]) -> Option<Map> {
         let parts = Parts::of(operations, |key| self.initial_of(key));
-        Some(Map { parts, has_vectors: operations.iter().any(meaning::stores_vector), ..self.clone() })
+        Some(Map {
+            parts,
+            has_vectors: operations.iter().any(meaning::stores_vector),
+            ..self.clone()
+        })
     }
 
     fn meaning(&self, operation: &Operation) -> Result<Meaning<MapCall>, ModelError> {
@@ -186,7 +211,9 @@ impl Model for Map {
     }
 
     fn refusal(&self, state: &Self::State, call: &MapCall) -> String {
-        let Err((MapStep { key, action }, current)) = self.after(state, call) else { return String::new() };
+        let Err((MapStep { key, action }, current)) = self.after(state, call) else {
+            return String::new();
+        };
         format!("{} under {key}, but the map has {current} there", action.past_tense())
     }
 
@@ -198,13 +225,16 @@ impl Model for Map {
         Some(influence::influence(crashed, later))
     }
 
-    /// Without appends, there are finitely many states: a key holds either its initial value or a value that was written.
+    /// Without appends, there are finitely many states: a key holds either its initial value or a
+    /// value that was written.
     fn is_finite(&self) -> bool {
         self.parts.are_finite()
     }
 
     fn class(&self) -> Option<Class> {
-        self.parts.initial_of_registers().map(|initial| Class::Register { initial: initial.clone() })
+        self.parts
+            .initial_of_registers()
+            .map(|initial| Class::Register { initial: initial.clone() })
     }
 
     fn role<'c>(&self, call: &'c MapCall) -> Option<Role<'c>> {
@@ -213,8 +243,8 @@ impl Model for Map {
     }
 
     fn heap_bytes(&self, state: &Self::State) -> usize {
-        // Only the value that changed last is not shared with other states. The state does not record which value that is, so it
-        // is counted only if the state has a single entry.
+        // Only the value that changed last is not shared with other states. The state does not
+        // record which value that is, so it is counted only if the state has a single entry.
         let text = match state.first() {
             Some((_, Value::String(text))) if state.len() == 1 => text.len(),
             Some((_, Value::Vector(elements))) if state.len() == 1 => size_of_val(&**elements),

@@ -13,19 +13,23 @@ const KEYS_IN_NAME: usize = 8;
 
 /// The partitions of a map.
 ///
-/// Operations on different partitions commute, and each result depends only on its own partition. So the map is the
-/// product of its partitions, and by locality each can be checked separately.
+/// Operations on different partitions commute, and each result depends only on its own partition.
+/// So the map is the product of its partitions, and by locality each can be checked separately.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Parts {
     /// The name of each key's partition; `None` until the model is prepared.
     names: Option<Arc<FxHashMap<Value, Value>>>,
-    /// The common initial value, if every partition is a single key and all start with the same value.
+    /// The common initial value, if every partition is a single key and all start with the same
+    /// value.
     registers: Option<Value>,
     has_append: bool,
 }
 
 impl Parts {
-    pub(super) fn of<'m>(operations: &[Operation], initial_of: impl Fn(&Value) -> &'m Value) -> Parts {
+    pub(super) fn of<'m>(
+        operations: &[Operation],
+        initial_of: impl Fn(&Value) -> &'m Value,
+    ) -> Parts {
         let mut connected = UnionFind::default();
         for operation in operations {
             connected.connect(&meaning::keys(operation));
@@ -100,7 +104,8 @@ impl UnionFind {
         position
     }
 
-    /// Returns the name of each key's partition: the key itself if it is alone, or else a vector of the keys.
+    /// Returns the name of each key's partition: the key itself if it is alone, or else a vector of
+    /// the keys.
     fn names(mut self) -> FxHashMap<Value, Value> {
         let positions = std::mem::take(&mut self.positions);
         let mut by_part: Vec<(usize, Value)> =

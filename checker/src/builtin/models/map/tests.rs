@@ -8,8 +8,8 @@ use rand::Rng as _;
 
 use crate::builtin::models::testing::{Answer, Called, Object, agrees_with_brute_force};
 
-/// Keys with string values. With `EMPTY` they start absent and can be deleted; otherwise they start as "". With `MANY`,
-/// strings are mostly unique, so a value reveals the appends that built it.
+/// Keys with string values. With `EMPTY` they start absent and can be deleted; otherwise they start
+/// as "". With `MANY`, strings are mostly unique, so a value reveals the appends that built it.
 struct Texts<const EMPTY: bool, const KEYS: i64, const MANY: bool = false>;
 
 impl<const EMPTY: bool, const KEYS: i64, const MANY: bool> Object for Texts<EMPTY, KEYS, MANY> {
@@ -22,7 +22,8 @@ impl<const EMPTY: bool, const KEYS: i64, const MANY: bool> Object for Texts<EMPT
     }
 
     fn call(rng: &mut Rng, process: u64) -> Called {
-        let texts: &[&str] = if MANY { &["a", "b", "c", "d", "e", "f", "g", "hi"] } else { &["", "a", "b"] };
+        let texts: &[&str] =
+            if MANY { &["a", "b", "c", "d", "e", "f", "g", "hi"] } else { &["", "a", "b"] };
         let mut value = || Value::string(texts[rng.random_range(0..texts.len())]);
         let a = value();
         let b = value();
@@ -84,7 +85,10 @@ impl<const EMPTY: bool, const KEYS: i64, const MANY: bool> Object for Texts<EMPT
                 vec![(done, with(new.clone())), (Answer::Fail(""), state.clone())]
             }
             ("cas", _) => {
-                vec![(Answer::Fail("precondition-failed"), state.clone()), (Answer::Fail(""), state.clone())]
+                vec![
+                    (Answer::Fail("precondition-failed"), state.clone()),
+                    (Answer::Fail(""), state.clone()),
+                ]
             }
             ("append", _) => vec![(done, with(Value::string(text(&current) + &text(argument))))],
             ("delete", _) if current.is_nil() => {
@@ -96,8 +100,9 @@ impl<const EMPTY: bool, const KEYS: i64, const MANY: bool> Object for Texts<EMPT
     }
 }
 
-/// Key 0 holds a map, and key 1 a list whose elements may equal keys, so `[1 2]` is a value and not a `[key value]`
-/// pair. A read may return the map with its entries reversed, and the list as either a vector or a list.
+/// Key 0 holds a map, and key 1 a list whose elements may equal keys, so `[1 2]` is a value and not
+/// a `[key value]` pair. A read may return the map with its entries reversed, and the list as
+/// either a vector or a list.
 struct Collections;
 
 impl Object for Collections {
@@ -126,7 +131,9 @@ impl Object for Collections {
         let Some([key, argument]) = call.argument.as_sequence() else {
             let current = state.get(&call.argument).cloned().unwrap_or_default();
             let other_form = match &current {
-                Value::Map(entries) => Value::map(entries.iter().rev().cloned().collect::<Vec<_>>()),
+                Value::Map(entries) => {
+                    Value::map(entries.iter().rev().cloned().collect::<Vec<_>>())
+                }
                 Value::Vector(elements) => Value::List(elements.clone()),
                 other => other.clone(),
             };
@@ -150,8 +157,8 @@ fn the_model_agrees_with_brute_force_on_collections() {
 
 #[test]
 fn the_model_agrees_with_brute_force() {
-    let outcomes =
-        "append, cas , cas, cas precondition-failed, delete, delete not-found, get, get not-found, put";
+    let outcomes = "append, cas , cas, cas precondition-failed, delete, delete not-found, get, \
+        get not-found, put";
     agrees_with_brute_force::<Texts<true, 2>>(outcomes);
 }
 
@@ -222,7 +229,10 @@ impl Object for Registers {
     }
 
     fn effects(state: &State, call: &Called) -> Vec<State> {
-        answers_to(state, call.argument.as_sequence().unwrap()).into_iter().map(|(_, state)| state).collect()
+        answers_to(state, call.argument.as_sequence().unwrap())
+            .into_iter()
+            .map(|(_, state)| state)
+            .collect()
     }
 }
 

@@ -16,10 +16,12 @@ fn prepared(operations: &[Operation<'_>]) -> OrderedMap {
     map.prepared(operations).unwrap_or(map)
 }
 
-/// Guesses the entries that were found before any operation, even a failed one, began to put them, and before their keys were overwritten.
+/// Guesses the entries that were found before any operation, even a failed one, began to put them,
+/// and before their keys were overwritten.
 pub(super) fn candidates(operations: &[Operation<'_>]) -> Candidates {
     let map = prepared(operations);
-    // For each key, the values that were put, with the times of the invocation and of a successful completion.
+    // For each key, the values that were put, with the times of the invocation and of a successful
+    // completion.
     let mut puts: BTreeMap<Value, Vec<(Value, u64, Option<u64>)>> = BTreeMap::new();
     let mut sightings = Vec::new();
     for operation in operations {
@@ -28,7 +30,8 @@ pub(super) fn candidates(operations: &[Operation<'_>]) -> Candidates {
         if let (Some(key), EventKind::Fail) = (operation.key(), operation.completion().kind()) {
             puts.entry(key.clone()).or_default().push((operation.value().clone(), began, None));
         }
-        let Some((is_completed, steps)) = map.meaning(operation).ok().and_then(Meaning::call) else {
+        let Some((is_completed, steps)) = map.meaning(operation).ok().and_then(Meaning::call)
+        else {
             continue;
         };
         for step in steps {
@@ -43,7 +46,9 @@ pub(super) fn candidates(operations: &[Operation<'_>]) -> Candidates {
                 OrderedStep::Read(_, _, found) => {
                     sightings.extend(found.into_iter().map(|entry| (entry, began, ended)))
                 }
-                OrderedStep::Delete(Keys::One(key), 1.., _) => sightings.push(((key, None), began, ended)),
+                OrderedStep::Delete(Keys::One(key), 1.., _) => {
+                    sightings.push(((key, None), began, ended))
+                }
                 OrderedStep::Delete(..) => {}
             }
         }
@@ -59,8 +64,10 @@ pub(super) fn candidates(operations: &[Operation<'_>]) -> Candidates {
             *value = value.take().or(seen);
         }
     }
-    let entries: Vec<_> =
-        initial.into_iter().map(|(key, value)| (key, value.unwrap_or_else(never_observed))).collect();
+    let entries: Vec<_> = initial
+        .into_iter()
+        .map(|(key, value)| (key, value.unwrap_or_else(never_observed)))
+        .collect();
     Candidates::guesses((!entries.is_empty()).then(|| Value::map(entries)))
 }
 
@@ -129,9 +136,16 @@ impl Knowledge {
     fn present(&self, region: &Region) -> Vec<Value> {
         let is_present = |cell: &Cell| *cell != Cell::Absent;
         if let Keys::One(key) = &region.keys {
-            return self.cells.get(key).is_some_and(is_present).then(|| key.clone()).into_iter().collect();
+            return self
+                .cells
+                .get(key)
+                .is_some_and(is_present)
+                .then(|| key.clone())
+                .into_iter()
+                .collect();
         }
-        let cells = self.cells.iter().filter(|(key, cell)| is_present(cell) && region.contains(key));
+        let cells =
+            self.cells.iter().filter(|(key, cell)| is_present(cell) && region.contains(key));
         cells.map(|(key, _)| key.clone()).collect()
     }
 
@@ -199,7 +213,9 @@ impl Knowledge {
             OrderedStep::Delete(keys, least, most) => {
                 let region = Region { keys: keys.clone(), last: None };
                 let present = self.present(&region);
-                if present.len() > *most || present.len().saturating_add(self.room(&region)) < *least {
+                if present.len() > *most
+                    || present.len().saturating_add(self.room(&region)) < *least
+                {
                     return None;
                 }
                 present.iter().for_each(|key| self.set(key, Cell::Absent));
@@ -214,6 +230,10 @@ impl Open for OrderedMap {
     type Partial = Knowledge;
 
     fn learn(&self, knowledge: &Knowledge, call: &Self::Call) -> Vec<Belief<Store, Knowledge>> {
-        call.iter().try_fold(knowledge.clone(), Knowledge::after).map(Belief::Partial).into_iter().collect()
+        call.iter()
+            .try_fold(knowledge.clone(), Knowledge::after)
+            .map(Belief::Partial)
+            .into_iter()
+            .collect()
     }
 }

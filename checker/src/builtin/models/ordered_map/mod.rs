@@ -1,4 +1,5 @@
-//! The model `ordered-kv`: a key-value store with sorted keys, range and prefix operations, and atomic batches.
+//! The model `ordered-kv`: a key-value store with sorted keys, range and prefix operations, and
+//! atomic batches.
 //!
 //! | operation | result |
 //! | --- | --- |
@@ -9,9 +10,10 @@
 //! | `delete` of a key or range | optionally, the number of keys deleted, or whether there were any |
 //! | `batch [[f key value] …]`, where `f` is `put`, `delete` or `get` | the same steps, with the values that were read |
 //!
-//! The extra field `prefix: true` makes the key a prefix; `list` treats its key as a prefix even without that field. With
-//! `range_end`, the key is the start of a range and `range_end` is its exclusive end. `limit` keeps only the first keys of a
-//! read; 0 means no limit. The initial value is a map, or nil.
+//! The extra field `prefix: true` makes the key a prefix; `list` treats its key as a prefix even
+//! without that field. With `range_end`, the key is the start of a range and `range_end` is its
+//! exclusive end. `limit` keeps only the first keys of a read; 0 means no limit. The initial value
+//! is a map, or nil.
 
 mod initial;
 
@@ -33,7 +35,8 @@ use crate::types::model::{Influence, Meaning, Model, ModelError};
 
 pub(crate) static ORDERED_KV: Declaration = Declaration {
     name: "ordered-kv",
-    description: "sorted keys: get, list and delete with `prefix` or `range_end`, put, batch; --initial MAP (default: {})",
+    description: "sorted keys: get, list and delete with `prefix` or `range_end`, put, batch; \
+        --initial MAP (default: {})",
     functions: &[
         Function::query(&["get", "read"]).with_fields(FIELDS, &[]),
         Function::query(&["list"]).with_fields(FIELDS, &[]),
@@ -53,7 +56,10 @@ pub(crate) static ORDERED_KV: Declaration = Declaration {
         open: Some(initial::open),
     },
     time: Time::Order,
-    detection: Detection::IfItFits { only_if: |_| true, yields_to: &[&KV, &CAS_REGISTER, &REGISTER] },
+    detection: Detection::IfItFits {
+        only_if: |_| true,
+        yields_to: &[&KV, &CAS_REGISTER, &REGISTER],
+    },
     property: Property::Linearizable {
         start: |initial| OrderedMap::with_initial(initial).map(Linearizable::new),
         levels: Levels::None,
@@ -87,20 +93,28 @@ pub enum Keys {
 /// A step of a call, with its result.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum OrderedStep {
-    /// A read: the keys requested, the limit on their number, and the entries found. A `list` returns no values.
+    /// A read: the keys requested, the limit on their number, and the entries found. A `list`
+    /// returns no values.
     Read(Keys, usize, Vec<(Value, Option<Value>)>),
     /// A write of a key and a value.
     Put(Value, Value),
-    /// A delete: the keys requested, and the minimum and maximum number of keys that it may have deleted.
+    /// A delete: the keys requested, and the minimum and maximum number of keys that it may have
+    /// deleted.
     Delete(Keys, usize, usize),
 }
 
 impl Keys {
-    /// Returns the entries of `store` with these keys, in order. O(size of the store), except for a single key.
-    fn entries<'s>(&'s self, store: &'s Store) -> Box<dyn Iterator<Item = (&'s Value, &'s Value)> + 's> {
+    /// Returns the entries of `store` with these keys, in order. O(size of the store), except for a
+    /// single key.
+    fn entries<'s>(
+        &'s self,
+        store: &'s Store,
+    ) -> Box<dyn Iterator<Item = (&'s Value, &'s Value)> + 's> {
         match self {
             Keys::One(key) => Box::new(store.get(key).map(|value| (key, value)).into_iter()),
-            Keys::Prefix(_) | Keys::Range(..) => Box::new(store.iter().filter(|(key, _)| self.includes(key))),
+            Keys::Prefix(_) | Keys::Range(..) => {
+                Box::new(store.iter().filter(|(key, _)| self.includes(key)))
+            }
         }
     }
 
@@ -125,7 +139,12 @@ impl Keys {
         let is_list = operation.f() == "list";
         let key = operation.key().cloned();
         let wrong = |expected| {
-            shape::wrong_field(ORDERED_KV.name, operation, expected, key.as_ref().unwrap_or(&Value::Nil))
+            shape::wrong_field(
+                ORDERED_KV.name,
+                operation,
+                expected,
+                key.as_ref().unwrap_or(&Value::Nil),
+            )
         };
         let is_prefix = shape::flag(ORDERED_KV.name, operation, "prefix")?;
         if let Some(end) = field(operation, "range_end") {
@@ -141,7 +160,9 @@ impl Keys {
         }
         if is_list || is_prefix {
             let prefix = key.as_ref().map_or(is_list.then_some(""), Value::as_text);
-            return Ok(Keys::Prefix(prefix.ok_or_else(|| wrong("a string as its key"))?.to_owned()));
+            return Ok(Keys::Prefix(
+                prefix.ok_or_else(|| wrong("a string as its key"))?.to_owned(),
+            ));
         }
         key.clone().map(Keys::One).ok_or_else(|| wrong("a key"))
     }
@@ -176,9 +197,11 @@ impl OrderedStep {
                 OrderedStep::Delete(keys, ..),
                 OrderedStep::Put(key, _) | OrderedStep::Delete(Keys::One(key), ..),
             ) => keys.includes(key),
-            (OrderedStep::Read(_, _, found), OrderedStep::Put(key, value)) => found
-                .iter()
-                .any(|(other, seen)| other == key && seen.as_ref().is_none_or(|seen| seen == value)),
+            (OrderedStep::Read(_, _, found), OrderedStep::Put(key, value)) => {
+                found.iter().any(|(other, seen)| {
+                    other == key && seen.as_ref().is_none_or(|seen| seen == value)
+                })
+            }
             (OrderedStep::Read(..) | OrderedStep::Delete(..), OrderedStep::Delete(..)) => true,
         }
     }
@@ -199,7 +222,8 @@ impl OrderedStep {
             OrderedStep::Put(key, Value::Nil) => Some(store.without(key)),
             OrderedStep::Put(key, value) => Some(store.with(key.clone(), value.clone())),
             OrderedStep::Delete(keys, least, most) => {
-                let rest = keys.entries(&store).fold(store.clone(), |rest, (key, _)| rest.without(key));
+                let rest =
+                    keys.entries(&store).fold(store.clone(), |rest, (key, _)| rest.without(key));
                 (*least..=*most).contains(&(store.len() - rest.len())).then_some(rest)
             }
         }
@@ -214,9 +238,12 @@ impl OrderedStep {
                 // A read that reached its limit says nothing about the keys after its last one.
                 let last = if found.len() < *limit { None } else { present.last().copied() };
                 let is_missing = move |key: &Value| {
-                    keys.includes(key) && !present.contains(key) && last.is_none_or(|last| key < last)
+                    keys.includes(key)
+                        && !present.contains(key)
+                        && last.is_none_or(|last| key < last)
                 };
-                let missing = (!matches!(keys, Keys::One(_))).then(|| Access::of_all(is_missing, absent));
+                let missing =
+                    (!matches!(keys, Keys::One(_))).then(|| Access::of_all(is_missing, absent));
                 let entries = found.iter().map(|(key, value)| {
                     Access::of(key, value.as_ref().map_or(Effect::FoundAny, Effect::Found))
                 });
@@ -259,7 +286,9 @@ impl OrderedMap {
     pub fn with_initial(initial: &Value) -> Result<OrderedMap, ModelChoiceError> {
         let initial = match initial {
             Value::Nil => Entries::new(),
-            Value::Map(entries) => entries.iter().map(|(key, value)| (key.clone(), value.clone())).collect(),
+            Value::Map(entries) => {
+                entries.iter().map(|(key, value)| (key.clone(), value.clone())).collect()
+            }
             other => return Err(shape::wrong_initial(ORDERED_KV.name, "a map", other)),
         };
         Ok(OrderedMap { initial, is_partitioned: false })
@@ -273,8 +302,9 @@ fn read(operation: &Operation, result: &Value) -> Result<OrderedStep, ModelError
     }
     let limit = match field(operation, "limit") {
         None | Some(Value::Int(0)) => usize::MAX,
-        Some(limit) => count(limit)
-            .ok_or_else(|| shape::wrong_field(ORDERED_KV.name, operation, "a count as its limit", limit))?,
+        Some(limit) => count(limit).ok_or_else(|| {
+            shape::wrong_field(ORDERED_KV.name, operation, "a count as its limit", limit)
+        })?,
     };
     let entry = |item: &Value| match (operation.f(), item.as_sequence()) {
         ("list", _) => Some((item.clone(), None)),
@@ -290,8 +320,14 @@ fn read(operation: &Operation, result: &Value) -> Result<OrderedStep, ModelError
     if let (Value::Map(_) | Value::Set(_), Some(unordered)) = (result, &mut found) {
         unordered.sort_unstable();
     }
-    let wrong =
-        || shape::wrong_result(ORDERED_KV.name, operation, "[[key value] …], or for `list` the keys", result);
+    let wrong = || {
+        shape::wrong_result(
+            ORDERED_KV.name,
+            operation,
+            "[[key value] …], or for `list` the keys",
+            result,
+        )
+    };
     Ok(OrderedStep::Read(keys, limit, found.ok_or_else(wrong)?))
 }
 
@@ -307,7 +343,12 @@ fn delete(operation: &Operation) -> Result<OrderedStep, ModelError> {
             Some(count) => (count, count),
             None if value.is_nil() || value == operation.value() => (0, usize::MAX),
             None => {
-                return Err(shape::wrong_result(ORDERED_KV.name, operation, "a count, true or false", value));
+                return Err(shape::wrong_result(
+                    ORDERED_KV.name,
+                    operation,
+                    "a count, true or false",
+                    value,
+                ));
             }
         },
         _ => (0, usize::MAX),
@@ -326,10 +367,14 @@ fn batch(operation: &Operation) -> Result<Vec<OrderedStep>, ModelError> {
         let Some([f, key, rest @ ..]) = step.as_sequence() else { return Err(wrong()) };
         match (f.as_name(), rest, operation.completion()) {
             (Some("put"), [value], _) => steps.push(OrderedStep::Put(key.clone(), value.clone())),
-            (Some("delete"), [] | [Value::Nil], _) => steps.push(OrderedStep::Put(key.clone(), Value::Nil)),
+            (Some("delete"), [] | [Value::Nil], _) => {
+                steps.push(OrderedStep::Put(key.clone(), Value::Nil))
+            }
             (Some("get"), _, Completion::Ok { value: result, .. }) => {
                 match result.as_sequence().and_then(|steps| steps.get(position)?.as_sequence()) {
-                    Some([_, same, value]) if same == key => steps.push(OrderedStep::get(key, value)),
+                    Some([_, same, value]) if same == key => {
+                        steps.push(OrderedStep::get(key, value))
+                    }
                     _ => {
                         return Err(shape::wrong_result(
                             ORDERED_KV.name,
@@ -381,7 +426,9 @@ impl Model for OrderedMap {
                     Vec::new(),
                 )]));
             }
-            ("get" | "read" | "list", Completion::Ok { value, .. }) => vec![read(operation, value)?],
+            ("get" | "read" | "list", Completion::Ok { value, .. }) => {
+                vec![read(operation, value)?]
+            }
             ("get" | "read" | "list", _) => return Ok(Meaning::Nothing),
             ("put" | "write", _) => match Keys::of(operation)? {
                 Keys::One(key) => vec![OrderedStep::Put(key, operation.value().clone())],
@@ -436,6 +483,9 @@ impl Model for OrderedMap {
     }
 
     fn describe_state(&self, store: &Store) -> String {
-        format!("map = {}", shape::format_list(store.iter().map(|(key, value)| format!("{key} = {value}"))))
+        format!(
+            "map = {}",
+            shape::format_list(store.iter().map(|(key, value)| format!("{key} = {value}")))
+        )
     }
 }

@@ -1,5 +1,5 @@
-//! The test that every model runs: the model must agree with a brute-force check that uses an independent [`Object`], and the
-//! properties that the model declares must hold.
+//! The test that every model runs: the model must agree with a brute-force check that uses an
+//! independent [`Object`], and the properties that the model declares must hold.
 //!
 //! For a longer run that prints how many histories of each kind were tested:
 //!
@@ -32,7 +32,8 @@ fn rng_of<O: Object>(number: u64) -> Rng {
     Seed(0x0b1e).fork(O::NAME).fork_index(number).rng()
 }
 
-/// Interprets `ops` as a single partition. Pending operations keep their results but have no completion.
+/// Interprets `ops` as a single partition. Pending operations keep their results but have no
+/// completion.
 fn operations_on<'m>(model: &'m dyn linearizable::AnyModel, ops: &[Op]) -> Operations<'m> {
     let mut operations = Operations::on(model);
     operations.extend(&recorded(ops).operations()).unwrap();
@@ -97,8 +98,10 @@ fn check_partition<O: Object>(
             Decision::Linearizable(order) => {
                 assert!(expected, "{}", context());
                 let order: Vec<usize> = order.iter().map(|&operation| operation as usize).collect();
-                let completed = operations.intervals.iter().filter(|interval| interval.completed.is_some());
-                let needed: Vec<usize> = completed.map(|interval| interval.operation as usize).collect();
+                let completed =
+                    operations.intervals.iter().filter(|interval| interval.completed.is_some());
+                let needed: Vec<usize> =
+                    completed.map(|interval| interval.operation as usize).collect();
                 assert_linearization::<O>(start, &part, &order, &needed);
             }
             Decision::NonLinearizable(evidence) => {
@@ -123,23 +126,33 @@ fn check_partition<O: Object>(
     }
 }
 
-/// Asserts that the counterexample is not linearizable by brute force, and has every operation that the explanation names.
+/// Asserts that the counterexample is not linearizable by brute force, and has every operation that
+/// the explanation names.
 fn assert_counterexample<O: Object>(start: &O::State, part: &[Op], evidence: &NonLinearizable) {
     let context = || format!("{}: {evidence:#?} of {part:#?}", O::NAME);
-    let minimal = evidence.minimal.as_ref().unwrap_or_else(|| panic!("no counterexample: {}", context()));
+    let minimal =
+        evidence.minimal.as_ref().unwrap_or_else(|| panic!("no counterexample: {}", context()));
     let text = format!("{} {}", evidence.headline, evidence.what);
     let numbers = text
         .split('#')
         .skip(1)
         .filter_map(|rest| rest.split(|c: char| !c.is_ascii_digit()).next()?.parse().ok());
     for named in numbers.chain(evidence.named.iter().copied()) {
-        assert!(minimal.operations.iter().any(|shown| shown.operation == named), "#{named}: {}", context());
+        assert!(
+            minimal.operations.iter().any(|shown| shown.operation == named),
+            "#{named}: {}",
+            context()
+        );
     }
     let shown = minimal.operations.iter().map(|shown| {
         let op = part[shown.operation as usize].clone();
         Op { completed: if shown.completion.is_some() { op.completed } else { u64::MAX }, ..op }
     });
-    assert!(minimal.start.is_some() || !is_linearizable::<O>(start, &Vec::from_iter(shown)), "{}", context());
+    assert!(
+        minimal.start.is_some() || !is_linearizable::<O>(start, &Vec::from_iter(shown)),
+        "{}",
+        context()
+    );
 }
 
 /// Returns the operations of a random partition.
@@ -152,9 +165,16 @@ fn part_of(model: &dyn linearizable::AnyModel, ops: &[Op], rng: &mut Rng) -> Vec
 /// Returns the operations whose intervals are not marked in `removed`.
 fn without<C>(ops: &[Op], intervals: &[Interval<C>], removed: &[bool]) -> Vec<Op> {
     let is_removed = |position: u64| {
-        intervals.iter().zip(removed).any(|(interval, removed)| *removed && interval.operation == position)
+        intervals
+            .iter()
+            .zip(removed)
+            .any(|(interval, removed)| *removed && interval.operation == position)
     };
-    (0..).zip(ops).filter(|&(position, _)| !is_removed(position)).map(|(_, op)| op.clone()).collect()
+    (0..)
+        .zip(ops)
+        .filter(|&(position, _)| !is_removed(position))
+        .map(|(_, op)| op.clone())
+        .collect()
 }
 
 /// Coverage counters, which expose a generator that never produces some case.
@@ -163,7 +183,8 @@ struct Coverage {
     valid: u64,
     invalid: u64,
     ties: u64,
-    /// How often the test dropped operations from a linearizable history and checked that the rest is still linearizable.
+    /// How often the test dropped operations from a linearizable history and checked that the rest
+    /// is still linearizable.
     reduced: u64,
     /// The functions and outcomes in valid histories.
     outcomes: BTreeSet<String>,
@@ -186,33 +207,40 @@ impl Coverage {
     }
 }
 
-/// Checks random histories of `O` against brute force. `outcomes` is a comma-separated list of exactly the outcomes that the
-/// valid histories must contain, apart from timeouts. An entry `f` stands for the function `f` ending in both `ok` and `info`,
-/// and an entry `f error` for `f` failing with that error.
+/// Checks random histories of `O` against brute force. `outcomes` is a comma-separated list of
+/// exactly the outcomes that the valid histories must contain, apart from timeouts. An entry `f`
+/// stands for the function `f` ending in both `ok` and `info`, and an entry `f error` for `f`
+/// failing with that error.
 pub fn agrees_with_brute_force<O: Object>(outcomes: &str) {
     let mut coverage = Coverage::default();
     let both = |f: &str| vec![format!("{f} info"), format!("{f} ok")];
-    let named = |outcome: &str| if outcome.contains(' ') { vec![outcome.to_owned()] } else { both(outcome) };
+    let named = |outcome: &str| {
+        if outcome.contains(' ') { vec![outcome.to_owned()] } else { both(outcome) }
+    };
     let expected: BTreeSet<String> = outcomes.split(", ").flat_map(named).collect();
     let wanted = histories(HISTORIES);
     let mut histories = 0;
     // A rare outcome may need more histories.
-    while histories < wanted || (histories < HISTORIES && !coverage.outcomes.is_superset(&expected)) {
+    while histories < wanted || (histories < HISTORIES && !coverage.outcomes.is_superset(&expected))
+    {
         check_history::<O>(histories, &mut coverage);
         histories += 1;
     }
     let samples = if option_env!("TEST_FULL_SIZE").is_some() { 300 } else { 100 };
     (0..samples).for_each(assert_declared_properties::<O>);
     let Coverage { valid, invalid, ties, reduced, .. } = coverage;
-    let line = format!("{}: {valid} valid, {invalid} invalid, {ties} with ties, {reduced} reduced", O::NAME);
+    let line = format!(
+        "{}: {valid} valid, {invalid} invalid, {ties} with ties, {reduced} reduced",
+        O::NAME
+    );
     println!("{line}");
     assert!(valid.min(invalid) * 20 > histories && ties * 10 > histories, "{line}");
     coverage.outcomes.retain(|outcome| !outcome.ends_with(object::TIMED_OUT));
     assert_eq!(coverage.outcomes, expected);
 }
 
-/// Asserts the model's declared properties on states that a random history reaches: pure calls change no state,
-/// unreachable calls stay illegal, and a finite model has few states.
+/// Asserts the model's declared properties on states that a random history reaches: pure calls
+/// change no state, unreachable calls stay illegal, and a finite model has few states.
 fn assert_declared_properties<O: Object>(number: u64) {
     let mut rng = rng_of::<O>(number);
     let (initial, start) = O::start(&mut rng);
@@ -231,12 +259,17 @@ fn assert_declared_properties<O: Object>(number: u64) {
         }
     }
     let mut rng = rng_of::<O>(number);
-    for (state, call) in states.iter().flat_map(|state| calls.iter().map(move |call| (state, call))) {
+    for (state, call) in states.iter().flat_map(|state| calls.iter().map(move |call| (state, call)))
+    {
         // This fails if a pure call changes the state.
         model.step(state, call);
         let mut state = state.clone();
         for _ in 0..if model.is_unreachable(&state, call) { 10 } else { 0 } {
-            assert!(model.step(&state, call).is_none(), "{} in {state:?}", model.describe_call(call));
+            assert!(
+                model.step(&state, call).is_none(),
+                "{} in {state:?}",
+                model.describe_call(call)
+            );
             if let Some(after) = model.step(&state, &calls[rng.random_range(0..calls.len())]) {
                 state = after;
             }

@@ -1,8 +1,9 @@
 //! Sequential objects that are implemented independently of the checker's models.
 //!
-//! A model decides whether a call *with its result* is legal; an [`Object`] lists the possible responses to a call. This module
-//! uses an object to generate random histories, and as the oracle that checks them by trying every order. The oracle reads whole
-//! operations and never partitions, so it also tests [`crate::Model::meaning`] and [`crate::Model::partition`].
+//! A model decides whether a call *with its result* is legal; an [`Object`] lists the possible
+//! responses to a call. This module uses an object to generate random histories, and as the oracle
+//! that checks them by trying every order. The oracle reads whole operations and never partitions,
+//! so it also tests [`crate::Model::meaning`] and [`crate::Model::partition`].
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
@@ -68,7 +69,8 @@ pub struct Op {
     pub call: Called,
     pub outcome: Outcome,
     pub invoked: u64,
-    /// `u64::MAX` if the operation is pending at the end of the history: it need not take effect, but its result is known.
+    /// `u64::MAX` if the operation is pending at the end of the history: it need not take effect,
+    /// but its result is known.
     pub completed: u64,
 }
 
@@ -106,7 +108,8 @@ fn extend<O: Object>(state: &O::State, ops: &[Op], placed: u32) -> bool {
     }
     (0..ops.len()).any(|position| {
         let is_next = !is_placed(position)
-            && !(0..ops.len()).any(|other| !is_placed(other) && ops[other].precedes(&ops[position]));
+            && !(0..ops.len())
+                .any(|other| !is_placed(other) && ops[other].precedes(&ops[position]));
         is_next
             && ops[position]
                 .after::<O>(state)
@@ -116,13 +119,21 @@ fn extend<O: Object>(state: &O::State, ops: &[Op], placed: u32) -> bool {
 }
 
 /// Asserts that the positions in `order` are a linearization and include all of `needed`.
-pub fn assert_linearization<O: Object>(start: &O::State, ops: &[Op], order: &[usize], needed: &[usize]) {
+pub fn assert_linearization<O: Object>(
+    start: &O::State,
+    ops: &[Op],
+    order: &[usize],
+    needed: &[usize],
+) {
     let mut states = vec![start.clone()];
     for (at, &position) in order.iter().enumerate() {
         states = states.iter().flat_map(|state| ops[position].after::<O>(state)).collect();
         assert!(!states.is_empty(), "step {at} of {order:?} is illegal: {ops:#?}");
         for &later in &order[at + 1..] {
-            assert!(later != position && !ops[later].precedes(&ops[position]), "{order:?}: {ops:#?}");
+            assert!(
+                later != position && !ops[later].precedes(&ops[position]),
+                "{order:?}: {ops:#?}"
+            );
         }
     }
     let missing = needed.iter().find(|position| !order.contains(position));
@@ -143,19 +154,29 @@ impl Recorded {
     }
 }
 
-/// Converts `ops` to events. The operation at position p is invoked at index p, and completes at index 1000 + p.
+/// Converts `ops` to events. The operation at position p is invoked at index p, and completes at
+/// index 1000 + p.
 pub fn recorded(ops: &[Op]) -> Recorded {
     let recorded = ops.iter().enumerate().map(|(position, op)| {
         let event = |index, time_ns, kind, value: &Value| Event {
             key: op.call.key.clone(),
-            ..Event::new(index, time_ns, Process::Client(op.call.process), kind, op.call.f, value.clone())
+            ..Event::new(
+                index,
+                time_ns,
+                Process::Client(op.call.process),
+                kind,
+                op.call.f,
+                value.clone(),
+            )
         };
         let invocation = event(position as u64, op.invoked, EventKind::Invoke, &op.call.argument);
         let completion = |kind, value| event(1_000 + position as u64, op.completed, kind, value);
         let completion = match &op.outcome {
             Outcome::Answered(Answer::Ok(value)) => completion(EventKind::Ok, value),
-            Outcome::Answered(Answer::Fail(error)) => completion(EventKind::Fail, &op.call.argument)
-                .with_error((!error.is_empty()).then(|| Value::keyword(*error))),
+            Outcome::Answered(Answer::Fail(error)) => {
+                completion(EventKind::Fail, &op.call.argument)
+                    .with_error((!error.is_empty()).then(|| Value::keyword(*error)))
+            }
             Outcome::Crashed => completion(EventKind::Info, &op.call.argument),
         };
         (invocation, completion)
@@ -163,7 +184,8 @@ pub fn recorded(ops: &[Op]) -> Recorded {
     Recorded(recorded.collect())
 }
 
-/// Generates a linearizable history of at most `most` operations, then applies up to four random mutations.
+/// Generates a linearizable history of at most `most` operations, then applies up to four random
+/// mutations.
 pub fn random_history<O: Object>(start: &O::State, most: usize, rng: &mut Rng) -> Vec<Op> {
     let mut ops = linearizable_history::<O>(start, most, rng);
     for _ in 0..[0, 0, 1, 2, 4][rng.random_range(0..5)] {
@@ -198,7 +220,8 @@ fn linearizable_history<O: Object>(start: &O::State, most: usize, rng: &mut Rng)
         let mut answers = O::answers(&state, &call);
         let times_out = rng.random_bool(0.05);
         let crashes = rng.random_bool(crashed);
-        let answered = (!answers.is_empty()).then(|| answers.swap_remove(rng.random_range(0..answers.len())));
+        let answered =
+            (!answers.is_empty()).then(|| answers.swap_remove(rng.random_range(0..answers.len())));
         let outcome = match answered {
             _ if crashes => {
                 *next_process.entry(client).or_default() += 1;
@@ -219,14 +242,16 @@ fn linearizable_history<O: Object>(start: &O::State, most: usize, rng: &mut Rng)
     ops.collect()
 }
 
-/// Delays invocations that tie with a completion of the same client. The oracle does not model program order, so such ties are
-/// tested separately.
+/// Delays invocations that tie with a completion of the same client. The oracle does not model
+/// program order, so such ties are tested separately.
 fn separate_ties(ops: &mut [Op]) {
     for later in 1..ops.len() {
         let touches = |ops: &[Op]| {
             let before = &ops[..later];
             let op = &ops[later];
-            before.iter().any(|other| other.call.process == op.call.process && other.completed == op.invoked)
+            before
+                .iter()
+                .any(|other| other.call.process == op.call.process && other.completed == op.invoked)
         };
         while touches(ops) {
             ops[later].invoked += 1;

@@ -1,5 +1,6 @@
-//! The Boolean half of the [polygraph solver](super): an assignment trail, unit propagation with two watched literals,
-//! and first-UIP clause learning (Eén and Sörensson, "An extensible SAT-solver", SAT 2003).
+//! The Boolean half of the [polygraph solver](super): an assignment trail, unit propagation with
+//! two watched literals, and first-UIP clause learning (Eén and Sörensson, "An extensible
+//! SAT-solver", SAT 2003).
 //!
 //! Variables are created on demand, and the caller makes all decisions.
 
@@ -119,7 +120,8 @@ impl Clauses {
             if conflict.is_some() || self.is_true(other) {
                 return true;
             }
-            if let Some(free) = (2..clause.len()).find(|position| !self.is_true(!clause[*position])) {
+            if let Some(free) = (2..clause.len()).find(|position| !self.is_true(!clause[*position]))
+            {
                 self.watches[clause[free].0 as usize].push(index);
                 self.clauses[index].swap(1, free);
                 return false;
@@ -135,9 +137,9 @@ impl Clauses {
         conflict.map_or(Ok(()), Err)
     }
 
-    /// Learns a clause from `conflict`, backjumps, and assigns the literal that the clause implies, which is then last on the
-    /// trail. All literals of `conflict` must be false, and at least one must have been assigned at the current decision level.
-    /// That level must not be 0.
+    /// Learns a clause from `conflict`, backjumps, and assigns the literal that the clause implies,
+    /// which is then last on the trail. All literals of `conflict` must be false, and at least one
+    /// must have been assigned at the current decision level. That level must not be 0.
     pub fn learn(&mut self, conflict: &[Literal]) {
         let mut learned = self.analyze(conflict);
         learned[1..].sort_by_key(|literal| std::cmp::Reverse(self.level(*literal)));
@@ -156,8 +158,8 @@ impl Clauses {
         self.clauses.push(learned);
     }
 
-    /// Resolves `conflict` until one literal of the current level remains, and returns the clause with that literal
-    /// first.
+    /// Resolves `conflict` until one literal of the current level remains, and returns the clause
+    /// with that literal first.
     fn analyze(&self, conflict: &[Literal]) -> Vec<Literal> {
         let mut seen = rustc_hash::FxHashSet::default();
         let mut learned = Vec::new();
@@ -172,15 +174,18 @@ impl Clauses {
                     _ => learned.push(literal),
                 }
             }
-            let latest =
-                *trail.find(|literal| seen.contains(&literal.variable())).expect("a literal of this level");
+            let latest = *trail
+                .find(|literal| seen.contains(&literal.variable()))
+                .expect("a literal of this level");
             unresolved -= 1;
             if unresolved == 0 {
                 learned.insert(0, !latest);
                 return learned;
             }
-            let reason = self.assignments[latest.variable()].and_then(|assignment| assignment.reason);
-            clause = &self.clauses[reason.expect("only the first literal of a level is a decision")];
+            let reason =
+                self.assignments[latest.variable()].and_then(|assignment| assignment.reason);
+            clause =
+                &self.clauses[reason.expect("only the first literal of a level is a decision")];
         }
     }
 }

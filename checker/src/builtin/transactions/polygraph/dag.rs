@@ -1,5 +1,6 @@
-//! The graph half of the [polygraph solver](super): a DAG that maintains a topological order as edges are added
-//! (Marchetti-Spaccamela, Nanni and Rohnert, "Maintaining a topological order under edge insertions", IPL 1996).
+//! The graph half of the [polygraph solver](super): a DAG that maintains a topological order as
+//! edges are added (Marchetti-Spaccamela, Nanni and Rohnert, "Maintaining a topological order under
+//! edge insertions", IPL 1996).
 //!
 //! Removing an edge leaves the order unchanged, so the solver keeps its progress when it backjumps.
 
@@ -8,7 +9,8 @@ use std::collections::{BinaryHeap, VecDeque};
 
 use super::clauses::Literal;
 
-/// An edge to or from a node, and the literal that added it; `None` if the edge holds in every solution.
+/// An edge to or from a node, and the literal that added it; `None` if the edge holds in every
+/// solution.
 type Edge = (u32, Option<Literal>);
 
 pub(super) struct Dag {
@@ -24,8 +26,8 @@ pub(super) struct Dag {
     parents: Vec<Option<Edge>>,
 }
 
-/// Returns a topological order that takes the available node with the lowest `priority` first, or `None` if there is a
-/// cycle.
+/// Returns a topological order that takes the available node with the lowest `priority` first, or
+/// `None` if there is a cycle.
 pub(super) fn sort(successors: &[Vec<u32>], priority: impl Fn(u32) -> u64) -> Option<Vec<u32>> {
     let mut in_degrees = vec![0_u32; successors.len()];
     successors.iter().flatten().for_each(|to| in_degrees[*to as usize] += 1);
@@ -44,8 +46,8 @@ pub(super) fn sort(successors: &[Vec<u32>], priority: impl Fn(u32) -> u64) -> Op
     (order.len() == successors.len()).then_some(order)
 }
 
-/// Re-sorts a topological `order` so that each node is midway between its earliest and its latest possible depth. This
-/// approximates the order of execution without using timestamps.
+/// Re-sorts a topological `order` so that each node is midway between its earliest and its latest
+/// possible depth. This approximates the order of execution without using timestamps.
 pub(super) fn centered(successors: &[Vec<u32>], mut order: Vec<u32>) -> Vec<u32> {
     let mut depths = vec![0_i64; order.len()];
     let mut heights = vec![0_i64; order.len()];
@@ -67,7 +69,8 @@ impl Dag {
     pub fn new(successors: &[Vec<u32>], order: Vec<u32>) -> Dag {
         let mut positions = vec![0; order.len()];
         order.iter().enumerate().for_each(|(position, node)| positions[*node as usize] = position);
-        let edges = successors.iter().map(|all| all.iter().map(|to| (*to, None)).collect()).collect();
+        let edges =
+            successors.iter().map(|all| all.iter().map(|to| (*to, None)).collect()).collect();
         Dag { edges, added: Vec::new(), parents: vec![None; order.len()], order, positions }
     }
 
@@ -83,11 +86,13 @@ impl Dag {
         }
     }
 
-    /// Adds an edge from each of `sources` to `target`. If necessary, moves `target` and its descendants to just after the last
-    /// source; nodes before `target` keep their positions. Linear in the nodes and edges between `target` and the last source.
+    /// Adds an edge from each of `sources` to `target`. If necessary, moves `target` and its
+    /// descendants to just after the last source; nodes before `target` keep their positions.
+    /// Linear in the nodes and edges between `target` and the last source.
     ///
     /// # Errors
-    /// If that would close a cycle, changes nothing and returns the literals on a path from `target` to a source.
+    /// If that would close a cycle, changes nothing and returns the literals on a path from
+    /// `target` to a source.
     pub fn add(
         &mut self,
         sources: &[u32],
@@ -98,11 +103,14 @@ impl Dag {
         let last = sources.iter().map(|source| self.positions[*source as usize]).max().unwrap_or(0);
         if first < last {
             let reached = self.descendants(target, last);
-            let cycle =
-                reached.iter().find(|node| sources.contains(node)).map(|node| self.path(target, *node));
+            let cycle = reached
+                .iter()
+                .find(|node| sources.contains(node))
+                .map(|node| self.path(target, *node));
             if cycle.is_none() {
                 self.order[first..=last].sort_by_key(|node| self.parents[*node as usize].is_some());
-                (first..=last).for_each(|position| self.positions[self.order[position] as usize] = position);
+                (first..=last)
+                    .for_each(|position| self.positions[self.order[position] as usize] = position);
             }
             reached.iter().for_each(|node| self.parents[*node as usize] = None);
             cycle.map_or(Ok(()), Err)?;
@@ -114,8 +122,9 @@ impl Dag {
         Ok(())
     }
 
-    /// Returns `root` and its descendants up to position `last`, and records their `parents`. A 0-1 breadth-first
-    /// search: each path has as few literals as possible, which keeps learned clauses short.
+    /// Returns `root` and its descendants up to position `last`, and records their `parents`. A 0-1
+    /// breadth-first search: each path has as few literals as possible, which keeps learned clauses
+    /// short.
     fn descendants(&mut self, root: u32, last: usize) -> Vec<u32> {
         let mut reached = Vec::new();
         let mut queue: VecDeque<(u32, Edge)> = VecDeque::from([(root, (root, None))]);

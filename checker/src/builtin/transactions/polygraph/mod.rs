@@ -1,22 +1,30 @@
-//! A conflict-driven solver for the orders that the greedy search in [`super::sequence`] does not find quickly.
+//! A conflict-driven solver for the orders that the greedy search in [`super::sequence`] does not
+//! find quickly.
 //!
-//! For any two writers `a` and `b` of a key, either `a` and all readers of its value precede `b`, or the reverse. Under snapshot
-//! isolation, `a` must also commit before `b` starts. An order exists if and only if these choices can be made without closing a
-//! cycle: the polygraph is acyclic (Papadimitriou, "The serializability of concurrent database updates", JACM 1979). Cobra (OSDI
-//! 2020) and PolySI (VLDB 2023) give all choices to an SMT solver. The number of choices is quadratic, so this solver creates them
+//! For any two writers `a` and `b` of a key, either `a` and all readers of its value precede `b`,
+//! or the reverse. Under snapshot isolation, `a` must also commit before `b` starts. An order
+//! exists if and only if these choices can be made without closing a cycle: the polygraph is
+//! acyclic (Papadimitriou, "The serializability of concurrent database updates", JACM 1979). Cobra
+//! (OSDI
+//! 2020) and PolySI (VLDB 2023) give all choices to an SMT solver. The number of choices is
+//!       quadratic, so this solver creates them
 //! lazily:
 //!
-//! 1. Replay a topological order of the known edges, up to the first write that overwrites a value too early.
-//! 2. Decide the order of the two writers, and add the edges of that choice, which repairs the topological order.
+//! 1. Replay a topological order of the known edges, up to the first write that overwrites a value
+//!    too early.
+//! 2. Decide the order of the two writers, and add the edges of that choice, which repairs the
+//!    topological order.
 //! 3. If they close a cycle, learn a clause from the choices on it and backjump.
 //!
-//! If a replay reaches the end, its order is a solution. If a cycle depends on no decision, there is no solution. Every step
-//! assigns a new variable or learns a new clause, so the solver terminates. Clause learning matters because chronological
-//! backtracking would retry all the unrelated choices made since the wrong choice.
+//! If a replay reaches the end, its order is a solution. If a cycle depends on no decision, there
+//! is no solution. Every step assigns a new variable or learns a new clause, so the solver
+//! terminates. Clause learning matters because chronological backtracking would retry all the
+//! unrelated choices made since the wrong choice.
 //!
-//! The running time depends on the initial order, so two solvers alternate: one starts from the timestamps, and one from the shape
-//! of the graph, because many histories have no meaningful timestamps. The solver that has done less work runs next. No clock is
-//! involved, so the result is deterministic.
+//! The running time depends on the initial order, so two solvers alternate: one starts from the
+//! timestamps, and one from the shape of the graph, because many histories have no meaningful
+//! timestamps. The solver that has done less work runs next. No clock is involved, so the result is
+//! deterministic.
 
 mod clauses;
 mod dag;
@@ -29,8 +37,9 @@ use super::history::{INITIAL, NONE};
 use clauses::{Clauses, Literal};
 use dag::Dag;
 
-/// Returns an order of all operations that respects the `known` pairs and explains every read, or `None` if there is
-/// none. `known` must put each write before its readers. See [`super::sequence::exists`] for `ends` and `is_exclusive`.
+/// Returns an order of all operations that respects the `known` pairs and explains every read, or
+/// `None` if there is none. `known` must put each write before its readers. See
+/// [`super::sequence::exists`] for `ends` and `is_exclusive`.
 ///
 /// # Errors
 /// Returns the limit that was reached.
@@ -51,7 +60,8 @@ pub(super) fn solve(
     let end = |node: u32| ends.get(node as usize).copied().unwrap_or(0);
     let Some(by_time) = dag::sort(&successors, end) else { return Ok(None) };
     let orders = [dag::centered(&successors, by_time.clone()), by_time];
-    let mut solvers = orders.map(|order| Solver::new(accesses, Dag::new(&successors, order), is_exclusive));
+    let mut solvers =
+        orders.map(|order| Solver::new(accesses, Dag::new(&successors, order), is_exclusive));
     loop {
         account.set(fixed_bytes + solvers.iter().map(Solver::bytes).sum::<usize>())?;
         let solver = &mut solvers[usize::from(solvers[1].work < solvers[0].work)];
@@ -60,8 +70,12 @@ pub(super) fn solve(
             Ok(()) => match solver.replay() {
                 Some((earlier, later)) => solver.decide(earlier, later),
                 None => {
-                    let operations =
-                        solver.dag.order.iter().copied().filter(|node| *node < accesses.operation_count());
+                    let operations = solver
+                        .dag
+                        .order
+                        .iter()
+                        .copied()
+                        .filter(|node| *node < accesses.operation_count());
                     return Ok(Some(operations.collect()));
                 }
             },
@@ -76,14 +90,18 @@ pub(super) fn solve(
 const BYTES_PER_EDGE: usize = 24;
 const BYTES_PER_NODE: usize = 64;
 
-/// Returns the edges that need no choice: `known`, and those from each reader of an initial value to the writers of that key. The
-/// edges from readers pass through one extra node for each key, which keeps their number linear.
+/// Returns the edges that need no choice: `known`, and those from each reader of an initial value
+/// to the writers of that key. The edges from readers pass through one extra node for each key,
+/// which keeps their number linear.
 fn successors(accesses: &Accesses, known: impl Iterator<Item = (u32, u32)>) -> Vec<Vec<u32>> {
     let number = accesses.operation_count();
     let mut successors = vec![Vec::new(); number as usize + accesses.keys];
     known.for_each(|(from, to)| successors[from as usize].push(to));
     for operation in 0..number {
-        accesses.writes(operation).iter().for_each(|key| successors[(number + key) as usize].push(operation));
+        accesses
+            .writes(operation)
+            .iter()
+            .for_each(|key| successors[(number + key) as usize].push(operation));
     }
     let mut first_writers = vec![NONE; accesses.keys];
     for operation in 0..number {
@@ -96,10 +114,12 @@ fn successors(accesses: &Accesses, known: impl Iterator<Item = (u32, u32)>) -> V
                 *first = operation;
                 successors[hub as usize].clone()
             } else {
-                // Two operations both read the initial value and overwrite it: this edge closes a cycle.
+                // Two operations both read the initial value and overwrite it: this edge closes a
+                // cycle.
                 vec![*first]
             };
-            successors[operation as usize].extend(targets.into_iter().filter(|to| *to != operation));
+            successors[operation as usize]
+                .extend(targets.into_iter().filter(|to| *to != operation));
         }
     }
     successors
@@ -112,11 +132,12 @@ struct Solver<'a> {
     readers: Vec<Vec<u32>>,
     dag: Dag,
     clauses: Clauses,
-    /// For each variable, the two writers whose order it stands for, lower ID first. The positive literal says that they commit in
-    /// this order.
+    /// For each variable, the two writers whose order it stands for, lower ID first. The positive
+    /// literal says that they commit in this order.
     pairs: Vec<(u32, u32)>,
     literals: FxHashMap<(u32, u32), Literal>,
-    /// For each propagated literal of the trail, the value of [`Dag::added`] before that literal's edges were added.
+    /// For each propagated literal of the trail, the value of [`Dag::added`] before that literal's
+    /// edges were added.
     propagated: Vec<usize>,
     /// For each replayed node, the length of `overwritten` before it.
     replayed: Vec<usize>,
@@ -158,15 +179,17 @@ impl<'a> Solver<'a> {
         self.clauses.bytes() + (self.dag.added() + self.pairs.len()) * BYTES_PER_EDGE
     }
 
-    /// Returns the operation that must come after the previous writer of each key that `writer` writes. If `is_exclusive`, that is
-    /// the start of `writer`'s transaction; otherwise it is `writer` itself.
+    /// Returns the operation that must come after the previous writer of each key that `writer`
+    /// writes. If `is_exclusive`, that is the start of `writer`'s transaction; otherwise it is
+    /// `writer` itself.
     fn start(&self, writer: u32) -> u32 {
         writer - u32::from(self.is_exclusive && self.accesses.is_known(writer))
     }
 
-    /// Continues the replay of the current order. Stops at the first write that comes too early: the value that it overwrites still
-    /// has readers or, if `is_exclusive`, the two transactions overlap. Returns the previous writer and the early one, or `None` if
-    /// the order is a solution.
+    /// Continues the replay of the current order. Stops at the first write that comes too early:
+    /// the value that it overwrites still has readers or, if `is_exclusive`, the two transactions
+    /// overlap. Returns the previous writer and the early one, or `None` if the order is a
+    /// solution.
     fn replay(&mut self) -> Option<(u32, u32)> {
         while let Some(&node) = self.dag.order.get(self.replayed.len()) {
             let undo = self.overwritten.len();
@@ -176,7 +199,9 @@ impl<'a> Solver<'a> {
                 let position = |node: u32| self.dag.positions[node as usize];
                 let is_in_use = |&(writer, write): &(u32, usize)| {
                     position(writer) > position(self.start(node))
-                        || self.readers[write].iter().any(|reader| position(*reader) > position(node))
+                        || self.readers[write]
+                            .iter()
+                            .any(|reader| position(*reader) > position(node))
                 };
                 if let Some((writer, _)) =
                     writes.iter().filter_map(|key| self.latest[*key as usize]).find(is_in_use)
@@ -201,12 +226,15 @@ impl<'a> Solver<'a> {
         self.replayed.truncate(position);
     }
 
-    /// Returns the operations, other than `later`, that read `earlier`'s write to a key that `later` also writes. If `earlier`
-    /// comes first, they must come between the two.
+    /// Returns the operations, other than `later`, that read `earlier`'s write to a key that
+    /// `later` also writes. If `earlier` comes first, they must come between the two.
     fn readers_between(&self, earlier: u32, later: u32) -> impl Iterator<Item = u32> {
         let writes = self.accesses.numbered_writes(earlier);
         let shared = writes.filter(move |(_, key)| self.accesses.writes(later).contains(key));
-        shared.flat_map(|(write, _)| &self.readers[write]).copied().filter(move |reader| *reader != later)
+        shared
+            .flat_map(|(write, _)| &self.readers[write])
+            .copied()
+            .filter(move |reader| *reader != later)
     }
 
     /// Returns how far `later` must move in the current order if it commits after `earlier`.
@@ -217,7 +245,8 @@ impl<'a> Solver<'a> {
         of_start.max(last_reader.saturating_sub(position(later)))
     }
 
-    /// Decides the order of two writers, choosing the direction that changes the current topological order least.
+    /// Decides the order of two writers, choosing the direction that changes the current
+    /// topological order least.
     fn decide(&mut self, one: u32, other: u32) {
         let is_kept = self.displacement(one, other) <= self.displacement(other, one);
         let (earlier, later) = if is_kept { (one, other) } else { (other, one) };
@@ -229,7 +258,8 @@ impl<'a> Solver<'a> {
         self.clauses.decide(if earlier < later { literal } else { !literal });
     }
 
-    /// Adds the edges of all new literals, and assigns the literals that follow from learned clauses.
+    /// Adds the edges of all new literals, and assigns the literals that follow from learned
+    /// clauses.
     ///
     /// # Errors
     /// Returns a clause whose literals are all false.
@@ -253,7 +283,11 @@ impl<'a> Solver<'a> {
         let label = self.clauses.has_decisions().then_some(literal);
         for (sources, target) in [(&[earlier][..], self.start(later)), (&readers, later)] {
             let position = self.dag.positions[target as usize];
-            let last = sources.iter().map(|source| self.dag.positions[*source as usize]).max().unwrap_or(0);
+            let last = sources
+                .iter()
+                .map(|source| self.dag.positions[*source as usize])
+                .max()
+                .unwrap_or(0);
             self.work += 1 + last.saturating_sub(position);
             self.dag.add(sources, target, label)?;
             if position < last {

@@ -44,12 +44,17 @@ impl<'h> Calls<'h> {
         operations: Vec<Operation<'h>>,
     ) -> Result<Calls<'h>, ModelError> {
         let steps = meanings(model, initial, &operations)?;
-        let mut calls = Calls { operations, calls: Vec::new(), keys: Vec::new(), unwritten: Vec::new() };
+        let mut calls =
+            Calls { operations, calls: Vec::new(), keys: Vec::new(), unwritten: Vec::new() };
         let mut key_numbers: FxHashMap<Value, u32> = FxHashMap::default();
         let mut initial_values: Vec<Value> = Vec::new();
         let mut writers: FxHashMap<(u32, Value), u32> = FxHashMap::default();
         let held = |key: &Value| {
-            if model.keys == Keys::Independent { initial.of(Some(key)) } else { initial_value(initial, key) }
+            if model.keys == Keys::Independent {
+                initial.of(Some(key))
+            } else {
+                initial_value(initial, key)
+            }
         };
         for (position, step) in (0..).zip(steps) {
             let operation = &calls.operations[position as usize];
@@ -78,7 +83,8 @@ impl<'h> Calls<'h> {
             });
             if let Some(value) = &written {
                 let twice = |before: &str| {
-                    let expected = format!("each value written only once, and not {value}, which {before}");
+                    let expected =
+                        format!("each value written only once, and not {value}, which {before}");
                     wrong_argument(model.name, operation, &expected)
                 };
                 if *value == initial_values[key as usize] {
@@ -96,8 +102,8 @@ impl<'h> Calls<'h> {
         Ok(calls)
     }
 
-    /// Resolves the writer of each read. `given` holds the initial values, if they are given. Otherwise, a key's initial value is
-    /// the first value read from it that has no writer.
+    /// Resolves the writer of each read. `given` holds the initial values, if they are given.
+    /// Otherwise, a key's initial value is the first value read from it that has no writer.
     fn find_sources(&mut self, writers: &FxHashMap<(u32, Value), u32>, given: Option<Vec<Value>>) {
         let mut held: Vec<Option<Value>> = match given {
             Some(values) => values.into_iter().map(Some).collect(),
@@ -116,7 +122,8 @@ impl<'h> Calls<'h> {
             }
             let is_failed = matches!(operation.completion(), Completion::Fail { .. });
             if is_failed && held[*key as usize].as_ref() != Some(&*value) {
-                // The value in a failed operation's completion may not be one that it read, e.g. `false`, so ignore it.
+                // The value in a failed operation's completion may not be one that it read, e.g.
+                // `false`, so ignore it.
                 *source = NONE;
                 continue;
             }
@@ -144,11 +151,14 @@ impl<'h> Calls<'h> {
         })
     }
 
-    /// Returns whether some operation completed before the writer of the value that it read was invoked.
+    /// Returns whether some operation completed before the writer of the value that it read was
+    /// invoked.
     pub fn reads_before_write(&self) -> bool {
         (0..).zip(&self.operations).any(|(reader, read)| {
             let write = self.operations.get(self.source(reader) as usize);
-            write.zip(read.completed_at()).is_some_and(|(write, read_at)| read_at < write.invoked_at())
+            write
+                .zip(read.completed_at())
+                .is_some_and(|(write, read_at)| read_at < write.invoked_at())
         })
     }
 
@@ -167,7 +177,8 @@ impl<'h> Calls<'h> {
         self.calls[operation as usize].as_ref().map_or(NONE, |call| call.source)
     }
 
-    /// Returns for each operation whether it took effect: it was acknowledged, or its value was read.
+    /// Returns for each operation whether it took effect: it was acknowledged, or its value was
+    /// read.
     fn took_effect(&self) -> Vec<bool> {
         let is_known = |call: &Option<Call>| call.as_ref().is_some_and(|call| call.is_known);
         let mut took_effect: Vec<bool> = self.calls.iter().map(is_known).collect();
@@ -186,7 +197,9 @@ impl<'h> Calls<'h> {
     pub fn accesses(&self) -> Accesses {
         let (sessions, count) = sessions_of(&self.operations);
         let mut accesses = Accesses::new(count, self.keys.len());
-        for ((session, call), took_effect) in sessions.into_iter().zip(&self.calls).zip(self.took_effect()) {
+        for ((session, call), took_effect) in
+            sessions.into_iter().zip(&self.calls).zip(self.took_effect())
+        {
             let call = if took_effect { call.as_ref() } else { None };
             let Some(call) = call else {
                 accesses.push(session, false, &[], &[]);
@@ -214,7 +227,8 @@ fn failed_write<'h>(operation: &Operation<'h>) -> Option<(&'h Value, &'h Value)>
     })
 }
 
-/// Returns the value that a failed cas found, if its result reports one rather than echoing the argument.
+/// Returns the value that a failed cas found, if its result reports one rather than echoing the
+/// argument.
 fn found_instead(operation: &Operation<'_>) -> Option<Value> {
     match operation.completion() {
         Completion::Fail { value, .. } if !value.is_nil() && value.as_sequence().is_none() => {
@@ -276,7 +290,11 @@ impl Describe for Calls<'_> {
             }
         });
         let completion = operation.completion().index();
-        InvolvedTransaction { operation: operation.invoke_index(), completion, steps: vec![description] }
+        InvolvedTransaction {
+            operation: operation.invoke_index(),
+            completion,
+            steps: vec![description],
+        }
     }
 
     fn process(&self, operation: u32) -> String {

@@ -1,19 +1,22 @@
 //! The consistency models weaker than linearizability, and their implications.
 //!
-//! - The session guarantees: Terry et al., "Session guarantees for weakly consistent replicated data", PDIS 1994.
-//! - PRAM: Lipton and Sandberg, "PRAM: a scalable shared memory", 1988. Causal: Ahamad et al., "Causal memory", Distributed Computing 1995.
+//! - The session guarantees: Terry et al., "Session guarantees for weakly consistent replicated
+//!   data", PDIS 1994.
+//! - PRAM: Lipton and Sandberg, "PRAM: a scalable shared memory", 1988. Causal: Ahamad et al.,
+//!   "Causal memory", Distributed Computing 1995.
 //! - Causal convergence: Bouajjani et al., "On verifying causal consistency", POPL 2017.
-//! - Sequential: Lamport, "How to make a multiprocessor computer that correctly executes multiprocess programs", 1979.
-//! - The implications: Viotti and Vukolić, "Consistency in non-transactional distributed storage systems", ACM
-//!   Computing Surveys 2016.
+//! - Sequential: Lamport, "How to make a multiprocessor computer that correctly executes
+//!   multiprocess programs", 1979.
+//! - The implications: Viotti and Vukolić, "Consistency in non-transactional distributed storage
+//!   systems", ACM Computing Surveys 2016.
 //!
-//! Every guarantee also requires that each value read was written, and that session order and reads-from have no cycle:
-//! visibility is acyclic in the definitions of Terry et al. and of Viotti and Vukolić. In particular, no process reads
-//! its own later write.
+//! Every guarantee also requires that each value read was written, and that session order and
+//! reads-from have no cycle: visibility is acyclic in the definitions of Terry et al. and of Viotti
+//! and Vukolić. In particular, no process reads its own later write.
 //!
-//! A read shows a value but not the replica that served it, so some guarantees are observable only together with
-//! another. Monotonic writes and writes-follow-reads therefore include monotonic reads, and read-your-writes assumes
-//! that a session's own writes keep their order.
+//! A read shows a value but not the replica that served it, so some guarantees are observable only
+//! together with another. Monotonic writes and writes-follow-reads therefore include monotonic
+//! reads, and read-your-writes assumes that a session's own writes keep their order.
 
 use std::fmt;
 
@@ -76,18 +79,24 @@ impl Guarantee {
     #[must_use]
     pub fn description(self) -> &'static str {
         match self {
-            Guarantee::MonotonicReads => "a process never returns to a value that it has seen replaced",
+            Guarantee::MonotonicReads => {
+                "a process never returns to a value that it has seen replaced"
+            }
             Guarantee::ReadYourWrites => "a process reads its own last write or a later one",
             Guarantee::MonotonicWrites => {
-                "monotonic-reads, plus: a process that sees a write also sees its writer's earlier writes"
+                "monotonic-reads, plus: a process that sees a write also sees its writer's \
+                 earlier writes"
             }
             Guarantee::WritesFollowReads => {
-                "monotonic-reads, plus: a process that sees a write also sees the writes that its writer had read"
+                "monotonic-reads, plus: a process that sees a write also sees the writes that its \
+                 writer had read"
             }
             Guarantee::Pram => "monotonic-reads, read-your-writes and monotonic-writes",
             Guarantee::Causal => "pram and writes-follow-reads",
             Guarantee::CausalConvergence => "causal, and all processes see the writes in one order",
-            Guarantee::Sequential => "one total order that respects process order explains all reads",
+            Guarantee::Sequential => {
+                "one total order that respects process order explains all reads"
+            }
         }
     }
 
@@ -101,7 +110,9 @@ impl Guarantee {
     fn includes(self) -> &'static [Guarantee] {
         match self {
             Guarantee::MonotonicReads | Guarantee::ReadYourWrites => &[],
-            Guarantee::MonotonicWrites | Guarantee::WritesFollowReads => &[Guarantee::MonotonicReads],
+            Guarantee::MonotonicWrites | Guarantee::WritesFollowReads => {
+                &[Guarantee::MonotonicReads]
+            }
             Guarantee::Pram => &[Guarantee::ReadYourWrites, Guarantee::MonotonicWrites],
             Guarantee::Causal => &[Guarantee::Pram, Guarantee::WritesFollowReads],
             Guarantee::CausalConvergence => &[Guarantee::Causal],
@@ -121,7 +132,8 @@ impl Guarantee {
         SessionOrders {
             read_your_writes: implies(Guarantee::ReadYourWrites),
             monotonic_reads: implies(Guarantee::MonotonicReads),
-            monotonic_writes: implies(Guarantee::MonotonicWrites) || self == Guarantee::ReadYourWrites,
+            monotonic_writes: implies(Guarantee::MonotonicWrites)
+                || self == Guarantee::ReadYourWrites,
             writes_follow_reads: implies(Guarantee::WritesFollowReads),
         }
     }

@@ -1,15 +1,16 @@
 //! Checks session guarantees and related models for registers that need not be linearizable.
 //!
-//! Written values are unique per key, so every read identifies its writer. All guarantees except sequential
-//! consistency are then decided in polynomial time (`seen`): either some order of the writes explains every read, or a
-//! cycle refutes it. For sequential consistency, an order is searched for within the budget (`sequence`).
+//! Written values are unique per key, so every read identifies its writer. All guarantees except
+//! sequential consistency are then decided in polynomial time (`seen`): either some order of the
+//! writes explains every read, or a cycle refutes it. For sequential consistency, an order is
+//! searched for within the budget (`sequence`).
 //!
-//! The checks allow two behaviours. A replica may order a new write before a write that it has already seen, as under
-//! last-writer-wins. And each process may see the writes in its own order. So [`Guarantee::Causal`] holds both for causal memory
-//! and for causally convergent stores.
+//! The checks allow two behaviours. A replica may order a new write before a write that it has
+//! already seen, as under last-writer-wins. And each process may see the writes in its own order.
+//! So [`Guarantee::Causal`] holds both for causal memory and for causally convergent stores.
 //!
-//! All keys are checked together as one store, even if the history marks them as independent: a process's view of one key may
-//! depend on what it saw of others.
+//! All keys are checked together as one store, even if the history marks them as independent: a
+//! process's view of one key may depend on what it saw of others.
 
 mod calls;
 mod guarantee;
@@ -56,23 +57,30 @@ impl Sessions {
     pub const NAME: &'static str = "session-guarantees";
 
     /// Returns whether a value was read that no operation had tried to write.
-    pub(crate) fn shows_earlier_state(model: &Declaration, history: &History) -> Result<bool, CheckError> {
-        Ok(Calls::read(model, &Initial::Value(Value::Nil), history.operations())?.shows_earlier_state())
+    pub(crate) fn shows_earlier_state(
+        model: &Declaration,
+        history: &History,
+    ) -> Result<bool, CheckError> {
+        Ok(Calls::read(model, &Initial::Value(Value::Nil), history.operations())?
+            .shows_earlier_state())
     }
 
     /// Returns whether a value was read before the operation that writes it began.
-    pub(crate) fn reads_before_write(model: &Declaration, history: &History) -> Result<bool, CheckError> {
+    pub(crate) fn reads_before_write(
+        model: &Declaration,
+        history: &History,
+    ) -> Result<bool, CheckError> {
         Ok(Calls::read(model, &Initial::Unknown, history.operations())?.reads_before_write())
     }
 
-    /// Decides every guarantee, except that sequential consistency, which needs a search, is decided only if it is the required
-    /// one.
+    /// Decides every guarantee, except that sequential consistency, which needs a search, is
+    /// decided only if it is the required one.
     fn decide(&self, calls: &Calls<'_>, accesses: &Accesses, meter: &Meter<'_>) -> Results {
         let mut results = Results::default();
         // Try causal convergence first: it implies all other guarantees that need no search.
         let all = [Guarantee::CausalConvergence].into_iter().chain(Guarantee::ALL);
-        for guarantee in
-            all.filter(|guarantee| *guarantee != Guarantee::Sequential || *guarantee == self.guarantee)
+        for guarantee in all
+            .filter(|guarantee| *guarantee != Guarantee::Sequential || *guarantee == self.guarantee)
         {
             if results.is_known(guarantee) {
                 continue;
@@ -102,16 +110,19 @@ fn contradiction_of(
     accesses: &Accesses,
     meter: &Meter<'_>,
 ) -> Result<Option<Contradiction>, Exhausted> {
-    // Every guarantee forbids a cycle of session order and reads-from, in which a read returns a write that is issued only after
-    // that read. The causal guarantees need no separate test, because the check below finds these cycles for them.
+    // Every guarantee forbids a cycle of session order and reads-from, in which a read returns a
+    // write that is issued only after that read. The causal guarantees need no separate test,
+    // because the check below finds these cycles for them.
     if !guarantee.implies(Guarantee::Causal)
-        && let Some(cycle) = contradiction::find(accesses, seen::SessionOrders::ALL, &[], Orders::One, meter)?
+        && let Some(cycle) =
+            contradiction::find(accesses, seen::SessionOrders::ALL, &[], Orders::One, meter)?
     {
         return Ok(Some(cycle));
     }
     let kept = guarantee.kept();
     let constraints = seen::constraints(accesses, kept, meter)?;
-    let orders = if guarantee == Guarantee::CausalConvergence { Orders::One } else { Orders::OnePerSession };
+    let orders =
+        if guarantee == Guarantee::CausalConvergence { Orders::One } else { Orders::OnePerSession };
     contradiction::find(accesses, kept, &constraints, orders, meter)
 }
 
@@ -122,8 +133,14 @@ fn sequential_violation(
     meter: &Meter<'_>,
 ) -> Result<Option<Evidence>, Exhausted> {
     let constraints = seen::constraints(accesses, seen::SessionOrders::ALL, meter)?;
-    let exists =
-        sequence::exists(accesses, &constraints, &calls.ends(), false, sequence::Effort::Complete, meter)?;
+    let exists = sequence::exists(
+        accesses,
+        &constraints,
+        &calls.ends(),
+        false,
+        sequence::Effort::Complete,
+        meter,
+    )?;
     let what = "no total order that respects process order explains the reads";
     Ok((!exists).then(|| Evidence::broken(Anomaly::NoValidOrder, what.to_owned(), Vec::new())))
 }
@@ -145,8 +162,9 @@ impl Results {
 
     /// Returns the weakest violated guarantees, with their evidence.
     fn weakest(&self) -> Vec<&(Guarantee, Evidence)> {
-        let includes_another =
-            |one: Guarantee| self.violated.iter().any(|(other, _)| *other != one && one.implies(*other));
+        let includes_another = |one: Guarantee| {
+            self.violated.iter().any(|(other, _)| *other != one && one.implies(*other))
+        };
         self.violated.iter().filter(|(one, _)| !includes_another(*one)).collect()
     }
 
@@ -159,9 +177,10 @@ impl Results {
         let given_up = self.undecided.iter().find(|(guarantee, _)| *guarantee == required);
         let (validity, reason) = match given_up {
             _ if is_violated => (Validity::Invalid, self.reason(required, &names, &strongest)),
-            Some((_, exhausted)) => {
-                (Validity::Unknown, format!("no violation of {required} was found, but {exhausted}"))
-            }
+            Some((_, exhausted)) => (
+                Validity::Unknown,
+                format!("no violation of {required} was found, but {exhausted}"),
+            ),
             None if !any_read_saw_a_write => {
                 let reason = "nothing was checked: no read observed a write";
                 (Validity::Unknown, reason.to_owned())
@@ -182,7 +201,11 @@ impl Results {
             evidence.push(found);
         }
         evidence.dedup();
-        CheckVerdict { evidence, levels, ..CheckVerdict::new(Sessions::NAME, validity, reason, Vec::new()) }
+        CheckVerdict {
+            evidence,
+            levels,
+            ..CheckVerdict::new(Sessions::NAME, validity, reason, Vec::new())
+        }
     }
 
     /// Summarizes the violated and satisfied guarantees, and the first violation of `required`.
@@ -208,9 +231,12 @@ impl Checker for Sessions {
         let results = match calls.unwritten.as_slice() {
             [] => self.decide(&calls, &accesses, &Meter::new(context.budget)),
             unwritten => {
-                let shown = unwritten.iter().take(UNWRITTEN_SHOWN).map(|operation| calls.index(*operation));
-                let what =
-                    format!("{} reads returned a value that no operation had written", unwritten.len());
+                let shown =
+                    unwritten.iter().take(UNWRITTEN_SHOWN).map(|operation| calls.index(*operation));
+                let what = format!(
+                    "{} reads returned a value that no operation had written",
+                    unwritten.len()
+                );
                 let evidence = Evidence::broken(Anomaly::UnwrittenValue, what, shown.collect());
                 let weakest = [Guarantee::MonotonicReads, Guarantee::ReadYourWrites];
                 let violated = weakest.map(|guarantee| (guarantee, evidence.clone()));

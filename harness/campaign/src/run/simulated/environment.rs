@@ -1,8 +1,8 @@
 //! The paths and environment variables that the programs of a simulated run see.
 //!
-//! A run must replay on another machine. So Labrys, its cache and the current directory appear at fixed
-//! paths, and the locale and the time zone are fixed. Search paths cannot be fixed, so a run records them and
-//! a replay restores them.
+//! A run must replay on another machine. So Labrys, its cache and the current directory appear at
+//! fixed paths, and the locale and the time zone are fixed. Search paths cannot be fixed, so a run
+//! records them and a replay restores them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -20,7 +20,8 @@ use crate::run::visibility::{self, programs};
 /// Environment variables, by name.
 pub type Variables = BTreeMap<String, String>;
 
-/// The variables that hold paths. Programs get these and the [`INHERITED_PREFIXES`]. Others, such as `OLDPWD`, would make a run depend on the shell.
+/// The variables that hold paths. Programs get these and the [`INHERITED_PREFIXES`]. Others, such
+/// as `OLDPWD`, would make a run depend on the shell.
 pub const PATHS: [&str; 9] = [
     "PATH",
     "HOME",
@@ -36,9 +37,10 @@ pub const PATHS: [&str; 9] = [
 /// Name prefixes of the variables that a user may set for a replay, e.g. for more logging.
 const INHERITED_PREFIXES: [&str; 2] = ["RUST_LOG", "LABRYS_"];
 
-/// Variables with fixed values. The leak check of `-fsanitize=address` is off, because it needs ptrace(2) and
-/// would make every program fail at exit.
-const FIXED: [(&str, &str); 3] = [("LANG", "C.UTF-8"), ("LSAN_OPTIONS", "detect_leaks=0"), ("TZ", "UTC0")];
+/// Variables with fixed values. The leak check of `-fsanitize=address` is off, because it needs
+/// ptrace(2) and would make every program fail at exit.
+const FIXED: [(&str, &str); 3] =
+    [("LANG", "C.UTF-8"), ("LSAN_OPTIONS", "detect_leaks=0"), ("TZ", "UTC0")];
 
 /// Returns [`Config::moved`]: Labrys's own programs and its cache.
 pub fn moved(system: &System) -> Result<BTreeMap<PathBuf, PathBuf>> {
@@ -55,19 +57,26 @@ pub fn moved(system: &System) -> Result<BTreeMap<PathBuf, PathBuf>> {
             program.file_name().and_then(|it| it.to_str())
         };
         moved.extend(
-            name.filter(|name| is_our_own(name)).map(|name| (fixed.join("bin").join(name), program.clone())),
+            name.filter(|name| is_our_own(name))
+                .map(|name| (fixed.join("bin").join(name), program.clone())),
         );
     }
 
     Ok(moved)
 }
 
-/// Returns [`Config::caches`]: the user's build caches, without which each seed of `go test` would compile the standard library.
+/// Returns [`Config::caches`]: the user's build caches, without which each seed of `go test` would
+/// compile the standard library.
 pub fn caches(here: &Path) -> BTreeMap<PathBuf, PathBuf> {
     /// Compiler caches in `XDG_CACHE_HOME`, each with the variable that overrides its location.
-    const COMPILER_CACHES: [(&str, &str); 4] =
-        [("go-build", "GOCACHE"), ("ccache", "CCACHE_DIR"), ("deno", "DENO_DIR"), ("uv", "UV_CACHE_DIR")];
-    /// Package caches in the home directory. They are readable anyway, but their tools also take locks there.
+    const COMPILER_CACHES: [(&str, &str); 4] = [
+        ("go-build", "GOCACHE"),
+        ("ccache", "CCACHE_DIR"),
+        ("deno", "DENO_DIR"),
+        ("uv", "UV_CACHE_DIR"),
+    ];
+    /// Package caches in the home directory. They are readable anyway, but their tools also take
+    /// locks there.
     const PACKAGE_CACHES: [&str; 5] = [".cargo", ".gradle", ".m2", ".npm", "go/pkg/mod"];
     let mut caches = BTreeMap::new();
     for (name, variable) in COMPILER_CACHES {
@@ -109,8 +118,8 @@ pub fn visible(
     [canonical, visible].concat()
 }
 
-/// Returns [`Config::hidden`]: Labrys's output, which differs from run to run and would break replay. Paths
-/// that the user names stay `visible`.
+/// Returns [`Config::hidden`]: Labrys's output, which differs from run to run and would break
+/// replay. Paths that the user names stay `visible`.
 pub fn hidden(
     run: &RunDirectory,
     results: BTreeSet<PathBuf>,
@@ -124,7 +133,10 @@ pub fn hidden(
         hidden.extend(crate::runs::index_file(out));
     }
     hidden.extend(
-        results.iter().map(|file| here.join(file)).filter(|file| file.iter().all(|name| name != "..")),
+        results
+            .iter()
+            .map(|file| here.join(file))
+            .filter(|file| file.iter().all(|name| name != "..")),
     );
     hidden.retain(|output| !visible.iter().any(|path| path.starts_with(output)));
     hidden.sort();
@@ -150,7 +162,8 @@ pub fn inherited(here: &Path) -> Variables {
                 .split(':')
                 .map(|path| places::inside(Path::new(path), here).to_string_lossy().into_owned());
             environment.insert(name, paths.into_iter().collect::<Vec<_>>().join(":"));
-        } else if INHERITED_PREFIXES.iter().any(|start| name.starts_with(start)) && !name.ends_with("_BINARY")
+        } else if INHERITED_PREFIXES.iter().any(|start| name.starts_with(start))
+            && !name.ends_with("_BINARY")
         {
             environment.insert(name, value);
         }

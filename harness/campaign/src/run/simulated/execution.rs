@@ -34,12 +34,12 @@ pub const SUPERVISOR: &str = "supervisor-process";
 /// The hidden command that calls [`serve_supervised`].
 pub const SUPERVISED: &str = "supervised-run";
 
-/// See [`Config::spin_limit`]. A lower limit would get past a spinning thread sooner, but mistake more long
-/// computations for one.
+/// See [`Config::spin_limit`]. A lower limit would get past a spinning thread sooner, but mistake
+/// more long computations for one.
 const SPIN_LIMIT: Duration = Duration::from_secs(10);
 
-/// Slowdown relative to real time beyond which the progress line hints at a busy program. A lower ratio would
-/// also blame systems that are merely heavy.
+/// Slowdown relative to real time beyond which the progress line hints at a busy program. A lower
+/// ratio would also blame systems that are merely heavy.
 const SLOW_RATIO: u32 = 30;
 
 /// One execution of a simulated run.
@@ -84,7 +84,11 @@ impl Execution {
             hidden: Vec::new(),
             here: Some(here.clone()),
             moved: environment::moved(system)?,
-            caches: if config.is_standalone_command() { environment::caches(&here) } else { BTreeMap::new() },
+            caches: if config.is_standalone_command() {
+                environment::caches(&here)
+            } else {
+                BTreeMap::new()
+            },
             online_checker: None,
             stalls: None,
             busy_loops: None,
@@ -95,8 +99,9 @@ impl Execution {
         let mut variables = environment::inherited(&here);
         if let Some(recording) = &request.recording {
             recording.restore(&mut variables, &supervision);
-            // Reuse the recorded stalls in a replay, even if the user changed an option such as logging. Do
-            // not reuse them for a candidate of `shrink`, which must reproduce without this recording.
+            // Reuse the recorded stalls in a replay, even if the user changed an option such as
+            // logging. Do not reuse them for a candidate of `shrink`, which must reproduce without
+            // this recording.
             let is_replay = matches!(&request.purpose, Purpose::Replay(original) if recording.has_test_of(&original.options));
             if is_replay || recording.has_options_of(config) {
                 supervision.stalls = Some(recording.stalls.clone());
@@ -104,8 +109,13 @@ impl Execution {
             }
         }
         supervision.visible = environment::visible(&supervision, &here, config, system, &variables);
-        supervision.hidden =
-            environment::hidden(directory, request.all_results(), &here, system, &supervision.visible);
+        supervision.hidden = environment::hidden(
+            directory,
+            request.all_results(),
+            &here,
+            system,
+            &supervision.visible,
+        );
         supervision.environment = environment::completed(variables);
         let online_checker = OnlineChecker::new(request, config, directory);
         Ok(Execution {
@@ -123,8 +133,10 @@ impl Execution {
         let temporary = tempfile::tempdir_in(self.directory.internal())?;
         let directory = RunDirectory::in_empty(temporary.path().to_owned())?;
         directory.write_config(config)?;
-        let request =
-            RunRequest { until: Until::as_before(self.online_checker.stopped_by()), ..RunRequest::default() };
+        let request = RunRequest {
+            until: Until::as_before(self.online_checker.stopped_by()),
+            ..RunRequest::default()
+        };
         let here = self.supervision.here.as_ref().context("the run has no current directory")?;
         let supervision = Config {
             directory: directory.path().to_owned(),
@@ -134,16 +146,23 @@ impl Execution {
             ..self.supervision.clone()
         };
         let online_checker = OnlineChecker::new(&request, config, &directory);
-        Ok(Execution { supervision, online_checker, directory, _trace: trace, _temporary: Some(temporary) })
+        Ok(Execution {
+            supervision,
+            online_checker,
+            directory,
+            _trace: trace,
+            _temporary: Some(temporary),
+        })
     }
 
-    /// Makes the run stop where the recorded one did, by replaying the recorded decisions instead of checking
-    /// the history.
+    /// Makes the run stop where the recorded one did, by replaying the recorded decisions instead
+    /// of checking the history.
     pub fn stop_like(&mut self, recording: &Recording) -> Result<()> {
         if recording.stopped_by.is_some() {
             let answers = self.directory.path().with_file_name("answers");
             // One byte per check: 0 to continue, and a final 1 to stop.
-            File::create(&answers)?.write_all_at(&[1], recording.questions.saturating_sub(1).into())?;
+            File::create(&answers)?
+                .write_all_at(&[1], recording.questions.saturating_sub(1).into())?;
             self.supervision.online_checker = Some(["/dev/null".into(), answers]);
         }
         Ok(())
@@ -179,8 +198,9 @@ impl Execution {
     /// Performs a run of the local testbed in the sandbox, up to its verdict.
     pub fn perform_on_real_nodes(&self, listener: Listener<'_>) -> Result<()> {
         let report = || tell(Message::Progress("running on real nodes".to_owned()));
-        let ended =
-            child::with_progress(report, || call_supervisor(&Job::Untraced(self.supervision.clone())));
+        let ended = child::with_progress(report, || {
+            call_supervisor(&Job::Untraced(self.supervision.clone()))
+        });
         let reply = self.take_reply(listener);
         if !matches!(reply, Ok(Some(_))) {
             self.directory.mask_secrets(self.directory.path())?;
@@ -189,7 +209,9 @@ impl Execution {
         ended?;
         match reply?.context("the run ended without a result")? {
             Ok(_) => Ok(()),
-            Err(Error { kind, message }) => bail!(Error { kind, message: self.with_real_paths(&message) }),
+            Err(Error { kind, message }) => {
+                bail!(Error { kind, message: self.with_real_paths(&message) })
+            }
         }
     }
 
@@ -216,7 +238,10 @@ impl Execution {
             scope.spawn(move || -> std::io::Result<()> {
                 loop {
                     questions.read_exact(&mut [0])?;
-                    answers.write_all(&[self.online_checker.should_stop(&AtomicBool::new(false)).into()])?;
+                    answers.write_all(&[self
+                        .online_checker
+                        .should_stop(&AtomicBool::new(false))
+                        .into()])?;
                 }
             });
             let _asker = asker;
@@ -241,15 +266,19 @@ impl Execution {
     fn with_real_paths(&self, text: &str) -> String {
         text.replace(places::COPY, ".")
             .replace(places::HERE, ".")
-            .replace(&format!("{}/cache/labrys", places::MOVED), &labrys_catalog::cache().to_string_lossy())
+            .replace(
+                &format!("{}/cache/labrys", places::MOVED),
+                &labrys_catalog::cache().to_string_lossy(),
+            )
             .replace(&format!("{DIRECTORY}/"), &format!("{}/", self.directory.path().display()))
     }
 }
 
-/// Returns the serialized request for the harness. For a simulated run it must depend on neither the checkout
-/// nor the stop condition.
+/// Returns the serialized request for the harness. For a simulated run it must depend on neither
+/// the checkout nor the stop condition.
 fn input(request: &RunRequest, config: &TestConfig, here: &Path) -> Result<String> {
-    let mut inner = RunRequest::new(TestOptions { out: Some(DIRECTORY.into()), ..config.to_options() });
+    let mut inner =
+        RunRequest::new(TestOptions { out: Some(DIRECTORY.into()), ..config.to_options() });
     inner.options.make_relative_to(here);
     if config.capabilities().replays {
         inner.options.fail_fast = None;
@@ -293,7 +322,8 @@ pub fn serve_supervisor() -> Result<()> {
     })
 }
 
-/// Runs the harness in the sandbox. The history of a simulated run is checked outside, where limits on real time hold.
+/// Runs the harness in the sandbox. The history of a simulated run is checked outside, where limits
+/// on real time hold.
 pub fn serve_supervised() -> Result<()> {
     child::serve(|request: RunRequest| {
         std::env::set_current_dir(places::HERE).context(places::HERE)?;
@@ -301,7 +331,8 @@ pub fn serve_supervised() -> Result<()> {
         let perform = |namespaces| {
             interrupt::install_in_child()?;
             let directory = RunDirectory::open(Path::new(DIRECTORY))?;
-            match harness::perform(&request, config.clone(), system.clone(), namespaces, directory)? {
+            match harness::perform(&request, config.clone(), system.clone(), namespaces, directory)?
+            {
                 Ran::Unchecked(recorded) => Ok(recorded),
                 Ran::Checked(outcome) => {
                     harness::tell_notes_and_warnings(&outcome);

@@ -1,4 +1,5 @@
-//! A run in the simulator. If it has a new violation, it is executed again, to show that it replays and to tell its story.
+//! A run in the simulator. If it has a new violation, it is executed again, to show that it replays
+//! and to tell its story.
 
 mod environment;
 mod execution;
@@ -36,11 +37,12 @@ use crate::result::{FIXED, SWEEP, await_other_runs};
 use crate::runs::RecordedRun;
 use crate::{RunResult, violations};
 
-/// A violation is attributed to a clock step if it occurs in none of this many runs with steady clocks. One
-/// run could pass by luck, and each further one costs a whole execution.
+/// A violation is attributed to a clock step if it occurs in none of this many runs with steady
+/// clocks. One run could pass by luck, and each further one costs a whole execution.
 const STEADY_RUNS: u32 = 4;
 
-/// Performs a run in `directory`, up to its verdict and its story. Returns its result only if the directory is not worth keeping.
+/// Performs a run in `directory`, up to its verdict and its story. Returns its result only if the
+/// directory is not worth keeping.
 pub(super) fn perform(
     request: &RunRequest,
     config: &TestConfig,
@@ -50,8 +52,10 @@ pub(super) fn perform(
     let mut first = Execution::new(request, config, system, directory, &tell)?;
     let experiment = request.experiment().cloned().unwrap_or_default();
     first.supervision.probes.branch = experiment.continuation.map(|it| branch(it, config.seed));
-    let old_programs =
-        experiment.programs.map(|archive| kept_programs::unpack(&archive, &config.out)).transpose()?;
+    let old_programs = experiment
+        .programs
+        .map(|archive| kept_programs::unpack(&archive, &config.out))
+        .transpose()?;
     if let Some(old) = &old_programs {
         first.supervision.probes.substitutes =
             kept_programs::substitutes(&first.supervision, system, old.path());
@@ -62,10 +66,20 @@ pub(super) fn perform(
     let outcome = runner::check_later(config, system, directory, recorded)?;
     let result = RunResult::of_verdict(config, &outcome.verdict);
     let awaits_others = if request.options.violation.is_some() {
-        await_other_runs(directory, &result, FIXED, "not shown to be fixed: only the replay has passed")?
+        await_other_runs(
+            directory,
+            &result,
+            FIXED,
+            "not shown to be fixed: only the replay has passed",
+        )?
     } else {
         config.sweep == Sweep::WHOLE
-            && await_other_runs(directory, &result, SWEEP, "the sweep's points were only listed, not tried")?
+            && await_other_runs(
+                directory,
+                &result,
+                SWEEP,
+                "the sweep's points were only listed, not tried",
+            )?
     };
     harness::tell_notes_and_warnings(&outcome);
     if request.is_one_of_many
@@ -75,7 +89,15 @@ pub(super) fn perform(
     {
         return Ok(Some(result));
     }
-    let run = Checked { request, config, system, first, summary, verdict: outcome.verdict, awaits_others };
+    let run = Checked {
+        request,
+        config,
+        system,
+        first,
+        summary,
+        verdict: outcome.verdict,
+        awaits_others,
+    };
     run.finish(experiment.story.as_ref()).map(|()| None)
 }
 
@@ -93,11 +115,13 @@ fn execute(
         let mut slowed = first.again(config, first.supervision.probes.clone())?;
         slowed.supervision.busy_loops = Some(summary.busy_loops.clone());
         let outcome = outcome_of(first, config, system, recorded.clone())?;
-        let when_slowed =
-            slowed.perform(&|_| ()).and_then(|(_, recorded)| outcome_of(&slowed, config, system, recorded));
+        let when_slowed = slowed
+            .perform(&|_| ())
+            .and_then(|(_, recorded)| outcome_of(&slowed, config, system, recorded));
         drop(slowed);
-        // A busy loop replays only if it is slowed down. But that can hide a bug that needs many iterations,
-        // or make a test miss its deadline, so use the slowed execution only if its outcome is the same.
+        // A busy loop replays only if it is slowed down. But that can hide a bug that needs many
+        // iterations, or make a test miss its deadline, so use the slowed execution only if its
+        // outcome is the same.
         if when_slowed.is_ok_and(|other| other == outcome) {
             first.supervision.busy_loops = Some(summary.busy_loops);
             first.directory.clear().context("emptying the run directory")?;
@@ -105,10 +129,14 @@ fn execute(
             (summary, recorded) = first.perform(&|_| ())?;
             let is_same = outcome_of(first, config, system, recorded.clone())? == outcome;
             if !is_same && outcome.0 != Validity::Valid {
-                return Err(ErrorKind::Undecided.wrap(anyhow::anyhow!("the command has busy loops, and its result changed after two attempts that did not pass. Repeat the run")));
+                return Err(ErrorKind::Undecided.wrap(anyhow::anyhow!(
+                    "the command has busy loops, and its result changed after two attempts that \
+                     did not pass. Repeat the run"
+                )));
             }
         } else {
-            let warning = "the command ends differently if its busy loops are slowed down. The verdict is that at full speed";
+            let warning = "the command ends differently if its busy loops are slowed down. The \
+                verdict is that at full speed";
             tell(Message::Warning(warning.to_owned()));
         }
     }
@@ -128,11 +156,14 @@ fn outcome_of(
     recorded: runner::Recorded,
 ) -> Result<(Validity, Vec<ViolationId>)> {
     let verdict = runner::check_later(config, system, &execution.directory, recorded)?.verdict;
-    Ok((verdict.validity, Violation::all(&verdict).into_iter().map(|violation| violation.id).collect()))
+    Ok((
+        verdict.validity,
+        Violation::all(&verdict).into_iter().map(|violation| violation.id).collect(),
+    ))
 }
 
-/// Returns whether the run looks for new violations, rather than reproducing one for a replay or for
-/// shrinking.
+/// Returns whether the run looks for new violations, rather than reproducing one for a replay or
+/// for shrinking.
 fn is_searching(request: &RunRequest) -> bool {
     matches!(request.purpose, Purpose::Test)
         && !request.is_repetition
@@ -179,8 +210,8 @@ struct Checked<'a> {
 }
 
 impl Checked<'_> {
-    /// Reports, records and, if needed, repeats the checked run. If `story` is set, always records the story
-    /// of that violation.
+    /// Reports, records and, if needed, repeats the checked run. If `story` is set, always records
+    /// the story of that violation.
     fn finish(&self, story: Option<&ViolationId>) -> Result<()> {
         if let Purpose::Determinism = self.request.purpose {
             return self.repeat(Probes::default()).map(drop).context("two runs of one seed differ");
@@ -188,14 +219,16 @@ impl Checked<'_> {
         let validity = self.verdict.validity;
         unless_invalid(validity, self.keep_violation(), &tell)?;
         unless_invalid(validity, self.announce(), &tell)?;
-        // An interrupted run cannot be replayed, because the seed does not determine when the signal came.
+        // An interrupted run cannot be replayed, because the seed does not determine when the
+        // signal came.
         if interrupt::received().is_some() {
             return Ok(());
         }
         unless_invalid(validity, self.record(story), &tell)
     }
 
-    /// Returns the violation that has stopped the run, or else the first that is not known, or else the first.
+    /// Returns the violation that has stopped the run, or else the first that is not known, or else
+    /// the first.
     fn violation(&self) -> Option<Violation> {
         let stopped_by = self.first.online_checker.stopped_by();
         Violation::all(&self.verdict)
@@ -213,16 +246,17 @@ impl Checked<'_> {
             return Ok(());
         }
         tell(Message::Violation(format!("found a violation. {}", violation.message)));
-        if let Some(after) =
-            second_opinion::violation_before_faults(&self.first.directory.read_history()?, &self.verdict)
-        {
+        if let Some(after) = second_opinion::violation_before_faults(
+            &self.first.directory.read_history()?,
+            &self.verdict,
+        ) {
             tell(Message::Violation(second_opinion::ask(&self.first, self.config, after)));
         }
         Ok(())
     }
 
-    /// If the run has a violation, saves what is needed to verify a fix. Its `test.toml` is then a regression
-    /// test, wherever it is copied to.
+    /// If the run has a violation, saves what is needed to verify a fix. Its `test.toml` is then a
+    /// regression test, wherever it is copied to.
     fn keep_violation(&self) -> Result<()> {
         let Execution { supervision, directory, .. } = &self.first;
         let Some(violation) = self.violation() else { return Ok(()) };
@@ -237,8 +271,8 @@ impl Checked<'_> {
             .context("the programs of this run could not be kept")
     }
 
-    /// Writes the run's recording. If the run must be repeated, or the story of a violation is `wanted`,
-    /// repeats it.
+    /// Writes the run's recording. If the run must be repeated, or the story of a violation is
+    /// `wanted`, repeats it.
     fn record(&self, wanted: Option<&ViolationId>) -> Result<()> {
         let Execution { supervision, directory, .. } = &self.first;
         let mut recording = Recording::of(
@@ -251,8 +285,9 @@ impl Checked<'_> {
         )?;
         write_file(&directory.recording(), serde_json::to_vec(&recording)?)?;
         write_file(&directory.costs(), serde_json::to_vec_pretty(&self.summary.costs)?)?;
-        let is_new =
-            self.request.experiment().is_none() && !self.awaits_others && self.has_new_violation()?;
+        let is_new = self.request.experiment().is_none()
+            && !self.awaits_others
+            && self.has_new_violation()?;
         let is_invalid = self.verdict.validity == Validity::Invalid;
         let comparison = self.compare(&recording);
         let must_repeat = match comparison {
@@ -286,20 +321,24 @@ impl Checked<'_> {
     /// Compares a replay with the recorded run, if that has the same options, and tells the result.
     fn compare(&self, recording: &Recording) -> Option<Comparison> {
         let Purpose::Replay(_) = self.request.purpose else { return None };
-        let earlier =
-            self.request.recording.as_ref().filter(|earlier| earlier.has_options_of(self.config))?;
+        let earlier = self
+            .request
+            .recording
+            .as_ref()
+            .filter(|earlier| earlier.has_options_of(self.config))?;
         let (comparison, message) = recording.compare(earlier);
         tell(message);
         Some(comparison)
     }
 
-    /// Executes the run again, and returns what the `probes` recorded. Fails unless the execution is
-    /// identical.
+    /// Executes the run again, and returns what the `probes` recorded. Fails unless the execution
+    /// is identical.
     fn repeat(&self, probes: Probes) -> Result<Vec<Effect>> {
         let second = self.first.again(self.config, probes)?;
         // Drop the warnings, which repeat those of the first execution.
         let result = second.perform(&|_| ()).context("the second run has failed");
-        match (first_difference(&self.first.supervision.trace, &second.supervision.trace)?, result) {
+        match (first_difference(&self.first.supervision.trace, &second.supervision.trace)?, result)
+        {
             (None, result) => Ok(result?.0.effects),
             (Some(difference), Ok(_)) => bail!("{difference}"),
             (Some(difference), Err(error)) => bail!("{difference}; {error:#}"),
@@ -313,7 +352,8 @@ impl Checked<'_> {
         violations
     }
 
-    /// Returns whether the run has a new violation. Finds out first which violations need its clock steps, unless all have been seen without.
+    /// Returns whether the run has a new violation. Finds out first which violations need its clock
+    /// steps, unless all have been seen without.
     fn has_new_violation(&self) -> Result<bool> {
         if !self.new_violations().is_empty()
             && only_steps_wall_clocks(self.config, self.system, &planned(self.config)?.schedule)
@@ -326,19 +366,21 @@ impl Checked<'_> {
         Ok(!self.new_violations().is_empty())
     }
 
-    /// Repeats the run, but the simulator ignores its clock steps. Unlike a run without those faults, this
-    /// one keeps all of its timing until a program acts on the time of day.
+    /// Repeats the run, but the simulator ignores its clock steps. Unlike a run without those
+    /// faults, this one keeps all of its timing until a program acts on the time of day.
     fn try_steady_clocks(&self) -> Result<()> {
         let mut verdicts = Vec::new();
         for number in 0..STEADY_RUNS {
             tell(Message::Note("trying the same run with steady clocks".to_owned()));
-            let mut steady =
-                self.first.again(self.config, Probes { has_steady_clocks: true, ..Probes::default() })?;
+            let mut steady = self
+                .first
+                .again(self.config, Probes { has_steady_clocks: true, ..Probes::default() })?;
             // A program that seeds its random choices with the time may pass by luck.
             steady.supervision.date += number * Duration::from_secs(61);
             let (_, recorded) = steady.perform(&|_| ())?;
-            verdicts
-                .push(runner::check_later(self.config, self.system, &steady.directory, recorded)?.verdict);
+            verdicts.push(
+                runner::check_later(self.config, self.system, &steady.directory, recorded)?.verdict,
+            );
             interrupt::check()?;
             write_file(&self.first.directory.steady_verdicts(), serde_json::to_vec(&verdicts)?)?;
             if !self.new_violations().iter().any(|violation| violation.needs_clock_step) {

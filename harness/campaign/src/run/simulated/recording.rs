@@ -50,8 +50,8 @@ pub struct Recording {
 struct Inputs {
     /// Checksums of the executables, libraries and scripts, by their paths in the sandbox.
     files_crc32c: BTreeMap<PathBuf, u32>,
-    /// Checksums of the environment variables. Secrets are omitted, because a checksum would help to guess
-    /// them.
+    /// Checksums of the environment variables. Secrets are omitted, because a checksum would help
+    /// to guess them.
     variables_crc32c: BTreeMap<String, u32>,
     /// The path from the current directory to the system.
     system: PathBuf,
@@ -99,7 +99,8 @@ impl Recording {
                 ..Inputs::of(config, supervision, summary.programs.iter())
             },
             digest: summary.digest,
-            history_crc32c: checksum(supervision, &run.history()).context("the history cannot be read")?,
+            history_crc32c: checksum(supervision, &run.history())
+                .context("the history cannot be read")?,
             difference: None,
         })
     }
@@ -125,36 +126,46 @@ impl Recording {
         }
     }
 
-    /// Returns whether the recorded value of a search path still finds the run's files. Returns `false` if
-    /// its `present` value adds a directory with another version of one, because the user then wants to test
-    /// that version.
+    /// Returns whether the recorded value of a search path still finds the run's files. Returns
+    /// `false` if its `present` value adds a directory with another version of one, because the
+    /// user then wants to test that version.
     fn can_restore(&self, name: &str, present: &str, supervision: &Config) -> bool {
-        let old: Vec<_> = self.environment.get(name).into_iter().flat_map(std::env::split_paths).collect();
+        let old: Vec<_> =
+            self.environment.get(name).into_iter().flat_map(std::env::split_paths).collect();
         let new: Vec<_> = std::env::split_paths(present)
             .filter(|directory| directory.is_absolute() && !old.contains(directory))
             .collect();
-        self.inputs.files_crc32c.iter().filter(|(file, _)| !is_bytecode(file)).all(|(file, recorded)| {
-            let mut names = old.iter().filter_map(|directory| file.strip_prefix(directory).ok());
-            names.all(|name| {
-                let mut versions =
-                    new.iter().filter_map(|directory| checksum(supervision, &directory.join(name)));
-                supervision.outside(file).is_file() && versions.all(|version| version == *recorded)
-            })
-        })
+        self.inputs.files_crc32c.iter().filter(|(file, _)| !is_bytecode(file)).all(
+            |(file, recorded)| {
+                let mut names =
+                    old.iter().filter_map(|directory| file.strip_prefix(directory).ok());
+                names.all(|name| {
+                    let mut versions = new
+                        .iter()
+                        .filter_map(|directory| checksum(supervision, &directory.join(name)));
+                    supervision.outside(file).is_file()
+                        && versions.all(|version| version == *recorded)
+                })
+            },
+        )
     }
 
     /// Returns why a replay of this run under `supervision` may differ from it.
     pub(crate) fn replay_warnings(&self, config: &TestConfig, supervision: &Config) -> Vec<String> {
         let now = Inputs::of(config, supervision, self.inputs.files_crc32c.keys());
         let changes = now.changes_since(&self.inputs, false);
-        let changed =
-            changes.first().map(|name| format!("{name} has changed, so this replay may differ from the run"));
-        let differs =
-            self.difference.as_ref().map(|difference| format!("this run does not replay: {difference}"));
+        let changed = changes
+            .first()
+            .map(|name| format!("{name} has changed, so this replay may differ from the run"));
+        let differs = self
+            .difference
+            .as_ref()
+            .map(|difference| format!("this run does not replay: {difference}"));
         changed.into_iter().chain(differs).collect()
     }
 
-    /// Compares this run with an earlier one that has the same options. Also returns the result in words.
+    /// Compares this run with an earlier one that has the same options. Also returns the result in
+    /// words.
     pub(super) fn compare(&self, earlier: &Recording) -> (Comparison, Message) {
         let has_same_history = self.history_crc32c == earlier.history_crc32c;
         let is_identical = has_same_history && self.digest == earlier.digest;
@@ -166,25 +177,38 @@ impl Recording {
             format!("these have changed: {}", changes.join(", "))
         };
         if is_identical {
-            let although = if changes.is_empty() { String::new() } else { format!(", although {why}") };
+            let although =
+                if changes.is_empty() { String::new() } else { format!(", although {why}") };
             return (
                 Comparison::Identical,
                 Message::Note(format!("replayed: identical to the recorded run{although}")),
             );
         }
         let history = if has_same_history { ". Its history is the same" } else { "" };
-        let comparison = if changes.is_empty() { Comparison::Unexplained } else { Comparison::Changed };
-        (comparison, Message::Warning(format!("this run differs from the recorded one: {why}{history}")))
+        let comparison =
+            if changes.is_empty() { Comparison::Unexplained } else { Comparison::Changed };
+        (
+            comparison,
+            Message::Warning(format!("this run differs from the recorded one: {why}{history}")),
+        )
     }
 }
 
 impl Inputs {
-    fn of<'a>(config: &TestConfig, supervision: &Config, files: impl Iterator<Item = &'a PathBuf>) -> Inputs {
+    fn of<'a>(
+        config: &TestConfig,
+        supervision: &Config,
+        files: impl Iterator<Item = &'a PathBuf>,
+    ) -> Inputs {
         let secrets = secrets::environment();
-        let variables = supervision.environment.iter().filter(|(name, _)| !secrets.contains_key(name));
+        let variables =
+            supervision.environment.iter().filter(|(name, _)| !secrets.contains_key(name));
         let system = Path::new(&config.system);
-        let system =
-            supervision.here.as_ref().and_then(|here| system.strip_prefix(here).ok()).unwrap_or(system);
+        let system = supervision
+            .here
+            .as_ref()
+            .and_then(|here| system.strip_prefix(here).ok())
+            .unwrap_or(system);
         Inputs {
             // The programs that the run itself has written are gone.
             files_crc32c: files
@@ -201,19 +225,24 @@ impl Inputs {
     /// Names what has changed. Python's caches come and go, so they count only `with_bytecode`.
     fn changes_since(&self, before: &Inputs, with_bytecode: bool) -> Vec<String> {
         let mut changes = Vec::new();
-        for name in
-            self.variables_crc32c.keys().chain(before.variables_crc32c.keys()).collect::<BTreeSet<_>>()
+        for name in self
+            .variables_crc32c
+            .keys()
+            .chain(before.variables_crc32c.keys())
+            .collect::<BTreeSet<_>>()
         {
             if self.variables_crc32c.get(name) != before.variables_crc32c.get(name) {
                 changes.push(format!("${name}"));
             }
         }
-        for file in self.files_crc32c.keys().chain(before.files_crc32c.keys()).collect::<BTreeSet<_>>() {
+        for file in
+            self.files_crc32c.keys().chain(before.files_crc32c.keys()).collect::<BTreeSet<_>>()
+        {
             let has_changed = match (self.files_crc32c.get(file), before.files_crc32c.get(file)) {
                 (Some(now), Some(before)) => now != before,
                 (None, _) if !file.starts_with(places::MOVED) && !file.exists() => true,
-                // A file that only one execution read may be an effect of the difference rather than its
-                // cause.
+                // A file that only one execution read may be an effect of the difference rather
+                // than its cause.
                 (None, _) | (_, None) => with_bytecode && is_bytecode(file),
             };
             if has_changed {
@@ -228,7 +257,8 @@ impl Inputs {
         if self.system != before.system {
             changes.push("the path from the current directory to the system".to_owned());
         }
-        let parts = self.machine.iter().filter(|(name, part)| before.machine.get(*name) != Some(part));
+        let parts =
+            self.machine.iter().filter(|(name, part)| before.machine.get(*name) != Some(part));
         changes.extend(parts.map(|(name, _)| name.clone()));
         changes
     }
@@ -243,7 +273,11 @@ fn checksum(supervision: &Config, path: &Path) -> Option<u32> {
     // A run's files are untrusted, and could name a device or a pipe.
     let file = Some(supervision.outside(path)).filter(|file| file.is_file())?;
     let mut reader = crc32c::Crc32cReader::new(std::fs::File::open(file).ok()?);
-    std::io::copy(&mut std::io::BufReader::with_capacity(1 << 18, &mut reader), &mut std::io::sink()).ok()?;
+    std::io::copy(
+        &mut std::io::BufReader::with_capacity(1 << 18, &mut reader),
+        &mut std::io::sink(),
+    )
+    .ok()?;
     Some(reader.crc32c())
 }
 

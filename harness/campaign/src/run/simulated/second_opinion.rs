@@ -1,8 +1,8 @@
-//! Repeats a simulated run on real nodes if it went wrong before any fault, because the simulator itself may
-//! be to blame.
+//! Repeats a simulated run on real nodes if it went wrong before any fault, because the simulator
+//! itself may be to blame.
 //!
-//! The outcome is reported, but does not change the verdict: the simulator is meant to find what real nodes
-//! seldom show.
+//! The outcome is reported, but does not change the verdict: the simulator is meant to find what
+//! real nodes seldom show.
 
 use std::time::Duration;
 
@@ -18,8 +18,8 @@ use crate::RunResult;
 use crate::files::from_here;
 use crate::result::first_violation;
 
-/// Bounds on the workload's duration on real nodes: long enough to do some work, and short enough to wait
-/// for. The upper bound also limits a start that hangs.
+/// Bounds on the workload's duration on real nodes: long enough to do some work, and short enough
+/// to wait for. The upper bound also limits a start that hangs.
 const MIN_TIME: Duration = Duration::from_secs(1);
 const MAX_TIME: Duration = Duration::from_secs(10);
 
@@ -32,11 +32,15 @@ pub fn violation_before_faults(history: &History, verdict: &Verdict) -> Option<D
         .then_some(Duration::from_nanos(violation_ns))
 }
 
-/// Repeats on real nodes a run that went wrong `after` this time, and describes the outcome in a sentence.
+/// Repeats on real nodes a run that went wrong `after` this time, and describes the outcome in a
+/// sentence.
 pub fn ask(simulated: &Execution, config: &TestConfig, after: Duration) -> String {
     // A run without clients must have faults.
-    let nemesis =
-        if config.workload == NO_WORKLOAD && !config.has_command() { "brief-pause=200ms" } else { "none" };
+    let nemesis = if config.workload == NO_WORKLOAD && !config.has_command() {
+        "brief-pause=200ms"
+    } else {
+        "none"
+    };
     let calm = TestConfig {
         testbed: TestbedKind::Netns,
         nemesis: vec![nemesis.to_owned()],
@@ -49,14 +53,19 @@ pub fn ask(simulated: &Execution, config: &TestConfig, after: Duration) -> Strin
         recovery_timeout: config.recovery_timeout.min(MAX_TIME),
         ..config.clone()
     };
-    let result = perform(simulated, &calm).unwrap_or_else(|error| RunResult::failed(config.seed.0, &error));
+    let result =
+        perform(simulated, &calm).unwrap_or_else(|error| RunResult::failed(config.seed.0, &error));
     let outcome = result.to_string();
     let outcome = outcome.lines().next().unwrap_or_default().trim_end_matches('.');
     let command = format!("labrys test {}", from_here(simulated.directory.config()));
     match result.validity {
-        Some(Validity::Valid) => "on real nodes, a short run passes. Either the violation is rare there, or the simulator differs from Linux".to_owned(),
+        Some(Validity::Valid) => "on real nodes, a short run passes. Either the violation is rare \
+            there, or the simulator differs from Linux"
+            .to_owned(),
         Some(Validity::Invalid) => format!("on real nodes, it fails too: {}", result.reason),
-        Some(Validity::Unknown) | None => format!("on real nodes, a short run gives no answer ({outcome}). To look at one: {command}"),
+        Some(Validity::Unknown) | None => format!(
+            "on real nodes, a short run gives no answer ({outcome}). To look at one: {command}"
+        ),
     }
 }
 

@@ -1,5 +1,5 @@
-//! Converts the effects that the simulator recorded into steps, and writes the story that a run's reports
-//! show.
+//! Converts the effects that the simulator recorded into steps, and writes the story that a run's
+//! reports show.
 
 use std::io::ErrorKind;
 use std::net::{Ipv4Addr, SocketAddrV4};
@@ -19,17 +19,21 @@ use labrys_testbed::{HARNESS_ADDRESS, OBSERVER_ADDRESS};
 
 use crate::files::write_file;
 
-/// Number of steps before the violation that a run directory lists. More would reach further back, but make
-/// every invalid run larger.
+/// Number of steps before the violation that a run directory lists. More would reach further back,
+/// but make every invalid run larger.
 const LISTED_STEPS: usize = 10_000;
 
 /// Returns the probes that record what the story of `subject` needs.
 pub fn probes(subject: &Subject<'_>) -> Probes {
-    let period =
-        |ns: RangeInclusive<u64>| Duration::from_nanos(*ns.start())..=Duration::from_nanos(*ns.end());
+    let period = |ns: RangeInclusive<u64>| {
+        Duration::from_nanos(*ns.start())..=Duration::from_nanos(*ns.end())
+    };
     let stalls = subject.moments_ns().into_iter().map(period).collect();
-    let watch =
-        if subject.precedes_history() { Watch::Prelude } else { Watch::Period(period(subject.period_ns())) };
+    let watch = if subject.precedes_history() {
+        Watch::Prelude
+    } else {
+        Watch::Period(period(subject.period_ns()))
+    };
     Probes { watch: Some(watch), stalls, ..Probes::default() }
 }
 
@@ -56,19 +60,26 @@ fn step_of(effect: &Effect, nodes: &[String]) -> Option<StoryStep> {
     let node = name(effect.machine)?;
     let (kind, what) = match &effect.object {
         Object::Link { from, to, intent } => {
-            let end_at =
-                |address| from.iter().chain([to]).copied().find(|end: &SocketAddrV4| *end.ip() == address);
+            let end_at = |address| {
+                from.iter().chain([to]).copied().find(|end: &SocketAddrV4| *end.ip() == address)
+            };
             // Leave out the observer's own requests.
             if end_at(OBSERVER_ADDRESS).is_some() {
                 return None;
             }
             let to = name(*to.ip()).unwrap_or(node).to_owned();
             (
-                StepKind::Message { to, client: end_at(HARNESS_ADDRESS), access: intent.and_then(access_of) },
+                StepKind::Message {
+                    to,
+                    client: end_at(HARNESS_ADDRESS),
+                    access: intent.and_then(access_of),
+                },
                 String::new(),
             )
         }
-        Object::Files(paths) => on_files(effect, paths, &Path::new(DIRECTORY).join("nodes").join(node))?,
+        Object::Files(paths) => {
+            on_files(effect, paths, &Path::new(DIRECTORY).join("nodes").join(node))?
+        }
         Object::Trap(trap) => {
             let what = match trap.action {
                 TrapAction::Reset => "loses its connection",
@@ -76,7 +87,10 @@ fn step_of(effect: &Effect, nodes: &[String]) -> Option<StoryStep> {
                 TrapAction::Stop => "is paused",
             };
             let moment = if trap.is_after { "after" } else { "before" };
-            (StepKind::Fault(vec![node.to_owned()]), format!("{node} {what} just {moment} it sends"))
+            (
+                StepKind::Fault(vec![node.to_owned()]),
+                format!("{node} {what} just {moment} it sends"),
+            )
         }
         Object::Stall { length, stack } => {
             let length_ms = length.as_secs_f64() * 1e3;
@@ -86,15 +100,27 @@ fn step_of(effect: &Effect, nodes: &[String]) -> Option<StoryStep> {
             } else {
                 format!(" at the system call `{}`", effect.call)
             };
-            let what = format!("thread {} stalls for {length_ms:.2} ms{call} in {place}", effect.thread);
-            (StepKind::Stall { length_ns: u64::try_from(length.as_nanos()).ok()?, library_frames }, what)
+            let what =
+                format!("thread {} stalls for {length_ms:.2} ms{call} in {place}", effect.thread);
+            (
+                StepKind::Stall {
+                    length_ns: u64::try_from(length.as_nanos()).ok()?,
+                    library_frames,
+                },
+                what,
+            )
         }
     };
     // A client may send its credentials in an encoding that no mask recognizes.
-    let data = if node == CLIENTS { format!("{} bytes", effect.length) } else { secrets::mask(&effect.text) };
+    let data = if node == CLIENTS {
+        format!("{} bytes", effect.length)
+    } else {
+        secrets::mask(&effect.text)
+    };
     let binary_bytes = (effect.is_binary && node != CLIENTS).then_some(effect.length);
     let time_ns = u64::try_from(effect.at.as_nanos()).ok()?;
-    let file = if let Object::Files(paths) = &effect.object { paths.first().cloned() } else { None };
+    let file =
+        if let Object::Files(paths) = &effect.object { paths.first().cloned() } else { None };
     Some(StoryStep {
         file,
         time_ns,
@@ -116,10 +142,14 @@ fn access_of(intent: Intent) -> Option<Access> {
     }
 }
 
-/// Makes a step of each line that is logged, without its timestamp, and puts other data on one line.
+/// Makes a step of each line that is logged, without its timestamp, and puts other data on one
+/// line.
 fn lines_of(step: StoryStep) -> Vec<StoryStep> {
     if step.kind != StepKind::Log || step.binary_bytes.is_some() {
-        return vec![StoryStep { data: Vec::from_iter(step.data.split_whitespace()).join(" "), ..step }];
+        return vec![StoryStep {
+            data: Vec::from_iter(step.data.split_whitespace()).join(" "),
+            ..step
+        }];
     }
     let of_line = |line: &str| {
         let words: Vec<&str> = line.split_whitespace().collect();
@@ -132,8 +162,8 @@ fn lines_of(step: StoryStep) -> Vec<StoryStep> {
     step.data.lines().map(of_line).filter(|line| !line.data.is_empty()).collect()
 }
 
-/// Formats a stack: the library function that was called, then the program's own innermost functions. Also
-/// returns how many of the named functions are in libraries.
+/// Formats a stack: the library function that was called, then the program's own innermost
+/// functions. Also returns how many of the named functions are in libraries.
 fn place(stack: &[Frame]) -> (String, usize) {
     let first = stack.iter().position(Frame::is_of_user).map_or(0, |own| own.saturating_sub(1));
     if stack.is_empty() {
@@ -148,7 +178,8 @@ fn place(stack: &[Frame]) -> (String, usize) {
 /// Describes a call on files. `home` is the node's directory, which has its logs at the top.
 fn on_files(effect: &Effect, paths: &[PathBuf], home: &Path) -> Option<(StepKind, String)> {
     let first = paths.first().filter(|first| !first.starts_with("/proc"))?;
-    if first.parent() == Some(home) && first.extension().is_some_and(|extension| extension == "log") {
+    if first.parent() == Some(home) && first.extension().is_some_and(|extension| extension == "log")
+    {
         return Some((StepKind::Log, String::new()));
     }
     let short = |path: &PathBuf| path.strip_prefix(home).unwrap_or(path).display().to_string();
@@ -172,8 +203,9 @@ fn on_files(effect: &Effect, paths: &[PathBuf], home: &Path) -> Option<(StepKind
         Some(_) if call.contains("sync") => (StepKind::Sync, String::new()),
         Some(_) => (StepKind::Disk, String::new()),
     };
-    let took_ms =
-        effect.result.map_or(0.0, |(returned, _)| returned.saturating_sub(effect.at).as_secs_f64() * 1e3);
+    let took_ms = effect
+        .result
+        .map_or(0.0, |(returned, _)| returned.saturating_sub(effect.at).as_secs_f64() * 1e3);
     let took = if took_ms >= 1.0 { format!(" (took {took_ms:.1} ms)") } else { String::new() };
     let size = if effect.length > 0 && !effect.is_binary {
         format!(", {} bytes", effect.length)

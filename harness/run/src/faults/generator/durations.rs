@@ -1,10 +1,12 @@
-//! The timing of faults on machines where one step can take seconds. There the nemesis has several threads, and two rules keep a slow fault
-//! from changing the length of another:
+//! The timing of faults on machines where one step can take seconds. There the nemesis has several
+//! threads, and two rules keep a slow fault from changing the length of another:
 //!
 //! - A fault's duration counts from the moment when it has been applied.
-//! - A fault is undone on time, even while others are being applied or undone. Each node lets only steps that conflict wait for each other.
+//! - A fault is undone on time, even while others are being applied or undone. Each node lets only
+//!   steps that conflict wait for each other.
 //!
-//! A fault still begins only after all steps that the plan has before it, so faults that were planned apart never overlap.
+//! A fault still begins only after all steps that the plan has before it, so faults that were
+//! planned apart never overlap.
 
 use labrys_testbed::process::lock;
 use labrys_workloads::Op;
@@ -18,7 +20,8 @@ pub(super) fn free_nemeses<'a>(context: &Context<'a>) -> impl Iterator<Item = Th
 }
 
 impl PlannedFaults {
-    /// Returns the position of the next step that need not wait for one in flight. O(1) if none is in flight, else O(steps).
+    /// Returns the position of the next step that need not wait for one in flight. O(1) if none is
+    /// in flight, else O(steps).
     pub(super) fn next_step(&self, context: &Context<'_>) -> Option<usize> {
         let threads = context.threads();
         let free = free_nemeses(context).count();
@@ -35,7 +38,8 @@ impl PlannedFaults {
         })
     }
 
-    /// Moves the end of each fault that was applied late, and preserves the spacing of the faults that have not begun.
+    /// Moves the end of each fault that was applied late, and preserves the spacing of the faults
+    /// that have not begun.
     pub(super) fn keep_durations(&mut self, context: &Context<'_>) {
         let newly_applied = std::mem::take(&mut lock(&self.tally).newly_applied);
         for (id, applied_ns) in newly_applied {
@@ -48,12 +52,14 @@ impl PlannedFaults {
             }
             self.delay_from(position, ends_ns.saturating_sub(self.steps[position].0));
         }
-        if self.last_step_ns.is_some() && context.all_free() && self.due(context.time_ns).is_some() {
+        if self.last_step_ns.is_some() && context.all_free() && self.due(context.time_ns).is_some()
+        {
             self.delay_from(0, (context.time_ns - self.steps[0].0).saturating_sub(MAX_LATENESS_NS));
         }
     }
 
-    /// Delays the step at `first`, and the later ones that do not end an active fault. The faults of a sequence are delayed together.
+    /// Delays the step at `first`, and the later ones that do not end an active fault. The faults
+    /// of a sequence are delayed together.
     fn delay_from(&mut self, first: usize, by_ns: u64) {
         let last_ns = self.last_step_ns.unwrap_or(self.ends_ns);
         let fault_of = |op: &Op| step_of(&op.value).and_then(|(id, _)| self.all.get(&id));
@@ -61,7 +67,8 @@ impl PlannedFaults {
         let tally = lock(&self.tally);
         for (position, (at_ns, op)) in self.steps.iter_mut().enumerate().skip(first) {
             let keeps_its_end = fault_of(op).is_some_and(|fault| {
-                tally.applied.contains(&fault.id) && (sequence.is_none() || fault.sequence_at_ms != sequence)
+                tally.applied.contains(&fault.id)
+                    && (sequence.is_none() || fault.sequence_at_ms != sequence)
             });
             if position == first || !keeps_its_end {
                 *at_ns = at_ns.saturating_add(by_ns).min(last_ns).max(*at_ns);

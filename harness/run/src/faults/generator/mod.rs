@@ -21,7 +21,8 @@ use crate::under_test::ClusterSignals;
 /// The effect of a nemesis operation on its fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Action {
-    /// Undo the fault. Sorts before `Apply`, so that at equal times one fault ends before the next begins.
+    /// Undo the fault. Sorts before `Apply`, so that at equal times one fault ends before the next
+    /// begins.
     Undo,
     /// Apply the fault.
     Apply,
@@ -43,15 +44,18 @@ pub type Signals = Arc<dyn Fn() -> ClusterSignals + Send + Sync>;
 /// Returns whether a fault has fired at its I/O point on any node.
 pub(crate) type HasFired = Box<dyn Fn(&Scheduled) -> bool + Send>;
 
-/// Generates an `apply` at each fault's start time and an `undo` after its duration. If the nemesis falls behind, overdue operations
-/// follow in order as soon as it is free. Two settings change this timing: [`PlannedFaults::preserve_spacing`] delays later operations,
-/// and a spent outage budget ends or skips faults.
+/// Generates an `apply` at each fault's start time and an `undo` after its duration. If the nemesis
+/// falls behind, overdue operations follow in order as soon as it is free. Two settings change this
+/// timing: [`PlannedFaults::preserve_spacing`] delays later operations, and a spent outage budget
+/// ends or skips faults.
 ///
-/// With several nemesis threads, each fault also keeps its own duration, however slow the steps of the others are: see the module `durations`.
+/// With several nemesis threads, each fault also keeps its own duration, however slow the steps of
+/// the others are: see the module `durations`.
 ///
-/// Triggers are polled every 10 ms. A triggered fault is applied when its trigger fires, and undone after its duration, when its `while`
-/// condition stops holding, or at the end of the run. A triggered fault is skipped if the end of the run would shorten it to less than a
-/// second, because so brief a fault would affect no operations.
+/// Triggers are polled every 10 ms. A triggered fault is applied when its trigger fires, and undone
+/// after its duration, when its `while` condition stops holding, or at the end of the run. A
+/// triggered fault is skipped if the end of the run would shorten it to less than a second, because
+/// so brief a fault would affect no operations.
 ///
 /// A fault at an I/O point can stay armed beyond its duration, until it fires.
 ///
@@ -77,11 +81,12 @@ pub struct PlannedFaults {
     closing_ns: u64,
     /// Whether the outage budget was spent at the last check.
     is_suspended: bool,
-    /// The function that returns the faults to keep, and when to poll it next. `None` once it has returned a
-    /// list.
+    /// The function that returns the faults to keep, and when to poll it next. `None` once it has
+    /// returned a list.
     kept_poll: Option<(PollKept, u64)>,
     has_fired: Option<HasFired>,
-    /// The faults that may stay armed. For each one that is overdue, when it should have ended and when it was last seen not to have fired.
+    /// The faults that may stay armed. For each one that is overdue, when it should have ended and
+    /// when it was last seen not to have fired.
     armed: BTreeMap<u64, Option<(u64, u64)>>,
 }
 
@@ -90,26 +95,27 @@ type PollKept = fn() -> Option<Vec<u64>>;
 
 const NANOSECONDS_PER_MILLISECOND: u64 = 1_000_000;
 
-/// How often triggers are polled. A shorter interval catches briefer states, but wakes the generator more
-/// often.
+/// How often triggers are polled. A shorter interval catches briefer states, but wakes the
+/// generator more often.
 const POLL_INTERVAL_NS: u64 = 10 * NANOSECONDS_PER_MILLISECOND;
 
 /// A triggered fault is skipped if the end of the run would cut it shorter than this.
 const MIN_DURATION_NS: u64 = 1_000 * NANOSECONDS_PER_MILLISECOND;
 
-/// A step (an apply or an undo) may start this late without delaying later steps. Some lateness is normal, because several steps may be
-/// planned for the same time and run one after another. Most take less time than this.
+/// A step (an apply or an undo) may start this late without delaying later steps. Some lateness is
+/// normal, because several steps may be planned for the same time and run one after another. Most
+/// take less time than this.
 const MAX_LATENESS_NS: u64 = 50 * NANOSECONDS_PER_MILLISECOND;
 
-/// How often to poll for the faults to keep while no operation wakes the generator. It is longer than
-/// `POLL_INTERVAL_NS`, because each wake-up of a simulated run costs real time.
+/// How often to poll for the faults to keep while no operation wakes the generator. It is longer
+/// than `POLL_INTERVAL_NS`, because each wake-up of a simulated run costs real time.
 const IDLE_POLL_INTERVAL_NS: u64 = 100 * NANOSECONDS_PER_MILLISECOND;
 
 /// How often to check whether an overdue fault has fired. Each check may read a file on every node.
 const ARMED_POLL_INTERVAL_NS: u64 = 100 * NANOSECONDS_PER_MILLISECOND;
 
-/// The delay before the first retry of a failed undo. A shorter one ends the fault sooner, but keeps the
-/// nemesis busy while the cause persists.
+/// The delay before the first retry of a failed undo. A shorter one ends the fault sooner, but
+/// keeps the nemesis busy while the cause persists.
 const RETRY_AFTER_NS: u64 = 500 * NANOSECONDS_PER_MILLISECOND;
 
 struct ArmedFault {
@@ -147,16 +153,23 @@ impl SkippedFaults {
 
     /// Returns the observation that a fault was not injected.
     pub fn describe(fault: &Scheduled) -> Observation {
-        let waited_for =
-            fault.trigger.as_ref().map_or("earlier faults to end".to_owned(), |trigger| trigger.to_string());
-        Observation::FaultNotInjected { fault: fault.id, kind: fault.fault.family().to_string(), waited_for }
+        let waited_for = fault
+            .trigger
+            .as_ref()
+            .map_or("earlier faults to end".to_owned(), |trigger| trigger.to_string());
+        Observation::FaultNotInjected {
+            fault: fault.id,
+            kind: fault.fault.family().to_string(),
+            waited_for,
+        }
     }
 }
 
 impl PlannedFaults {
     /// Creates the generator. Triggers stay armed until `ends_ms`. O(n log n).
     pub fn new(schedule: &Schedule, ends_ms: u64, signals: Signals) -> PlannedFaults {
-        let mut steps: Vec<(u64, Action, &Scheduled)> = Vec::with_capacity(schedule.faults.len() * 2);
+        let mut steps: Vec<(u64, Action, &Scheduled)> =
+            Vec::with_capacity(schedule.faults.len() * 2);
         for fault in schedule.faults.iter().filter(|fault| fault.trigger.is_none()) {
             steps.push((fault.at_ms, Action::Apply, fault));
             steps.push((fault.at_ms.saturating_add(fault.duration_ms), Action::Undo, fault));
@@ -194,29 +207,39 @@ impl PlannedFaults {
         }
     }
 
-    /// Sets whether a late step delays all later ones. If it does not, overdue steps run back to back. A fault may then be undone before
-    /// the cluster notices it, and a sequence of related faults loses the timing that it relies on.
+    /// Sets whether a late step delays all later ones. If it does not, overdue steps run back to
+    /// back. A fault may then be undone before the cluster notices it, and a sequence of related
+    /// faults loses the timing that it relies on.
     ///
-    /// No step is delayed beyond the planned time of the last step, so the end of the run is still free of faults. A fault whose start
-    /// would be delayed that far is skipped, unless it continues a sequence.
+    /// No step is delayed beyond the planned time of the last step, so the end of the run is still
+    /// free of faults. A fault whose start would be delayed that far is skipped, unless it
+    /// continues a sequence.
     pub fn preserve_spacing(self, preserves_spacing: bool) -> PlannedFaults {
-        let last_step_ns = if preserves_spacing { self.steps.back().map(|(at_ns, _)| *at_ns) } else { None };
+        let last_step_ns =
+            if preserves_spacing { self.steps.back().map(|(at_ns, _)| *at_ns) } else { None };
         PlannedFaults { last_step_ns, ..self }
     }
 
-    /// Sets the start time of the last episode's final faults. Those are neither delayed nor skipped, and the
-    /// others end before them. Call it after [`PlannedFaults::preserve_spacing`].
+    /// Sets the start time of the last episode's final faults. Those are neither delayed nor
+    /// skipped, and the others end before them. Call it after [`PlannedFaults::preserve_spacing`].
     pub(crate) fn closing_at(self, closing_ms: Option<u64>) -> PlannedFaults {
-        let Some(closing_ns) = closing_ms.map(|ms| ms * NANOSECONDS_PER_MILLISECOND) else { return self };
-        let last_step_ns = self.steps.iter().map(|(at_ns, _)| *at_ns).rfind(|at_ns| *at_ns < closing_ns);
+        let Some(closing_ns) = closing_ms.map(|ms| ms * NANOSECONDS_PER_MILLISECOND) else {
+            return self;
+        };
+        let last_step_ns =
+            self.steps.iter().map(|(at_ns, _)| *at_ns).rfind(|at_ns| *at_ns < closing_ns);
         PlannedFaults { closing_ns, last_step_ns, ..self }
     }
 
-    /// If the next step is late, delays the remaining steps by as much as its lateness exceeds `MAX_LATENESS_NS`. O(steps) if it is late,
-    /// else O(1).
+    /// If the next step is late, delays the remaining steps by as much as its lateness exceeds
+    /// `MAX_LATENESS_NS`. O(steps) if it is late, else O(1).
     fn postpone(&mut self, now_ns: u64) {
-        let (Some(last_ns), Some((next_ns, _))) = (self.last_step_ns, self.steps.front()) else { return };
-        let Some(by_ns) = now_ns.saturating_sub(*next_ns).checked_sub(MAX_LATENESS_NS) else { return };
+        let (Some(last_ns), Some((next_ns, _))) = (self.last_step_ns, self.steps.front()) else {
+            return;
+        };
+        let Some(by_ns) = now_ns.saturating_sub(*next_ns).checked_sub(MAX_LATENESS_NS) else {
+            return;
+        };
         // Round down to milliseconds, so that a fault list can express the new times.
         let by_ns = by_ns - by_ns % NANOSECONDS_PER_MILLISECOND;
         for (at_ns, _) in self.steps.iter_mut().take_while(|(at_ns, _)| *at_ns < last_ns) {
@@ -229,14 +252,16 @@ impl PlannedFaults {
         PlannedFaults { due_times, ..self }
     }
 
-    /// Sets the outage budget. While it is spent, active faults are undone early and due faults are skipped.
+    /// Sets the outage budget. While it is spent, active faults are undone early and due faults are
+    /// skipped.
     pub(crate) fn within(self, budget: Option<OutageBudget>) -> PlannedFaults {
         lock(&self.tally).budget = budget;
         self
     }
 
-    /// Lets each fault at an I/O point stay armed until it fires, or until the last step of a plan, or the end of the run. The steps of a
-    /// sequence and the faults that follow a condition keep their ends.
+    /// Lets each fault at an I/O point stay armed until it fires, or until the last step of a plan,
+    /// or the end of the run. The steps of a sequence and the faults that follow a condition keep
+    /// their ends.
     pub(crate) fn waiting_for_points(self, has_fired: HasFired) -> PlannedFaults {
         let waits = |fault: &&Scheduled| {
             let has_fixed_end =
@@ -251,9 +276,9 @@ impl PlannedFaults {
         PlannedFaults { has_fired: Some(has_fired), armed, ..self }
     }
 
-    /// Postpones the undo that is due, if its fault is still armed. Once an overdue fault has fired on one
-    /// node, the others get a third of its duration to reach the point too. Returns `None` if nothing was
-    /// postponed.
+    /// Postpones the undo that is due, if its fault is still armed. Once an overdue fault has fired
+    /// on one node, the others get a third of its duration to reach the point too. Returns `None`
+    /// if nothing was postponed.
     fn keep_armed(&mut self, now_ns: u64) -> Option<()> {
         let has_fired = self.has_fired.as_ref()?;
         let last_ns = self.last_step_ns.unwrap_or(self.ends_ns);
@@ -262,12 +287,16 @@ impl PlannedFaults {
         let idle_ns = self.armed.remove(&id)?;
         let fault = &self.all[&id];
         let is_idle = !has_fired(&self.all[&id]);
-        let idle_ns =
-            if is_idle { Some((idle_ns.map_or(now_ns, |(from_ns, _)| from_ns), now_ns)) } else { idle_ns };
+        let idle_ns = if is_idle {
+            Some((idle_ns.map_or(now_ns, |(from_ns, _)| from_ns), now_ns))
+        } else {
+            idle_ns
+        };
         let (from_ns, until_ns) = idle_ns?;
-        let idle_ms =
-            [from_ns, until_ns].map(|at_ns| Value::Int((at_ns / NANOSECONDS_PER_MILLISECOND).cast_signed()));
-        let undo = operation_with(Action::Undo, fault, Some((IDLE_MS, Value::vector(idle_ms.to_vec()))));
+        let idle_ms = [from_ns, until_ns]
+            .map(|at_ns| Value::Int((at_ns / NANOSECONDS_PER_MILLISECOND).cast_signed()));
+        let undo =
+            operation_with(Action::Undo, fault, Some((IDLE_MS, Value::vector(idle_ms.to_vec()))));
         let rest_ns = if is_idle { ARMED_POLL_INTERVAL_NS } else { duration_ns(fault) / 3 };
         if is_idle && now_ns < last_ns {
             self.armed.insert(id, idle_ns);
@@ -277,8 +306,8 @@ impl PlannedFaults {
         Some(())
     }
 
-    /// Sets the function that returns the faults to keep. It is polled every 10 ms, and before each fault
-    /// begins.
+    /// Sets the function that returns the faults to keep. It is polled every 10 ms, and before each
+    /// fault begins.
     pub(crate) fn with_kept_faults(self, ask: Option<PollKept>) -> PlannedFaults {
         PlannedFaults { kept_poll: ask.map(|ask| (ask, 0)), ..self }
     }
@@ -286,8 +315,9 @@ impl PlannedFaults {
     /// Polls for the faults to keep, and skips or ends all others. Returns when to poll again.
     fn check_kept(&mut self, now_ns: u64) -> Option<u64> {
         let (ask, polls_at_ns) = self.kept_poll?;
-        // The outage budget is checked at whole seconds, which are multiples of this interval. So a run wakes
-        // at the same times with planned faults as with a fault list, which has no budget.
+        // The outage budget is checked at whole seconds, which are multiples of this interval. So a
+        // run wakes at the same times with planned faults as with a fault list, which has no
+        // budget.
         let wakes_ns = (now_ns + 1).next_multiple_of(IDLE_POLL_INTERVAL_NS);
         if now_ns < polls_at_ns && self.due(now_ns).is_none() {
             return Some(wakes_ns);
@@ -300,13 +330,19 @@ impl PlannedFaults {
         self.kept_poll = None;
         let to_apply =
             |(_, op): &(u64, Op)| step_of(&op.value).filter(|(_, action)| *action == Action::Apply);
-        let skipped: BTreeSet<u64> =
-            self.steps.iter().filter_map(to_apply).map(|(id, _)| id).filter(|id| is_dropped(*id)).collect();
+        let skipped: BTreeSet<u64> = self
+            .steps
+            .iter()
+            .filter_map(to_apply)
+            .map(|(id, _)| id)
+            .filter(|id| is_dropped(*id))
+            .collect();
         lock(&self.skipped_faults.0).extend(skipped.iter().map(|id| (*id, self.all[id].clone())));
         self.armed.retain(|id, _| !is_dropped(*id));
         self.waiting.retain(|waiting| !is_dropped(waiting.fault.id));
         self.held.retain(|(.., fault)| !skipped.contains(&fault.id));
-        self.steps.retain(|(_, op)| step_of(&op.value).is_none_or(|(id, _)| !skipped.contains(&id)));
+        self.steps
+            .retain(|(_, op)| step_of(&op.value).is_none_or(|(id, _)| !skipped.contains(&id)));
         for (ends_ns, ..) in self.held.iter_mut().filter(|(.., fault)| is_dropped(fault.id)) {
             *ends_ns = now_ns;
         }
@@ -321,15 +357,18 @@ impl PlannedFaults {
                 *at_ns = now_ns.min(*at_ns);
             }
         }
-        // The sort must be stable: undoing a membership change may depend on an earlier partition having ended.
+        // The sort must be stable: undoing a membership change may depend on an earlier partition
+        // having ended.
         self.steps.make_contiguous().sort_by_key(|(at_ns, _)| *at_ns);
     }
 
     /// Suspends or resumes faults according to the budget. Returns when to check again.
     fn check_budget(&mut self, now_ns: u64) -> Option<u64> {
         let budget = lock(&self.tally).budget?;
-        let was_suspended =
-            std::mem::replace(&mut self.is_suspended, now_ns < self.closing_ns && budget.is_spent(now_ns));
+        let was_suspended = std::mem::replace(
+            &mut self.is_suspended,
+            now_ns < self.closing_ns && budget.is_spent(now_ns),
+        );
         if self.is_suspended && !was_suspended {
             let steps = self.steps.iter().filter_map(|(_, op)| step_of(&op.value));
             let later: BTreeSet<u64> =
@@ -340,19 +379,22 @@ impl PlannedFaults {
     }
 
     fn skip(&mut self, now_ns: u64) {
-        while let Some(fault) = self.due(now_ns).filter(|fault| self.is_skipped(fault, now_ns)).cloned() {
+        while let Some(fault) =
+            self.due(now_ns).filter(|fault| self.is_skipped(fault, now_ns)).cloned()
+        {
             self.steps.retain(|(_, op)| step_of(&op.value).is_none_or(|(id, _)| id != fault.id));
             lock(&self.skipped_faults.0).insert(fault.id, fault);
         }
     }
 
-    /// Returns whether to skip a fault that is due. A sequence that is merely late is completed, because its
-    /// first steps test little without the others.
+    /// Returns whether to skip a fault that is due. A sequence that is merely late is completed,
+    /// because its first steps test little without the others.
     fn is_skipped(&self, fault: &Scheduled, now_ns: u64) -> bool {
         let is_in_sequence =
             |id: &u64| self.all.get(id).is_some_and(|it| it.sequence_at_ms == fault.sequence_at_ms);
-        let has_begun =
-            || fault.sequence_at_ms.is_some() && lock(&self.tally).applied.iter().any(is_in_sequence);
+        let has_begun = || {
+            fault.sequence_at_ms.is_some() && lock(&self.tally).applied.iter().any(is_in_sequence)
+        };
         let is_closing = fault.at_ms.saturating_mul(NANOSECONDS_PER_MILLISECOND) >= self.closing_ns;
         let is_too_late = !is_closing && self.last_step_ns.is_some_and(|last_ns| now_ns >= last_ns);
         fault.trigger.is_none() && (self.is_suspended || (is_too_late && !has_begun()))
@@ -370,7 +412,8 @@ impl PlannedFaults {
         self.skipped_faults.clone()
     }
 
-    /// Restricts the generator to the nemesis thread, while it still observes the events of all threads.
+    /// Restricts the generator to the nemesis thread, while it still observes the events of all
+    /// threads.
     pub fn boxed(self) -> BoxGenerator {
         let tally = Arc::clone(&self.tally);
         Tallying { inner: nemesis(self), tally }.boxed()
@@ -380,8 +423,8 @@ impl PlannedFaults {
         !self.waiting.is_empty() || !self.held.is_empty()
     }
 
-    /// Schedules the faults whose trigger has fired, and the undo of each `while` fault whose condition no longer holds or whose duration
-    /// is over.
+    /// Schedules the faults whose trigger has fired, and the undo of each `while` fault whose
+    /// condition no longer holds or whose duration is over.
     fn check_triggers(&mut self, now_ns: u64) {
         if !self.is_watching() || now_ns < self.checks_at_ns {
             return;
@@ -444,7 +487,8 @@ impl PlannedFaults {
 fn has_fired(waiting: &mut ArmedFault, tally: &Tally, signals: &ClusterSignals) -> bool {
     let (before, then) = &*waiting.since.get_or_insert_with(|| (tally.clone(), signals.clone()));
     let has_recurred = |name: &str| {
-        let count = |signals: &ClusterSignals| signals.states.get(name).map_or(0, |state| state.count);
+        let count =
+            |signals: &ClusterSignals| signals.states.get(name).map_or(0, |state| state.count);
         count(signals) > count(then)
     };
     match waiting.trigger {
@@ -454,7 +498,9 @@ fn has_fired(waiting: &mut ArmedFault, tally: &Tally, signals: &ClusterSignals) 
         Trigger::After(TriggerEvent::State(ref name)) => has_recurred(name),
         // Compare terms, not nodes: a leader may only have been unreachable for a while.
         Trigger::After(TriggerEvent::NewLeader) => signals.newest_term_led > then.newest_term_led,
-        Trigger::After(TriggerEvent::OperationsFailed(count)) => tally.not_ok - before.not_ok >= count,
+        Trigger::After(TriggerEvent::OperationsFailed(count)) => {
+            tally.not_ok - before.not_ok >= count
+        }
         Trigger::After(TriggerEvent::OperationsCompleted(count)) => {
             tally.completed - before.completed >= count
         }
@@ -463,8 +509,9 @@ fn has_fired(waiting: &mut ArmedFault, tally: &Tally, signals: &ClusterSignals) 
     }
 }
 
-/// Returns whether `condition` holds now. Returns `None` for a state that is recognized by a log line, because the log shows only when it
-/// begins. A state in the system's description takes precedence over a built-in condition of the same name.
+/// Returns whether `condition` holds now. Returns `None` for a state that is recognized by a log
+/// line, because the log shows only when it begins. A state in the system's description takes
+/// precedence over a built-in condition of the same name.
 fn holds(condition: &Condition, signals: &ClusterSignals) -> Option<bool> {
     match (signals.states.get(&condition.to_string()), condition) {
         (Some(state), _) => state.holds,
@@ -496,14 +543,18 @@ fn operation_with(action: Action, fault: &Scheduled, field: Option<(&'static str
 pub fn step_of(value: &Value) -> Option<(u64, Action)> {
     let id = u64::try_from(value.get("fault")?.as_int()?).ok()?;
     let word = value.get("action")?.as_text()?;
-    [Action::Undo, Action::Apply].into_iter().find(|action| action.name() == word).map(|action| (id, action))
+    [Action::Undo, Action::Apply]
+        .into_iter()
+        .find(|action| action.name() == word)
+        .map(|action| (id, action))
 }
 
 impl Generator for PlannedFaults {
     fn peek(&mut self, context: &Context<'_>) -> Peek {
         self.check_triggers(context.time_ns);
         let wakes_ns = [self.check_budget(context.time_ns), self.check_kept(context.time_ns)];
-        // Early undos and retries are scheduled from the current time, so they must not be postponed.
+        // Early undos and retries are scheduled from the current time, so they must not be
+        // postponed.
         let is_concurrent = context.threads().nemesis_count() > 1;
         if is_concurrent && !self.is_suspended {
             self.keep_durations(context);
@@ -517,8 +568,9 @@ impl Generator for PlannedFaults {
             self.skip(context.time_ns);
         }
         let next_check_ns = self.is_watching().then_some(self.checks_at_ns);
-        let next_step_ns =
-            self.next_step(context).map(|at| wakes_ns.into_iter().flatten().fold(self.steps[at].0, u64::min));
+        let next_step_ns = self
+            .next_step(context)
+            .map(|at| wakes_ns.into_iter().flatten().fold(self.steps[at].0, u64::min));
         match (next_step_ns, next_check_ns) {
             (None, None) if self.begun == lock(&self.tally).ended => Peek::Exhausted,
             // The operation in flight may fail and need a retry.
@@ -535,8 +587,9 @@ impl Generator for PlannedFaults {
         let step = self.next_step(context).and_then(|position| self.steps.remove(position));
         let (due_ns, op) = step.expect("take follows a successful peek");
         self.due_times.note(&op.value, due_ns / NANOSECONDS_PER_MILLISECOND);
-        let thread =
-            durations::free_nemeses(context).next().expect("a step is chosen only if a thread is free");
+        let thread = durations::free_nemeses(context)
+            .next()
+            .expect("a step is chosen only if a thread is free");
         self.begun += 1;
         Invocation { thread, process: context.process(thread), op }
     }

@@ -11,7 +11,11 @@ use super::*;
 use crate::config::TestOptions;
 
 fn kill(id: u64, at_ms: u64, duration_ms: u64, trigger: Option<Trigger>) -> Scheduled {
-    Scheduled { id, trigger, ..Scheduled::at(at_ms, duration_ms, Fault::Kill { target: Target::One }) }
+    Scheduled {
+        id,
+        trigger,
+        ..Scheduled::at(at_ms, duration_ms, Fault::Kill { target: Target::One })
+    }
 }
 
 #[test]
@@ -48,11 +52,16 @@ fn a_late_nemesis_preserves_spacing_only_if_asked() {
         while let Peek::At(at_ns) = generator.peek(&threads.context(now_ns)) {
             if at_ns == now_ns {
                 let step = step_of(&generator.take(&threads.context(now_ns)).op.value);
-                steps.extend(step.map(|(id, action)| (now_ns / NANOSECONDS_PER_MILLISECOND, action, id)));
+                steps.extend(
+                    step.map(|(id, action)| (now_ns / NANOSECONDS_PER_MILLISECOND, action, id)),
+                );
             }
             now_ns = at_ns;
         }
-        (steps, generator.skipped_faults().faults().iter().map(|fault| fault.id).collect::<Vec<_>>())
+        (
+            steps,
+            generator.skipped_faults().faults().iter().map(|fault| fault.id).collect::<Vec<_>>(),
+        )
     };
     let moved = vec![
         (2_000, Action::Apply, 0),
@@ -65,7 +74,10 @@ fn a_late_nemesis_preserves_spacing_only_if_asked() {
     assert_eq!(steps(true), (moved, vec![3]));
     let (all, skipped) = steps(false);
     let times_ms: Vec<u64> = all.iter().map(|step| step.0).collect();
-    assert_eq!((times_ms, skipped), (vec![2_000, 2_000, 2_000, 2_000, 2_000, 3_900, 4_000, 5_000], vec![]));
+    assert_eq!(
+        (times_ms, skipped),
+        (vec![2_000, 2_000, 2_000, 2_000, 2_000, 3_900, 4_000, 5_000], vec![])
+    );
 }
 
 fn budget_of(options: &str) -> Option<OutageBudget> {
@@ -77,14 +89,17 @@ fn budget_of(options: &str) -> Option<OutageBudget> {
 fn the_outage_budget_is_checked_every_second() {
     let schedule = Schedule { faults: vec![kill(0, 9_000, 20, None)] };
     let planned = PlannedFaults::new(&schedule, 30_000, Arc::new(ClusterSignals::default));
-    let next = planned.within(budget_of("outage-budget = 30")).peek(&Threads::new(1, Seed(1)).context(7));
+    let next =
+        planned.within(budget_of("outage-budget = 30")).peek(&Threads::new(1, Seed(1)).context(7));
     assert_eq!(next, Peek::At(1_000 * NANOSECONDS_PER_MILLISECOND));
 }
 
 #[test]
 fn a_late_nemesis_undoes_all_faults_at_once_when_the_outage_budget_is_spent() {
-    let faults = vec![kill(0, 0, 1_000, None), kill(1, 0, 20_000, None), kill(2, 25_000, 100, None)];
-    let planned = PlannedFaults::new(&Schedule { faults }, 30_000, Arc::new(ClusterSignals::default));
+    let faults =
+        vec![kill(0, 0, 1_000, None), kill(1, 0, 20_000, None), kill(2, 25_000, 100, None)];
+    let planned =
+        PlannedFaults::new(&Schedule { faults }, 30_000, Arc::new(ClusterSignals::default));
     let mut planned = planned.preserve_spacing(true).within(budget_of("outage-budget = 30"));
     let threads = Threads::new(1, Seed(1));
     let mut steps_at = |now_ns: u64| {
@@ -95,24 +110,30 @@ fn a_late_nemesis_undoes_all_faults_at_once_when_the_outage_budget_is_spent() {
         steps
     };
     assert_eq!(steps_at(0), [(0, Action::Apply), (1, Action::Apply)]);
-    assert_eq!(steps_at(9_000 * NANOSECONDS_PER_MILLISECOND), [(0, Action::Undo), (1, Action::Undo)]);
+    assert_eq!(
+        steps_at(9_000 * NANOSECONDS_PER_MILLISECOND),
+        [(0, Action::Undo), (1, Action::Undo)]
+    );
 }
 
-/// Runs `faults` for 30 s, with a success in every second outside `lost_s`. Returns the steps and the number of skipped
-/// faults.
+/// Runs `faults` for 30 s, with a success in every second outside `lost_s`. Returns the steps and
+/// the number of skipped faults.
 fn with_outage(
     options: &str,
     faults: Vec<Scheduled>,
     lost_s: Range<u64>,
 ) -> (Vec<(u64, String, i64)>, usize) {
     let budget = budget_of(options);
-    let planned = PlannedFaults::new(&Schedule { faults }, 30_000, Arc::new(ClusterSignals::default));
+    let planned =
+        PlannedFaults::new(&Schedule { faults }, 30_000, Arc::new(ClusterSignals::default));
     let skipped_faults = planned.skipped_faults();
     let leader = Arc::new(Mutex::new(LeaderState { seen: None, newest: 0 }));
     let kind = |second| if lost_s.contains(&second) { EventKind::Info } else { EventKind::Ok };
     let changes: Vec<_> =
         (0..30).map(|second| (second * 1_000 + 500, Change::Completed(kind(second)))).collect();
-    run_for(30_000, (planned.within(budget).boxed(), leader, skipped_faults), &changes, |_, _| false)
+    run_for(30_000, (planned.within(budget).boxed(), leader, skipped_faults), &changes, |_, _| {
+        false
+    })
 }
 
 #[test]
@@ -125,7 +146,8 @@ fn faults_end_early_and_are_skipped_while_the_outage_budget_is_spent() {
             kill(3, 27_000, 900, None),
         ]
     };
-    // The budget is 6 s during the first 20 s. At 27 s it has grown enough to cover the 7 lost seconds and one more.
+    // The budget is 6 s during the first 20 s. At 27 s it has grown enough to cover the 7 lost
+    // seconds and one more.
     let expected = [
         (1_000, "apply", 0),
         (2_000, "apply", 1),
@@ -152,11 +174,15 @@ fn faults_end_early_and_are_skipped_while_the_outage_budget_is_spent() {
     );
     assert_eq!(with_outage("outage-budget = 0", faults(), 0..0), as_planned, "no outage");
     assert_eq!(with_outage("outage-budget = 100", faults(), 0..30), as_planned, "no limit");
-    assert_eq!(with_outage("outage-budget = 30\nrate = 1.0", faults(), 2..9), as_planned, "few operations");
+    assert_eq!(
+        with_outage("outage-budget = 30\nrate = 1.0", faults(), 2..9),
+        as_planned,
+        "few operations"
+    );
 }
 
-/// Runs the generator until `ends_ms`, feeding it `changes`. `fails(time, fault)` says whether an undo fails. Returns
-/// the steps with their times, and the number of faults that were not injected.
+/// Runs the generator until `ends_ms`, feeding it `changes`. `fails(time, fault)` says whether an
+/// undo fails. Returns the steps with their times, and the number of faults that were not injected.
 fn run_for(
     ends_ms: u64,
     (mut generator, leader, skipped_faults): Planned,
@@ -175,7 +201,8 @@ fn run_for(
                     (led.seen, led.newest) = (term, led.newest.max(term.unwrap_or(0)));
                 }
                 Change::Completed(kind) => {
-                    let event = Event::new(0, now_ns, Process::Client(0), kind, "write", Value::Nil);
+                    let event =
+                        Event::new(0, now_ns, Process::Client(0), kind, "write", Value::Nil);
                     generator.update(&threads.context(now_ns), &event);
                 }
             }
@@ -186,15 +213,20 @@ fn run_for(
             threads.occupy(invocation.thread);
             assert_eq!(generator.peek(&threads.context(now_ns)), Peek::Pending);
             threads.release(invocation.thread, false);
-            let action = value.get("action").and_then(Value::as_text).expect("an action").to_owned();
+            let action =
+                value.get("action").and_then(Value::as_text).expect("an action").to_owned();
             let fault = value.get("fault").and_then(Value::as_int).expect("a number");
-            let error = (action == "undo" && fails(now_ms, fault)).then(|| Value::from("undo failed"));
+            let error =
+                (action == "undo" && fails(now_ms, fault)).then(|| Value::from("undo failed"));
             let event = Event::new(0, now_ns, Process::nemesis(), EventKind::Info, "kill", value);
             generator.update(&threads.context(now_ns), &event.with_error(error));
             seen.push((now_ms, action, fault));
         }
     }
-    assert_eq!(generator.peek(&threads.context(ends_ms * NANOSECONDS_PER_MILLISECOND)), Peek::Exhausted);
+    assert_eq!(
+        generator.peek(&threads.context(ends_ms * NANOSECONDS_PER_MILLISECOND)),
+        Peek::Exhausted
+    );
     (seen, skipped_faults.faults().len())
 }
 
@@ -253,7 +285,8 @@ fn a_triggered_fault_starts_at_the_next_poll() {
         applied_and_undone(90, 190)
     );
     // A leader that was only unreachable for a while does not count as a new leader.
-    let hidden = [(10, Leader(None)), (40, Leader(Some(1))), (60, Leader(None)), (70, Leader(Some(1)))];
+    let hidden =
+        [(10, Leader(None)), (40, Leader(Some(1))), (60, Leader(None)), (70, Leader(Some(1)))];
     assert_eq!(steps(after_leader.clone(), &hidden), (vec![], 1));
     let failed = Trigger::After(TriggerEvent::OperationsFailed(2));
     let ends = [
@@ -267,8 +300,14 @@ fn a_triggered_fault_starts_at_the_next_poll() {
         steps(Trigger::After(TriggerEvent::OperationsCompleted(2)), &ends),
         applied_and_undone(50, 150)
     );
-    assert_eq!(steps(Trigger::After(TriggerEvent::FaultUndone(1)), &[]), applied_and_undone(80, 180));
-    assert_eq!(steps(Trigger::After(TriggerEvent::FaultApplied(1)), &[]), applied_and_undone(60, 160));
+    assert_eq!(
+        steps(Trigger::After(TriggerEvent::FaultUndone(1)), &[]),
+        applied_and_undone(80, 180)
+    );
+    assert_eq!(
+        steps(Trigger::After(TriggerEvent::FaultApplied(1)), &[]),
+        applied_and_undone(60, 160)
+    );
 }
 
 #[test]
@@ -288,8 +327,10 @@ fn a_triggered_fault_is_bounded_by_the_end_of_the_run() {
     for trigger in [Trigger::After(TriggerEvent::OperationsCompleted(1)), no_leader] {
         for (came_at_ms, expected) in [(1_499, 2), (1_501, 0)] {
             let planned = planned(vec![kill(1, 0, 60_000, Some(trigger.clone()))], 2_500);
-            let changes =
-                [(came_at_ms, Change::Leader(None)), (came_at_ms, Change::Completed(EventKind::Ok))];
+            let changes = [
+                (came_at_ms, Change::Leader(None)),
+                (came_at_ms, Change::Completed(EventKind::Ok)),
+            ];
             let (seen, skipped_faults) = run_for(3_000, planned, &changes, |_, _| false);
             let last = seen.last().map(|step| step.0);
             assert_eq!((seen.len(), skipped_faults), (expected, 1 - expected / 2), "{trigger}");
@@ -303,7 +344,9 @@ fn a_failed_undo_is_retried_with_backoff() {
     let run = |ends_ms, fails: &dyn Fn(u64, i64) -> bool| {
         let faults = vec![kill(1, 100, 100, None), kill(2, 2_150, 100, None)];
         let (seen, _) = run_for(20_000, planned(faults, ends_ms), &[], fails);
-        seen.into_iter().map(|(at_ms, action, id)| format!("{at_ms} {action} {id}")).collect::<Vec<_>>()
+        seen.into_iter()
+            .map(|(at_ms, action, id)| format!("{at_ms} {action} {id}"))
+            .collect::<Vec<_>>()
     };
     let without_retries = ["100 apply 1", "200 undo 1", "2150 apply 2", "2250 undo 2"];
     assert_eq!(run(20_000, &|_, _| false), without_retries);
@@ -332,8 +375,12 @@ fn a_fault_whose_event_does_not_occur_is_reported_as_not_injected() {
     assert_eq!(SkippedFaults::describe(&skipped_faults.faults()[0]), expected);
 }
 
-/// Performs all steps at once when they are due. Returns their times, actions and faults, and the idle periods that they name.
-fn steps_of(mut generator: PlannedFaults, on_time: impl Fn(u64)) -> (Vec<(u64, Action, u64)>, Vec<Value>) {
+/// Performs all steps at once when they are due. Returns their times, actions and faults, and the
+/// idle periods that they name.
+fn steps_of(
+    mut generator: PlannedFaults,
+    on_time: impl Fn(u64),
+) -> (Vec<(u64, Action, u64)>, Vec<Value>) {
     let threads = Threads::new(1, Seed(1));
     let mut now_ns = 0;
     let mut steps = Vec::new();
@@ -342,7 +389,8 @@ fn steps_of(mut generator: PlannedFaults, on_time: impl Fn(u64)) -> (Vec<(u64, A
         if at_ns == now_ns {
             let value = generator.take(&threads.context(now_ns)).op.value;
             steps.extend(
-                step_of(&value).map(|(id, action)| (now_ns / NANOSECONDS_PER_MILLISECOND, action, id)),
+                step_of(&value)
+                    .map(|(id, action)| (now_ns / NANOSECONDS_PER_MILLISECOND, action, id)),
             );
             values.extend(value.get(IDLE_MS).cloned());
         }
@@ -358,16 +406,21 @@ fn a_point_stays_armed_until_it_fires_or_the_faults_end() {
         let action = PointAction::Kill;
         let point = None;
         let fault = Fault::IoPoint { target: Target::All, action, point, restart_after_ms: None };
-        let schedule = Schedule { faults: vec![Scheduled::at(100, 900, fault), kill(1, 2_000, 3_000, None)] };
+        let schedule =
+            Schedule { faults: vec![Scheduled::at(100, 900, fault), kill(1, 2_000, 3_000, None)] };
         let now_ms = Arc::new(Mutex::new(0));
         let shared = Arc::clone(&now_ms);
         let generator = PlannedFaults::new(&schedule, 9_000, Arc::new(ClusterSignals::default))
             .preserve_spacing(is_planned)
             .waiting_for_points(Box::new(move |_| *lock(&shared) >= fires_ms));
         let (mut steps, idle) = steps_of(generator, |at_ms| *lock(&now_ms) = at_ms);
-        let undo = steps
-            .remove(steps.iter().position(|step| (step.1, step.2) == (Action::Undo, 0)).expect("an undo"));
-        assert_eq!(steps, [(100, Action::Apply, 0), (2_000, Action::Apply, 1), (5_000, Action::Undo, 1)]);
+        let undo = steps.remove(
+            steps.iter().position(|step| (step.1, step.2) == (Action::Undo, 0)).expect("an undo"),
+        );
+        assert_eq!(
+            steps,
+            [(100, Action::Apply, 0), (2_000, Action::Apply, 1), (5_000, Action::Undo, 1)]
+        );
         (undo.0, idle.iter().map(Value::to_string).collect::<String>().replace(',', ""))
     };
     assert_eq!(undone(true, 500), (1_000, String::new()));
@@ -398,8 +451,8 @@ fn a_late_sequence_is_completed_if_it_has_begun() {
     let skipped = |has_begun: bool| {
         let step = |id, at_ms| Scheduled { sequence_at_ms: Some(0), ..kill(id, at_ms, 10, None) };
         let schedule = Schedule { faults: vec![step(1, 0), step(2, 100)] };
-        let mut generator =
-            PlannedFaults::new(&schedule, 9_000, Arc::new(ClusterSignals::default)).preserve_spacing(true);
+        let mut generator = PlannedFaults::new(&schedule, 9_000, Arc::new(ClusterSignals::default))
+            .preserve_spacing(true);
         let threads = Threads::new(1, Seed(1));
         if has_begun {
             generator.take(&threads.context(0));
@@ -414,10 +467,14 @@ fn a_late_sequence_is_completed_if_it_has_begun() {
     assert_eq!([true, false].map(skipped), [0, 2]);
 }
 
-/// Runs `faults` on a nemesis with several threads, whose steps take `step_ms`. Returns for each fault when it had been applied, when its undo began,
-/// and when that had ended.
-fn concurrently(faults: Vec<Scheduled>, step_ms: impl Fn(u64, Action) -> u64) -> BTreeMap<u64, [u64; 3]> {
-    let planned = PlannedFaults::new(&Schedule { faults }, 600_000, Arc::new(ClusterSignals::default));
+/// Runs `faults` on a nemesis with several threads, whose steps take `step_ms`. Returns for each
+/// fault when it had been applied, when its undo began, and when that had ended.
+fn concurrently(
+    faults: Vec<Scheduled>,
+    step_ms: impl Fn(u64, Action) -> u64,
+) -> BTreeMap<u64, [u64; 3]> {
+    let planned =
+        PlannedFaults::new(&Schedule { faults }, 600_000, Arc::new(ClusterSignals::default));
     let mut generator = planned.boxed();
     let mut threads = Threads::new(1, Seed(1)).with_nemeses(Threads::MAX_NEMESES);
     let mut in_flight = Vec::<(u64, Invocation)>::new();
@@ -428,7 +485,8 @@ fn concurrently(faults: Vec<Scheduled>, step_ms: impl Fn(u64, Action) -> u64) ->
             let (id, action) = step_of(&done.op.value).expect("a step");
             times_ms.entry(id).or_default()[if action == Action::Apply { 0 } else { 2 }] = now_ms;
             threads.release(done.thread, false);
-            let event = Event::new(0, now_ns, done.process, EventKind::Info, done.op.f, done.op.value);
+            let event =
+                Event::new(0, now_ns, done.process, EventKind::Info, done.op.f, done.op.value);
             generator.update(&threads.context(now_ns), &event);
         }
         loop {
@@ -454,7 +512,8 @@ fn a_slow_fault_neither_stretches_nor_swallows_another() {
     for seed in 0..200 {
         let mut rng = Seed(seed).rng();
         // Two kills one after the other, and two slow network faults at any time.
-        let mut draw = |id, from_ms: u64| kill(id, from_ms + rng.random_range(0..40) * 100, 3_000, None);
+        let mut draw =
+            |id, from_ms: u64| kill(id, from_ms + rng.random_range(0..40) * 100, 3_000, None);
         let mut faults = vec![draw(0, 0), draw(1, 7_000), draw(2, 0), draw(3, 7_000)];
         // In half of the cases the slow faults are kills too.
         if seed % 2 == 0 {
@@ -468,6 +527,9 @@ fn a_slow_fault_neither_stretches_nor_swallows_another() {
         for (id, [applied_ms, undo_ms, _]) in &times_ms {
             assert_eq!(undo_ms - applied_ms, 3_000, "fault {id} of seed {seed}: {times_ms:?}");
         }
-        assert!(times_ms[&0][2] < times_ms[&1][0] && times_ms[&2][2] < times_ms[&3][0], "{times_ms:?}");
+        assert!(
+            times_ms[&0][2] < times_ms[&1][0] && times_ms[&2][2] < times_ms[&3][0],
+            "{times_ms:?}"
+        );
     }
 }

@@ -1,4 +1,5 @@
-//! Refuses a command whose tests may pass without running. See [`labrys_simulator::caching_runner`].
+//! Refuses a command whose tests may pass without running. See
+//! [`labrys_simulator::caching_runner`].
 
 use std::collections::BTreeSet;
 use std::io;
@@ -11,13 +12,14 @@ use labrys_simulator::control;
 
 use crate::config::invalid;
 
-/// The simulator sees each program start, but real processes must be polled. This is well below the time
-/// that a runner takes to find that there is nothing to do.
+/// The simulator sees each program start, but real processes must be polled. This is well below the
+/// time that a runner takes to find that there is nothing to do.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Calls `run`, which runs the command that has `mark`.
 ///
-/// A command that fails is refused too: its failed test may have a waiver, and the others would pass.
+/// A command that fails is refused too: its failed test may have a waiver, and the others would
+/// pass.
 pub(super) fn refuse_during<T>(mark: Mark, run: impl FnOnce() -> Result<T>) -> Result<T> {
     let (result, runner) = if control::is_inside() {
         (run()?, control::caching_runner(mark))
@@ -37,7 +39,11 @@ pub(super) fn refuse_during<T>(mark: Mark, run: impl FnOnce() -> Result<T>) -> R
     Ok(result)
 }
 
-fn poll(mark: Mark, older: &BTreeSet<i32>, end: &Receiver<()>) -> io::Result<Option<CachingRunner>> {
+fn poll(
+    mark: Mark,
+    older: &BTreeSet<i32>,
+    end: &Receiver<()>,
+) -> io::Result<Option<CachingRunner>> {
     let runner_of = |pid: &i32| CachingProcess::inspect(*pid)?.runner_under(mark);
     while end.recv_timeout(POLL_INTERVAL) == Err(RecvTimeoutError::Timeout) {
         if let Some(runner) = processes()?.difference(older).find_map(runner_of) {

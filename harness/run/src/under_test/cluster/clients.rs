@@ -15,12 +15,16 @@ use tokio::task::JoinSet;
 use super::commands::search_path;
 use super::{Cluster, Readiness};
 use crate::config::invalid;
-use crate::under_test::{ClientKind, ClusterSettings, Endpoints, Observation, System, Variables, oracles};
+use crate::under_test::{
+    ClientKind, ClusterSettings, Endpoints, Observation, System, Variables, oracles,
+};
 
 impl Cluster {
-    /// Returns whether the clients lack a function although the description's `lacks` does not say so.
+    /// Returns whether the clients lack a function although the description's `lacks` does not say
+    /// so.
     pub(crate) fn lacks_unannounced(&self, f: &str) -> bool {
-        !self.clients().offers(f) && self.system.description.lacks.iter().all(|lacking| lacking != f)
+        !self.clients().offers(f)
+            && self.system.description.lacks.iter().all(|lacking| lacking != f)
     }
 
     /// Returns clients that share no programs or connections with the others.
@@ -28,13 +32,15 @@ impl Cluster {
         clients_of(&self.system, &self.endpoints, &self.settings)
     }
 
-    /// Pre-starts one client program per thread, so that the first operations do not wait for them. Each performs the workload's probe,
-    /// an operation that is not recorded. Does nothing if the workload has no probe.
+    /// Pre-starts one client program per thread, so that the first operations do not wait for them.
+    /// Each performs the workload's probe, an operation that is not recorded. Does nothing if the
+    /// workload has no probe.
     ///
-    /// Programs start a few at a time, so this can be slow. If the call is cancelled, the programs that have already responded keep
-    /// running.
+    /// Programs start a few at a time, so this can be slow. If the call is cancelled, the programs
+    /// that have already responded keep running.
     pub async fn start_clients(&self, threads: usize, timeout: Duration) {
-        let (ClientKind::Program(_), Some(probe)) = (&self.system.description.client, &self.settings.probe)
+        let (ClientKind::Program(_), Some(probe)) =
+            (&self.system.description.client, &self.settings.probe)
         else {
             return;
         };
@@ -53,8 +59,8 @@ impl Cluster {
         started.join_all().await;
     }
 
-    /// Returns the environment variable that tells a workload's program where to write its assertions. They
-    /// count like those of a client.
+    /// Returns the environment variable that tells a workload's program where to write its
+    /// assertions. They count like those of a client.
     pub(crate) fn workload_environment(&self) -> std::io::Result<Vec<(&'static str, PathBuf)>> {
         let Some(directory) = assertions_directory(&self.settings) else { return Ok(Vec::new()) };
         std::fs::create_dir_all(&directory)?;
@@ -75,7 +81,10 @@ impl Cluster {
         }
         let mut found = Vec::new();
         for file in files {
-            found.extend(oracles::assertions("a client", &String::from_utf8_lossy(&std::fs::read(file)?)));
+            found.extend(oracles::assertions(
+                "a client",
+                &String::from_utf8_lossy(&std::fs::read(file)?),
+            ));
         }
         Ok(found)
     }
@@ -86,9 +95,13 @@ impl Cluster {
             let mut client = self.clients.open(0, node).await.map_err(|error| error.to_string())?;
             match client.invoke(probe, timeout).await.without_fields() {
                 outcome @ (Outcome::Fail { .. } | Outcome::Info { .. }) if !outcome.is_answer() => {
-                    let is_program = matches!(self.system.description.client, ClientKind::Program(_));
-                    let log =
-                        if is_program { ". The client's standard error is in nodes/clients.log" } else { "" };
+                    let is_program =
+                        matches!(self.system.description.client, ClientKind::Program(_));
+                    let log = if is_program {
+                        ". The client's standard error is in nodes/clients.log"
+                    } else {
+                        ""
+                    };
                     return Err(format!(
                         "a {} through {name} ({address}) ended with {outcome}{log}",
                         probe.f
@@ -106,23 +119,31 @@ fn assertions_directory(settings: &ClusterSettings) -> Option<PathBuf> {
     Some(settings.scratch.as_ref()?.join(crate::under_test::CLIENT_ASSERTIONS))
 }
 
-/// Returns the directory that has the Python package `labrys` during a run. It is hidden, in case the run is killed before removing it.
+/// Returns the directory that has the Python package `labrys` during a run. It is hidden, in case
+/// the run is killed before removing it.
 pub(crate) fn python_directory(scratch: &Path) -> PathBuf {
     scratch.join(".python")
 }
 
-/// Writes the Python package `labrys`, and returns a `PYTHONPATH` with it. A client then needs nothing installed.
+/// Writes the Python package `labrys`, and returns a `PYTHONPATH` with it. A client then needs
+/// nothing installed.
 pub(super) fn python_path(settings: &ClusterSettings) -> Result<Option<OsString>> {
-    let Some(directory) = settings.scratch.as_deref().map(python_directory) else { return Ok(None) };
+    let Some(directory) = settings.scratch.as_deref().map(python_directory) else {
+        return Ok(None);
+    };
     let package = directory.join("labrys");
     // Do not rewrite the package: a running command may be importing it.
     if !package.exists() {
         std::fs::create_dir_all(&package)?;
-        PYTHON_PACKAGE.iter().try_for_each(|(name, source)| std::fs::write(package.join(name), source))?;
+        PYTHON_PACKAGE
+            .iter()
+            .try_for_each(|(name, source)| std::fs::write(package.join(name), source))?;
     }
     let inherited = std::env::var_os("PYTHONPATH").filter(|path| !path.is_empty());
-    // `PYTHONPATH` cannot name a directory with a colon. Only a client that imports the package then fails.
-    Ok(std::env::join_paths(inherited.iter().flat_map(std::env::split_paths).chain([directory])).ok())
+    // `PYTHONPATH` cannot name a directory with a colon. Only a client that imports the package
+    // then fails.
+    Ok(std::env::join_paths(inherited.iter().flat_map(std::env::split_paths).chain([directory]))
+        .ok())
 }
 
 /// Clients without the functions that their description says they lack.
@@ -164,7 +185,8 @@ fn described_clients(
     match (&system.description.client, &system.protocol) {
         (ClientKind::Program(command), _) => {
             let of_node = |(address, variables): (&String, &Variables)| {
-                // Clients run on this machine, so they use the local copy of the description's files.
+                // Clients run on this machine, so they use the local copy of the description's
+                // files.
                 let mut variables = variables.clone();
                 variables.set("system", system.directory.to_string_lossy());
                 if !settings.remote_programs.is_empty() {
@@ -173,21 +195,26 @@ fn described_clients(
                 variables.set_words(&system.description.words);
                 ProgramCommand { address: address.clone(), command: variables.fill_line(command) }
             };
-            let commands = endpoints.addresses.iter().zip(&endpoints.variables).map(of_node).collect();
+            let commands =
+                endpoints.addresses.iter().zip(&endpoints.variables).map(of_node).collect();
             let mut programs =
                 Programs::new(commands, system.directory.clone(), settings.clients_log.clone());
-            programs.environment.extend(search_path(&system.description).map(|path| ("PATH", path.into())));
+            programs
+                .environment
+                .extend(search_path(&system.description).map(|path| ("PATH", path.into())));
             programs.environment.push((crate::under_test::node::NO_BYTECODE, "1".into()));
             programs.environment.extend(python_path(settings)?.map(|path| ("PYTHONPATH", path)));
-            programs.own_file =
-                assertions_directory(settings).map(|directory| (oracles::ASSERTIONS_VARIABLE, directory));
+            programs.own_file = assertions_directory(settings)
+                .map(|directory| (oracles::ASSERTIONS_VARIABLE, directory));
             programs.echoes_arguments = !settings.has_own_workload;
             Ok(Arc::new(programs))
         }
         // Never opened: such a system runs only without a workload.
-        (ClientKind::None, _) => {
-            Ok(Arc::new(Programs::new(Vec::new(), system.directory.clone(), settings.clients_log.clone())))
-        }
+        (ClientKind::None, _) => Ok(Arc::new(Programs::new(
+            Vec::new(),
+            system.directory.clone(),
+            settings.clients_log.clone(),
+        ))),
         (ClientKind::Protocol { .. }, Some(protocol)) => Ok(protocol.clients(endpoints)?),
         (ClientKind::Protocol { name, .. }, None) => {
             Err(invalid("client", format!("unknown protocol `{name}`")).into())

@@ -11,15 +11,20 @@ use labrys_host::{Host, HostError};
 
 use super::Cluster;
 use super::health::CHECK_TIMEOUT;
-use crate::under_test::{Description, NodeStatus, Question, Readiness, Request, StatusSource, Unhealthy};
+use crate::under_test::{
+    Description, NodeStatus, Question, Readiness, Request, StatusSource, Unhealthy,
+};
 
-/// Timeout for the commands that prepare a node. Generous, because it only has to end a command that hangs.
+/// Timeout for the commands that prepare a node. Generous, because it only has to end a command
+/// that hangs.
 pub(super) const PREPARE_TIMEOUT: Duration = Duration::from_secs(600);
 
-/// A shell script that changes to the directory `$1` if that exists, prepends `$2` to `PATH`, and runs the remaining arguments.
+/// A shell script that changes to the directory `$1` if that exists, prepends `$2` to `PATH`, and
+/// runs the remaining arguments.
 const START: &str = "cd \"$1\" 2> /dev/null; PATH=\"$2$PATH\"; shift 2; exec \"$@\"";
 
-/// What Python and Node.js say about a missing script. A general "no such file" may refer to a file that the node has not written yet.
+/// What Python and Node.js say about a missing script. A general "no such file" may refer to a file
+/// that the node has not written yet.
 const MISSING_SCRIPT: [&str; 2] = ["can't open file", "Cannot find module"];
 
 /// A description's command, expanded for one node.
@@ -45,12 +50,15 @@ impl Cluster {
 
     /// Expands a question for `node`.
     pub(super) fn health_check(&self, node: usize, question: &Question) -> HealthCheck {
-        let fill =
-            |request: &Request| Request { send: self.variables[node].fill(&request.send), ..request.clone() };
+        let fill = |request: &Request| Request {
+            send: self.variables[node].fill(&request.send),
+            ..request.clone()
+        };
         match question {
-            Question::Command(line) => {
-                HealthCheck::Command(Arc::clone(&self.processes.nodes[node].host), self.line(node, line))
-            }
+            Question::Command(line) => HealthCheck::Command(
+                Arc::clone(&self.processes.nodes[node].host),
+                self.line(node, line),
+            ),
             Question::Requests(requests) => HealthCheck::Requests {
                 address: self.addresses[node].clone(),
                 from: self.settings.observer_address,
@@ -60,12 +68,20 @@ impl Cluster {
     }
 
     /// Runs commands that set up `node`, in order. Each may take as long as `within`.
-    pub(super) async fn run_all(&self, node: usize, lines: Vec<CommandLine>, within: Duration) -> Result<()> {
+    pub(super) async fn run_all(
+        &self,
+        node: usize,
+        lines: Vec<CommandLine>,
+        within: Duration,
+    ) -> Result<()> {
         for line in lines {
             let first_line = line.words.join(" ").lines().next().unwrap_or_default().to_owned();
-            let _step = self.begin_step(format!("running `{first_line}` on {}", self.node_names()[node]));
-            self.blocking(move |processes| Ok(line.run(processes.nodes[node].host.as_ref(), within)?))
-                .await?;
+            let _step =
+                self.begin_step(format!("running `{first_line}` on {}", self.node_names()[node]));
+            self.blocking(move |processes| {
+                Ok(line.run(processes.nodes[node].host.as_ref(), within)?)
+            })
+            .await?;
         }
         Ok(())
     }
@@ -78,7 +94,8 @@ impl Cluster {
 }
 
 impl CommandLine {
-    /// Runs the command to completion. An error message quotes the command without the shell wrapper.
+    /// Runs the command to completion. An error message quotes the command without the shell
+    /// wrapper.
     pub fn run(&self, host: &dyn Host, within: Duration) -> Result<(), HostError> {
         self.output(host, within).map(drop)
     }
@@ -86,7 +103,8 @@ impl CommandLine {
     /// Like [`CommandLine::run`], and returns what the command has printed.
     pub fn output(&self, host: &dyn Host, within: Duration) -> Result<String, HostError> {
         let start = ["-c", START, "sh", &self.directory, &self.programs];
-        let args: Vec<&str> = start.into_iter().chain(self.words.iter().map(String::as_str)).collect();
+        let args: Vec<&str> =
+            start.into_iter().chain(self.words.iter().map(String::as_str)).collect();
         match host.run_within(within, "sh", &args) {
             Err(HostError::Command { host, detail, exit_code, .. }) => {
                 Err(HostError::Command { host, command: self.words.join(" "), detail, exit_code })
@@ -99,7 +117,8 @@ impl CommandLine {
 /// Returns whether the command's program is missing, so that retrying is pointless.
 pub(super) fn is_missing(error: &HostError) -> bool {
     let HostError::Command { detail, exit_code, .. } = error else { return false };
-    matches!(exit_code, Some(126 | 127)) || MISSING_SCRIPT.iter().any(|words| detail.contains(words))
+    matches!(exit_code, Some(126 | 127))
+        || MISSING_SCRIPT.iter().any(|words| detail.contains(words))
 }
 
 /// A [`Question`], expanded for one node.
@@ -116,17 +135,21 @@ impl HealthCheck {
             HealthCheck::Command(host, line) => {
                 match tokio::task::spawn_blocking(move || line.run(host.as_ref(), within)).await? {
                     Err(error) if is_missing(&error) => {
-                        Err(Unhealthy(format!("{error}. Change this command in the description")).into())
+                        Err(Unhealthy(format!("{error}. Change this command in the description"))
+                            .into())
                     }
                     outcome => Ok(outcome.map_err(|error| error.to_string())),
                 }
             }
             HealthCheck::Requests { address, from, requests } => {
                 for request in requests {
-                    let outcome = tokio::time::timeout(within, request.perform(&address, from)).await;
+                    let outcome =
+                        tokio::time::timeout(within, request.perform(&address, from)).await;
                     if let Err(error) = outcome.unwrap_or_else(|_| Err(anyhow!("no reply"))) {
                         let sent = request.send.lines().next().unwrap_or_default();
-                        return Ok(Err(format!("the node at {address} was asked `{sent}`: {error}")));
+                        return Ok(Err(format!(
+                            "the node at {address} was asked `{sent}`: {error}"
+                        )));
                     }
                 }
                 Ok(Ok(()))
@@ -143,8 +166,8 @@ pub(super) struct Leads {
     pub fastest: Option<Duration>,
 }
 
-/// Commands cost more than protocol requests, so their result is cached for this long. A longer time starts
-/// fewer processes, but notices a new leader later.
+/// Commands cost more than protocol requests, so their result is cached for this long. A longer
+/// time starts fewer processes, but notices a new leader later.
 const CACHE_TTL: Duration = Duration::from_millis(500);
 
 /// The timeout of the first `leads` command. Generous, because its usual duration is not known yet.
@@ -152,7 +175,11 @@ const FIRST_LEADS_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[async_trait]
 impl StatusSource for Leads {
-    async fn status(&mut self, _digest_at: Option<u64>, timeout: Duration) -> Result<NodeStatus, String> {
+    async fn status(
+        &mut self,
+        _digest_at: Option<u64>,
+        timeout: Duration,
+    ) -> Result<NodeStatus, String> {
         if let Some((at, status)) = &self.last
             && at.elapsed() < CACHE_TTL
         {
@@ -165,7 +192,10 @@ impl StatusSource for Leads {
         let leads = matches!(self.health_check.clone().ask(limit).await, Ok(Ok(())));
         self.fastest = self.fastest.into_iter().chain([began.elapsed()]).min();
         // A leader that is paused has not stepped down.
-        if !leads && began.elapsed() >= limit && self.last.as_ref().is_some_and(|(_, last)| last.leads()) {
+        if !leads
+            && began.elapsed() >= limit
+            && self.last.as_ref().is_some_and(|(_, last)| last.leads())
+        {
             return Err("`leads` has timed out".to_owned());
         }
         let status = NodeStatus { member: 1, leader: leads.then_some(1), ..NodeStatus::default() };
@@ -177,7 +207,8 @@ impl StatusSource for Leads {
 /// Returns `PATH` for a program on this machine, if the description adds directories to it.
 pub(super) fn search_path(description: &Description) -> Option<String> {
     let directories = join_existing(&description.program_directories);
-    (!directories.is_empty()).then(|| format!("{directories}:{}", std::env::var("PATH").unwrap_or_default()))
+    (!directories.is_empty())
+        .then(|| format!("{directories}:{}", std::env::var("PATH").unwrap_or_default()))
 }
 
 /// Joins the directories that exist, in the format of `PATH`.
@@ -194,7 +225,8 @@ mod tests {
     #[tokio::test]
     async fn a_leader_that_hangs_has_not_stepped_down() {
         let root = tempfile::tempdir().expect("a directory");
-        let host = LocalHost::of_this_machine("n1", [127, 0, 0, 1].into(), root.path()).expect("a host");
+        let host =
+            LocalHost::of_this_machine("n1", [127, 0, 0, 1].into(), root.path()).expect("a host");
         let host = Arc::new(host);
         let health_check = |script: &str| {
             let words = ["sh", "-c", script].map(str::to_owned).into();
@@ -215,10 +247,12 @@ mod tests {
     #[test]
     fn a_command_runs_in_its_directory_and_errors_hide_the_wrapper() {
         let root = tempfile::tempdir().expect("a directory");
-        let host = LocalHost::of_this_machine("n1", [127, 0, 0, 1].into(), root.path()).expect("a host");
+        let host =
+            LocalHost::of_this_machine("n1", [127, 0, 0, 1].into(), root.path()).expect("a host");
         let run = |words: &[&str], directory: &str| {
             let words = words.iter().map(|word| (*word).to_owned()).collect();
-            let line = CommandLine { words, directory: directory.to_owned(), programs: String::new() };
+            let line =
+                CommandLine { words, directory: directory.to_owned(), programs: String::new() };
             line.run(&host, Duration::from_secs(60))
         };
         std::fs::write(root.path().join("client"), "").expect("written");

@@ -1,4 +1,5 @@
-//! Commands that run to their end beside the nodes: the jobs of the description, and the commands of a workload.
+//! Commands that run to their end beside the nodes: the jobs of the description, and the commands
+//! of a workload.
 
 use std::collections::VecDeque;
 use std::fs::{self, DirBuilder, File};
@@ -36,11 +37,13 @@ use crate::under_test::{NodeProcess, Observation, RestartPolicy, Role, oracles};
 /// The variable that names the directory in which our recorders leave a copy of each history.
 const HISTORIES_VARIABLE: &str = "LABRYS_HISTORIES";
 
-/// Node.js does not report the crash of a file in which a test has failed before. With this option, such a file leaves a report of its own.
+/// Node.js does not report the crash of a file in which a test has failed before. With this option,
+/// such a file leaves a report of its own.
 const NODE_CRASH_REPORTS: &str = "--import=data:text/javascript,
 import fs from 'node:fs';
 if (process.env.NODE_TEST_CONTEXT && !process.env.LABRYS_CRASH_REPORT) {
-    const file = process.env.LABRYS_CRASH_REPORT = process.env.LABRYS_HISTORIES + '/crash-' + process.pid + '.xml';
+    const file = process.env.LABRYS_CRASH_REPORT = process.env.LABRYS_HISTORIES + '/crash-' + \
+    process.pid + '.xml';
     const remove = () => fs.rmSync(file, { force: true });
     fs.writeFileSync(file, '<testsuite><error/></testsuite>');
     process.on('beforeExit', remove).on('exit', code => code || remove());
@@ -63,8 +66,8 @@ pub(crate) struct CommandDirectory {
 pub(crate) struct Execution {
     /// The sequence number of this execution within the run.
     pub number: usize,
-    /// Selects the node whose variables the command gets: an index modulo the number of nodes that serve
-    /// clients.
+    /// Selects the node whose variables the command gets: an index modulo the number of nodes that
+    /// serve clients.
     pub turn: usize,
     pub words: Vec<String>,
     /// The node on which it runs, and in whose image; `None` for the clients' machine.
@@ -106,10 +109,14 @@ impl Cluster {
     /// Returns a host on the clients' machine, with a directory beside those of the nodes.
     fn beside_nodes(&self, name: &str) -> Result<(Arc<dyn Host>, PathBuf)> {
         let directory = self.processes.nodes[0].directory.with_file_name(name);
-        Ok((Arc::new(LocalHost::of_this_machine(name, HARNESS_ADDRESS.into(), &directory)?), directory))
+        Ok((
+            Arc::new(LocalHost::of_this_machine(name, HARNESS_ADDRESS.into(), &directory)?),
+            directory,
+        ))
     }
 
-    /// Creates and returns `{shared}`. A container can put setuid files there, so it is closed to other users.
+    /// Creates and returns `{shared}`. A container can put setuid files there, so it is closed to
+    /// other users.
     pub(crate) fn shared_directory(&self) -> Result<PathBuf> {
         let directory = shared_directory(&self.processes.nodes[0].directory);
         DirBuilder::new()
@@ -120,8 +127,14 @@ impl Cluster {
         Ok(directory)
     }
 
-    /// Runs a job. One with a restart policy of its own is tried again, for as long as `within`. Blocks.
-    pub(in crate::under_test) fn run_job(&self, name: &str, job: &Role, within: Duration) -> Result<()> {
+    /// Runs a job. One with a restart policy of its own is tried again, for as long as `within`.
+    /// Blocks.
+    pub(in crate::under_test) fn run_job(
+        &self,
+        name: &str,
+        job: &Role,
+        within: Duration,
+    ) -> Result<()> {
         let (host, directory) = self.beside_nodes(name)?;
         let description = self.system.description.of_role(job);
         let restart = job.restart.unwrap_or(RestartPolicy::No);
@@ -148,7 +161,8 @@ impl Cluster {
                 spec: DaemonSpec::default(),
                 restart,
             };
-            ImageNode { description, variables, host_name, environment, images }.install(&process)?;
+            ImageNode { description, variables, host_name, environment, images }
+                .install(&process)?;
             words.insert(0, Launcher::Start.path(name).to_string_lossy().into_owned());
         }
         let began = Instant::now();
@@ -171,8 +185,8 @@ impl Cluster {
         }
     }
 
-    /// Runs a command of the workload. It gets the description's `environment`, and the variables of each node that serves clients in turn.
-    /// Blocks.
+    /// Runs a command of the workload. It gets the description's `environment`, and the variables
+    /// of each node that serves clients in turn. Blocks.
     pub(crate) fn execute(&self, execution: &Execution) -> Result<Executed> {
         let Execution { number, turn, node, .. } = *execution;
         let (host, directory) = match node.map(|node| &self.processes.nodes[node]) {
@@ -199,15 +213,17 @@ impl Cluster {
         environment.push((HISTORIES_VARIABLE.to_owned(), output.to_string_lossy().into_owned()));
         environment.extend(pytest_options(&words, &environment, &output)?);
         environment.push(fresh_go_debug(&environment)?);
-        let go_settings = turn_off_go_cache(&mut environment).context("copying the settings of Go")?;
+        let go_settings =
+            turn_off_go_cache(&mut environment).context("copying the settings of Go")?;
         environment.extend(RERUN_TASKS.map(|name| (name.to_owned(), "true".to_owned())));
         let log = output.with_extension("log");
         let mut command = self.command(&words, &environment, &execution.working_directory, &log)?;
         let replies = Replies::watch().context("watching for replies to the command")?;
         let mark = Mark(number as u64);
         mark.put_on(&mut command);
-        let exit_code =
-            cached_results::refuse_during(mark, || exit_code(&mut command, host.as_ref(), execution.within))?;
+        let exit_code = cached_results::refuse_during(mark, || {
+            exit_code(&mut command, host.as_ref(), execution.within)
+        })?;
         go_settings.map_or(Ok(()), GoSettings::refuse_if_changed)?;
         let has_replies = replies.have_come()?;
         let deadlock = if exit_code == Some(128 + SIGKILL) && control::is_inside() {
@@ -229,11 +245,15 @@ impl Cluster {
         results.has_asserted = results.assertions.iter().any(|seen| {
             matches!(
                 seen,
-                Observation::Assertion { outcome: AssertionOutcome::Held | AssertionOutcome::Failed, .. }
+                Observation::Assertion {
+                    outcome: AssertionOutcome::Held | AssertionOutcome::Failed,
+                    ..
+                }
             )
         });
         results.assertions = self.deduplicate(results.assertions);
-        let name = if exit_code == Some(0) { "commands".to_owned() } else { format!("command-{number}") };
+        let name =
+            if exit_code == Some(0) { "commands".to_owned() } else { format!("command-{number}") };
         let log_file = format!("nodes/{}/{name}.log", host.name());
         Ok(Executed {
             exit_code,
@@ -246,7 +266,8 @@ impl Cluster {
         })
     }
 
-    /// Returns the command that executes the first of `words` in `directory`, with its output in `log`. No other program interprets them.
+    /// Returns the command that executes the first of `words` in `directory`, with its output in
+    /// `log`. No other program interprets them.
     fn command(
         &self,
         words: &[String],
@@ -264,14 +285,19 @@ impl Cluster {
         Ok(command)
     }
 
-    /// Returns the directories that the nodes' containers have at `path`, or have mounted right below it.
+    /// Returns the directories that the nodes' containers have at `path`, or have mounted right
+    /// below it.
     pub(crate) fn directories_in_images(&self, path: &Path) -> Result<Vec<CommandDirectory>> {
         let mut places = Vec::new();
         for (node, member) in self.members.iter().enumerate() {
             let Some(image) = &member.description.image else { continue };
-            let place =
-                |path: &Path, content| CommandDirectory { node: Some(node), path: path.to_owned(), content };
-            let mut content = Image::open(image, &self.system.directory)?.root.join(path.strip_prefix("/")?);
+            let place = |path: &Path, content| CommandDirectory {
+                node: Some(node),
+                path: path.to_owned(),
+                content,
+            };
+            let mut content =
+                Image::open(image, &self.system.directory)?.root.join(path.strip_prefix("/")?);
             for (target, source) in &member.description.container.mounts {
                 let source = self.system.directory.join(source);
                 if let Ok(rest) = path.strip_prefix(target) {
@@ -286,8 +312,8 @@ impl Cluster {
         Ok(places)
     }
 
-    /// Returns whether some node has reported Antithesis's `setup_complete`, or all roles are built-in
-    /// systems, which never report it. Blocks.
+    /// Returns whether some node has reported Antithesis's `setup_complete`, or all roles are
+    /// built-in systems, which never report it. Blocks.
     pub(crate) fn is_setup_complete(&self) -> Result<bool> {
         let roles = &self.system.description.roles;
         let outputs: Result<String> =
@@ -297,8 +323,9 @@ impl Cluster {
     }
 }
 
-/// Returns a value of `GODEBUG` that no earlier execution has had. Go ignores settings that it does not know, but since 1.21 it caches the
-/// result of a test only for the same value. This covers a `go test` that [`cached_results`] does not see.
+/// Returns a value of `GODEBUG` that no earlier execution has had. Go ignores settings that it does
+/// not know, but since 1.21 it caches the result of a test only for the same value. This covers a
+/// `go test` that [`cached_results`] does not see.
 fn fresh_go_debug(environment: &[(String, String)]) -> Result<(String, String)> {
     const NAME: &str = "GODEBUG";
     let mut settings: Vec<_> = value_of(NAME, environment).into_iter().collect();
@@ -313,7 +340,8 @@ struct GoSettings {
 }
 
 impl GoSettings {
-    /// A `go env -w` changes only the copy, so later commands and steps without our `GOENV` would miss it.
+    /// A `go env -w` changes only the copy, so later commands and steps without our `GOENV` would
+    /// miss it.
     fn refuse_if_changed(self) -> Result<()> {
         if fs::read_to_string(&self.copy).ok() != Some(self.content) {
             bail!(invalid("command", CachingRunner::GoWithHiddenSettings.refusal()));
@@ -322,19 +350,22 @@ impl GoSettings {
     }
 }
 
-/// Points `GOENV` at a copy of the settings of `go env -w` with `-count=1` among its flags, and returns that file. Setting `GOFLAGS` instead
-/// would change scripts that read it: a Makefile with `GOFLAGS ?= -tags=slow` would leave out tests. A `GOENV` of the user's own stays.
+/// Points `GOENV` at a copy of the settings of `go env -w` with `-count=1` among its flags, and
+/// returns that file. Setting `GOFLAGS` instead would change scripts that read it: a Makefile with
+/// `GOFLAGS ?= -tags=slow` would leave out tests. A `GOENV` of the user's own stays.
 fn turn_off_go_cache(environment: &mut Vec<(String, String)>) -> io::Result<Option<GoSettings>> {
     let variable = |name| value_of(name, environment).filter(|value| !value.is_empty());
     if variable("GOENV").is_some() {
         return Ok(None);
     }
-    let settings =
-        default_go_settings(variable).and_then(|file| fs::read_to_string(file).ok()).unwrap_or_default();
+    let settings = default_go_settings(variable)
+        .and_then(|file| fs::read_to_string(file).ok())
+        .unwrap_or_default();
     let prefix = prefix_of_go_copy(&settings);
-    // They may hold a password, so the copy is not in the run directory. This `/run` ends with the run.
-    let mut copy =
-        NamedTempFile::with_prefix_in(&prefix, "/run").or_else(|_| NamedTempFile::with_prefix(&prefix))?;
+    // They may hold a password, so the copy is not in the run directory. This `/run` ends with the
+    // run.
+    let mut copy = NamedTempFile::with_prefix_in(&prefix, "/run")
+        .or_else(|_| NamedTempFile::with_prefix(&prefix))?;
     // Ours comes first, so that a count of the user's own prevails.
     let flags = format!("-count=1 {}", saved_go_flags(&settings).unwrap_or_default());
     let content = format!("{settings}\nGOFLAGS={flags}\n");
@@ -345,12 +376,13 @@ fn turn_off_go_cache(environment: &mut Vec<(String, String)>) -> io::Result<Opti
 
 /// Returns the value that a command would get: the last in `environment`, or else ours.
 fn value_of(name: &str, environment: &[(String, String)]) -> Option<String> {
-    let described = environment.iter().rfind(|(other, _)| other == name).map(|(_, value)| value.clone());
+    let described =
+        environment.iter().rfind(|(other, _)| other == name).map(|(_, value)| value.clone());
     described.or_else(|| std::env::var(name).ok())
 }
 
-/// Lets Gradle and Maven find their packages. In the sandbox every user is root, and Java takes the home
-/// directory from `/etc/passwd`.
+/// Lets Gradle and Maven find their packages. In the sandbox every user is root, and Java takes the
+/// home directory from `/etc/passwd`.
 fn set_home_for_java(environment: &mut Vec<(String, String)>) {
     let (true, Ok(home)) = (places::is_in_sandbox(), std::env::var("HOME")) else { return };
     if Path::new(&home).join(".gradle").exists() {
@@ -363,12 +395,16 @@ fn set_home_for_java(environment: &mut Vec<(String, String)>) {
     }
 }
 
-/// Appends the stacks of the threads in a deadlock to a log, if there was one. Returns the distinct places at which they waited.
+/// Appends the stacks of the threads in a deadlock to a log, if there was one. Returns the distinct
+/// places at which they waited.
 fn log_deadlock(log: &Path) -> Result<Vec<String>> {
     let mut places = Vec::new();
     for stack in control::deadlock()? {
         let frames: String = stack.iter().map(|frame| format!("    {frame}\n")).collect();
-        write!(File::options().append(true).open(log)?, "\nIn the deadlock, a thread waits in:\n{frames}")?;
+        write!(
+            File::options().append(true).open(log)?,
+            "\nIn the deadlock, a thread waits in:\n{frames}"
+        )?;
         let place = stack.iter().find(|frame| frame.is_of_user()).or(stack.first());
         let place = place.map_or("an unknown function".to_owned(), ToString::to_string);
         if !places.contains(&place) {
@@ -384,11 +420,14 @@ pub(crate) fn is_pytest(word: &str) -> bool {
 
 pub(crate) fn starts_tests_of_node(words: &[String]) -> bool {
     words.first().is_some_and(|program| Path::new(program).ends_with("node"))
-        && ["--test", "--test-reporter=junit"].iter().all(|option| words.iter().any(|word| word == option))
+        && ["--test", "--test-reporter=junit"]
+            .iter()
+            .all(|option| words.iter().any(|word| word == option))
 }
 
-/// Returns the variable that makes pytest write JUnit XML to `output`, if that is the command. A script does not get it: it may start
-/// pytest twice, and the second report would replace the first.
+/// Returns the variable that makes pytest write JUnit XML to `output`, if that is the command. A
+/// script does not get it: it may start pytest twice, and the second report would replace the
+/// first.
 fn pytest_options(
     words: &[String],
     environment: &[(String, String)],
@@ -400,12 +439,13 @@ fn pytest_options(
     }
     let others = value_of(VARIABLE, environment).unwrap_or_default();
     let option = format!("--junitxml={}/junit.xml", output.display());
-    // With `-x` in a configuration file, a failed test that has a waiver would keep the other tests from
-    // running.
+    // With `-x` in a configuration file, a failed test that has a waiver would keep the other tests
+    // from running.
     Ok(Some((VARIABLE.to_owned(), format!("{others} --maxfail=0 {}", shlex::try_quote(&option)?))))
 }
 
-/// Refuses an empty command, and the usual forms of an `env` without a program, which would succeed.
+/// Refuses an empty command, and the usual forms of an `env` without a program, which would
+/// succeed.
 fn refuse_idle(words: &[String]) -> Result<()> {
     if words.is_empty() {
         bail!(invalid("command", "it is empty. Name a program".to_owned()));
@@ -423,23 +463,29 @@ fn refuse_idle(words: &[String]) -> Result<()> {
     };
     for (position, word) in words.iter().enumerate() {
         let arguments = &words[position + 1..];
-        // A later `env` may follow a wrapper such as `timeout`, but may also be a directory or a target of `make`.
+        // A later `env` may follow a wrapper such as `timeout`, but may also be a directory or a
+        // target of `make`.
         let is_env = Path::new(word).ends_with("env")
-            && (words[..position].iter().all(is_of_wrapper) || arguments.iter().any(looks_like_command));
+            && (words[..position].iter().all(is_of_wrapper)
+                || arguments.iter().any(looks_like_command));
         if is_env && !gives_env_a_program(arguments) {
-            let problem = "`env` takes each word with `=` for a variable, and so has no program to run. Give the program and each argument as separate words";
+            let problem = "`env` takes each word with `=` for a variable, and so has no program \
+                to run. Give the program and each argument as separate words";
             bail!(invalid("command", problem.to_owned()));
         }
     }
     Ok(())
 }
 
-/// Follows the options of env(1). They can be combined, as in `-iu NAME`, and long ones can be abbreviated.
+/// Follows the options of env(1). They can be combined, as in `-iu NAME`, and long ones can be
+/// abbreviated.
 fn gives_env_a_program(arguments: &[String]) -> bool {
     let mut words = VecDeque::from(arguments.to_vec());
     while let Some(word) = words.pop_front() {
         if let Some((letter, value)) = env_option_with_value(&word) {
-            let Some(value) = value.map(str::to_owned).or_else(|| words.pop_front()) else { return false };
+            let Some(value) = value.map(str::to_owned).or_else(|| words.pop_front()) else {
+                return false;
+            };
             if letter == 'S' {
                 words = shlex::Shlex::new(&value).chain(words).collect();
             }
@@ -450,13 +496,16 @@ fn gives_env_a_program(arguments: &[String]) -> bool {
     false
 }
 
-/// If `word` has an option of `env` that takes a value, returns its letter, and the value unless that is the next word.
+/// If `word` has an option of `env` that takes a value, returns its letter, and the value unless
+/// that is the next word.
 fn env_option_with_value(word: &str) -> Option<(char, Option<&str>)> {
     const OPTIONS: [(char, &str); 4] =
         [('a', "argv0"), ('C', "chdir"), ('S', "split-string"), ('u', "unset")];
     if let Some(long) = word.strip_prefix("--") {
-        let (name, value) = long.split_once('=').map_or((long, None), |(name, value)| (name, Some(value)));
-        let (letter, _) = OPTIONS.iter().find(|(_, full)| !name.is_empty() && full.starts_with(name))?;
+        let (name, value) =
+            long.split_once('=').map_or((long, None), |(name, value)| (name, Some(value)));
+        let (letter, _) =
+            OPTIONS.iter().find(|(_, full)| !name.is_empty() && full.starts_with(name))?;
         return Some((*letter, value));
     }
     let mut letters = word.strip_prefix('-')?.chars();
@@ -466,12 +515,13 @@ fn env_option_with_value(word: &str) -> Option<(char, Option<&str>)> {
 
 /// Creates an empty file. A link that a container has put at `path` is not followed.
 fn create_replacing(path: &Path) -> Result<File> {
-    let file = File::options().write(true).create(true).truncate(true).custom_flags(O_NOFOLLOW).open(path);
+    let file =
+        File::options().write(true).create(true).truncate(true).custom_flags(O_NOFOLLOW).open(path);
     file.with_context(|| path.display().to_string())
 }
 
-/// Runs a command, and returns its exit code, 128 plus the signal that has killed it, or `None` if it timed
-/// out.
+/// Runs a command, and returns its exit code, 128 plus the signal that has killed it, or `None` if
+/// it timed out.
 fn exit_code(command: &mut Command, host: &dyn Host, within: Duration) -> Result<Option<i32>> {
     let error = match host.execute(command, within) {
         Ok(status) => return Ok(status.code().or(status.signal().map(|signal| 128 + signal))),
@@ -484,12 +534,14 @@ fn exit_code(command: &mut Command, host: &dyn Host, within: Duration) -> Result
         bail!(problem);
     }
     if program.contains([' ', '=']) {
-        problem += ". No shell reads the command: give the program and each argument as separate words, or use `sh -c`";
+        problem += ". No shell reads the command: give the program and each argument as separate \
+                    words, or use `sh -c`";
     }
     bail!(invalid("command", problem))
 }
 
-/// Returns the results in a command's `output` directory, and moves its histories to where a container cannot replace them.
+/// Returns the results in a command's `output` directory, and moves its histories to where a
+/// container cannot replace them.
 fn results_in(output: &Path) -> Result<Results> {
     let mut results = Results::default();
     for entry in WalkDir::new(output).sort_by_file_name() {
@@ -512,12 +564,18 @@ fn results_in(output: &Path) -> Result<Results> {
                 // Otherwise a CI job that collects all JUnit files would report this one too.
                 fs::remove_file(file)?;
             }
-        } else if file.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"history-")) {
-            let history = output.with_extension(format!("history-{}.jsonl", results.histories.len() + 1));
+        } else if file
+            .file_name()
+            .is_some_and(|name| name.as_encoded_bytes().starts_with(b"history-"))
+        {
+            let history =
+                output.with_extension(format!("history-{}.jsonl", results.histories.len() + 1));
             fs::write(&history, content).and_then(|()| fs::remove_file(file))?;
             results.histories.push(history);
         } else {
-            results.assertions.extend(oracles::assertions("a command", &String::from_utf8_lossy(&content)));
+            results
+                .assertions
+                .extend(oracles::assertions("a command", &String::from_utf8_lossy(&content)));
         }
     }
     // This fails unless it is empty.
@@ -531,8 +589,9 @@ mod tests {
 
     #[test]
     fn an_env_without_a_program_is_refused_also_behind_a_wrapper() {
-        let is_refused =
-            |line: &str| refuse_idle(&line.split('|').map(str::to_owned).collect::<Vec<_>>()).is_err();
+        let is_refused = |line: &str| {
+            refuse_idle(&line.split('|').map(str::to_owned).collect::<Vec<_>>()).is_err()
+        };
         for line in [
             "env",
             "env|-u|A|B=1|./os=linux.sh",

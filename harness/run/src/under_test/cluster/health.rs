@@ -17,12 +17,12 @@ use crate::under_test::states::{self, StateSignal, StateTracker};
 use crate::under_test::watcher::{self, Watcher};
 use crate::under_test::{NodeStatus, Observation, Processes, StatusSource, agreement};
 
-/// Minimum timeout for a status request. It is short, so that a dead node delays a check little, and grows as
-/// the wait goes on.
+/// Minimum timeout for a status request. It is short, so that a dead node delays a check little,
+/// and grows as the wait goes on.
 const STATUS_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// Minimum timeout for a health-check command or a first operation. It is longer than `STATUS_TIMEOUT`,
-/// because a process may have to start.
+/// Minimum timeout for a health-check command or a first operation. It is longer than
+/// `STATUS_TIMEOUT`, because a process may have to start.
 pub(in crate::under_test) const CHECK_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The cluster state that fault triggers depend on.
@@ -42,8 +42,8 @@ pub struct ClusterSignals {
 pub type Readiness = Result<(), String>;
 
 impl Cluster {
-    /// Checks whether the cluster is ready for clients. Fails if it never will be, because a daemon has exited. `timeout` limits each
-    /// command and operation.
+    /// Checks whether the cluster is ready for clients. Fails if it never will be, because a daemon
+    /// has exited. `timeout` limits each command and operation.
     pub async fn readiness(&self, timeout: Duration) -> Result<Readiness> {
         if let Err(looping) = self.stays_up().await? {
             return Ok(Err(looping));
@@ -54,9 +54,10 @@ impl Cluster {
         }
     }
 
-    /// Checks whether the cluster has recovered from the faults: all nodes are alive, agree on the leader and have caught up. If the
-    /// protocol has no status request, the nodes only have to be ready and, if there is a `leads` command, to have one leader per group.
-    /// This says nothing about correctness. Fails like [`Cluster::readiness`].
+    /// Checks whether the cluster has recovered from the faults: all nodes are alive, agree on the
+    /// leader and have caught up. If the protocol has no status request, the nodes only have to be
+    /// ready and, if there is a `leads` command, to have one leader per group. This says nothing
+    /// about correctness. Fails like [`Cluster::readiness`].
     pub async fn recovery(&self, timeout: Duration) -> Result<Readiness> {
         self.blocking(Processes::restart_after_faults).await?;
         if let Err(looping) = self.stays_up().await? {
@@ -81,8 +82,9 @@ impl Cluster {
     /// Returns whether at least half of the nodes are running.
     pub(crate) async fn is_half_alive(&self) -> Result<bool> {
         let is_half_alive = |processes: &Processes| {
-            let daemons: Vec<_> =
-                (0..processes.nodes.len()).map(|node| processes.live_daemon(node)).collect::<Result<_>>()?;
+            let daemons: Vec<_> = (0..processes.nodes.len())
+                .map(|node| processes.live_daemon(node))
+                .collect::<Result<_>>()?;
             Ok(2 * daemons.iter().flatten().count() >= daemons.len())
         };
         Ok(self.is_attached || self.blocking(is_half_alive).await?)
@@ -117,18 +119,20 @@ impl Cluster {
     /// Returns the last known cluster state. Does not block.
     pub fn signals(&self) -> ClusterSignals {
         let watcher = lock(&self.watcher);
-        watcher.as_ref().map_or_else(ClusterSignals::default, |watcher| watcher.signals(&self.node_names()))
+        watcher
+            .as_ref()
+            .map_or_else(ClusterSignals::default, |watcher| watcher.signals(&self.node_names()))
     }
 
-    /// Returns the observations since the last call. The first call starts polling in the background. An unresponsive
-    /// node is not an error.
+    /// Returns the observations since the last call. The first call starts polling in the
+    /// background. An unresponsive node is not an error.
     pub async fn observe(&self) -> Result<Vec<Observation>> {
         let seen = self.with_watcher(|watcher| watcher.take_observations())?;
         Ok(self.deduplicate(seen))
     }
 
-    /// Like `observe`, plus every node's digest at a common index. Call it at the end of the run, while the nodes are
-    /// alive.
+    /// Like `observe`, plus every node's digest at a common index. Call it at the end of the run,
+    /// while the nodes are alive.
     pub async fn final_observations(&self) -> Result<Vec<Observation>> {
         let mut found = Vec::new();
         for group in self.group_ranges() {
@@ -138,15 +142,15 @@ impl Cluster {
         Ok(self.deduplicate(found))
     }
 
-    /// Like `observe`, plus the violations in the complete logs and the final exits, which reveal crashes
-    /// during shutdown. Call it after teardown.
+    /// Like `observe`, plus the violations in the complete logs and the final exits, which reveal
+    /// crashes during shutdown. Call it after teardown.
     pub async fn closing_observations(&self) -> Result<Vec<Observation>> {
         let (found, result) = self.remaining_observations().await?;
         result.map(|()| found)
     }
 
-    /// Like `closing_observations`, but if some nodes are unreachable, returns the observations of the others
-    /// along with the error.
+    /// Like `closing_observations`, but if some nodes are unreachable, returns the observations of
+    /// the others along with the error.
     pub(crate) async fn remaining_observations(&self) -> Result<(Vec<Observation>, Result<()>)> {
         let protocol = self.system.protocol.clone();
         let patterns = self.system.description.logs.clone();
@@ -162,14 +166,20 @@ impl Cluster {
                     has_disk_faults,
                     had_disk_errors: !processes.processes_hit_by_disk(node, false)?.is_empty(),
                 };
-                let mut observations =
-                    protocol.as_ref().map(|protocol| protocol.scan_log(name, &log)).unwrap_or_default();
+                let mut observations = protocol
+                    .as_ref()
+                    .map(|protocol| protocol.scan_log(name, &log))
+                    .unwrap_or_default();
                 let age_ms = |line| tracked[node].age_ms(line);
                 observations.extend(patterns.scan(name, &log, &circumstances, age_ms)?);
                 let log = String::from_utf8_lossy(&log);
-                // Polling during the run missed the first and last lines of the log, so count the matches again in the whole log.
-                let mut counts: BTreeMap<&String, u64> =
-                    tracked[node].signals.iter().map(|(state, signal)| (state, signal.count)).collect();
+                // Polling during the run missed the first and last lines of the log, so count the
+                // matches again in the whole log.
+                let mut counts: BTreeMap<&String, u64> = tracked[node]
+                    .signals
+                    .iter()
+                    .map(|(state, signal)| (state, signal.count))
+                    .collect();
                 for (state, pattern) in &state_patterns {
                     counts.insert(state, states::count_matches(pattern, &log));
                 }
@@ -185,7 +195,8 @@ impl Cluster {
             };
             Ok((0..processes.nodes.len()).map(exits_of).collect::<Vec<Result<_>>>())
         });
-        let mut found = self.assertions_of_clients().context("reading the assertions of the clients")?;
+        let mut found =
+            self.assertions_of_clients().context("reading the assertions of the clients")?;
         let mut result = self.with_watcher(Watcher::take_failure);
         for (node, of_node) in pending.await?.into_iter().enumerate() {
             result = result.and(of_node.map(|(from_log, exits)| {
@@ -197,8 +208,8 @@ impl Cluster {
         Ok((self.deduplicate(found), result))
     }
 
-    /// Returns how often the nodes together reached each state, and the hashes of their distinct log statements. Call it after
-    /// [`Cluster::closing_observations`].
+    /// Returns how often the nodes together reached each state, and the hashes of their distinct
+    /// log statements. Call it after [`Cluster::closing_observations`].
     pub(crate) async fn reached(&self) -> Result<(BTreeMap<String, u64>, BTreeSet<u64>)> {
         let mut counts: BTreeMap<String, u64> = BTreeMap::new();
         for observation in lock(&self.reported).iter() {
@@ -209,7 +220,8 @@ impl Cluster {
         let statements = self.blocking(|processes| {
             let mut statements = BTreeSet::new();
             for node in 0..processes.nodes.len() {
-                statements.extend(states::statements(&String::from_utf8_lossy(&processes.log(node)?)));
+                statements
+                    .extend(states::statements(&String::from_utf8_lossy(&processes.log(node)?)));
             }
             Ok(statements)
         });
@@ -227,8 +239,8 @@ impl Cluster {
 
     fn tracker(&self, node: usize) -> StateTracker {
         let states = self.system.description.states.iter();
-        let commands =
-            states.filter_map(|(name, state)| Some((name.clone(), self.line(node, &state.command()?))));
+        let commands = states
+            .filter_map(|(name, state)| Some((name.clone(), self.line(node, &state.command()?))));
         let may_be_violation = self.system.description.logs.matcher();
         let protocol = self.system.protocol.clone();
         let is_suspect = move |text: &str| {
@@ -254,7 +266,8 @@ impl Cluster {
         Ok(Ok(()))
     }
 
-    /// Checks that the `ready` command succeeds on `node`. If there is no such command, checks that the node accepts connections.
+    /// Checks that the `ready` command succeeds on `node`. If there is no such command, checks that
+    /// the node accepts connections.
     pub(crate) async fn is_up(&self, node: usize, timeout: Duration) -> Result<Readiness> {
         let _ = self.stays_up().await?;
         match &self.members[node].description.ready {
@@ -263,13 +276,16 @@ impl Cluster {
         }
     }
 
-    /// Checks that every node without a status is up, and that those without a `ready` command answer the workload's probe if they
-    /// have clients.
+    /// Checks that every node without a status is up, and that those without a `ready` command
+    /// answer the workload's probe if they have clients.
     async fn serves(&self, timeout: Duration) -> Result<Readiness> {
         let is_probed = |member: &Member| {
-            member.serves_clients && member.description.ready.is_none() && self.settings.probe.is_some()
+            member.serves_clients
+                && member.description.ready.is_none()
+                && self.settings.probe.is_some()
         };
-        let without_status = (0..self.members.len()).filter(|node| self.protocol_source(*node).is_none());
+        let without_status =
+            (0..self.members.len()).filter(|node| self.protocol_source(*node).is_none());
         let (probed, others): (Vec<usize>, Vec<usize>) =
             without_status.partition(|node| is_probed(&self.members[*node]));
         for node in others {
@@ -283,8 +299,9 @@ impl Cluster {
         })
     }
 
-    /// Checks that in each group the `leads` command, if any, succeeds on exactly one node. After a partition, it may succeed on two for
-    /// a while, until the deposed leader notices its replacement.
+    /// Checks that in each group the `leads` command, if any, succeeds on exactly one node. After a
+    /// partition, it may succeed on two for a while, until the deposed leader notices its
+    /// replacement.
     async fn has_one_leader(&self, timeout: Duration) -> Result<Readiness> {
         let names = self.node_names();
         let nodes: Vec<_> = self.members.iter().enumerate().collect();
@@ -336,19 +353,23 @@ impl Cluster {
     /// Returns the node's status source, if it has one.
     fn source(&self, node: usize) -> Option<Box<dyn StatusSource>> {
         self.protocol_source(node).or_else(|| {
-            let health_check = self.health_check(node, self.members[node].description.leads.as_ref()?);
+            let health_check =
+                self.health_check(node, self.members[node].description.leads.as_ref()?);
             Some(Box::new(Leads { health_check, last: None, fastest: None }))
         })
     }
 
     fn protocol_source(&self, node: usize) -> Option<Box<dyn StatusSource>> {
-        let protocol =
-            self.system.protocol.as_ref().filter(|protocol| protocol.has_status(&self.members[node].role))?;
+        let protocol = self
+            .system
+            .protocol
+            .as_ref()
+            .filter(|protocol| protocol.has_status(&self.members[node].role))?;
         protocol.status(&self.addresses[node], self.settings.observer_address)
     }
 
-    /// Requests a fresh status from `nodes` in parallel, on new connections. Returns `None` if the protocol has no status for
-    /// them.
+    /// Requests a fresh status from `nodes` in parallel, on new connections. Returns `None` if the
+    /// protocol has no status for them.
     async fn status_of(
         &self,
         nodes: Range<usize>,
@@ -370,7 +391,8 @@ impl Cluster {
         Some(replies)
     }
 
-    /// Fails if a node has crashed for good. Restarts those with a policy, and checks that they have stopped exiting.
+    /// Fails if a node has crashed for good. Restarts those with a policy, and checks that they
+    /// have stopped exiting.
     async fn stays_up(&self) -> Result<Readiness> {
         self.blocking(|processes| {
             let mut readiness = Ok(());
@@ -383,10 +405,12 @@ impl Cluster {
         .await
     }
 
-    /// Restarts the nodes that have exited and have a policy, except for those that a fault keeps down.
+    /// Restarts the nodes that have exited and have a policy, except for those that a fault keeps
+    /// down.
     pub(crate) async fn follow_policies(&self, held_down: Vec<String>) -> Result<()> {
         let is_free = |node: &usize| {
-            self.processes.nodes[*node].spec.may_exit && !held_down.contains(&self.node_names()[*node])
+            self.processes.nodes[*node].spec.may_exit
+                && !held_down.contains(&self.node_names()[*node])
         };
         let free: Vec<_> = (0..self.members.len()).filter(is_free).collect();
         if free.is_empty() {
@@ -398,8 +422,9 @@ impl Cluster {
         .await
     }
 
-    /// Removes observations that were already reported. Exits are always kept, because two different exits can look identical. The
-    /// watcher already reports each exit only once. The first call also reports the groups.
+    /// Removes observations that were already reported. Exits are always kept, because two
+    /// different exits can look identical. The watcher already reports each exit only once. The
+    /// first call also reports the groups.
     pub(super) fn deduplicate(&self, observations: Vec<Observation>) -> Vec<Observation> {
         let mut reported = lock(&self.reported);
         let is_new = |observation: &Observation| {
@@ -423,13 +448,15 @@ impl Cluster {
         groups.chain(observations).filter(is_new).collect()
     }
 
-    /// Returns the digests of all responsive nodes of a group at the highest index that they have all applied.
+    /// Returns the digests of all responsive nodes of a group at the highest index that they have
+    /// all applied.
     async fn final_digests(&self, group: Range<usize>) -> Vec<Observation> {
         let replies = self.status_of(group.clone(), None, CHECK_TIMEOUT).await.unwrap_or_default();
         let Some(index) = replies.into_iter().flatten().map(|status| status.applied).min() else {
             return Vec::new();
         };
-        let replies = self.status_of(group.clone(), Some(index), CHECK_TIMEOUT).await.unwrap_or_default();
+        let replies =
+            self.status_of(group.clone(), Some(index), CHECK_TIMEOUT).await.unwrap_or_default();
         let digests = replies
             .into_iter()
             .zip(self.node_names().into_iter().skip(group.start))

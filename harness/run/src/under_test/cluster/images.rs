@@ -9,7 +9,8 @@ use super::Cluster;
 use crate::under_test::image::ImageNode;
 use crate::under_test::node::{environment, has_two_versions};
 
-/// Files that a container has written outside of its volumes, where disk faults and power cuts do not reach.
+/// Files that a container has written outside of its volumes, where disk faults and power cuts do
+/// not reach.
 #[derive(Clone, Debug)]
 pub(crate) struct UnprotectedData {
     /// Names the node and one of the files, and says what to change.
@@ -30,7 +31,8 @@ impl Cluster {
         names
     }
 
-    /// Makes the nodes' host names resolve, if the description has any, or has images. The names of roles resolve in any local run.
+    /// Makes the nodes' host names resolve, if the description has any, or has images. The names of
+    /// roles resolve in any local run.
     pub(crate) fn publish_host_names(&self) -> Result<()> {
         let description = &self.system.description;
         let mounts = OwnMounts::of_this_process();
@@ -55,7 +57,11 @@ impl Cluster {
         let mut images = vec![(Launcher::Start, image.clone()), (Launcher::Exec, image)];
         if has_two_versions(&self.system, member, &self.settings) {
             images.extend(
-                member.description.upgrade_to.clone().map(|other| (Launcher::StartOtherVersion, other)),
+                member
+                    .description
+                    .upgrade_to
+                    .clone()
+                    .map(|other| (Launcher::StartOtherVersion, other)),
             );
         }
         let directory = &self.processes.nodes[node].directory;
@@ -79,8 +85,8 @@ impl Cluster {
             let name = process.host.name();
             let files = files_outside_volumes(process.host.name());
             let message = format!(
-                "{name} wrote {} outside of its volumes, where disk faults and power cuts do not reach. Add the directory to \
-                 `container.volumes`",
+                "{name} wrote {} outside of its volumes, where disk faults and power cuts do not \
+                 reach. Add the directory to `container.volumes`",
                 files.first()?.display()
             );
             Some(UnprotectedData { message, is_all_data: !has_files(&process.data_directory) })
@@ -91,11 +97,14 @@ impl Cluster {
             .iter()
             .zip(&self.members)
             .filter(|(_, member)| member.description.image.is_some());
-        with_images.filter_map(|(process, _)| of_node(process)).min_by_key(|found| !found.is_all_data)
+        with_images
+            .filter_map(|(process, _)| of_node(process))
+            .min_by_key(|found| !found.is_all_data)
     }
 }
 
 fn has_files(directory: &Path) -> bool {
     let mut entries = std::fs::read_dir(directory).into_iter().flatten().flatten();
-    entries.any(|entry| !entry.file_type().is_ok_and(|kind| kind.is_dir()) || has_files(&entry.path()))
+    entries
+        .any(|entry| !entry.file_type().is_ok_and(|kind| kind.is_dir()) || has_files(&entry.path()))
 }

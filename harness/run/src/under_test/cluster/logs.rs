@@ -1,5 +1,5 @@
-//! Finds the violations that nodes and clients report while the run is in progress. The logs are scanned
-//! again at its end.
+//! Finds the violations that nodes and clients report while the run is in progress. The logs are
+//! scanned again at its end.
 
 use std::collections::BTreeMap;
 
@@ -25,8 +25,8 @@ struct Scan {
 }
 
 impl Cluster {
-    /// Returns the violations that are new, and certain by now. What cannot be read is left to the end of the
-    /// run, which reports the error.
+    /// Returns the violations that are new, and certain by now. What cannot be read is left to the
+    /// end of the run, which reports the error.
     pub(crate) async fn reported_violations(&self, scans: &mut LogScans) -> Vec<Observation> {
         let mut found = Vec::new();
         for (node, tracked) in self.with_watcher(Watcher::tracked).into_iter().enumerate() {
@@ -43,23 +43,32 @@ impl Cluster {
                 let name = processes.nodes[node].host.name();
                 let mut log = processes.log(node)?;
                 log.truncate(log.iter().rposition(|byte| *byte == b'\n').map_or(0, |end| end + 1));
-                // A panic is reported here only if its process survives it. Skip the newest lines, whose
-                // process may be about to crash.
-                let certain_bytes =
-                    if has_failpoints || may_yet_crash(processes, node)? { 0 } else { last.log_bytes };
+                // A panic is reported here only if its process survives it. Skip the newest lines,
+                // whose process may be about to crash.
+                let certain_bytes = if has_failpoints || may_yet_crash(processes, node)? {
+                    0
+                } else {
+                    last.log_bytes
+                };
                 let mut crashes = processes.logs_of_crashes(node)?;
                 crashes.push(certain_bytes..u64::MAX);
-                let circumstances = Circumstances { crashes, has_disk_faults, had_disk_errors: true };
+                let circumstances =
+                    Circumstances { crashes, has_disk_faults, had_disk_errors: true };
                 let mut violations =
                     patterns.scan(name, &log, &circumstances, |line| tracked.age_ms(line))?;
-                violations.extend(protocol.iter().flat_map(|protocol| protocol.scan_log(name, &log)));
+                violations
+                    .extend(protocol.iter().flat_map(|protocol| protocol.scan_log(name, &log)));
                 Ok((violations, log.len() as u64))
             });
             if let Ok((violations, log_bytes)) = scanned.await {
                 found.extend(violations);
                 scans.0.insert(
                     node,
-                    Scan { suspect_polls, log_bytes, is_partial: suspect_polls > last.suspect_polls },
+                    Scan {
+                        suspect_polls,
+                        log_bytes,
+                        is_partial: suspect_polls > last.suspect_polls,
+                    },
                 );
             }
         }
@@ -69,8 +78,8 @@ impl Cluster {
     }
 }
 
-/// Returns whether a node's process may be about to exit, so that even an old panic in its log could belong
-/// to a crash.
+/// Returns whether a node's process may be about to exit, so that even an old panic in its log
+/// could belong to a crash.
 fn may_yet_crash(processes: &Processes, node: usize) -> Result<bool> {
     let Some(daemon) = processes.live_daemon(node)? else { return Ok(true) };
     Ok(processes.nodes[node].spec.may_exit

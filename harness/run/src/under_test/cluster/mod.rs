@@ -1,7 +1,8 @@
 //! [`Cluster`]: a system running on the nodes of a testbed.
 //!
-//! Each node is polled by its own task ([`Watcher`]), so a paused or partitioned node does not delay the others, and
-//! the leader is always known without a request. The logs are read at the end for whatever polling missed.
+//! Each node is polled by its own task ([`Watcher`]), so a paused or partitioned node does not
+//! delay the others, and the leader is always known without a request. The logs are read at the end
+//! for whatever polling missed.
 
 mod cached_results;
 mod clients;
@@ -27,7 +28,9 @@ use labrys_testbed::image::LAUNCH_FAILED;
 use labrys_workloads::ClientFactory;
 
 use super::fresh_keys::FreshKeys;
-use super::node::{all_options, daemon_spec, data_directory, extra_arguments, variables_of, version_links};
+use super::node::{
+    all_options, daemon_spec, data_directory, extra_arguments, variables_of, version_links,
+};
 use super::roles::Member;
 use super::watcher::Watcher;
 use super::{ClusterSettings, Endpoints, NodeProcess, Observation, Processes, System, Variables};
@@ -35,7 +38,9 @@ use clients::clients_of;
 
 pub(crate) use self::clients::python_directory;
 pub(super) use commands::CommandLine;
-pub(crate) use executions::{CommandDirectory, Executed, Execution, is_pytest, starts_tests_of_node};
+pub(crate) use executions::{
+    CommandDirectory, Executed, Execution, is_pytest, starts_tests_of_node,
+};
 pub(super) use health::CHECK_TIMEOUT;
 pub use health::{ClusterSignals, Readiness};
 pub(crate) use logs::LogScans;
@@ -43,8 +48,8 @@ pub(crate) use traffic::Replies;
 
 /// A system running on the nodes of a testbed. Nodes are identified by index: 0 is `n1`.
 ///
-/// An unexpected exit of a node is treated as a bug in the system, unless the exit code or signal indicates
-/// that the environment is to blame.
+/// An unexpected exit of a node is treated as a bug in the system, unless the exit code or signal
+/// indicates that the environment is to blame.
 pub struct Cluster {
     pub(crate) system: System,
     pub(super) processes: Arc<Processes>,
@@ -56,7 +61,8 @@ pub struct Cluster {
     pub(super) settings: ClusterSettings,
     addresses: Vec<String>,
     clients: Arc<dyn ClientFactory>,
-    /// Whether the cluster was already running (`--attach`), so that Labrys neither starts nor stops it.
+    /// Whether the cluster was already running (`--attach`), so that Labrys neither starts nor
+    /// stops it.
     pub(super) is_attached: bool,
     watcher: Mutex<Option<Watcher>>,
     /// The step of the set-up that is in progress, and when it began.
@@ -80,12 +86,15 @@ impl Cluster {
         }
         // An error ends the wait for the fault.
         let has_hit = |node| {
-            self.processes.disk_errors(node).map(|errors| errors.iter().any(|it| it.fault_id == fault_id))
+            self.processes
+                .disk_errors(node)
+                .map(|errors| errors.iter().any(|it| it.fault_id == fault_id))
         };
         (0..self.members.len()).any(|node| has_hit(node).unwrap_or(true))
     }
 
-    /// Returns the version of the system that is installed on this machine, if its description has a `version` command.
+    /// Returns the version of the system that is installed on this machine, if its description has
+    /// a `version` command.
     pub fn installed_version(&self) -> Option<String> {
         super::program::version(&self.system)
     }
@@ -112,7 +121,8 @@ impl Cluster {
             .iter()
             .enumerate()
             .map(|(node, (host, _))| {
-                SocketAddr::new(host.address(), settings.port(node, &members[node].description)).to_string()
+                SocketAddr::new(host.address(), settings.port(node, &members[node].description))
+                    .to_string()
             })
             .collect();
         let place = |(node, (host, directory)): (usize, (Arc<dyn Host>, PathBuf))| {
@@ -177,8 +187,11 @@ impl Cluster {
     pub(super) async fn cut_off(&self, node: usize, is_cut: bool) -> Result<()> {
         self.blocking(move |processes| {
             let host = &processes.nodes[node].host;
-            let others =
-                processes.nodes.iter().map(|place| place.host.address()).filter(|one| *one != host.address());
+            let others = processes
+                .nodes
+                .iter()
+                .map(|place| place.host.address())
+                .filter(|one| *one != host.address());
             for other in others.map(|address| address.to_string()) {
                 for (chain, direction) in [("INPUT", "-s"), ("OUTPUT", "-d")] {
                     let verb = if is_cut { "-A" } else { "-D" };
@@ -195,7 +208,8 @@ impl Cluster {
         self.processes.nodes.iter().map(|place| place.host.name().to_owned()).collect()
     }
 
-    /// Returns the name and the address of each node that serves clients. Clients identify a node by its index in this list.
+    /// Returns the name and the address of each node that serves clients. Clients identify a node
+    /// by its index in this list.
     pub fn client_nodes(&self) -> Vec<(String, String)> {
         let nodes = self.node_names().into_iter().zip(self.addresses.clone()).zip(&self.members);
         nodes.filter(|(_, member)| member.serves_clients).map(|(node, _)| node).collect()
@@ -225,7 +239,8 @@ impl Cluster {
         self.addresses[node].clone()
     }
 
-    /// Prepares `node` for its first start: creates its directories and files, and runs the `prepare` commands.
+    /// Prepares `node` for its first start: creates its directories and files, and runs the
+    /// `prepare` commands.
     pub async fn set_up(&self, node: usize) -> Result<()> {
         let description = &self.members[node].description;
         let variables = &self.variables[node];
@@ -250,7 +265,10 @@ impl Cluster {
             image.map_or(Ok(()), |image| image.install(&processes.nodes[node]))?;
             for (link, target) in links {
                 let make = "mkdir -p -- \"${2%/*}\" && ln -sfn -- \"$1\" \"$2\"";
-                host.run("sh", &["-c", make, "sh", &target.to_string_lossy(), &link.to_string_lossy()])?;
+                host.run(
+                    "sh",
+                    &["-c", make, "sh", &target.to_string_lossy(), &link.to_string_lossy()],
+                )?;
             }
             Ok(())
         })

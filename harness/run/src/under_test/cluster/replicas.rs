@@ -1,7 +1,7 @@
 //! Compares the replicas of any system after the faults, by the description's `digest` command.
 //!
-//! Such a system names no log index at which to compare. But once the clients have stopped, its replicas must
-//! converge to the same state.
+//! Such a system names no log index at which to compare. But once the clients have stopped, its
+//! replicas must converge to the same state.
 
 use std::time::{Duration, Instant};
 
@@ -13,8 +13,8 @@ use labrys_sanitize::secrets;
 use super::Cluster;
 use crate::under_test::Observation;
 
-/// The minimum pause between two rounds of `digest` commands. The pause grows with the wait, because each
-/// round starts a process on every node.
+/// The minimum pause between two rounds of `digest` commands. The pause grows with the wait,
+/// because each round starts a process on every node.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Longer outputs are replaced by their checksums, so that a digest fits on a line of a message.
@@ -27,8 +27,10 @@ impl Cluster {
     /// Returns the nodes to compare, by group.
     fn replicas(&self) -> Vec<Vec<usize>> {
         let has_command = |node: &usize| self.members[*node].description.digest.is_some();
-        let groups =
-            self.group_ranges().into_iter().map(|group| group.filter(has_command).collect::<Vec<_>>());
+        let groups = self
+            .group_ranges()
+            .into_iter()
+            .map(|group| group.filter(has_command).collect::<Vec<_>>());
         groups.filter(|nodes| nodes.len() > 1).collect()
     }
 
@@ -41,9 +43,9 @@ impl Cluster {
         Ok(first)
     }
 
-    /// Waits until the nodes of each group print the same digest, for at most `timeout` each. Returns the
-    /// last digests, or else why they are inconclusive. `first` are the [digests before the
-    /// run](Cluster::first_digests). If the workload `leaves_data`, they must have changed.
+    /// Waits until the nodes of each group print the same digest, for at most `timeout` each.
+    /// Returns the last digests, or else why they are inconclusive. `first` are the [digests before
+    /// the run](Cluster::first_digests). If the workload `leaves_data`, they must have changed.
     pub(crate) async fn compare_replicas(
         &self,
         first: &[String],
@@ -55,33 +57,39 @@ impl Cluster {
         for nodes in self.replicas() {
             match self.digests_at_rest(&nodes, timeout).await? {
                 Ok(digests) if digests.iter().all(|digest| first.contains(digest)) => {
-                    let why = "the replicas were not compared: `digest` prints the same as before the first operation";
+                    let why = "the replicas were not compared: `digest` prints the same as before \
+                               the first operation";
                     if leaves_data {
-                        let why =
-                            format!("{why}. Let it print the data that the clients write, or remove it");
+                        let why = format!(
+                            "{why}. Let it print the data that the clients write, or remove it"
+                        );
                         found.push(Observation::check_result(CHECK, Validity::Unknown, &why));
                     } else {
-                        // This is normal if the workload removes its data, as with queues and leases.
+                        // This is normal if the workload removes its data, as with queues and
+                        // leases.
                         warnings.push(why.to_owned());
                     }
                 }
-                Ok(digests) => {
-                    found.extend(nodes.iter().zip(digests).map(|(node, digest)| Observation::Digest {
+                Ok(digests) => found.extend(nodes.iter().zip(digests).map(|(node, digest)| {
+                    Observation::Digest {
                         node: self.node_names().swap_remove(*node),
                         applied: AT_REST,
                         digest,
-                    }))
-                }
-                Err(why) => {
-                    found.push(Observation::check_result(CHECK, Validity::Unknown, &secrets::mask(&why)))
-                }
+                    }
+                })),
+                Err(why) => found.push(Observation::check_result(
+                    CHECK,
+                    Validity::Unknown,
+                    &secrets::mask(&why),
+                )),
             }
         }
         Ok(found)
     }
 
-    /// Polls the digests until they agree or `timeout` expires. A difference counts only if no digest changed
-    /// in the second half of the wait, because a replica that is still changing may catch up.
+    /// Polls the digests until they agree or `timeout` expires. A difference counts only if no
+    /// digest changed in the second half of the wait, because a replica that is still changing may
+    /// catch up.
     async fn digests_at_rest(
         &self,
         nodes: &[usize],
@@ -97,10 +105,15 @@ impl Cluster {
                 changed_after = asked_after;
             }
             match now {
-                Ok(digests) if digests.iter().all(|digest| *digest == digests[0]) => return Ok(Ok(digests)),
-                _ if asked_after < timeout => tokio::time::sleep(POLL_INTERVAL.max(asked_after / 8)).await,
+                Ok(digests) if digests.iter().all(|digest| *digest == digests[0]) => {
+                    return Ok(Ok(digests));
+                }
+                _ if asked_after < timeout => {
+                    tokio::time::sleep(POLL_INTERVAL.max(asked_after / 8)).await
+                }
                 Ok(_) if changed_after > timeout / 2 => {
-                    let fix = "Raise --recovery-timeout, or let `digest` print only the replicated data";
+                    let fix =
+                        "Raise --recovery-timeout, or let `digest` print only the replicated data";
                     return Ok(Err(format!("the replicas differ, but are still changing. {fix}")));
                 }
                 now => return Ok(now),
@@ -108,9 +121,14 @@ impl Cluster {
         }
     }
 
-    async fn digests(&self, nodes: &[usize], timeout: Duration) -> Result<Result<Vec<String>, String>> {
-        let line =
-            |&node: &usize| Some((node, self.line(node, self.members[node].description.digest.as_ref()?)));
+    async fn digests(
+        &self,
+        nodes: &[usize],
+        timeout: Duration,
+    ) -> Result<Result<Vec<String>, String>> {
+        let line = |&node: &usize| {
+            Some((node, self.line(node, self.members[node].description.digest.as_ref()?)))
+        };
         let lines: Vec<_> = nodes.iter().filter_map(line).collect();
         self.blocking(move |processes| {
             let outputs = lines.iter().map(|(node, line)| {

@@ -1,5 +1,5 @@
-//! Observes network traffic: which nodes are connected, which messages they send, and whether they reply to
-//! clients.
+//! Observes network traffic: which nodes are connected, which messages they send, and whether they
+//! reply to clients.
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
@@ -16,8 +16,8 @@ use super::Cluster;
 /// The file in a node's directory that lists the kinds of messages that it has sent.
 const MESSAGES: &str = "messages.txt";
 
-/// Detects data that the nodes send to the clients' machine. Health checks do not count, because they come
-/// from another address.
+/// Detects data that the nodes send to the clients' machine. Health checks do not count, because
+/// they come from another address.
 pub(crate) enum Replies {
     Simulated { bytes_before: i64 },
     Real(Tap),
@@ -43,7 +43,8 @@ impl Replies {
 }
 
 impl Cluster {
-    /// Returns the links between nodes that have a connection. Empty in a system without roles, whose nodes all talk to each other. Blocks.
+    /// Returns the links between nodes that have a connection. Empty in a system without roles,
+    /// whose nodes all talk to each other. Blocks.
     pub(crate) fn used_links(&self) -> BTreeSet<Link> {
         let mut links = BTreeSet::new();
         if self.system.description.roles.is_empty() {
@@ -52,8 +53,9 @@ impl Cluster {
         let hosts = || self.processes.nodes.iter().map(|node| node.host.as_ref());
         for from in hosts() {
             let peers = peers_of(from);
-            let is_peer =
-                |to: &&dyn Host| to.name() != from.name() && peers.iter().any(|peer| *peer == to.address());
+            let is_peer = |to: &&dyn Host| {
+                to.name() != from.name() && peers.iter().any(|peer| *peer == to.address())
+            };
             links.extend(
                 hosts()
                     .filter(is_peer)
@@ -76,16 +78,18 @@ impl Cluster {
         Ok(())
     }
 
-    /// Returns the kinds of messages that the named node has sent, oldest first. A kind that is still in use
-    /// appears repeatedly.
+    /// Returns the kinds of messages that the named node has sent, oldest first. A kind that is
+    /// still in use appears repeatedly.
     pub(crate) fn messages(&self, name: &str) -> Vec<String> {
         let node = self.processes.nodes.iter().find(|node| node.host.name() == name);
-        let list = node.and_then(|node| std::fs::read_to_string(node.directory.join(MESSAGES)).ok());
+        let list =
+            node.and_then(|node| std::fs::read_to_string(node.directory.join(MESSAGES)).ok());
         list.iter().flat_map(|list| list.lines()).map(str::to_owned).collect()
     }
 }
 
-/// Returns the addresses with which a node has a connection, or has had one recently. Empty if that cannot be found out.
+/// Returns the addresses with which a node has a connection, or has had one recently. Empty if that
+/// cannot be found out.
 fn peers_of(host: &dyn Host) -> Vec<Ipv4Addr> {
     if let (IpAddr::V4(address), true) = (host.address(), host.is_supervised()) {
         return control::peers(address).unwrap_or_default();
@@ -96,7 +100,7 @@ fn peers_of(host: &dyn Host) -> Vec<Ipv4Addr> {
         let word = u32::from_str_radix(address.get(address.len().checked_sub(8)?..)?, 16).ok()?;
         Some(Ipv4Addr::from(word.to_ne_bytes()))
     };
-    let tables =
-        ["tcp", "tcp6"].map(|name| host.read_file(&Path::new(NETWORK_FILES).join(name)).unwrap_or_default());
+    let tables = ["tcp", "tcp6"]
+        .map(|name| host.read_file(&Path::new(NETWORK_FILES).join(name)).unwrap_or_default());
     String::from_utf8_lossy(&tables.concat()).lines().filter_map(remote).collect()
 }

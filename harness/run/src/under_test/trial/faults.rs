@@ -11,33 +11,35 @@ use super::{StepResult, TIMEOUT, Trial, describe_outcome, fails, limited, works}
 use crate::swarm::tables::FAILOVER_TIME;
 use crate::under_test::wait_until_recovered;
 
-/// Minimum time that the majority gets to resume service after one node is partitioned: ten times the default
-/// failover time.
+/// Minimum time that the majority gets to resume service after one node is partitioned: ten times
+/// the default failover time.
 const FAILOVER_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Minimum timeout of an operation while a failover is measured. A shorter one measures more precisely, but
-/// may expire on a healthy node.
+/// Minimum timeout of an operation while a failover is measured. A shorter one measures more
+/// precisely, but may expire on a healthy node.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(300);
 
-/// The pause between two attempts. It is well below `PROBE_TIMEOUT`, so it adds little to a measured
-/// failover.
+/// The pause between two attempts. It is well below `PROBE_TIMEOUT`, so it adds little to a
+/// measured failover.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// The factor by which a measured failover may exceed the description's `failover-time`. Faults last up to
-/// ten times `failover-time`, so the longer ones still outlast such a failover.
+/// The factor by which a measured failover may exceed the description's `failover-time`. Faults
+/// last up to ten times `failover-time`, so the longer ones still outlast such a failover.
 const TOLERATED_FACTOR: u32 = 3;
 
 /// The value that is written before a kill.
 const KEPT: Value = Value::Int(8);
 
-const NOT_READ_BACK: &str = "only registers are read back, so a run must show whether the data survives";
+const NOT_READ_BACK: &str =
+    "only registers are read back, so a run must show whether the data survives";
 
 impl Trial<'_> {
     pub(super) async fn kill_a_node(&mut self) -> StepResult {
         let names = self.cluster.node_names();
         // Roles start in different ways, so restart the last node of each.
         let members = self.cluster.members.iter().enumerate();
-        let victims: BTreeMap<&str, usize> = members.map(|(node, member)| (&*member.role, node)).collect();
+        let victims: BTreeMap<&str, usize> =
+            members.map(|(node, member)| (&*member.role, node)).collect();
         let key = self.write_before_kill().await?;
         let mut recoveries = Vec::new();
         for node in victims.into_values() {
@@ -49,16 +51,17 @@ impl Trial<'_> {
         match self.read_back(key).await {
             Ok(()) => works(format!("{recoveries}; a value written before was read back")),
             Err(read) => fails(format!(
-                "{recoveries}, but a write that was acknowledged before the kill is lost: {read}. Keep the node's files in `{{data}}`, and \
-                 turn on its persistence"
+                "{recoveries}, but a write that was acknowledged before the kill is lost: {read}. \
+                 Keep the node's files in `{{data}}`, and turn on its persistence"
             )),
         }
     }
 
-    /// Kills and restarts all nodes. A system need not promise to survive this, so data loss is only a
-    /// warning.
+    /// Kills and restarts all nodes. A system need not promise to survive this, so data loss is
+    /// only a warning.
     pub(super) async fn kill_all_nodes(&mut self) -> StepResult {
-        const ADVICE: &str = "Default runs kill all nodes. If the system need not survive that, choose the faults with `defaults.nemesis`";
+        const ADVICE: &str = "Default runs kill all nodes. If the system need not survive that, \
+            choose the faults with `defaults.nemesis`";
         let key = self.write_before_kill().await?;
         let took = match self.restart(&(0..self.cluster.members.len()).collect::<Vec<_>>()).await {
             Ok(took) => format!("the nodes recovered after {:.1} s", took.as_secs_f64()),
@@ -67,7 +70,9 @@ impl Trial<'_> {
         let Some(key) = key else { return works(format!("{took}; {NOT_READ_BACK}")) };
         match self.read_back(key).await {
             Ok(()) => works(format!("{took}; a value written before was read back")),
-            Err(read) => limited(format!("{took}, but an acknowledged write is lost: {read}. {ADVICE}")),
+            Err(read) => {
+                limited(format!("{took}, but an acknowledged write is lost: {read}. {ADVICE}"))
+            }
         }
     }
 
@@ -92,7 +97,11 @@ impl Trial<'_> {
         let key = self.next_key();
         let write = Op::new("write", KEPT).on_key(key.clone());
         let outcome = self.until_answered(&write).await;
-        anyhow::ensure!(matches!(outcome, Outcome::Ok(_)), "a write {}", describe_outcome(&outcome));
+        anyhow::ensure!(
+            matches!(outcome, Outcome::Ok(_)),
+            "a write {}",
+            describe_outcome(&outcome)
+        );
         Ok(Some(key))
     }
 
@@ -108,7 +117,8 @@ impl Trial<'_> {
         }
     }
 
-    /// Reads a key until it holds [`KEPT`], which gives a stale replica a moment to catch up. The error describes the last read.
+    /// Reads a key until it holds [`KEPT`], which gives a stale replica a moment to catch up. The
+    /// error describes the last read.
     async fn read_back(&self, key: Value) -> Result<(), String> {
         let read = Op::new("read", Value::Nil).on_key(key);
         let mut first_answer = None;
@@ -117,14 +127,20 @@ impl Trial<'_> {
             if outcome == Outcome::Ok(KEPT) {
                 return Ok(());
             }
-            if !outcome.is_answer() || first_answer.get_or_insert_with(Instant::now).elapsed() >= TIMEOUT {
-                return Err(format!("{KEPT} was written, and a read {}", describe_outcome(&outcome)));
+            if !outcome.is_answer()
+                || first_answer.get_or_insert_with(Instant::now).elapsed() >= TIMEOUT
+            {
+                return Err(format!(
+                    "{KEPT} was written, and a read {}",
+                    describe_outcome(&outcome)
+                ));
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 
-    /// Isolates the leader of the largest group or, if that is unknown, each of its nodes in turn, and measures the longest outage.
+    /// Isolates the leader of the largest group or, if that is unknown, each of its nodes in turn,
+    /// and measures the longest outage.
     pub(super) async fn fail_over(&mut self) -> StepResult {
         let groups = self.cluster.groups().into_iter().map(|group| group.nodes);
         let mut victims = groups.max_by_key(Vec::len).unwrap_or_else(|| self.cluster.node_names());
@@ -134,13 +150,21 @@ impl Trial<'_> {
                 victims.len()
             ));
         }
-        let Some(op) = self.next_operation() else { return limited("not tested: there are no clients") };
+        let Some(op) = self.next_operation() else {
+            return limited("not tested: there are no clients");
+        };
         self.cluster.observe().await?;
-        if let Some(leader) = self.cluster.primaries().into_iter().find(|leader| victims.contains(leader)) {
+        if let Some(leader) =
+            self.cluster.primaries().into_iter().find(|leader| victims.contains(leader))
+        {
             victims = vec![leader];
         }
-        let described =
-            self.cluster.system.description.failover(&self.cluster.settings.options).unwrap_or(FAILOVER_TIME);
+        let described = self
+            .cluster
+            .system
+            .description
+            .failover(&self.cluster.settings.options)
+            .unwrap_or(FAILOVER_TIME);
         let limit = FAILOVER_TIMEOUT.max(described * 2 * TOLERATED_FACTOR);
         let mut longest = Duration::ZERO;
         for victim in &victims {
@@ -148,8 +172,9 @@ impl Trial<'_> {
                 Ok(outage) => longest = longest.max(outage),
                 Err(outcome) => {
                     return limited(format!(
-                        "{} s after {victim} was cut off from the other nodes, operations through them still {}. If the system should \
-                         survive the loss of one node, check its timeouts, and state its `failover-time`",
+                        "{} s after {victim} was cut off from the other nodes, operations through \
+                         them still {}. If the system should survive the loss of one node, check \
+                         its timeouts, and state its `failover-time`",
                         limit.as_secs(),
                         describe_outcome(&outcome)
                     ));
@@ -158,18 +183,22 @@ impl Trial<'_> {
         }
         let measured = longest.as_secs_f64();
         let assumed = humantime::format_duration(described);
-        let found =
-            format!("the other nodes answered {measured:.1} s after {} was cut off", victims.join(" or "));
+        let found = format!(
+            "the other nodes answered {measured:.1} s after {} was cut off",
+            victims.join(" or ")
+        );
         if longest <= described * TOLERATED_FACTOR {
             return works(format!("{found}; `failover-time` is {assumed}"));
         }
         limited(format!(
-            "{found}, but `failover-time` is {assumed}, so most faults would end before a failover. Set `failover-time = \"{}s\"`",
+            "{found}, but `failover-time` is {assumed}, so most faults would end before a \
+             failover. Set `failover-time = \"{}s\"`",
             measured.ceil()
         ))
     }
 
-    /// Isolates a node, and returns how long it takes until another answers `op`, or else the last outcome before the `limit`.
+    /// Isolates a node, and returns how long it takes until another answers `op`, or else the last
+    /// outcome before the `limit`.
     async fn outage_without(
         &self,
         victim: &str,

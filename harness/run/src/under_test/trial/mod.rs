@@ -1,7 +1,7 @@
 //! [`Trial`]: `labrys system check`, which tests a description and its clients step by step.
 //!
-//! The steps do what a test does: start the nodes, run operations, lose replies, kill a node, partition one. A mistake
-//! then shows up as a named step rather than a confusing verdict.
+//! The steps do what a test does: start the nodes, run operations, lose replies, kill a node,
+//! partition one. A mistake then shows up as a named step rather than a confusing verdict.
 
 mod faults;
 mod proxy;
@@ -17,7 +17,8 @@ use self::proxy::Proxy;
 use super::{Cluster, set_up_and_start};
 use crate::workload::Source;
 
-/// Time for an operation that is not expected to succeed. Short, because a step may wait for all of it.
+/// Time for an operation that is not expected to succeed. Short, because a step may wait for all of
+/// it.
 const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Time for an operation that should succeed. Its client's program may have to start.
@@ -75,7 +76,8 @@ fn fails(what: impl Into<String>) -> StepResult {
 }
 
 impl<'a> Trial<'a> {
-    /// Creates a trial of a cluster that has not been started. `within` limits startup and each recovery.
+    /// Creates a trial of a cluster that has not been started. `within` limits startup and each
+    /// recovery.
     pub fn new(cluster: &'a Cluster, within: Duration) -> Trial<'a> {
         Trial {
             cluster,
@@ -91,16 +93,20 @@ impl<'a> Trial<'a> {
 
     /// Uses the operations of `workload` in place of reads, writes and compare-and-set.
     pub fn with_workload(self, workload: &'a Source) -> Trial<'a> {
-        let is_register = matches!(workload, Source::BuiltIn(entry) if entry.clients == register::NAME);
+        let is_register =
+            matches!(workload, Source::BuiltIn(entry) if entry.clients == register::NAME);
         Trial { workload: if is_register { None } else { Some(workload) }, ..self }
     }
 
-    /// Runs the steps and reports each one, stopping at the first failure. Returns whether none failed.
+    /// Runs the steps and reports each one, stopping at the first failure. Returns whether none
+    /// failed.
     pub async fn run(mut self, mut report: impl FnMut(&TrialStep)) -> bool {
         macro_rules! step {
             ($what:literal, $step:ident) => {
-                let status =
-                    self.$step().await.unwrap_or_else(|error| StepStatus::Fails(format!("{error:#}")));
+                let status = self
+                    .$step()
+                    .await
+                    .unwrap_or_else(|error| StepStatus::Fails(format!("{error:#}")));
                 let step = TrialStep { what: $what, status };
                 report(&step);
                 if matches!(step.status, StepStatus::Fails(_)) {
@@ -185,22 +191,35 @@ impl<'a> Trial<'a> {
         let key = self.next_key();
         let clients = self.cluster.clients();
         let first = self.cluster.client_nodes().swap_remove(0).0;
-        let written = self.perform(&*clients, 0, Op::new("write", Value::Int(7)).on_key(key.clone())).await;
+        let written =
+            self.perform(&*clients, 0, Op::new("write", Value::Int(7)).on_key(key.clone())).await;
         if !matches!(written, Outcome::Ok(_)) {
             let is_silent =
                 matches!(&written, Outcome::Info { error } if *error == Value::keyword("timeout"));
-            let hint = if is_silent { ". Does the client print a reply, and flush its output?" } else { "" };
-            return fails(format!("a write of 7 through {first} {}{hint}", describe_outcome(&written)));
+            let hint = if is_silent {
+                ". Does the client print a reply, and flush its output?"
+            } else {
+                ""
+            };
+            return fails(format!(
+                "a write of 7 through {first} {}{hint}",
+                describe_outcome(&written)
+            ));
         }
         let mut stale = Vec::new();
         for (node, (name, _)) in self.cluster.client_nodes().iter().enumerate() {
-            let read = self.perform(&*clients, node, Op::new("read", Value::Nil).on_key(key.clone())).await;
+            let read = self
+                .perform(&*clients, node, Op::new("read", Value::Nil).on_key(key.clone()))
+                .await;
             match read {
                 Outcome::Ok(Value::Int(7)) => {}
-                Outcome::Ok(value @ (Value::Nil | Value::Int(_))) => stale.push(format!("{name}: {value}")),
+                Outcome::Ok(value @ (Value::Nil | Value::Int(_))) => {
+                    stale.push(format!("{name}: {value}"))
+                }
                 Outcome::Ok(value) => {
                     return fails(format!(
-                        "7 was written, and a read through {name} returned {value}. The client must return the number as it was given"
+                        "7 was written, and a read through {name} returned {value}. The client \
+                         must return the number as it was given"
                     ));
                 }
                 other => {
@@ -209,10 +228,13 @@ impl<'a> Trial<'a> {
             }
         }
         if stale.is_empty() {
-            works(format!("a value written through {first} was read through every node that serves clients"))
+            works(format!(
+                "a value written through {first} was read through every node that serves clients"
+            ))
         } else {
             limited(format!(
-                "stale reads after a write of 7 ({}). If this system allows stale reads, linearizability tests will be invalid",
+                "stale reads after a write of 7 ({}). If this system allows stale reads, \
+                 linearizability tests will be invalid",
                 stale.join(", ")
             ))
         }
@@ -228,17 +250,21 @@ impl<'a> Trial<'a> {
             let pair = Value::vector(vec![Value::Int(expected), Value::Int(new)]);
             Op::new("cas", pair).on_key(key.clone())
         };
-        let written = self.perform(&*clients, 0, Op::new("write", Value::Int(1)).on_key(key.clone())).await;
+        let written =
+            self.perform(&*clients, 0, Op::new("write", Value::Int(1)).on_key(key.clone())).await;
         let set = self.perform(&*clients, 0, cas(1, 2)).await;
         let refused = self.perform(&*clients, 0, cas(1, 3)).await;
-        let read = self.perform(&*clients, 0, Op::new("read", Value::Nil).on_key(key.clone())).await;
+        let read =
+            self.perform(&*clients, 0, Op::new("read", Value::Nil).on_key(key.clone())).await;
         if !matches!(written, Outcome::Ok(_)) {
             return fails(format!("a write {}", describe_outcome(&written)));
         }
-        if matches!(&set, Outcome::Fail { error } if error.to_string().contains("unsupported-operation")) {
+        if matches!(&set, Outcome::Fail { error } if error.to_string().contains("unsupported-operation"))
+        {
             self.has_cas = false;
             return limited(
-                "the client has no `cas`, so tests will be unknown. Implement it, or add `lacks = [\"cas\"]` to the description",
+                "the client has no `cas`, so tests will be unknown. Implement it, or add `lacks = \
+                 [\"cas\"]` to the description",
             );
         }
         if !matches!(set, Outcome::Ok(_)) {
@@ -246,28 +272,34 @@ impl<'a> Trial<'a> {
         }
         if matches!(refused, Outcome::Ok(_)) || read != Outcome::Ok(Value::Int(2)) {
             return fails(format!(
-                "cas [1 3] on a key that holds 2 {}, and a read {}. It must end with `fail` and change nothing",
+                "cas [1 3] on a key that holds 2 {}, and a read {}. It must end with `fail` and \
+                 change nothing",
                 describe_outcome(&refused),
                 describe_outcome(&read)
             ));
         }
-        let is_known =
-            matches!(&refused, Outcome::Fail { error } if error.to_string().contains("precondition-failed"));
+        let is_known = matches!(&refused, Outcome::Fail { error } if error.to_string().contains("precondition-failed"));
         if is_known {
             works("it succeeds if the value matches, and fails otherwise")
         } else {
             limited(format!(
-                "cas [1 3] on a key that holds 2 {}. With the error `precondition-failed` it also counts as a read",
+                "cas [1 3] on a key that holds 2 {}. With the error `precondition-failed` it also \
+                 counts as a read",
                 describe_outcome(&refused)
             ))
         }
     }
 
-    /// Performs `op` on a new client while `count` replies are lost, so that it happens but the client cannot know. `first` completes
-    /// any handshake and login beforehand.
+    /// Performs `op` on a new client while `count` replies are lost, so that it happens but the
+    /// client cannot know. `first` completes any handshake and login beforehand.
     ///
     /// Returns the outcome of `op`, or why nothing was tested.
-    async fn without_replies(&mut self, first: &Op, op: &Op, count: u64) -> Result<Result<Outcome, String>> {
+    async fn without_replies(
+        &mut self,
+        first: &Op,
+        op: &Op,
+        count: u64,
+    ) -> Result<Result<Outcome, String>> {
         let proxy = match Proxy::start(self.cluster).await {
             Ok(proxy) => proxy,
             Err(error) => return Ok(Err(format!("not tested: {error:#}"))),
@@ -303,10 +335,13 @@ impl<'a> Trial<'a> {
         let read = self.read(key).await;
         match (outcome, read) {
             (Outcome::Fail { error }, Outcome::Ok(Value::Int(5))) => fails(format!(
-                "the write happened, but the client returned `fail` ({error}). Once a request was sent, an error must be `info`: the outcome is unknown"
+                "the write happened, but the client returned `fail` ({error}). Once a request was \
+                 sent, an error must be `info`: the outcome is unknown"
             )),
             (Outcome::Info { .. }, _) => works("the client correctly returned `info`"),
-            (Outcome::Ok(_), Outcome::Ok(Value::Int(5))) => works("the client retried successfully"),
+            (Outcome::Ok(_), Outcome::Ok(Value::Int(5))) => {
+                works("the client retried successfully")
+            }
             (Outcome::Ok(_), read) => fails(format!(
                 "the client returned `ok` without a reply, but the value is missing: a read {}",
                 describe_outcome(&read)
@@ -315,22 +350,24 @@ impl<'a> Trial<'a> {
         }
     }
 
-    /// Loses one reply. A driver that retries by itself then finds its own value, and may report a mismatch.
+    /// Loses one reply. A driver that retries by itself then finds its own value, and may report a
+    /// mismatch.
     async fn lose_first_reply(&mut self) -> StepResult {
         if !self.has_cas {
             return works("the client has no `cas`");
         }
         let key = self.next_key();
         let write = Op::new("write", Value::Int(4)).on_key(key.clone());
-        let cas = Op::new("cas", Value::vector(vec![Value::Int(4), Value::Int(5)])).on_key(key.clone());
+        let cas =
+            Op::new("cas", Value::vector(vec![Value::Int(4), Value::Int(5)])).on_key(key.clone());
         let outcome = match self.without_replies(&write, &cas, 1).await? {
             Ok(outcome) => outcome,
             Err(why) => return limited(why),
         };
         match (outcome, self.read(key).await) {
             (Outcome::Fail { error }, Outcome::Ok(Value::Int(5))) => fails(format!(
-                "the cas happened, but the client returned `fail` ({error}). If the driver retries by itself, turn that off, or return \
-                 `info` after a retry"
+                "the cas happened, but the client returned `fail` ({error}). If the driver \
+                 retries by itself, turn that off, or return `info` after a retry"
             )),
             (Outcome::Fail { .. }, _) => {
                 limited("not tested: the client gave up before the cas reached a node")
@@ -340,7 +377,8 @@ impl<'a> Trial<'a> {
         }
     }
 
-    /// Tries every function, because a client often handles the errors of reads and of writes in different places.
+    /// Tries every function, because a client often handles the errors of reads and of writes in
+    /// different places.
     async fn refuse_connections(&mut self) -> StepResult {
         let operations = self.one_of_each_function();
         if operations.is_empty() {
@@ -361,10 +399,13 @@ impl<'a> Trial<'a> {
                 Outcome::Info { error } => unsure.push(format!("{f} ({error})")),
                 _ if !outcome.is_answer() => {}
                 _ if !self.uses_port => return limited(UNTESTED),
-                _ if self.workload.is_some() || &*f == "read" => unsure.push(format!("{f} ({outcome})")),
+                _ if self.workload.is_some() || &*f == "read" => {
+                    unsure.push(format!("{f} ({outcome})"))
+                }
                 _ => {
                     return fails(format!(
-                        "a {f} {}, although no node could be reached. The client must not hide errors",
+                        "a {f} {}, although no node could be reached. The client must not hide \
+                         errors",
                         describe_outcome(&outcome)
                     ));
                 }
@@ -374,7 +415,8 @@ impl<'a> Trial<'a> {
             return works("the client returned `fail` for each function: nothing was sent");
         }
         limited(format!(
-            "nothing was sent, but the client did not return `fail` for {}. `fail` is correct here, and makes checking faster",
+            "nothing was sent, but the client did not return `fail` for {}. `fail` is correct \
+             here, and makes checking faster",
             unsure.join(", ")
         ))
     }
@@ -392,17 +434,22 @@ impl<'a> Trial<'a> {
         operations.into_iter().map(|op| op.on_key(key.clone())).collect()
     }
 
-    /// Checks that the client of each node connects to that node. Otherwise a test would never see what the other nodes answer.
+    /// Checks that the client of each node connects to that node. Otherwise a test would never see
+    /// what the other nodes answer.
     async fn reach_each_node(&mut self) -> StepResult {
-        let Some(op) = self.next_operation() else { return limited("not tested: no operation succeeded") };
+        let Some(op) = self.next_operation() else {
+            return limited("not tested: no operation succeeded");
+        };
         let names = self.cluster.node_names();
         let mut astray = Vec::new();
         for (node, (name, _)) in self.cluster.client_nodes().iter().enumerate() {
             let proxy = Proxy::start(self.cluster).await?;
             self.perform(&*self.cluster.new_clients()?, node, op.clone()).await;
-            let reached: Vec<&str> = proxy.reached().into_iter().map(|node| names[node].as_str()).collect();
+            let reached: Vec<&str> =
+                proxy.reached().into_iter().map(|node| names[node].as_str()).collect();
             if !reached.contains(&name.as_str()) {
-                let reached = if reached.is_empty() { "no node".to_owned() } else { reached.join(" and ") };
+                let reached =
+                    if reached.is_empty() { "no node".to_owned() } else { reached.join(" and ") };
                 astray.push(format!("the client of {name} connected to {reached}"));
             }
         }
@@ -410,13 +457,15 @@ impl<'a> Trial<'a> {
             return works("each client connected to its own node");
         }
         limited(format!(
-            "{}. Unless its driver chooses the node, the client ignores its address: pass `{{address}}` to it, and connect there",
+            "{}. Unless its driver chooses the node, the client ignores its address: pass \
+             `{{address}}` to it, and connect there",
             astray.join(", ")
         ))
     }
 
     async fn find_leader(&mut self) -> StepResult {
-        let has_leads = self.cluster.members.iter().any(|member| member.description.leads.is_some());
+        let has_leads =
+            self.cluster.members.iter().any(|member| member.description.leads.is_some());
         let deadline = Instant::now() + if has_leads { WARM_UP_TIMEOUT } else { TIMEOUT };
         loop {
             self.cluster.observe().await?;
@@ -426,7 +475,8 @@ impl<'a> Trial<'a> {
             }
             if Instant::now() >= deadline {
                 return limited(
-                    "no node reports being the leader, so faults cannot target a leader. Add `leads`, a command that succeeds on the leader",
+                    "no node reports being the leader, so faults cannot target a leader. Add \
+                     `leads`, a command that succeeds on the leader",
                 );
             }
             tokio::time::sleep(Duration::from_millis(100)).await;

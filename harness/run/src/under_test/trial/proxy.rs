@@ -1,7 +1,8 @@
 //! [`Proxy`]: a transparent TCP proxy between the clients and all nodes, which can drop replies.
 //!
-//! iptables redirects the connections, so it does not matter how a client learns an address: from its arguments, from a list of seeds,
-//! or from the cluster. The observer's address is exempt, and the proxy connects from there.
+//! iptables redirects the connections, so it does not matter how a client learns an address: from
+//! its arguments, from a list of seeds, or from the cluster. The observer's address is exempt, and
+//! the proxy connects from there.
 
 use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -39,14 +40,17 @@ struct State {
 impl Proxy {
     /// Starts a proxy that forwards everything. Fails if the kernel has no NAT.
     pub async fn start(cluster: &Cluster) -> Result<Proxy> {
-        test_namespaces()?.context("refusing to configure a network outside the test's namespaces")?;
+        test_namespaces()?
+            .context("refusing to configure a network outside the test's namespaces")?;
         let mut proxy = Proxy { state: Arc::default(), tasks: JoinSet::new() };
         for node in 0..cluster.node_names().len() {
             let target: SocketAddr = cluster.client_address(node).parse()?;
             let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
-            let (address, port, own_port) = (target.ip(), target.port(), listener.local_addr()?.port());
+            let (address, port, own_port) =
+                (target.ip(), target.port(), listener.local_addr()?.port());
             nat(&format!(
-                "-A OUTPUT -p tcp ! -s {OBSERVER_ADDRESS} -d {address} --dport {port} -j REDIRECT --to-ports {own_port}"
+                "-A OUTPUT -p tcp ! -s {OBSERVER_ADDRESS} -d {address} --dport {port} -j REDIRECT \
+                 --to-ports {own_port}"
             ))?;
             let state = Arc::clone(&proxy.state);
             proxy.tasks.spawn(async move {
@@ -98,11 +102,19 @@ fn nat(rule: &str) -> Result<()> {
         .args(rule.split(' '))
         .output()
         .context("iptables")?;
-    ensure!(output.status.success(), "iptables -t nat: {}", String::from_utf8_lossy(&output.stderr).trim());
+    ensure!(
+        output.status.success(),
+        "iptables -t nat: {}",
+        String::from_utf8_lossy(&output.stderr).trim()
+    );
     Ok(())
 }
 
-async fn forward(mut client: TcpStream, target: SocketAddr, state: Arc<State>) -> std::io::Result<()> {
+async fn forward(
+    mut client: TcpStream,
+    target: SocketAddr,
+    state: Arc<State>,
+) -> std::io::Result<()> {
     let socket = TcpSocket::new_v4()?;
     socket.bind((OBSERVER_ADDRESS, 0).into())?;
     let mut node = socket.connect(target).await?;

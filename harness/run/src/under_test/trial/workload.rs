@@ -1,5 +1,5 @@
-//! The steps of `labrys system check` that work for any workload. They do not know what an operation means,
-//! so they check less than the steps that are specific to registers.
+//! The steps of `labrys system check` that work for any workload. They do not know what an
+//! operation means, so they check less than the steps that are specific to registers.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,8 +13,8 @@ use super::{StepResult, Trial, UNTESTED, WARM_UP_TIMEOUT, fails, limited, works}
 use crate::interpreter::{Components, Interpreter, InterpreterConfig, MemorySink, NoNemesis, Stop};
 use crate::workload::{Generators, after, ensure_healthy};
 
-/// The limits of the sample. A larger one is likelier to include each function of the workload, but keeps the
-/// user waiting.
+/// The limits of the sample. A larger one is likelier to include each function of the workload, but
+/// keeps the user waiting.
 const OPERATIONS: u64 = 200;
 const TIME_LIMIT_MS: u64 = 5_000;
 
@@ -22,8 +22,8 @@ const TIME_LIMIT_MS: u64 = 5_000;
 const READS: [&str; 4] = ["fetch", "get", "poll", "read"];
 
 impl Trial<'_> {
-    /// Runs the workload's set-up and its first operations, with clients on all nodes. The step passes if each function of the workload
-    /// (such as `read` or `write`) succeeds at least once.
+    /// Runs the workload's set-up and its first operations, with clients on all nodes. The step
+    /// passes if each function of the workload (such as `read` or `write`) succeeds at least once.
     pub(super) async fn run_workload(&mut self) -> StepResult {
         let history = self.record_sample().await?;
         let mut by_function: BTreeMap<&str, Vec<Operation<'_>>> = BTreeMap::new();
@@ -32,16 +32,17 @@ impl Trial<'_> {
         }
         let mut problems = Vec::new();
         for (f, operations) in &by_function {
-            match operations.iter().rfind(|operation| matches!(operation.completion(), Completion::Ok { .. }))
+            match operations
+                .iter()
+                .rfind(|operation| matches!(operation.completion(), Completion::Ok { .. }))
             {
                 Some(ok) => {
                     let key = ok.key().cloned();
                     let fields = ok.fields().to_vec();
                     self.samples.push(Op { key, fields, ..Op::new(*f, ok.value().clone()) });
                 }
-                None => {
-                    problems.extend(operations.last().map(|last| describe_failure(last, operations.len())))
-                }
+                None => problems
+                    .extend(operations.last().map(|last| describe_failure(last, operations.len()))),
             }
         }
         match (self.samples.is_empty(), problems.is_empty()) {
@@ -78,8 +79,12 @@ impl Trial<'_> {
             sink: sink.clone(),
             clock,
         };
-        let nodes =
-            self.cluster.client_nodes().into_iter().map(|(name, address)| (name.into(), address)).collect();
+        let nodes = self
+            .cluster
+            .client_nodes()
+            .into_iter()
+            .map(|(name, address)| (name.into(), address))
+            .collect();
         let config = InterpreterConfig {
             client_threads: options.concurrency,
             nodes,
@@ -87,18 +92,25 @@ impl Trial<'_> {
             seed: options.seed,
         };
         let mut interpreter = Interpreter::new(&config, components);
-        interpreter.run(&mut after(setup, workload.generator.limit(OPERATIONS).boxed()), &stop).await?;
+        interpreter
+            .run(&mut after(setup, workload.generator.limit(OPERATIONS).boxed()), &stop)
+            .await?;
         interpreter.close().await;
         ensure_healthy(session.as_ref())?;
         Ok(History::from_validated(sink.events()))
     }
 
-    /// Checks that the client reports a lost reply as `info`. For each function that may change data, repeats an operation that
-    /// succeeded earlier, and drops the connection before the reply arrives.
+    /// Checks that the client reports a lost reply as `info`. For each function that may change
+    /// data, repeats an operation that succeeded earlier, and drops the connection before the reply
+    /// arrives.
     pub(super) async fn lose_replies(&mut self) -> StepResult {
-        let probe =
-            if self.cluster.settings.has_own_workload { self.cluster.settings.probe.as_ref() } else { None };
-        let is_read = |op: &Op| READS.contains(&&*op.f) || probe.is_some_and(|probe| probe.f == op.f);
+        let probe = if self.cluster.settings.has_own_workload {
+            self.cluster.settings.probe.as_ref()
+        } else {
+            None
+        };
+        let is_read =
+            |op: &Op| READS.contains(&&*op.f) || probe.is_some_and(|probe| probe.f == op.f);
         let mut unknown = Vec::new();
         let mut failed = Vec::new();
         let mut untested = UNTESTED.to_owned();
@@ -113,8 +125,9 @@ impl Trial<'_> {
         }
         match (failed.is_empty(), unknown.is_empty()) {
             (false, _) => limited(format!(
-                "the client returned `fail` for {} after it had sent a request. If that request can change anything, it must return `info`, or \
-                 tests will report false violations",
+                "the client returned `fail` for {} after it had sent a request. If that request \
+                 can change anything, it must return `info`, or tests will report false \
+                 violations",
                 failed.join(", ")
             )),
             (true, false) => {
@@ -127,7 +140,8 @@ impl Trial<'_> {
 
 fn describe_failure(last: &Operation<'_>, attempts: usize) -> String {
     let error = match last.completion() {
-        Completion::Fail { error: Some(error), .. } | Completion::Info { error: Some(error), .. } => {
+        Completion::Fail { error: Some(error), .. }
+        | Completion::Info { error: Some(error), .. } => {
             format!(" ({error})")
         }
         _ => String::new(),

@@ -1,6 +1,8 @@
-//! [`Commands`]: a workload that consists of the user's commands, such as a test suite or a [template](super::template).
+//! [`Commands`]: a workload that consists of the user's commands, such as a test suite or a
+//! [template](super::template).
 //!
-//! Each execution becomes an [observation](labrys_checker::observer::Observation::Command), which the checker `commands-pass` judges.
+//! Each execution becomes an [observation](labrys_checker::observer::Observation::Command), which
+//! the checker `commands-pass` judges.
 
 mod sweep;
 
@@ -28,12 +30,12 @@ use crate::config::{NO_SYSTEM, Sweep, TestConfig, invalid};
 use crate::run_directory::RunDirectory;
 use crate::under_test::{Cluster, CommandDirectory, Replies};
 
-/// How long to wait for background work after the tests end, in multiples of the failover time. It covers a
-/// worker's restart and a first retry.
+/// How long to wait for background work after the tests end, in multiples of the failover time. It
+/// covers a worker's restart and a first retry.
 const SETTLING_FAILOVERS: u32 = 3;
 
-/// How often to check for a reply or a fired fault. A shorter interval times faults more precisely, but each
-/// poll costs real time in the simulator.
+/// How often to check for a reply or a fired fault. A shorter interval times faults more precisely,
+/// but each poll costs real time in the simulator.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The mean number of commands that start together, so that even short ones overlap.
@@ -57,7 +59,8 @@ pub(crate) struct Commands {
 }
 
 impl Commands {
-    /// Finds the commands of a run whose cluster is up. If there are several templates, consecutive seeds take them in turn.
+    /// Finds the commands of a run whose cluster is up. If there are several templates, consecutive
+    /// seeds take them in turn.
     pub fn find(config: &TestConfig, cluster: &Arc<Cluster>) -> Result<Arc<Commands>> {
         let path = std::path::absolute(&config.command[0])
             .map_err(|_| invalid("command", "it is empty. Name a program".to_owned()))?;
@@ -66,8 +69,8 @@ impl Commands {
         let node = is_alone.then_some(0);
         if is_alone && config.capabilities().replays {
             request(&Request::StandaloneCommand)?;
-            // Let virtual time pass: the longer no thread has reached a code location, the likelier the
-            // simulator is to stall there.
+            // Let virtual time pass: the longer no thread has reached a code location, the likelier
+            // the simulator is to stall there.
             std::thread::sleep(Duration::from_secs(1));
         }
         let mut places = cluster.directories_in_images(&path)?;
@@ -75,17 +78,25 @@ impl Commands {
             places.push(CommandDirectory { node, content: path.clone(), path });
         }
         let (commands, working_directory) = if places.is_empty() || config.command.len() > 1 {
-            // Detect deadlocks only for a single command. In a template, a command may wait for one that has
-            // not started yet.
+            // Detect deadlocks only for a single command. In a template, a command may wait for one
+            // that has not started yet.
             if is_alone && config.capabilities().replays {
                 request(&Request::WatchForDeadlock)?;
             }
             let kind = if is_alone { Kind::Singleton } else { Kind::Plain };
-            let command =
-                Command { name: config.command.join(" "), kind, words: config.command.clone(), node };
+            let command = Command {
+                name: config.command.join(" "),
+                kind,
+                words: config.command.clone(),
+                node,
+            };
             (
                 vec![command],
-                if places::is_in_sandbox() { places::COPY.into() } else { std::env::current_dir()? },
+                if places::is_in_sandbox() {
+                    places::COPY.into()
+                } else {
+                    std::env::current_dir()?
+                },
             )
         } else {
             let mut templates = templates(&places).with_context(|| config.command[0].clone())?;
@@ -93,7 +104,8 @@ impl Commands {
                 invalid(
                     "command",
                     format!(
-                        "the directory {} has no command such as `parallel_driver_NAME`. See docs/services.md",
+                        "the directory {} has no command such as `parallel_driver_NAME`. See \
+                         docs/services.md",
                         config.command[0]
                     ),
                 )
@@ -129,9 +141,18 @@ impl Commands {
     }
 
     /// Runs the commands that precede the faults. Returns whether the run can go on.
-    pub async fn begin(&self, directory: &RunDirectory, warnings: &mut Vec<String>) -> Result<bool> {
-        warnings.extend(self.executor.why_read_only().map(|error| format!("the current directory is read-only for the command, because Linux refused an overlay on it: {error}. \
-                 Start Labrys in a directory that has no mounts below it, or use `labrys test`")));
+    pub async fn begin(
+        &self,
+        directory: &RunDirectory,
+        warnings: &mut Vec<String>,
+    ) -> Result<bool> {
+        warnings.extend(self.executor.why_read_only().map(|error| {
+            format!(
+                "the current directory is read-only for the command, because Linux refused an \
+                 overlay on it: {error}. Start Labrys in a directory that has no mounts below it, \
+                 or use `labrys test`"
+            )
+        }));
         if self.config.capabilities().replays {
             request(&Request::Prelude)?;
         }
@@ -141,7 +162,11 @@ impl Commands {
         let deadline = Instant::now() + self.config.recovery_timeout;
         while self.config.system != NO_SYSTEM && !self.cluster.is_setup_complete()? {
             if Instant::now() >= deadline {
-                warnings.push("no node has reported `setup_complete` within --recovery-timeout, so the commands begin without it".to_owned());
+                warnings.push(
+                    "no node has reported `setup_complete` within --recovery-timeout, so the \
+                     commands begin without it"
+                        .to_owned(),
+                );
                 break;
             }
             sleep(Duration::from_millis(200)).await;
@@ -149,15 +174,22 @@ impl Commands {
         let Some(first) = self.of(&[Kind::First]).choose(&mut self.rng("first")).cloned() else {
             return Ok(true);
         };
-        Ok(self.executor.run(&first, CommandPhase::First, 0, self.config.time_limit).await?.has_passed())
+        Ok(self
+            .executor
+            .run(&first, CommandPhase::First, 0, self.config.time_limit)
+            .await?
+            .has_passed())
     }
 
-    /// Runs the tests twice without faults, so that a test that cannot be repeated is not blamed on a fault.
-    /// Returns whether the run can go on. It can if only named tests fail, because those may have waivers.
+    /// Runs the tests twice without faults, so that a test that cannot be repeated is not blamed on
+    /// a fault. Returns whether the run can go on. It can if only named tests fail, because those
+    /// may have waivers.
     async fn run_twice(&self, plain: &Command, journals: [PathBuf; 2]) -> Result<bool> {
         let is_final = |ended: &Ended| ended.has_timed_out || ended.has_bare_exit_code();
         let mut counts = Vec::new();
-        for (phase, journal) in [CommandPhase::First, CommandPhase::Repeated].into_iter().zip(journals) {
+        for (phase, journal) in
+            [CommandPhase::First, CommandPhase::Repeated].into_iter().zip(journals)
+        {
             self.log_messages_in(Some(journal))?;
             if is_final(&self.executor.run(plain, phase, 0, self.config.time_limit).await?) {
                 return Ok(false);
@@ -173,13 +205,14 @@ impl Commands {
             }
             counts.push(checked.judgement.examined);
         }
-        // The count must grow. Otherwise `--finally` may be seeing only the rows of a migration, or those of
-        // the last test.
+        // The count must grow. Otherwise `--finally` may be seeing only the rows of a migration, or
+        // those of the last test.
         if let (Some(check), [Some(first), Some(second)]) = (&self.check, &counts[..])
             && second <= first
         {
             let how = format!(
-                "has examined {first} records, and {second} after the tests had run again, so it does not see what they do. {KEEP_THE_DATA}"
+                "has examined {first} records, and {second} after the tests had run again, so it \
+                 does not see what they do. {KEEP_THE_DATA}"
             );
             self.executor.record_undecided(check.name.clone(), CommandPhase::First, how)?;
         }
@@ -200,9 +233,12 @@ impl Commands {
         let mut rng = self.rng("drivers");
         let deadline = Instant::now() + self.config.time_limit;
         let mut running = JoinSet::new();
-        // A single driver of a template may have nothing to do, but together they must reach the system.
-        let is_watched =
-            self.commands.iter().all(|command| command.kind != Kind::Plain && command.node.is_none());
+        // A single driver of a template may have nothing to do, but together they must reach the
+        // system.
+        let is_watched = self
+            .commands
+            .iter()
+            .all(|command| command.kind != Kind::Plain && command.node.is_none());
         let mut awaited = is_watched.then(Replies::watch).transpose()?;
         let mut choices = self.of(&[Kind::Parallel, Kind::Serial, Kind::Plain]);
         if let Some(singleton) = self.of(&[Kind::Singleton]).choose(&mut rng)
@@ -218,16 +254,21 @@ impl Commands {
         while let Some(command) = choices.choose(&mut rng)
             && Instant::now() < deadline
         {
-            // Hold back `anytime_` commands until a driver has had a reply, because their traffic cannot be
-            // distinguished.
+            // Hold back `anytime_` commands until a driver has had a reply, because their traffic
+            // cannot be distinguished.
             if command.kind == Kind::Anytime && has_drivers && is_still_awaited(&mut awaited)? {
                 sleep(POLL_INTERVAL).await;
                 continue;
             }
             let room = Arc::clone(if command.kind == Kind::Anytime { &others } else { &drivers });
-            let permits =
-                if matches!(command.kind, Kind::Serial | Kind::Plain) { u32::try_from(threads)? } else { 1 };
-            let Ok(permit) = timeout_at(deadline, room.acquire_many_owned(permits)).await else { break };
+            let permits = if matches!(command.kind, Kind::Serial | Kind::Plain) {
+                u32::try_from(threads)?
+            } else {
+                1
+            };
+            let Ok(permit) = timeout_at(deadline, room.acquire_many_owned(permits)).await else {
+                break;
+            };
             running.spawn(Arc::clone(&self).run_under_faults(
                 command.clone(),
                 running.len(),
@@ -237,7 +278,8 @@ impl Commands {
             let burst = if command.kind == Kind::Plain { 1 } else { BURST };
             if self.config.rate > 0.0 && rng.random_ratio(1, burst) {
                 let pause_s = rng.random_range(0.0..2.0) * f64::from(burst) / self.config.rate;
-                sleep_until(deadline.min(Instant::now() + Duration::try_from_secs_f64(pause_s)?)).await;
+                sleep_until(deadline.min(Instant::now() + Duration::try_from_secs_f64(pause_s)?))
+                    .await;
             }
         }
         let have_tested = running.join_all().await.into_iter().collect::<Result<Vec<bool>>>()?;
@@ -248,7 +290,11 @@ impl Commands {
         } else {
             return Ok(());
         };
-        self.executor.record_undecided(self.config.command.join(" "), CommandPhase::Main, doubt.to_owned())
+        self.executor.record_undecided(
+            self.config.command.join(" "),
+            CommandPhase::Main,
+            doubt.to_owned(),
+        )
     }
 
     /// Runs a command during the faults. Returns whether it is a driver that may have run a test.
@@ -267,9 +313,9 @@ impl Commands {
         Ok(command.kind != Kind::Anytime && !ended.judgement.has_no_tests)
     }
 
-    /// Returns the phase of a command that runs during the faults. With `--finally`, a plain command may fail
-    /// there. A template's commands may not: they are written for faults, and do not run again after the
-    /// recovery.
+    /// Returns the phase of a command that runs during the faults. With `--finally`, a plain
+    /// command may fail there. A template's commands may not: they are written for faults, and do
+    /// not run again after the recovery.
     fn phase_under_faults(&self, command: &Command) -> CommandPhase {
         if self.check.is_some() && command.kind == Kind::Plain {
             CommandPhase::Driving
@@ -281,14 +327,16 @@ impl Commands {
     /// Runs the commands that follow the recovery, one after another.
     pub async fn finish(&self) -> Result<()> {
         if self.has_recovery_timed_out.load(Ordering::Relaxed) {
-            let how = "could not go on, because the system took too long to recover. If it needs so long, raise --recovery-timeout";
+            let how = "could not go on, because the system took too long to recover. If it needs \
+                       so long, raise --recovery-timeout";
             self.executor.record_undecided(
                 self.config.command.join(" "),
                 CommandPhase::Final,
                 how.to_owned(),
             )?;
         }
-        // A sweep has already checked the system after each point, unless the last recovery timed out.
+        // A sweep has already checked the system after each point, unless the last recovery timed
+        // out.
         if self.config.sweep == Sweep::OFF || self.awaits_check.load(Ordering::Relaxed) {
             self.judge(0).await?;
         }
@@ -307,22 +355,27 @@ impl Commands {
         if self.check.is_some() || self.config.sweep != Sweep::OFF {
             sleep(self.settling_time()).await;
         }
-        // A job that is delivered again, or a lease that expires, may still do harm, and the next fault could prevent that. Only virtual time
-        // is cheap enough to wait for it.
+        // A job that is delivered again, or a lease that expires, may still do harm, and the next
+        // fault could prevent that. Only virtual time is cheap enough to wait for it.
         if self.check.is_some() && self.config.capabilities().has_virtual_time {
             sleep(self.config.recovery_timeout).await;
         }
         let mut have_passed = true;
         let is_over = self.is_over.load(Ordering::Relaxed);
         // The check comes first, since the tests may repair what a fault has left.
-        for command in self.check.iter().chain(&self.of(&[Kind::Eventually, Kind::Finally, Kind::Plain])) {
+        for command in
+            self.check.iter().chain(&self.of(&[Kind::Eventually, Kind::Finally, Kind::Plain]))
+        {
             if is_over && command.kind != Kind::Eventually {
                 continue;
             }
-            let ended = if self.check.is_some() && matches!(command.kind, Kind::Check | Kind::Plain) {
+            let ended = if self.check.is_some() && matches!(command.kind, Kind::Check | Kind::Plain)
+            {
                 self.executor.run_with_retries(command, CommandPhase::Final, turn).await?
             } else {
-                self.executor.run(command, CommandPhase::Final, turn, self.config.time_limit).await?
+                self.executor
+                    .run(command, CommandPhase::Final, turn, self.config.time_limit)
+                    .await?
             };
             have_passed &= ended.has_passed();
         }

@@ -1,5 +1,5 @@
-//! One run's part of a sweep. For each point, it runs the tests with one fault, waits for recovery, and
-//! checks the system.
+//! One run's part of a sweep. For each point, it runs the tests with one fault, waits for recovery,
+//! and checks the system.
 
 use std::path::PathBuf;
 use std::sync::OnceLock;
@@ -29,8 +29,8 @@ impl Commands {
         Ok(())
     }
 
-    /// Tries `faults` in turn. Stops after the first that makes a command fail, because its damage would be
-    /// blamed on the later ones too.
+    /// Tries `faults` in turn. Stops after the first that makes a command fail, because its damage
+    /// would be blamed on the later ones too.
     pub async fn sweep(
         &self,
         faults: &[Scheduled],
@@ -58,7 +58,8 @@ impl Commands {
         Ok(())
     }
 
-    /// Runs the tests once, and undoes `fault` when it has lasted its time, or can no longer be expected to fire.
+    /// Runs the tests once, and undoes `fault` when it has lasted its time, or can no longer be
+    /// expected to fire.
     async fn run_with(
         &self,
         fault: &Scheduled,
@@ -66,17 +67,21 @@ impl Commands {
         nemesis: &FaultDriver,
         history: &dyn EventSink,
     ) -> Result<Ended> {
-        let plain = self
-            .of(&[Kind::Plain])
-            .pop()
-            .ok_or_else(|| invalid("sweep", "the command is a template. Set it to false".to_owned()))?;
+        let plain = self.of(&[Kind::Plain]).pop().ok_or_else(|| {
+            invalid("sweep", "the command is a template. Set it to false".to_owned())
+        })?;
         let duration = Duration::from_millis(fault.duration_ms);
         let ended_at = OnceLock::new();
         nemesis.step(Action::Apply, fault, history).await?;
         let tests = async {
             let ended = self
                 .executor
-                .run(&plain, self.phase_under_faults(&plain), turn, self.config.time_limit + duration)
+                .run(
+                    &plain,
+                    self.phase_under_faults(&plain),
+                    turn,
+                    self.config.time_limit + duration,
+                )
                 .await;
             ended_at.get_or_init(Instant::now);
             ended

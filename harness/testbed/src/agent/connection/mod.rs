@@ -1,7 +1,9 @@
-//! [`AgentConnection`]: the harness's end of the connection to an agent, with automatic reconnection.
+//! [`AgentConnection`]: the harness's end of the connection to an agent, with automatic
+//! reconnection.
 //!
-//! One thread reads responses and reconnects, resending unanswered requests. A second sends heartbeats. A third, the
-//! [`Watchdog`], closes the connection when it is idle for too long. Callers block until their response arrives.
+//! One thread reads responses and reconnects, resending unanswered requests. A second sends
+//! heartbeats. A third, the [`Watchdog`], closes the connection when it is idle for too long.
+//! Callers block until their response arrives.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -22,7 +24,8 @@ pub struct Channel {
     /// Receives whole lines, from one thread at a time.
     pub writer: Box<dyn Write + Send>,
     pub reader: Box<dyn Read + Send>,
-    /// Returns a sentence that explains why the channel closed. Call it only after the channel has closed.
+    /// Returns a sentence that explains why the channel closed. Call it only after the channel has
+    /// closed.
     pub close_reason: Box<dyn FnOnce() -> String + Send>,
 }
 
@@ -30,9 +33,10 @@ pub struct Channel {
 pub trait Transport: Send + Sync {
     /// Opens a channel to the node's agent, starting the agent if necessary.
     ///
-    /// Before anything that may block, an implementation registers a callback with `watchdog` that closes the channel in both
-    /// directions. While `open` runs, the implementation reports activity to `watchdog`; afterwards, the caller does. The `reason` of
-    /// an error is one sentence that says what failed, where, and how to fix it.
+    /// Before anything that may block, an implementation registers a callback with `watchdog` that
+    /// closes the channel in both directions. While `open` runs, the implementation reports
+    /// activity to `watchdog`; afterwards, the caller does. The `reason` of an error is one
+    /// sentence that says what failed, where, and how to fix it.
     fn open(&self, watchdog: &Watchdog) -> Result<Channel, ConnectError>;
 }
 
@@ -68,8 +72,8 @@ impl Default for Timing {
 /// Idle time allowed during the first connection attempt. Logins are slow on some machines.
 pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// How long to wait for a response. On a slow machine a step can take most of a minute, after waiting for several others. Heartbeats detect
-/// a dead agent much sooner.
+/// How long to wait for a response. On a slow machine a step can take most of a minute, after
+/// waiting for several others. Heartbeats detect a dead agent much sooner.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(300);
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -129,7 +133,8 @@ struct Shared {
     timing: Timing,
     state: Mutex<State>,
     changed: Condvar,
-    /// Has its own lock because a write may block, and other threads must be able to get the watchdog from `state` in the meantime.
+    /// Has its own lock because a write may block, and other threads must be able to get the
+    /// watchdog from `state` in the meantime.
     writer: Mutex<Option<Box<dyn Write + Send>>>,
 }
 
@@ -156,7 +161,10 @@ impl fmt::Debug for AgentConnection {
 
 impl AgentConnection {
     /// Connects and waits for the handshake. If this first attempt fails, it is not retried.
-    pub fn open(setup: AgentSetup, transport: Box<dyn Transport>) -> Result<AgentConnection, ConnectError> {
+    pub fn open(
+        setup: AgentSetup,
+        transport: Box<dyn Transport>,
+    ) -> Result<AgentConnection, ConnectError> {
         AgentConnection::open_with(Timing::default(), setup, transport)
     }
 
@@ -176,7 +184,10 @@ impl AgentConnection {
         let reader = shared.connect(timing.connect_timeout)?;
         let spawn = |name: &str, body: Box<dyn FnOnce() + Send>| {
             let name = format!("{name}-{}", shared.setup.node);
-            std::thread::Builder::new().name(name).spawn(body).map_err(|error| shared.temporary_error(error))
+            std::thread::Builder::new()
+                .name(name)
+                .spawn(body)
+                .map_err(|error| shared.temporary_error(error))
         };
         let reader_state = Arc::clone(&shared);
         let heartbeat_state = Arc::clone(&shared);
@@ -191,11 +202,12 @@ impl AgentConnection {
 
     /// Returns whether a broken tunnel is due to a reboot that was requested of this machine.
     pub(crate) fn was_rebooted_at(&self, outage: &MachineOutage) -> bool {
-        /// ssh takes up to six seconds to notice a broken connection, so the time of the break is uncertain
-        /// by that much.
+        /// ssh takes up to six seconds to notice a broken connection, so the time of the break is
+        /// uncertain by that much.
         const TOLERANCE: Duration = Duration::from_secs(7);
         let is_near = |&at: &Instant| at.max(outage.since) - at.min(outage.since) < TOLERANCE;
-        outage.node == self.shared.setup.node && lock(&self.shared.state).reboots.iter().any(is_near)
+        outage.node == self.shared.setup.node
+            && lock(&self.shared.state).reboots.iter().any(is_near)
     }
 
     /// Returns the machine's unplanned outages so far, in order.
@@ -205,17 +217,20 @@ impl AgentConnection {
 
     /// Returns the request that restarts the machine, and is answered when it is back.
     pub fn reboot_request(&self) -> Work {
-        Work::Reboot { boot: lock(&self.shared.state).boot.clone().expect("the handshake has set it") }
+        Work::Reboot {
+            boot: lock(&self.shared.state).boot.clone().expect("the handshake has set it"),
+        }
     }
 
-    /// If a restarted agent undid the fault early, returns the fault's report and how long ago we learned of the undo.
+    /// If a restarted agent undid the fault early, returns the fault's report and how long ago we
+    /// learned of the undo.
     pub fn ended_early(&self, fault_id: u64) -> Option<(FaultReport, Duration)> {
         let state = lock(&self.shared.state);
         state.ended_early.get(&fault_id).map(|(report, learnt)| (report.clone(), learnt.elapsed()))
     }
 
-    /// Executes a request, reconnecting as needed. Fails if the agent stays unreachable, or if it restarted and the
-    /// outcome of a non-idempotent request is unknown.
+    /// Executes a request, reconnecting as needed. Fails if the agent stays unreachable, or if it
+    /// restarted and the outcome of a non-idempotent request is unknown.
     pub fn call(&self, work: Work) -> Result<Response, CallError> {
         let takes_ms = match &work {
             Work::Host(HostWork::Run { within_ms, .. }) => within_ms.unwrap_or(0),
@@ -231,18 +246,26 @@ impl AgentConnection {
         let id = state.last_id;
         let is_idempotent = is_idempotent(&work);
         let is_reboot = matches!(work, Work::Reboot { .. });
-        let line = line(&ToAgent::Request { id, work }).map_err(|error| CallError(error.to_string()))?;
+        let line =
+            line(&ToAgent::Request { id, work }).map_err(|error| CallError(error.to_string()))?;
         state.reboots.extend(is_reboot.then(Instant::now));
         let sent_to = state.incarnation;
         state.pending.insert(
             id,
-            PendingRequest { line: line.clone(), sent_to, is_idempotent, is_reboot, response: None },
+            PendingRequest {
+                line: line.clone(),
+                sent_to,
+                is_idempotent,
+                is_reboot,
+                response: None,
+            },
         );
         drop(state);
         shared.write(&line);
         let state = lock(&shared.state);
         let waits = |state: &mut State| {
-            state.closed.is_none() && state.pending.get(&id).is_some_and(|pending| pending.response.is_none())
+            state.closed.is_none()
+                && state.pending.get(&id).is_some_and(|pending| pending.response.is_none())
         };
         let waited = shared.changed.wait_timeout_while(state, response_timeout, waits);
         let (mut state, _) = waited.unwrap_or_else(PoisonError::into_inner);
@@ -267,7 +290,9 @@ fn is_idempotent(work: &Work) -> bool {
     match work {
         Work::Nemesis(Request::Apply { .. }) => false,
         Work::Nemesis(_) | Work::Preflight(_) | Work::Reboot { .. } | Work::ShutDown { .. } => true,
-        Work::Host(work) => !work.is_mutating() || matches!(work, HostWork::WriteFile { append: false, .. }),
+        Work::Host(work) => {
+            !work.is_mutating() || matches!(work, HostWork::WriteFile { append: false, .. })
+        }
     }
 }
 

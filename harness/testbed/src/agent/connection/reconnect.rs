@@ -15,15 +15,15 @@ const RETRY_DELAY: Duration = Duration::from_millis(200);
 /// Time for a machine to come back from a reboot. Requests wait a minute longer.
 const REBOOT_TIMEOUT: Duration = Duration::from_secs(240);
 
-/// An outage that an agent reports is backdated by this much, because the node may have been affected before
-/// the agent noticed.
+/// An outage that an agent reports is backdated by this much, because the node may have been
+/// affected before the agent noticed.
 const NOTICE_TIME: Duration = Duration::from_secs(2);
 
 pub(super) type Reader = BufReader<Box<dyn Read + Send>>;
 
 impl Shared {
-    /// Opens a channel, performs the handshake, and resends all unanswered requests. Fails if the channel is idle for
-    /// `within`.
+    /// Opens a channel, performs the handshake, and resends all unanswered requests. Fails if the
+    /// channel is idle for `within`.
     pub(super) fn connect(&self, within: Duration) -> Result<Reader, ConnectError> {
         let watchdog = Watchdog::start(within).map_err(|error| self.temporary_error(error))?;
         let mut state = lock(&self.state);
@@ -38,7 +38,9 @@ impl Shared {
             let Some(silent) = watchdog.timed_out_after() else { return connect_error };
             // The timeout is the real cause of the transport's error.
             let seconds = silent.as_secs_f64();
-            self.temporary_error(format!("nothing was received for {seconds:.1} s while connecting"))
+            self.temporary_error(format!(
+                "nothing was received for {seconds:.1} s while connecting"
+            ))
         })
     }
 
@@ -53,10 +55,16 @@ impl Shared {
         let reader = ActivityReader { reader, on_activity: move || activity.record_activity() };
         let mut reader: Reader = BufReader::new(Box::new(reader));
         let node = &self.setup.node;
-        let hello = line(&ToAgent::Hello(self.setup.clone())).map_err(|error| self.temporary_error(error))?;
+        let hello = line(&ToAgent::Hello(self.setup.clone()))
+            .map_err(|error| self.temporary_error(error))?;
         let message = writer.write_all(hello.as_bytes()).and_then(|()| writer.flush());
         let reply = message.and_then(|()| read_line(&mut reader, self.timing.max_line_bytes));
-        let read = reply.as_ref().ok().cloned().flatten().and_then(|text| serde_json::from_str(&text).ok());
+        let read = reply
+            .as_ref()
+            .ok()
+            .cloned()
+            .flatten()
+            .and_then(|text| serde_json::from_str(&text).ok());
         let (incarnation, undone) = match read {
             Some(FromAgent::Welcome { incarnation, boot, undone }) => {
                 self.check_boot(boot)?;
@@ -70,12 +78,15 @@ impl Shared {
                 watchdog.cut();
                 let detail = reply.err().map(|error| format!(" ({error})")).unwrap_or_default();
                 let reason = close_reason();
-                return Err(self.temporary_error(format!("the agent did not start{detail}: {reason}")));
+                return Err(
+                    self.temporary_error(format!("the agent did not start{detail}: {reason}"))
+                );
             }
         };
         watchdog.set_timeout(self.timing.idle_timeout);
-        // Hold the writer until the resend is done, so that a concurrent request is either resent here or written to the new writer.
-        // Otherwise the request could be lost, and its caller would wait until the response timeout.
+        // Hold the writer until the resend is done, so that a concurrent request is either resent
+        // here or written to the new writer. Otherwise the request could be lost, and its caller
+        // would wait until the response timeout.
         let mut writer_guard = lock(&self.writer);
         let mut state = lock(&self.state);
         state.incarnation = Some(incarnation);
@@ -88,7 +99,8 @@ impl Shared {
         for pending in state.pending.values_mut().filter(|pending| pending.response.is_none()) {
             let has_agent_restarted = pending.sent_to.is_some_and(|sent_to| sent_to != incarnation);
             if has_agent_restarted && !pending.is_idempotent {
-                let reason = format!("{node}: the agent exited, and its successor undid its faults");
+                let reason =
+                    format!("{node}: the agent exited, and its successor undid its faults");
                 pending.response = Some(Err(CallError(reason)));
             } else {
                 pending.sent_to = Some(incarnation);
@@ -160,7 +172,8 @@ impl Shared {
         }
     }
 
-    /// Records an outage, unless the connection was closed on purpose. If `is_final`, closes the connection.
+    /// Records an outage, unless the connection was closed on purpose. If `is_final`, closes the
+    /// connection.
     fn record_outage(&self, since: Instant, reason: String, is_final: bool) {
         let mut state = lock(&self.state);
         if state.closed.is_some() {
@@ -191,7 +204,8 @@ impl Shared {
 
     fn read_all(&self, reader: &mut Reader) {
         let malformed = |error: String| {
-            // Close permanently, because reconnecting would only produce the same malformed message.
+            // Close permanently, because reconnecting would only produce the same malformed
+            // message.
             self.close(&format!("{}: malformed message from the agent: {error}", self.setup.node));
         };
         loop {
@@ -203,7 +217,8 @@ impl Shared {
                 }
                 Ok(None) | Err(_) => return,
             };
-            // Late heartbeats count as an outage: it can fail operations without breaking the connection.
+            // Late heartbeats count as an outage: it can fail operations without breaking the
+            // connection.
             if since.elapsed() > self.timing.heartbeat_interval * 3 / 2 {
                 self.record_outage(
                     since,
@@ -224,7 +239,8 @@ impl Shared {
                         true,
                     );
                 }
-                // Any other message, such as a heartbeat, needs no handling: receiving it has already reset the watchdog.
+                // Any other message, such as a heartbeat, needs no handling: receiving it has
+                // already reset the watchdog.
                 Ok(_) => {}
                 Err(error) => return malformed(error.to_string()),
             }
@@ -244,8 +260,8 @@ impl Shared {
         self.changed.notify_all();
     }
 
-    /// Sends heartbeats until the connection is closed permanently. If the agent stops reading, a write blocks until the watchdog
-    /// closes the connection.
+    /// Sends heartbeats until the connection is closed permanently. If the agent stops reading, a
+    /// write blocks until the watchdog closes the connection.
     pub(super) fn send_heartbeats(&self) {
         loop {
             let state = lock(&self.state);
@@ -258,8 +274,11 @@ impl Shared {
                 self.write(&heartbeat);
             }
             let is_open = |state: &mut super::State| state.closed.is_none();
-            let waited =
-                self.changed.wait_timeout_while(lock(&self.state), self.timing.heartbeat_interval, is_open);
+            let waited = self.changed.wait_timeout_while(
+                lock(&self.state),
+                self.timing.heartbeat_interval,
+                is_open,
+            );
             drop(waited.unwrap_or_else(PoisonError::into_inner));
         }
     }

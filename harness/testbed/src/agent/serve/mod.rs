@@ -1,12 +1,13 @@
 //! [`serve`]: the agent's main loop.
 //!
-//! One thread accepts connections and checks the heartbeat timeout. Each connection has a reader and a writer thread,
-//! and each request has its own thread, so neither a slow request nor a stalled peer delays heartbeats. Only the latest
-//! connection gets responses.
+//! One thread accepts connections and checks the heartbeat timeout. Each connection has a reader
+//! and a writer thread, and each request has its own thread, so neither a slow request nor a
+//! stalled peer delays heartbeats. Only the latest connection gets responses.
 //!
-//! Shutdown admits no new work: it closes the [`Gate`] through which all host operations that change the machine pass, waits for those
-//! in flight, and removes the nemesis engine from the session, so that no request can apply a fault. Cleanup therefore sees everything
-//! that was started.
+//! Shutdown admits no new work: it closes the [`Gate`] through which all host operations that
+//! change the machine pass, waits for those in flight, and removes the nemesis engine from the
+//! session, so that no request can apply a fault. Cleanup therefore sees everything that was
+//! started.
 
 use std::io::{BufRead, BufReader, Write};
 use std::os::unix::net::{UnixListener, UnixStream};
@@ -17,7 +18,8 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use labrys_host::{Host, ProcessIdentity, ProcessState};
 use labrys_nemesis::{
-    Engine, Failure, Family, FaultReport, Journal, Outcome, Programs, Request, SharedEngine, Timeouts,
+    Engine, Failure, Family, FaultReport, Journal, Outcome, Programs, Request, SharedEngine,
+    Timeouts,
 };
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
@@ -35,7 +37,8 @@ use super::{EXIT_REASON, HEARTBEAT_TIMEOUT_MS, IDENTITY, JOURNAL, boot, cleanup}
 use crate::process::{self, lock};
 use crate::{LocalHost, sockets};
 
-/// How often the heartbeat timeout is checked. It only needs to be small compared with that timeout.
+/// How often the heartbeat timeout is checked. It only needs to be small compared with that
+/// timeout.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Time allowed for a new connection's first message.
@@ -50,8 +53,8 @@ const DRAIN_TIMEOUT: Duration = Duration::from_secs(12);
 /// Time allowed for a request to notice that its command was killed.
 const DRAIN_AFTER_KILL_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Runs an agent until it is asked to exit or the heartbeat times out. Always cleans up before it returns, even if the
-/// socket fails.
+/// Runs an agent until it is asked to exit or the heartbeat times out. Always cleans up before it
+/// returns, even if the socket fails.
 pub fn serve(listener: &UnixListener, programs: Programs) -> Result<()> {
     let agent = Arc::new(Agent::new(programs));
     let accepted = agent.accept_loop(listener);
@@ -60,8 +63,8 @@ pub fn serve(listener: &UnixListener, programs: Programs) -> Result<()> {
     accepted
 }
 
-/// Grace period after a reboot, because a machine that is still starting its services can stall connections.
-/// Its node is down, so waiting does no harm.
+/// Grace period after a reboot, because a machine that is still starting its services can stall
+/// connections. Its node is down, so waiting does no harm.
 const BOOT_TIME: Duration = Duration::from_secs(60);
 
 /// State that exists after the handshake.
@@ -90,7 +93,9 @@ impl Session {
                 for port in ports {
                     match Greeter::start((host.address(), port).into(), self.setup.greeting()) {
                         Ok(greeter) => greeters.push(greeter),
-                        Err(error) => return refusal(&format!("(listen on port {port})"), error.to_string()),
+                        Err(error) => {
+                            return refusal(&format!("(listen on port {port})"), error.to_string());
+                        }
                     }
                 }
                 json(())
@@ -135,7 +140,10 @@ impl Agent {
     fn new(programs: Programs) -> Agent {
         let pid = std::process::id().cast_signed();
         Agent {
-            incarnation: ProcessIdentity { pid, start_ticks: process::start_ticks(pid).unwrap_or(0) },
+            incarnation: ProcessIdentity {
+                pid,
+                start_ticks: process::start_ticks(pid).unwrap_or(0),
+            },
             programs,
             lifecycle: Mutex::new(Lifecycle::Uninitialized),
             link: Link::default(),
@@ -165,7 +173,10 @@ impl Agent {
                     return Ok(());
                 }
                 // Retry on EINTR.
-                if poll(&mut [PollFd::new(listener, PollFlags::IN)], Some(&check_every)).unwrap_or(0) > 0 {
+                if poll(&mut [PollFd::new(listener, PollFlags::IN)], Some(&check_every))
+                    .unwrap_or(0)
+                    > 0
+                {
                     break;
                 }
             }
@@ -190,8 +201,8 @@ impl Agent {
     }
 
     fn heartbeat_deadline(&self) -> Instant {
-        // The order matters. `heartbeat_timeout()` blocks while a session is being created, so read the time of the last activity
-        // afterwards, to include any activity during that wait.
+        // The order matters. `heartbeat_timeout()` blocks while a session is being created, so read
+        // the time of the last activity afterwards, to include any activity during that wait.
         let heartbeat_timeout = self.heartbeat_timeout();
         let deadline = *lock(&self.received) + heartbeat_timeout;
         match &*lock(&self.lifecycle) {
@@ -271,20 +282,24 @@ impl Agent {
         }
     }
 
-    /// Handles an exit request from `labrys heal`. Unless `force` is set, refuses while the harness is connected. If the harness has
-    /// just disconnected, waits until the heartbeat timeout expires, and refuses if the harness reconnects by then.
+    /// Handles an exit request from `labrys heal`. Unless `force` is set, refuses while the harness
+    /// is connected. If the harness has just disconnected, waits until the heartbeat timeout
+    /// expires, and refuses if the harness reconnects by then.
     fn handle_exit_request(&self, stream: &UnixStream, force: bool) {
         let _guard = self.link.responses.enter();
-        let harness_may_reconnect = !force && matches!(*lock(&self.lifecycle), Lifecycle::Running(_));
-        let reply = if harness_may_reconnect && self.link.wait_for_connection(self.heartbeat_deadline()) {
-            FromAgent::Refused { reason: "its run has not ended".to_owned() }
-        } else {
-            FromAgent::Healed(self.end("it was asked to exit", false))
-        };
+        let harness_may_reconnect =
+            !force && matches!(*lock(&self.lifecycle), Lifecycle::Running(_));
+        let reply =
+            if harness_may_reconnect && self.link.wait_for_connection(self.heartbeat_deadline()) {
+                FromAgent::Refused { reason: "its run has not ended".to_owned() }
+            } else {
+                FromAgent::Healed(self.end("it was asked to exit", false))
+            };
         let _ = write_message(stream, &reply);
     }
 
-    /// Returns the session, creating it at the first handshake. Later handshakes must match the first.
+    /// Returns the session, creating it at the first handshake. Later handshakes must match the
+    /// first.
     fn session(&self, setup: AgentSetup) -> Result<Arc<Session>, String> {
         let mut lifecycle = lock(&self.lifecycle);
         match &*lifecycle {
@@ -299,7 +314,9 @@ impl Agent {
             Lifecycle::Uninitialized => {}
         }
         if let Ok(why) = std::fs::read_to_string(setup.directory.join(EXIT_REASON)) {
-            return Err(format!("it has already undone all faults and stopped the node, because {why}"));
+            return Err(format!(
+                "it has already undone all faults and stopped the node, because {why}"
+            ));
         }
         let created = Arc::new(self.create_session(setup).map_err(|error| format!("{error:#}"))?);
         *lifecycle = Lifecycle::Running(Arc::clone(&created));
@@ -359,7 +376,8 @@ impl Agent {
         })
     }
 
-    /// Starts a new request on its own thread. For a duplicate, resends the cached response if there is one.
+    /// Starts a new request on its own thread. For a duplicate, resends the cached response if
+    /// there is one.
     fn take(self: &Arc<Self>, id: u64, work: Work) {
         let taken = lock(&self.dedup).take(id);
         match taken {
@@ -371,7 +389,9 @@ impl Agent {
                     lock(&agent.dedup).answered(id, answer.clone());
                     agent.respond(id, answer);
                 };
-                if let Err(error) = std::thread::Builder::new().name(format!("request-{id}")).spawn(worker) {
+                if let Err(error) =
+                    std::thread::Builder::new().name(format!("request-{id}")).spawn(worker)
+                {
                     lock(&self.dedup).abandon(id);
                     self.respond(id, refusal("(a thread)", error.to_string()));
                 }
@@ -391,19 +411,25 @@ impl Agent {
 
     fn execute(&self, work: Work) -> Response {
         let session = match &*lock(&self.lifecycle) {
-            Lifecycle::Uninitialized => return refusal("(anything)", "no handshake was received".to_owned()),
+            Lifecycle::Uninitialized => {
+                return refusal("(anything)", "no handshake was received".to_owned());
+            }
             Lifecycle::Running(session) => Some(Arc::clone(session)),
             Lifecycle::Ended => None,
         };
         let done = catch_unwind(AssertUnwindSafe(|| match (work, session) {
-            (Work::ShutDown { remove }, _) => Response::CleanedUp(self.end("the run was over", remove)),
+            (Work::ShutDown { remove }, _) => {
+                Response::CleanedUp(self.end("the run was over", remove))
+            }
             (_, None) => refusal("(anything)", SHUTTING_DOWN.to_owned()),
             (Work::Nemesis(request), Some(session)) => Response::Nemesis(faults(&session, request)),
             (Work::Host(work), Some(session)) => self.on_machine(&session, work),
             (Work::Preflight(work), Some(session)) => session.preflight(work),
             (Work::Reboot { boot }, Some(session)) => session.reboot(&boot),
         }));
-        done.unwrap_or_else(|_| refusal("(a request)", "the agent panicked; see its log".to_owned()))
+        done.unwrap_or_else(|_| {
+            refusal("(a request)", "the agent panicked; see its log".to_owned())
+        })
     }
 
     fn on_machine(&self, session: &Session, work: HostWork) -> Response {
@@ -433,8 +459,8 @@ impl Agent {
     }
 
     fn clean_up(&self, session: &Session, why: &str, remove: bool) -> CleanupReport {
-        // This file keeps a later agent from starting here. If it cannot be written, as on a full disk, a later agent does start, but
-        // finds no outstanding faults and no daemon.
+        // This file keeps a later agent from starting here. If it cannot be written, as on a full
+        // disk, a later agent does start, but finds no outstanding faults and no daemon.
         let _ = std::fs::write(session.setup.directory.join(EXIT_REASON), why);
         let unfinished = self.gate.close(DRAIN_TIMEOUT);
         lock(&session.greeters).clear();
@@ -465,7 +491,9 @@ const SHUTTING_DOWN: &str =
 fn next(reader: &mut impl BufRead) -> Option<ToAgent> {
     let text = read_line(reader, MAX_LINE_BYTES)
         .inspect_err(|error| tracing::warn!(%error, "cannot read a message"));
-    serde_json::from_str(&text.ok()??).inspect_err(|error| tracing::warn!(%error, "malformed message")).ok()
+    serde_json::from_str(&text.ok()??)
+        .inspect_err(|error| tracing::warn!(%error, "malformed message"))
+        .ok()
 }
 
 fn write_message(mut stream: &UnixStream, what: &FromAgent) -> std::io::Result<()> {
@@ -473,12 +501,20 @@ fn write_message(mut stream: &UnixStream, what: &FromAgent) -> std::io::Result<(
 }
 
 fn refusal(command: &str, detail: String) -> Response {
-    Response::Host(Err(HostFailure::Command { exit_code: None, command: command.to_owned(), detail }))
+    Response::Host(Err(HostFailure::Command {
+        exit_code: None,
+        command: command.to_owned(),
+        detail,
+    }))
 }
 
 fn faults(session: &Session, request: Request) -> Outcome {
     let outcome = session.engine.answer(request).unwrap_or_else(|| {
-        Err(Failure { message: SHUTTING_DOWN.to_owned(), faults: Vec::new(), left_behind: Vec::new() })
+        Err(Failure {
+            message: SHUTTING_DOWN.to_owned(),
+            faults: Vec::new(),
+            left_behind: Vec::new(),
+        })
     });
     outcome.inspect_err(|failure| tracing::warn!(%failure, "a request failed"))
 }

@@ -73,7 +73,8 @@ fn requests_scheduled_after_shutdown_are_rejected() {
     let report = fixture.agent.end("the test is over", false);
     assert_eq!((report.left.len(), report.ended.len()), (0, 1), "{report:?}");
     // Two requests that obtained the session before shutdown, and resume only now.
-    let late = fixture.agent.on_machine(&session, HostWork::StartDaemon(Box::new(fixture.sleeper())));
+    let late =
+        fixture.agent.on_machine(&session, HostWork::StartDaemon(Box::new(fixture.sleeper())));
     assert!(matches!(late, Response::Host(Err(_))), "{late:?}");
     assert_eq!(
         session.host.daemon().expect("the query succeeds"),
@@ -83,7 +84,10 @@ fn requests_scheduled_after_shutdown_are_rejected() {
     let resolved = Fault::Pause { target: vec!["n1".to_owned()] };
     let late = faults(&session, Request::Apply { fault_id: 1, resolved }).expect_err("too late");
     assert!(late.left_behind.is_empty(), "{late:?}");
-    assert!(fixture.agent.session(fixture.setup.clone()).is_err(), "a new handshake is rejected too");
+    assert!(
+        fixture.agent.session(fixture.setup.clone()).is_err(),
+        "a new handshake is rejected too"
+    );
     let found = fixture.agent.on_machine(&session, HostWork::FindDaemon);
     assert!(matches!(found, Response::Host(Ok(_))), "reads are still allowed: {found:?}");
 }
@@ -105,7 +109,9 @@ fn a_daemon_started_during_shutdown_is_stopped() {
             let files = std::fs::read_dir("/proc/self/fd").expect("listed").flatten();
             let paths = files.filter_map(|file| std::fs::read_link(file.path()).ok());
             paths
-                .filter(|path| path.starts_with(fixture.directory.path()) && path.ends_with("daemon.lock"))
+                .filter(|path| {
+                    path.starts_with(fixture.directory.path()) && path.ends_with("daemon.lock")
+                })
                 .count()
                 == 2
         };
@@ -195,7 +201,10 @@ fn a_blocked_writer_stops_neither_heartbeats_nor_the_timeout() {
     let (mut stream, serving) = served(&fixture);
     send(
         stream.get_ref(),
-        &ToAgent::Request { id: 1, work: Work::Host(HostWork::StartDaemon(Box::new(fixture.sleeper()))) },
+        &ToAgent::Request {
+            id: 1,
+            work: Work::Host(HostWork::StartDaemon(Box::new(fixture.sleeper()))),
+        },
     );
     let started = receive(&mut stream);
     let FromAgent::Response { answer, .. } = started else { panic!("{started:?}") };
@@ -223,7 +232,10 @@ fn a_blocked_writer_stops_neither_heartbeats_nor_the_timeout() {
     }
     serving.join().expect("no panic").expect("the agent exits cleanly");
     let state = process::state_and_start(daemon.pid);
-    assert!(state.is_none_or(|(state, start)| start != daemon.start_ticks || state == 'Z'), "{state:?}");
+    assert!(
+        state.is_none_or(|(state, start)| start != daemon.start_ticks || state == 'Z'),
+        "{state:?}"
+    );
     let why = std::fs::read_to_string(fixture.setup.directory.join(EXIT_REASON))
         .expect("the exit reason is recorded");
     assert!(why.contains("it had received nothing for 1.5 s"), "{why}");
@@ -233,7 +245,8 @@ fn a_blocked_writer_stops_neither_heartbeats_nor_the_timeout() {
 fn a_slow_line_does_not_time_out() {
     let fixture = fixture(1_500);
     let (mut stream, serving) = served(&fixture);
-    let request = line(&ToAgent::Request { id: 1, work: Work::Host(HostWork::FindDaemon) }).expect("a line");
+    let request =
+        line(&ToAgent::Request { id: 1, work: Work::Host(HostWork::FindDaemon) }).expect("a line");
     for part in request.as_bytes().chunks(request.len() / 25) {
         std::thread::sleep(Duration::from_millis(100));
         stream.get_ref().write_all(part).expect("the write succeeds");
@@ -271,7 +284,8 @@ fn an_overlong_line_closes_the_connection() {
 /// The saved state has another boot ID, so the real clock is not touched.
 #[test]
 fn shutdown_and_heal_restore_the_machine_clock() {
-    let saved_state = r#"{"boot_id":"another","offset_ns":0,"tick_us":10000,"stopped":[],"ahead_ms":5}"#;
+    let saved_state =
+        r#"{"boot_id":"another","offset_ns":0,"tick_us":10000,"stopped":[],"ahead_ms":5}"#;
     for by_heal in [false, true] {
         let fixture = fixture(LONG_TIMEOUT_MS);
         drop(fixture.session());
@@ -313,7 +327,8 @@ fn an_agent_reports_the_faults_of_its_predecessor_that_it_has_undone() {
     fixture.agent.end("the test is over", false);
 }
 
-/// If shutdown restarted the daemon to undo a fault, it would have to stop it again, and the restart would fail on a full disk.
+/// If shutdown restarted the daemon to undo a fault, it would have to stop it again, and the
+/// restart would fail on a full disk.
 #[test]
 fn shutdown_undoes_faults_without_starting_a_daemon() {
     let nodes = || vec!["n1".to_owned()];
@@ -331,7 +346,8 @@ fn shutdown_undoes_faults_without_starting_a_daemon() {
         let daemons = [("n1".to_owned(), spec)].into();
         faults(&session, Request::SetDaemons { daemons }).expect("the specifications are accepted");
         let is_empty = matches!(resolved, Fault::Restart { data: RestartData::Empty, .. });
-        faults(&session, Request::Apply { fault_id: 1, resolved: resolved.clone() }).expect("applied");
+        faults(&session, Request::Apply { fault_id: 1, resolved: resolved.clone() })
+            .expect("applied");
         if !is_empty {
             std::fs::write(data.join("log"), "2").expect("written");
         }
@@ -342,7 +358,11 @@ fn shutdown_undoes_faults_without_starting_a_daemon() {
             .expect("the lifecycle log exists");
         assert_eq!(lifecycle.matches("\"start\"").count(), 1, "{resolved}: {lifecycle}");
         let log = std::fs::read_to_string(data.join("log")).ok();
-        assert_eq!(log.as_deref(), (!is_empty).then_some("2"), "{resolved}: old data is not restored");
+        assert_eq!(
+            log.as_deref(),
+            (!is_empty).then_some("2"),
+            "{resolved}: old data is not restored"
+        );
         let names = std::fs::read_dir(&fixture.setup.directory).expect("a directory").flatten();
         let mut names = names.map(|entry| entry.file_name().to_string_lossy().into_owned());
         assert!(names.all(|name| !name.contains(".labrys-")), "{resolved}: a copy is left");
@@ -355,31 +375,45 @@ fn an_external_process_is_left_running_after_a_kill() {
         let mut fixture = fixture(LONG_TIMEOUT_MS);
         let file = fixture.directory.path().join("pid").display().to_string();
         let start = format!("sleep 600 < /dev/null > /dev/null 2>&1 & echo $! > {file}");
-        // With `has_service_manager`, the command that looks up the PID also plays the role of a service manager: if the process is dead, it
-        // restarts it, without the agent's marker.
+        // With `has_service_manager`, the command that looks up the PID also plays the role of a
+        // service manager: if the process is dead, it restarts it, without the agent's marker.
         let supervise = format!(
-            "exec 9> {file}.lock; flock 9; grep -q '^State:.[RSDT]' /proc/$(cat {file})/status || env -u {} sh -c '{start}' 9>&-; ",
+            "exec 9> {file}.lock; flock 9; grep -q '^State:.[RSDT]' /proc/$(cat {file})/status || \
+             env -u {} sh -c '{start}' 9>&-; ",
             crate::agent::AGENT_MARKER
         );
         let pid = format!("{}cat {file}", if has_service_manager { &*supervise } else { "" });
         fixture.setup.process = Some(RunningProcess { pid, restart: Some(start) });
         let session = fixture.session();
         let first = session.host.start_daemon(&fixture.sleeper()).expect("started");
-        let spec = labrys_host::DaemonSpec { network: Some(Default::default()), ..fixture.sleeper() };
+        let spec =
+            labrys_host::DaemonSpec { network: Some(Default::default()), ..fixture.sleeper() };
         let daemons = [("n1".to_owned(), spec)].into();
         faults(&session, Request::SetDaemons { daemons }).expect("the specifications are accepted");
         let resolved = Fault::Kill { target: vec!["n1".to_owned()] };
         let applied = faults(&session, Request::Apply { fault_id: 1, resolved }).expect("applied");
         let [report] = &applied[..] else { panic!("{applied:?}") };
         let is_already_running = |effect: &Effect| matches!(effect, Effect::AlreadyRunning { .. });
-        let is_started = report.evidence.details.iter().any(|seen| is_already_running(&seen.effect));
-        assert_eq!((report.evidence.took_effect, is_started), (true, has_service_manager), "{report:?}");
-        assert_eq!(session.host.process_state(first).expect("the query succeeds"), ProcessState::Gone);
+        let is_started =
+            report.evidence.details.iter().any(|seen| is_already_running(&seen.effect));
+        assert_eq!(
+            (report.evidence.took_effect, is_started),
+            (true, has_service_manager),
+            "{report:?}"
+        );
+        assert_eq!(
+            session.host.process_state(first).expect("the query succeeds"),
+            ProcessState::Gone
+        );
         let report = fixture.agent.end("the test is over", false);
         assert!(report.left.is_empty() && report.ended.is_empty(), "{report:?}");
-        let second = session.host.daemon().expect("the query succeeds").expect("the process is running");
+        let second =
+            session.host.daemon().expect("the query succeeds").expect("the process is running");
         assert_ne!(second, first);
-        assert_eq!(session.host.process_state(second).expect("the query succeeds"), ProcessState::Running);
+        assert_eq!(
+            session.host.process_state(second).expect("the query succeeds"),
+            ProcessState::Running
+        );
         session.host.signal(second, Signal::Kill).expect("killed");
     }
 }

@@ -1,10 +1,11 @@
 //! Lets clients connect to machines behind an ssh jump host.
 //!
-//! Port forwarding is not enough, because a client can be any program, and may learn addresses from the
-//! cluster, as with a redirect or Redis Sentinel. Instead, every `connect` of this process and its children
-//! is intercepted, which needs neither root nor namespaces. A connection to such a machine is first opened
-//! through [ssh](proxy). If that fails, so does the call, and the client knows that it has sent nothing.
-//! Otherwise the client's socket is connected to a relay on loopback.
+//! Port forwarding is not enough, because a client can be any program, and may learn addresses from
+//! the cluster, as with a redirect or Redis Sentinel. Instead, every `connect` of this process and
+//! its children is intercepted, which needs neither root nor namespaces. A connection to such a
+//! machine is first opened through [ssh](proxy). If that fails, so does the call, and the client
+//! knows that it has sent nothing. Otherwise the client's socket is connected to a relay on
+//! loopback.
 
 mod proxy;
 
@@ -53,8 +54,9 @@ pub fn broken_tunnels() -> Vec<MachineOutage> {
     outages
 }
 
-/// Sends the TCP connections to machines behind jump hosts through ssh. That applies to this thread, and to the threads and programs that it
-/// starts from now on. Their calls of `connect` then block for a round trip. Returns whether there are such machines.
+/// Sends the TCP connections to machines behind jump hosts through ssh. That applies to this
+/// thread, and to the threads and programs that it starts from now on. Their calls of `connect`
+/// then block for a round trip. Returns whether there are such machines.
 pub fn route_through_jump_hosts(inventory: &Inventory) -> Result<bool> {
     let relay = Relay::default();
     for machine in &inventory.machines {
@@ -83,7 +85,10 @@ pub fn route_through_jump_hosts(inventory: &Inventory) -> Result<bool> {
     });
     let listener =
         nix::sys::prctl::set_no_new_privs().and_then(|()| seccomp::intercept(&[libc::SYS_connect]));
-    sender.send(listener.context("clients behind a jump host need seccomp and Linux 5.6 on this machine. Or run Labrys on the jump host")?)?;
+    sender.send(listener.context(
+        "clients behind a jump host need seccomp and Linux 5.6 on this machine. Or run Labrys on \
+         the jump host",
+    )?)?;
     Ok(true)
 }
 
@@ -106,8 +111,8 @@ impl Relay {
 
     /// Handles an intercepted `connect`. Returns `false` if it needs no tunnel.
     fn connect(&self, call: &libc::seccomp_notif) -> io::Result<bool> {
-        // Fail the call if its address cannot be read. Letting it through could reach an unrelated local
-        // machine with the same private address.
+        // Fail the call if its address cannot be read. Letting it through could reach an unrelated
+        // local machine with the same private address.
         let memory = File::open(format!("/proc/{}/mem", call.pid)).inspect_err(
             |error| tracing::warn!(%error, "a jump host needs the right to trace process {}", call.pid),
         )?;
@@ -115,7 +120,9 @@ impl Relay {
         let machine = target.ip().to_canonical();
         let Some(tunnel) = lock(&TUNNELS).get(&machine).cloned() else { return Ok(false) };
         let socket = TcpStream::from(socket_of(call)?);
-        if rustix::net::sockopt::socket_type(&socket)? != SocketType::STREAM || socket.peer_addr().is_ok() {
+        if rustix::net::sockopt::socket_type(&socket)? != SocketType::STREAM
+            || socket.peer_addr().is_ok()
+        {
             return Ok(false);
         }
         let remote = tunnel.connect(SocketAddr::new(machine, target.port()))?;
@@ -135,7 +142,9 @@ impl Relay {
         let mut listeners = lock(&self.listeners);
         let listener = match listeners.entry(loopback) {
             std::collections::btree_map::Entry::Occupied(known) => known.into_mut(),
-            std::collections::btree_map::Entry::Vacant(new) => new.insert(TcpListener::bind((loopback, 0))?),
+            std::collections::btree_map::Entry::Vacant(new) => {
+                new.insert(TcpListener::bind((loopback, 0))?)
+            }
         };
         match rustix::net::connect(socket, &listener.local_addr()?) {
             Ok(()) | Err(Errno::INPROGRESS) => {}
@@ -155,7 +164,8 @@ impl Relay {
 fn relay(from: OwnedFd, to: OwnedFd) -> io::Result<()> {
     let copy = move || {
         let (mut from, mut to) = (TcpStream::from(from), TcpStream::from(to));
-        let how = if io::copy(&mut from, &mut to).is_ok() { Shutdown::Write } else { Shutdown::Both };
+        let how =
+            if io::copy(&mut from, &mut to).is_ok() { Shutdown::Write } else { Shutdown::Both };
         // The other direction may have ended it.
         let _ = rustix::net::shutdown(&to, how);
     };
@@ -169,7 +179,8 @@ struct Tunnel {
     routes: Vec<Route>,
     /// The index of the first route that worked.
     chosen: OnceLock<usize>,
-    /// The ports that have not answered. Until they do, connections fail at once, so that a partition blocks no thread.
+    /// The ports that have not answered. Until they do, connections fail at once, so that a
+    /// partition blocks no thread.
     silent: Mutex<BTreeSet<u16>>,
 }
 
@@ -212,7 +223,8 @@ impl Tunnel {
     }
 }
 
-/// Reads the address of a call from the caller's memory (ip(7), ipv6(7)). Returns `None` for other families.
+/// Reads the address of a call from the caller's memory (ip(7), ipv6(7)). Returns `None` for other
+/// families.
 fn target_of(call: &libc::seccomp_notif, memory: &File) -> Option<SocketAddr> {
     let [_, pointer, length, ..] = call.data.args;
     let mut bytes = vec![0; size_of::<libc::sockaddr_in6>().min(length as usize)];
@@ -230,7 +242,9 @@ fn target_of(call: &libc::seccomp_notif, memory: &File) -> Option<SocketAddr> {
 /// Duplicates the socket of a call, which any thread of its process may have made.
 fn socket_of(call: &libc::seccomp_notif) -> io::Result<OwnedFd> {
     let status = std::fs::read_to_string(format!("/proc/{}/status", call.pid))?;
-    let pid = status.lines().find_map(|line| Pid::from_raw(line.strip_prefix("Tgid:")?.trim().parse().ok()?));
+    let pid = status
+        .lines()
+        .find_map(|line| Pid::from_raw(line.strip_prefix("Tgid:")?.trim().parse().ok()?));
     let process = pidfd_open(pid.ok_or(Errno::SRCH)?, PidfdFlags::empty())?;
     Ok(pidfd_getfd(process, call.data.args[0] as i32, PidfdGetfdFlags::empty())?)
 }

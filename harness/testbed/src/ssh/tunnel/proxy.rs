@@ -22,35 +22,50 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 /// With our [`options`], ssh gives up on a silent server after this time.
 const NOTICE_TIME: Duration = Duration::from_secs(6);
 
-/// Pause between probes of ssh or of a silent port. It trades wasted probes against noticing a change late.
+/// Pause between probes of ssh or of a silent port. It trades wasted probes against noticing a
+/// change late.
 pub(super) const RETRY_DELAY: Duration = Duration::from_millis(200);
 
 /// A machine from which connections are made.
 pub(super) struct Route {
     arguments: Vec<String>,
-    /// The SOCKS socket of the ssh process. It is unlinked, so nothing else can use it and no file is left
-    /// behind.
+    /// The SOCKS socket of the ssh process. It is unlinked, so nothing else can use it and no file
+    /// is left behind.
     socket: Mutex<Option<OwnedFd>>,
-    /// For each time that ssh exited or stalled, the earliest moment at which that may have happened.
+    /// For each time that ssh exited or stalled, the earliest moment at which that may have
+    /// happened.
     pub breaks: Arc<Mutex<Vec<Instant>>>,
 }
 
-/// Returns the routes to a machine for which the user's ssh configuration has `ProxyJump` or `ProxyCommand`.
+/// Returns the routes to a machine for which the user's ssh configuration has `ProxyJump` or
+/// `ProxyCommand`.
 ///
-/// The jump host comes first, because NAT may apply only to connections from outside. The machine itself comes next, because the jump host
-/// may be allowed nothing but ssh. A direct connection is never tried: a private address may be somebody else's here.
+/// The jump host comes first, because NAT may apply only to connections from outside. The machine
+/// itself comes next, because the jump host may be allowed nothing but ssh. A direct connection is
+/// never tried: a private address may be somebody else's here.
 pub(super) fn routes(login: &Login) -> Vec<Route> {
     // An attached cluster needs no ssh.
-    let Ok(output) =
-        Command::new(SSH).arg("-G").args(options(login)).arg(&login.target).stdin(Stdio::null()).output()
+    let Ok(output) = Command::new(SSH)
+        .arg("-G")
+        .args(options(login))
+        .arg(&login.target)
+        .stdin(Stdio::null())
+        .output()
     else {
         return Vec::new();
     };
     let configuration = String::from_utf8_lossy(&output.stdout);
-    let value =
-        |key| configuration.lines().find_map(|line| line.strip_prefix(key)).filter(|value| *value != "none");
+    let value = |key| {
+        configuration
+            .lines()
+            .find_map(|line| line.strip_prefix(key))
+            .filter(|value| *value != "none")
+    };
     let route = |login: &Login, rest: &[&str]| Route {
-        arguments: options(login).into_iter().chain(rest.iter().map(|word| (*word).to_owned())).collect(),
+        arguments: options(login)
+            .into_iter()
+            .chain(rest.iter().map(|word| (*word).to_owned()))
+            .collect(),
         socket: Mutex::default(),
         breaks: Arc::default(),
     };
@@ -94,13 +109,17 @@ impl Route {
         ssh.args(["-N", "-o", "ExitOnForwardFailure=no", "-o", "LogLevel=ERROR", "-D"])
             .arg(&path)
             .args(&self.arguments);
-        let keeper =
-            std::thread::Builder::new().spawn(move || match end_with_this_thread(&mut ssh).output() {
+        let keeper = std::thread::Builder::new().spawn(move || {
+            match end_with_this_thread(&mut ssh).output() {
                 Ok(output) => {
-                    tracing::warn!("a tunnel has ended: {}", String::from_utf8_lossy(&output.stderr).trim())
+                    tracing::warn!(
+                        "a tunnel has ended: {}",
+                        String::from_utf8_lossy(&output.stderr).trim()
+                    )
                 }
                 Err(error) => tracing::warn!(%error, "cannot start a tunnel"),
-            })?;
+            }
+        })?;
         eventually(CONNECT_TIMEOUT, || keeper.is_finished() || UnixStream::connect(&path).is_ok());
         let socket = rustix::fs::open(&path, OFlags::PATH | OFlags::CLOEXEC, Mode::empty())
             .map_err(|_| Errno::HOSTUNREACH)?;

@@ -2,12 +2,13 @@
 //!
 //! # Timelines
 //!
-//! A *kind* is an entry of `--nemesis`, such as `kill:leader`. As in Jepsen's combined nemesis packages, each kind has its own timeline.
-//! The timeline alternates between *windows*, in which the kind is active, and *rests*, in which it is not. A window contains either one
-//! fault or a *sequence*: several coordinated faults, called its steps.
+//! A *kind* is an entry of `--nemesis`, such as `kill:leader`. As in Jepsen's combined nemesis
+//! packages, each kind has its own timeline. The timeline alternates between *windows*, in which
+//! the kind is active, and *rests*, in which it is not. A window contains either one fault or a
+//! *sequence*: several coordinated faults, called its steps.
 //!
-//! The windows of different kinds overlap freely. Each kind has its own random number generator, so adding a kind does not change the
-//! faults of the other kinds.
+//! The windows of different kinds overlap freely. Each kind has its own random number generator, so
+//! adding a kind does not change the faults of the other kinds.
 //!
 //! # Timing
 //!
@@ -16,25 +17,30 @@
 //! - uniformly, around a configured interval;
 //! - log-uniformly ("any scale"), around the cluster's failover time.
 //!
-//! Log-uniform timing produces many faults, so kinds with this timing take turns. The run is divided into *turns*, and about
-//! three random kinds are active in each turn. A run then covers many combinations, and the nemesis can keep up. With
-//! this timing, adding a kind makes the other kinds active less often.
+//! Log-uniform timing produces many faults, so kinds with this timing take turns. The run is
+//! divided into *turns*, and about three random kinds are active in each turn. A run then covers
+//! many combinations, and the nemesis can keep up. With this timing, adding a kind makes the other
+//! kinds active less often.
 //!
 //! # Fault-free periods
 //!
-//! No fault is active in the *fault-free periods*: at the start of the run, at its end, and at regular times in between. The stretches
-//! between them are *fault periods*. The system must recover by itself in a fault-free period, so these periods reveal a stuck cluster.
-//! If there are final kinds, the [episodes](super::episodes) decide these periods.
+//! No fault is active in the *fault-free periods*: at the start of the run, at its end, and at
+//! regular times in between. The stretches between them are *fault periods*. The system must
+//! recover by itself in a fault-free period, so these periods reveal a stuck cluster. If there are
+//! final kinds, the [episodes](super::episodes) decide these periods.
 //!
 //! # Outage budget
 //!
-//! An *outage budget* ([`super::outage`]) limits the time during which faults leave the cluster without a majority or a leader.
+//! An *outage budget* ([`super::outage`]) limits the time during which faults leave the cluster
+//! without a majority or a leader.
 //!
-//! Without a budget, every kind that the cluster size allows gets at least one fault, provided that [`MINIMUM_INTERVAL_MS`](super::MINIMUM_INTERVAL_MS) fits between
-//! the fault-free periods. [`Plan::left_out`] tells why a kind got no fault.
+//! Without a budget, every kind that the cluster size allows gets at least one fault, provided that
+//! [`MINIMUM_INTERVAL_MS`](super::MINIMUM_INTERVAL_MS) fits between the fault-free periods.
+//! [`Plan::left_out`] tells why a kind got no fault.
 //!
-//! With a budget, kinds do affect each other, and sequences are *exclusive*: while a sequence runs, no other fault takes a node down.
-//! Sequences with log-uniform timing are then scheduled one after another by [`rotation`].
+//! With a budget, kinds do affect each other, and sequences are *exclusive*: while a sequence runs,
+//! no other fault takes a node down. Sequences with log-uniform timing are then scheduled one after
+//! another by [`rotation`].
 //!
 //! # Cost
 //!
@@ -66,10 +72,12 @@ pub struct Plan {
 }
 
 impl Plan {
-    /// Removes the kinds that need one of these families. All other faults keep their times and ids.
+    /// Removes the kinds that need one of these families. All other faults keep their times and
+    /// ids.
     pub fn leave_out(&mut self, unavailable: &[Family]) {
-        let planned =
-            std::mem::take(&mut self.schedule.faults).into_iter().zip(std::mem::take(&mut self.kinds));
+        let planned = std::mem::take(&mut self.schedule.faults)
+            .into_iter()
+            .zip(std::mem::take(&mut self.kinds));
         for (fault, kind) in planned {
             if !unavailable.iter().any(|family| kind.needs(*family)) {
                 self.schedule.faults.push(fault);
@@ -97,12 +105,16 @@ impl fmt::Display for LeftOut {
             LeftOut::TooFewNodes => "the cluster is too small for one",
             LeftOut::Unavailable => "this machine cannot inject it. See `labrys doctor`",
             LeftOut::TooLittleTime => "the time limit is too short for one",
-            LeftOut::OutageBudget => "the key `outage-budget` leaves no room for one. Use a longer --time-limit, or give it an interval, as in `kill=2s`",
+            LeftOut::OutageBudget => {
+                "the key `outage-budget` leaves no room for one. Use a longer --time-limit, or \
+                 give it an interval, as in `kill=2s`"
+            }
         })
     }
 }
 
-/// Plans the faults of a run. There are none if there are no kinds, no nodes, or no time between the fault-free periods.
+/// Plans the faults of a run. There are none if there are no kinds, no nodes, or no time between
+/// the fault-free periods.
 pub fn plan(seed: Seed, config: &PlanConfig) -> Plan {
     let mut faults = Vec::new();
     let mut kinds = Vec::new();
@@ -112,14 +124,16 @@ pub fn plan(seed: Seed, config: &PlanConfig) -> Plan {
         faults.push(Scheduled { id, ..fault });
         kinds.push(config.kinds[position].clone());
     }
-    let missing = config.kinds.iter().filter(|kind| kind.family().is_some() && !kinds.contains(kind));
+    let missing =
+        config.kinds.iter().filter(|kind| kind.family().is_some() && !kinds.contains(kind));
     let left_out = missing.map(|kind| (kind.clone(), why_left_out(kind, seed, config))).collect();
     Plan { schedule: Schedule { faults }, kinds, left_out, closing_ms }
 }
 
 fn why_left_out(kind: &FaultKind, seed: Seed, config: &PlanConfig) -> LeftOut {
     let window = config.window(kind, config.times(kind).typical_ms());
-    let without_limit = PlanConfig { kinds: vec![kind.clone()], outage_percent: NO_LIMIT, ..config.clone() };
+    let without_limit =
+        PlanConfig { kinds: vec![kind.clone()], outage_percent: NO_LIMIT, ..config.clone() };
     if kind.generate(&mut seed.rng(), window).is_empty() {
         LeftOut::TooFewNodes
     } else if plan_kinds(seed, &without_limit).0.is_empty() {
@@ -129,11 +143,15 @@ fn why_left_out(kind: &FaultKind, seed: Seed, config: &PlanConfig) -> LeftOut {
     }
 }
 
-/// Returns the faults of all kinds in time order, each with the index of its kind, and [`Plan::closing_ms`]. The faults have no ids yet.
+/// Returns the faults of all kinds in time order, each with the index of its kind, and
+/// [`Plan::closing_ms`]. The faults have no ids yet.
 fn plan_kinds(seed: Seed, config: &PlanConfig) -> (Vec<(usize, Scheduled)>, Option<u64>) {
     let seed = seed.fork("plan");
-    let kinds =
-        config.kinds.iter().enumerate().filter(|(position, kind)| !config.kinds[..*position].contains(kind));
+    let kinds = config
+        .kinds
+        .iter()
+        .enumerate()
+        .filter(|(position, kind)| !config.kinds[..*position].contains(kind));
     let (finals, kinds): (Vec<_>, Vec<_>) = kinds.partition(|(_, kind)| kind.is_final());
     let Episodes { mut faults, last_ms, others: ref config } =
         episodes(&finals, seed.fork("episodes"), config);

@@ -26,9 +26,11 @@ fn config(names: &str, interval_ms: u64, time_limit_ms: u64) -> PlanConfig {
 fn a_run_of_thirty_seconds_has_several_faults_of_each_kind_on_every_seed() {
     // 5 s is the default of `labrys test`. The harness tests its own defaults.
     for (seed, interval_ms) in (0..200).flat_map(|seed| [(seed, 3_000), (seed, 5_000)]) {
-        let schedule = schedule_of(Seed(seed), &config("partition,pause,kill", interval_ms, 30_000));
+        let schedule =
+            schedule_of(Seed(seed), &config("partition,pause,kill", interval_ms, 30_000));
         for family in ["partition", "pause", "kill"] {
-            let count = schedule.faults.iter().filter(|f| f.fault.family().name() == family).count();
+            let count =
+                schedule.faults.iter().filter(|f| f.fault.family().name() == family).count();
             assert!(count >= 2, "seed {seed}: {count} of {family}: {schedule:?}");
         }
     }
@@ -49,7 +51,8 @@ fn log_uniform_durations_span_all_scales_unless_a_kind_has_an_interval() {
     let shares = [30..100, 100..300, 300..1_000, 1_000..3_001]
         .map(|range| kills.iter().filter(|ms| range.contains(&**ms)).count() * 100 / kills.len());
     // There is a single fault period, so almost no fault is shortened.
-    // Half of the faults are spread evenly over the scales, and the others last several failover times.
+    // Half of the faults are spread evenly over the scales, and the others last several failover
+    // times.
     let are_as_drawn =
         shares.iter().zip([13, 12, 29, 46]).all(|(share, expected)| share.abs_diff(expected) <= 5);
     assert!(kills.len() > 200 && are_as_drawn, "{shares:?}");
@@ -58,11 +61,17 @@ fn log_uniform_durations_span_all_scales_unless_a_kind_has_an_interval() {
 
 #[test]
 fn many_kinds_take_turns_at_the_fault_rate_of_three() {
-    let faults =
-        |names| schedule_of(Seed(5), &PlanConfig { failover_ms: 300, ..config(names, 0, 600_000) }).faults;
+    let faults = |names| {
+        schedule_of(Seed(5), &PlanConfig { failover_ms: 300, ..config(names, 0, 600_000) }).faults
+    };
     let few = faults("kill,pause,partition");
     let many = faults("kill,pause,partition,clock,disk,network,power-cut,membership,resource");
-    assert!((85..115).contains(&(many.len() * 100 / few.len())), "{} and {}", many.len(), few.len());
+    assert!(
+        (85..115).contains(&(many.len() * 100 / few.len())),
+        "{} and {}",
+        many.len(),
+        few.len()
+    );
     let episodes = many.chunk_by(|one, next| one.at_ms / 3_000 == next.at_ms / 3_000);
     let combinations: BTreeSet<BTreeSet<Family>> =
         episodes.map(|faults| faults.iter().map(|fault| fault.fault.family()).collect()).collect();
@@ -71,12 +80,14 @@ fn many_kinds_take_turns_at_the_fault_rate_of_three() {
 
 #[test]
 fn nearly_every_run_has_each_sequence_despite_the_budget() {
-    let names = "pause-partitioned,kill-election,power-cut-staggered,power-cut-syncing,power-cut-loop,clock-partitioned,\
-                 membership-partitioned,partition:leader,kill:leader";
+    let names = "pause-partitioned,kill-election,power-cut-staggered,power-cut-syncing,\
+                 power-cut-loop,clock-partitioned,membership-partitioned,partition:leader,\
+                 kill:leader";
     let config = PlanConfig { failover_ms: 300, outage_percent: 30, ..config(names, 0, 30_000) };
     let missing = (0..50).flat_map(|seed| kinds_without_faults(Seed(seed), &config));
     let missing: Vec<_> = missing.filter(|(kind, _)| kind.is_sequence()).collect();
-    // Allow 4 of 400 (50 seeds, 8 sequence kinds) to be missing: single faults can spend the budget that a sequence relied on.
+    // Allow 4 of 400 (50 seeds, 8 sequence kinds) to be missing: single faults can spend the budget
+    // that a sequence relied on.
     assert!(missing.len() <= 4, "{missing:?}");
 }
 
@@ -84,21 +95,31 @@ fn nearly_every_run_has_each_sequence_despite_the_budget() {
 fn a_tight_budget_makes_sequences_rare_and_not_short() {
     let lengths_ms = |outage_percent| -> Vec<u64> {
         let config = config("power-cut-staggered", 0, 600_000);
-        let faults = schedule_of(Seed(1), &PlanConfig { failover_ms: 300, outage_percent, ..config }).faults;
+        let faults =
+            schedule_of(Seed(1), &PlanConfig { failover_ms: 300, outage_percent, ..config }).faults;
         let sequences = faults.chunk_by(|one, next| one.sequence_at_ms == next.sequence_at_ms);
-        sequences.map(|steps| steps.iter().map(ends_ms).fold(0, u64::max) - steps[0].at_ms).collect()
+        sequences
+            .map(|steps| steps.iter().map(ends_ms).fold(0, u64::max) - steps[0].at_ms)
+            .collect()
     };
     let tight = lengths_ms(5);
     let loose = lengths_ms(30);
-    assert!(tight.len() > 10 && 2 * tight.len() < loose.len(), "{} and {}", tight.len(), loose.len());
+    assert!(
+        tight.len() > 10 && 2 * tight.len() < loose.len(),
+        "{} and {}",
+        tight.len(),
+        loose.len()
+    );
     assert_eq!(tight, loose[..tight.len()]);
 }
 
 #[test]
 fn neither_a_cheap_kind_nor_short_fault_periods_starve_a_sequence() {
     let count = |config: &PlanConfig, family| {
-        let faults =
-            schedule_of(Seed(1), config).faults.into_iter().filter(|fault| fault.fault.family() == family);
+        let faults = schedule_of(Seed(1), config)
+            .faults
+            .into_iter()
+            .filter(|fault| fault.fault.family() == family);
         faults.map(|fault| fault.sequence_at_ms).collect::<BTreeSet<_>>().len()
     };
     let both = config("kill-election,pause-partitioned", 0, 600_000);
@@ -106,7 +127,8 @@ fn neither_a_cheap_kind_nor_short_fault_periods_starve_a_sequence() {
     let costly = count(&both, Family::Kill);
     let cheap = count(&both, Family::Pause);
     assert!(costly > 10 && 4 * costly > cheap, "{costly} and {cheap}");
-    let short = PlanConfig { outage_percent: 30, fault_period_ms: 1_800, fault_free_ms: 900, ..both };
+    let short =
+        PlanConfig { outage_percent: 30, fault_period_ms: 1_800, fault_free_ms: 900, ..both };
     assert!(count(&short, Family::Pause) > 30, "{}", count(&short, Family::Pause));
     let tiny = PlanConfig { fault_period_ms: 1, ..short };
     assert_eq!(
@@ -144,7 +166,10 @@ fn a_sequence_is_repeated_and_always_complete() {
     let config = config("pause-partitioned", 4_000, 60_000);
     let faults = schedule_of(Seed(3), &config).faults;
     let active_faults_at = |at_ms: u64| {
-        faults.iter().filter(|fault| (fault.at_ms..fault.at_ms + fault.duration_ms).contains(&at_ms)).count()
+        faults
+            .iter()
+            .filter(|fault| (fault.at_ms..fault.at_ms + fault.duration_ms).contains(&at_ms))
+            .count()
     };
     let counts: Vec<usize> = (0..60_000).step_by(10).map(active_faults_at).collect();
     let sequences = counts.windows(2).filter(|pair| pair[0] == 0 && pair[1] > 0).count();
@@ -168,7 +193,9 @@ fn without_kinds_nodes_or_time_the_plan_is_empty() {
 
 #[test]
 fn every_possible_kind_has_a_fault_even_in_a_short_run() {
-    for (seed, time_limit_ms) in (0..200).flat_map(|seed| [(seed, 40), (seed, 1_000), (seed, 5_000)]) {
+    for (seed, time_limit_ms) in
+        (0..200).flat_map(|seed| [(seed, 40), (seed, 1_000), (seed, 5_000)])
+    {
         let config = config("partition,pause,kill", 5_000, time_limit_ms);
         let faults = schedule_of(Seed(seed), &config).faults;
         for family in ["partition", "pause", "kill"] {
@@ -183,13 +210,16 @@ fn every_possible_kind_has_a_fault_even_in_a_short_run() {
 #[test]
 fn a_kind_without_faults_is_named_with_the_reason() {
     let one_node = PlanConfig { node_count: 1, ..config("partition,kill", 1_000, 60_000) };
-    let without_outages = PlanConfig { outage_percent: 0, ..config("kill:all,pause:one", 1_000, 60_000) };
+    let without_outages =
+        PlanConfig { outage_percent: 0, ..config("kill:all,pause:one", 1_000, 60_000) };
     for (config, missing, reason) in [
         (one_node, "partition", "cluster is too small"),
         (config("none,kill", 1_000, 10), "kill", "time limit is too short"),
         (without_outages, "kill", "the key `outage-budget` leaves no room"),
     ] {
-        let [(kind, why)] = &kinds_without_faults(Seed(1), &config)[..] else { panic!("{config:?}") };
+        let [(kind, why)] = &kinds_without_faults(Seed(1), &config)[..] else {
+            panic!("{config:?}")
+        };
         assert!(kind.name() == missing && why.to_string().contains(reason), "{kind}: {why}");
     }
 }
@@ -201,7 +231,10 @@ fn adding_a_kind_does_not_change_the_other_faults() {
     let kills = together.faults.into_iter().filter(|fault| fault.fault.family().name() == "kill");
     assert!(alone.faults.len() > 5);
     let strip = |fault: Scheduled| Scheduled { id: 0, ..fault };
-    assert_eq!(alone.faults.into_iter().map(strip).collect::<Vec<_>>(), kills.map(strip).collect::<Vec<_>>());
+    assert_eq!(
+        alone.faults.into_iter().map(strip).collect::<Vec<_>>(),
+        kills.map(strip).collect::<Vec<_>>()
+    );
 }
 
 #[test]
@@ -211,7 +244,10 @@ fn empty_fault_free_periods_and_extreme_values_are_accepted() {
     let huge = PlanConfig { interval_ms: u64::MAX, ..config("kill", 1, u64::MAX) };
     assert!(schedule_of(Seed(1), &huge).faults.len() <= 1);
     let dense = schedule_of(Seed(1), &config("kill", 0, u64::MAX));
-    assert!(dense.faults.len() > MAXIMUM_STEPS_PER_KIND / 2 && dense.faults.len() <= MAXIMUM_STEPS_PER_KIND);
+    assert!(
+        dense.faults.len() > MAXIMUM_STEPS_PER_KIND / 2
+            && dense.faults.len() <= MAXIMUM_STEPS_PER_KIND
+    );
 }
 
 prop_compose! {
@@ -237,10 +273,11 @@ prop_compose! {
 
 /// An independent definition of the fault periods, to check the planner's arithmetic.
 fn is_in_fault_period(config: &PlanConfig, time_ms: u64) -> bool {
-    let in_run =
-        time_ms >= config.fault_free_start_ms && time_ms + config.fault_free_end_ms < config.time_limit_ms;
+    let in_run = time_ms >= config.fault_free_start_ms
+        && time_ms + config.fault_free_end_ms < config.time_limit_ms;
     let in_fault_period = config.fault_period_ms == 0
-        || time_ms.wrapping_sub(config.fault_free_start_ms) % (config.fault_period_ms + config.fault_free_ms)
+        || time_ms.wrapping_sub(config.fault_free_start_ms)
+            % (config.fault_period_ms + config.fault_free_ms)
             < config.fault_period_ms;
     in_run && in_fault_period
 }
@@ -290,13 +327,19 @@ fn each_episode_ends_with_one_damage_and_a_restart_apart_from_all_other_faults()
                 Seed(seed),
                 &PlanConfig { node_count, failover_ms: 1_000, outage_percent: 10, ..unlimited },
             );
-            let planned: Vec<_> = plan.kinds.iter().map(FaultKind::name).zip(&plan.schedule.faults).collect();
+            let planned: Vec<_> =
+                plan.kinds.iter().map(FaultKind::name).zip(&plan.schedule.faults).collect();
             let episodes: Vec<_> = planned.split_inclusive(|(name, _)| *name == "kill").collect();
             assert!(episodes.len() >= min_episodes, "{plan:?}");
-            let precedes =
-                |one: &Scheduled, other: &Scheduled| one.at_ms + one.duration_ms + 300 <= other.at_ms;
-            for (episode, expected) in episodes.iter().zip(["disk-full", "disk-errors"].iter().cycle()) {
-                let [others @ .., (name, damage), ("kill", restart)] = episode else { panic!("{plan:?}") };
+            let precedes = |one: &Scheduled, other: &Scheduled| {
+                one.at_ms + one.duration_ms + 300 <= other.at_ms
+            };
+            for (episode, expected) in
+                episodes.iter().zip(["disk-full", "disk-errors"].iter().cycle())
+            {
+                let [others @ .., (name, damage), ("kill", restart)] = episode else {
+                    panic!("{plan:?}")
+                };
                 assert_eq!(name, expected);
                 assert!(
                     precedes(damage, restart) && others.iter().all(|(_, it)| precedes(it, damage)),
@@ -318,7 +361,8 @@ fn most_random_faults_outlast_two_failovers() {
         outage_percent: 30,
         ..config("partition:leader,pause:one,kill:one", 500, 30_000)
     };
-    let faults: Vec<_> = (0..50).flat_map(|seed| plan(Seed(seed), &config).schedule.faults).collect();
+    let faults: Vec<_> =
+        (0..50).flat_map(|seed| plan(Seed(seed), &config).schedule.faults).collect();
     let long = faults.iter().filter(|fault| fault.duration_ms >= 1_000).count();
     assert!(2 * long > faults.len(), "{long} of {}", faults.len());
 }

@@ -12,10 +12,16 @@ fn a_restricted_engine_acts_only_on_its_node() {
     bench.apply(1, cut(&[(1, 2), (2, 1), (3, 2)]));
     let first = bench.host(1).address();
     let second = bench.host(2).address();
-    assert!(!bench.host(2).receives_from(first) && !bench.host(2).receives_from(bench.host(3).address()));
+    assert!(
+        !bench.host(2).receives_from(first)
+            && !bench.host(2).receives_from(bench.host(3).address())
+    );
     assert!(bench.host(1).receives_from(second), "only the engine of n1 cuts links to n1");
     bench.apply(2, pause(&[1, 2]));
-    assert_eq!(bench.states(), [ProcessState::Running, ProcessState::Stopped, ProcessState::Running]);
+    assert_eq!(
+        bench.states(),
+        [ProcessState::Running, ProcessState::Stopped, ProcessState::Running]
+    );
     bench.engine.undo_all().unwrap();
     bench.assert_clean();
 }

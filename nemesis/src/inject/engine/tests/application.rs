@@ -12,7 +12,8 @@ fn count(what: &str) -> CommandLine {
 }
 
 fn command(verify: bool, undo: bool) -> NodeCommand {
-    let verify = verify.then(|| Verify { command: count("show"), pointer: Some("/count".to_owned()) });
+    let verify =
+        verify.then(|| Verify { command: count("show"), pointer: Some("/count".to_owned()) });
     NodeCommand { run: count("up"), undo: undo.then(|| count("down")), verify }
 }
 
@@ -92,7 +93,10 @@ fn an_unknown_command_is_refused_before_anything_is_changed() {
     let mut bench = bench_with(command(true, true));
     let unknown = Fault::Application { target: nodes(&[2]), command: NodeCommandName::Compact };
     let failure = bench.refusal(0, unknown);
-    assert!(failure.contains("n2: apply: the system does not define the command `compact`"), "{failure}");
+    assert!(
+        failure.contains("n2: apply: the system does not define the command `compact`"),
+        "{failure}"
+    );
     assert_eq!(bench.outstanding(), Vec::<u64>::new());
 }
 
@@ -114,7 +118,10 @@ fn at_sync(action: &str) -> Failpoint {
 }
 
 fn failpoint_of(numbers: &[u8], action: &str) -> Fault<Nodes> {
-    Fault::Application { target: nodes(numbers), command: NodeCommandName::Failpoint(at_sync(action)) }
+    Fault::Application {
+        target: nodes(numbers),
+        command: NodeCommandName::Failpoint(at_sync(action)),
+    }
 }
 
 #[test]
@@ -150,10 +157,16 @@ fn a_daemon_that_exited_at_a_failpoint_is_restarted() {
     bench.host(2).pass("sync");
     let report = bench.undo(0);
     assert!(
-        matches!(effects(&report, "n2")[1..], [Effect::FailpointEnded { .. }, Effect::Restarted { .. }]),
+        matches!(
+            effects(&report, "n2")[1..],
+            [Effect::FailpointEnded { .. }, Effect::Restarted { .. }]
+        ),
         "{report:?}"
     );
-    assert!(matches!(effects(&report, "n1")[1..], [Effect::FailpointCleared { hits: 0, .. }]), "{report:?}");
+    assert!(
+        matches!(effects(&report, "n1")[1..], [Effect::FailpointCleared { hits: 0, .. }]),
+        "{report:?}"
+    );
     assert!(report.evidence.took_effect);
     bench.assert_clean();
 
@@ -226,8 +239,12 @@ fn a_paused_daemons_failpoint_is_cleared_after_it_resumes() {
 fn a_failpoint_is_refused_without_a_command_to_set_it_and_has_no_effect_on_a_stopped_node() {
     let mut bench = bench_with(command(true, true));
     let failure = bench.refusal(0, failpoint_of(&[2], "exit"));
-    assert!(failure.contains("n2: apply: the system does not define failpoint commands"), "{failure}");
-    let undrawn = Fault::Application { target: nodes(&[2]), command: NodeCommandName::AnyFailpoint };
+    assert!(
+        failure.contains("n2: apply: the system does not define failpoint commands"),
+        "{failure}"
+    );
+    let undrawn =
+        Fault::Application { target: nodes(&[2]), command: NodeCommandName::AnyFailpoint };
     let mut bench = bench_with_failpoints();
     assert!(bench.engine.apply(0, undrawn).is_err());
     bench.apply(1, Fault::Kill { target: nodes(&[1]) });

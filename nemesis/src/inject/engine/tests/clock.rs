@@ -16,7 +16,10 @@ fn a_slow_clock_loses_time_and_keeps_its_offset_when_the_fault_is_undone() {
     let report = bench.undo(0);
     let (lost_ms, rate) = bench.host(1).clock();
     assert!(lost_ms < 0 && rate == 1000, "{lost_ms} {rate}");
-    assert_eq!(effects(&report, "n1").last(), Some(&Effect::ClockRight { offset_us: lost_ms * 1000 }));
+    assert_eq!(
+        effects(&report, "n1").last(),
+        Some(&Effect::ClockRight { offset_us: lost_ms * 1000 })
+    );
     bench.assert_clean();
 }
 
@@ -34,7 +37,10 @@ fn a_clock_jump_happens_once_and_preserves_another_faults_rate() {
     bench.apply(2, clock_fault(&[1], ClockChange::DriftPercent(4)));
     assert_eq!(bench.host(1).clock().1, 0, "the freeze is the larger deviation");
     let report = bench.undo(0);
-    assert!(matches!(effects(&report, "n1").last(), Some(Effect::ClockStillWrong { .. })), "{report:?}");
+    assert!(
+        matches!(effects(&report, "n1").last(), Some(Effect::ClockStillWrong { .. })),
+        "{report:?}"
+    );
     assert_eq!(bench.host(1).clock().1, 1040);
     bench.undo(1);
     bench.undo(2);
@@ -46,7 +52,9 @@ fn a_clock_fault_has_no_effect_while_a_stronger_one_is_active() {
     let mut bench = bench(1);
     assert!(bench.apply(0, clock_fault(&[1], ClockChange::DriftPercent(80))).evidence.took_effect);
     let report = bench.apply(1, clock_fault(&[1], ClockChange::DriftPercent(5)));
-    let [Effect::ClockStillWrong { offset_us }] = effects(&report, "n1")[..] else { panic!("{report:?}") };
+    let [Effect::ClockStillWrong { offset_us }] = effects(&report, "n1")[..] else {
+        panic!("{report:?}")
+    };
     assert!(offset_us > 0 && !report.evidence.took_effect, "the offset is due to the first fault");
     assert!(!bench.undo(1).evidence.took_effect);
     assert_eq!(bench.host(1).clock().1, 1800);
@@ -77,7 +85,10 @@ fn a_clock_that_ignores_its_command_is_a_failure_and_not_evidence() {
         let mut bench = bench(1);
         bench.host(1).state().clock.ignores_commands = true;
         let text = bench.refusal(0, clock_fault(&[1], change));
-        assert!(text.contains("its clock gained") || text.contains("its clock jumped by 0 ns"), "{text}");
+        assert!(
+            text.contains("its clock gained") || text.contains("its clock jumped by 0 ns"),
+            "{text}"
+        );
         assert_eq!(bench.outstanding(), Vec::<u64>::new(), "the fault was rolled back");
     }
 }
@@ -91,7 +102,11 @@ fn a_clock_fault_on_a_killed_or_paused_process_has_no_effect_yet() {
     assert_eq!(effects(&report, "n1"), [Effect::ClockUnread]);
     assert_eq!(effects(&report, "n2"), [Effect::ClockUnread]);
     assert!(!report.evidence.took_effect);
-    assert_eq!(bench.host(1).requested_rate_permille(), 0, "the clock file is ready for the next process");
+    assert_eq!(
+        bench.host(1).requested_rate_permille(),
+        0,
+        "the clock file is ready for the next process"
+    );
     bench.undo(1);
     assert_eq!(bench.host(1).requested_rate_permille(), 1000);
     assert_eq!(bench.host(2).requested_rate_permille(), 1000);
@@ -103,7 +118,10 @@ fn a_daemon_whose_clock_cannot_be_controlled_is_refused_before_anything_is_chang
     let without_clock = DaemonSpec { clock: None, ..daemon_spec() };
     bench.engine.set_daemons(BTreeMap::from([("n2".to_owned(), without_clock)])).unwrap();
     let failure = bench.refusal(0, clock_fault(&[1, 2], ClockChange::Freeze));
-    assert!(failure.contains("n2: apply: the daemon was not started with a controllable clock"), "{failure}");
+    assert!(
+        failure.contains("n2: apply: the daemon was not started with a controllable clock"),
+        "{failure}"
+    );
     assert_eq!(bench.host(1).clock(), (0, 1000));
     assert_eq!(bench.outstanding(), Vec::<u64>::new());
 }
@@ -117,9 +135,12 @@ fn with_machine_clock(bench: Bench) -> Bench {
     Bench { engine, ..bench }
 }
 
-/// Returns the offset of n1's machine clock from the raw clock, its tick, and whether its time services run.
+/// Returns the offset of n1's machine clock from the raw clock, its tick, and whether its time
+/// services run.
 fn clock(bench: &Bench) -> (i64, i64, bool) {
-    bench.host(1).machine(|machine| (machine.offset_ns(), machine.tick_us, machine.running.len() == 2))
+    bench
+        .host(1)
+        .machine(|machine| (machine.offset_ns(), machine.tick_us, machine.running.len() == 2))
 }
 
 #[test]
@@ -161,7 +182,9 @@ fn faults_of_a_machine_clock_are_undone_from_the_journal_alone() {
 fn an_unsupported_or_overridden_machine_clock_fault_fails() {
     let mut bench = with_machine_clock(bench(1));
     let original = clock(&bench);
-    for change in [ClockChange::Freeze, ClockChange::DriftPercent(11), ClockChange::DriftPercent(-50)] {
+    for change in
+        [ClockChange::Freeze, ClockChange::DriftPercent(11), ClockChange::DriftPercent(-50)]
+    {
         let failure = bench.refusal(1, clock_fault(&[1], change));
         assert!(failure.contains("a machine's own clock can"), "{failure}");
     }
@@ -169,7 +192,8 @@ fn an_unsupported_or_overridden_machine_clock_fault_fails() {
     assert_eq!(bench.host(1).machine(|machine| machine.done.len()), 0);
     // The tick is set, but another service overrides it.
     bench.host(1).machine(|machine| machine.is_steered = true);
-    let failure = bench.engine.apply(1, clock_fault(&[1], ClockChange::DriftPercent(5))).unwrap_err();
+    let failure =
+        bench.engine.apply(1, clock_fault(&[1], ClockChange::DriftPercent(5))).unwrap_err();
     assert!(failure.to_string().contains("which is not 5 percent of that"), "{failure}");
     assert_eq!(failure.left_behind, [1; 0]);
 }

@@ -1,4 +1,5 @@
-//! Engine tests on fake hosts: single faults, overlaps and failures. The unit tests of the injectors share [`Bench`].
+//! Engine tests on fake hosts: single faults, overlaps and failures. The unit tests of the
+//! injectors share [`Bench`].
 
 mod agents;
 mod application;
@@ -38,7 +39,9 @@ fn engine_on(hosts: &[Arc<FakeHost>], path: &std::path::Path) -> Engine {
     let tag: RunTag = "test".parse().unwrap();
     let journal = Journal::open(path, &tag, &serde_json::json!({"kind": "fake"})).unwrap();
     let mut engine = Engine::new(tag, as_hosts(hosts), SHORT_TIMEOUTS, journal);
-    engine.set_daemons(hosts.iter().map(|host| (host.name().to_owned(), daemon_spec())).collect()).unwrap();
+    engine
+        .set_daemons(hosts.iter().map(|host| (host.name().to_owned(), daemon_spec())).collect())
+        .unwrap();
     engine
 }
 
@@ -109,7 +112,8 @@ pub(crate) fn kill(numbers: &[u8]) -> Fault<Nodes> {
 }
 
 pub(crate) fn cut(links: &[(u8, u8)]) -> Fault<Nodes> {
-    let links = links.iter().map(|(from, to)| Link { from: format!("n{from}"), to: format!("n{to}") });
+    let links =
+        links.iter().map(|(from, to)| Link { from: format!("n{from}"), to: format!("n{to}") });
     Fault::Partition(Cut {
         description: "some links".to_owned(),
         links: links.collect(),
@@ -196,7 +200,11 @@ fn a_paused_node_can_be_killed_and_restarted_during_the_pause() {
     bench.apply(0, pause(&[1]));
     assert!(bench.apply(1, kill(&[1])).evidence.took_effect);
     bench.undo(1);
-    assert_eq!(bench.states(), [ProcessState::Running], "the pause applied only to the killed process");
+    assert_eq!(
+        bench.states(),
+        [ProcessState::Running],
+        "the pause applied only to the killed process"
+    );
     // A pause of the new process is independent of the earlier pause.
     bench.apply(2, pause(&[1]));
     bench.undo(2);
@@ -287,9 +295,16 @@ fn a_fault_stays_active_and_journaled_until_its_undo_succeeds() {
     assert_eq!(failure.left_behind, [0]);
     let failure = bench.engine.undo_all().unwrap_err();
     assert_eq!(failure.left_behind, [0, 1]);
-    assert!(failure.to_string().contains("n2: verify undone: process 100 is still stopped"), "{failure}");
+    assert!(
+        failure.to_string().contains("n2: verify undone: process 100 is still stopped"),
+        "{failure}"
+    );
     assert_eq!(bench.outstanding(), [0, 1]);
-    assert_eq!(bench.host(3).filter_lines(), Vec::<String>::new(), "the other hosts are clean nevertheless");
+    assert_eq!(
+        bench.host(3).filter_lines(),
+        Vec::<String>::new(),
+        "the other hosts are clean nevertheless"
+    );
     bench.host(2).repair();
     assert_eq!(bench.engine.undo_all().unwrap().len(), 2);
     bench.assert_clean();
@@ -361,7 +376,11 @@ fn a_journal_that_fills_up_later_does_not_keep_faults_from_being_undone() {
     bench.apply(1, pause(&[1]));
     bench.engine.run.journal.lock().unwrap().replace_file_for_test(unwritable());
     let reports = bench.engine.undo_all().unwrap();
-    assert!(reports.iter().all(|report| report.failures.iter().any(|failure| failure.node == "journal")));
+    assert!(
+        reports
+            .iter()
+            .all(|report| report.failures.iter().any(|failure| failure.node == "journal"))
+    );
     assert!(bench.host(2).filter_lines().is_empty());
     assert_eq!(bench.states(), [ProcessState::Running, ProcessState::Running]);
 }
@@ -377,7 +396,8 @@ fn heal_needs_only_the_journal_and_is_idempotent() {
     assert!(refused.to_string().contains("in use by another process"), "{refused}");
     let bench = bench.healed();
     bench.assert_clean();
-    let touched = |bench: &Bench| bench.hosts.iter().map(|host| host.done().len()).collect::<Vec<_>>();
+    let touched =
+        |bench: &Bench| bench.hosts.iter().map(|host| host.done().len()).collect::<Vec<_>>();
     let before = touched(&bench);
     assert_eq!(touched(&bench.healed()), before);
 }
@@ -391,9 +411,14 @@ fn a_nemesis_that_died_between_intent_and_effect_or_between_effect_and_evidence_
             if was_done {
                 // Apply it with another engine, whose journal is discarded.
                 let elsewhere = tempfile::tempdir().unwrap();
-                engine_on(&bench.hosts, &elsewhere.path().join("lost")).apply(5, fault.clone()).unwrap();
+                engine_on(&bench.hosts, &elsewhere.path().join("lost"))
+                    .apply(5, fault.clone())
+                    .unwrap();
             }
-            bench.engine.append_to_journal(&Entry::Intent { fault_id: 5, resolved: fault }).unwrap();
+            bench
+                .engine
+                .append_to_journal(&Entry::Intent { fault_id: 5, resolved: fault })
+                .unwrap();
             bench.healed().assert_clean();
         }
     }

@@ -32,7 +32,10 @@ fn a_delay_is_refused_by_a_nemesis_without_a_packet_program() {
         let mut bench = bench(2);
         let late = Fault::Network { target: nodes(&[1]), fault };
         let failure = bench.engine.apply(0, late).unwrap_err();
-        assert!(failure.to_string().contains("n1, n2: apply: packets cannot be delayed here"), "{failure}");
+        assert!(
+            failure.to_string().contains("n1, n2: apply: packets cannot be delayed here"),
+            "{failure}"
+        );
         assert!(bench.host(1).filter_lines().is_empty() && bench.outstanding().is_empty());
     }
 }

@@ -26,8 +26,13 @@ fn any_action() -> impl Strategy<Value = Action> {
     let some_nodes = || proptest::sample::subsequence(vec![1_u8, 2, 3], 1..=3);
     let link = (1..=3_u8, 1..=3_u8).prop_filter("no link to itself", |(from, to)| from != to);
     let links = proptest::collection::btree_set(link, 1..5);
-    let what =
-        proptest::sample::select(vec!["iptables-restore", "iptables-save", "signal", "start", "write"]);
+    let what = proptest::sample::select(vec![
+        "iptables-restore",
+        "iptables-save",
+        "signal",
+        "start",
+        "write",
+    ]);
     prop_oneof![
         3 => links.prop_map(|links| Action::Apply(cut(&links.into_iter().collect::<Vec<_>>()))),
         3 => some_nodes().prop_map(|nodes| Action::Apply(pause(&nodes))),
@@ -41,10 +46,13 @@ fn any_action() -> impl Strategy<Value = Action> {
     ]
 }
 
-/// Asserts the invariant between actions: links, processes and clocks are exactly as the active faults require.
+/// Asserts the invariant between actions: links, processes and clocks are exactly as the active
+/// faults require.
 fn assert_hosts_match_the_active_faults(bench: &Bench) {
     let active: Vec<&ActiveFault> = bench.engine.active().collect();
-    for (receiver, host) in bench.hosts.iter().enumerate().map(|(at, host)| (format!("n{}", at + 1), host)) {
+    for (receiver, host) in
+        bench.hosts.iter().enumerate().map(|(at, host)| (format!("n{}", at + 1), host))
+    {
         for sender in &bench.hosts {
             let link = Link { from: sender.name().to_owned(), to: receiver.clone() };
             let is_cut = active.iter().any(|fault| match &fault.resolved {
@@ -62,14 +70,23 @@ fn assert_hosts_match_the_active_faults(bench: &Bench) {
             }
             _ => false,
         });
-        assert_eq!(host.requested_rate_permille() != 1000, has_a_wrong_clock, "{receiver} with {active:?}");
+        assert_eq!(
+            host.requested_rate_permille() != 1000,
+            has_a_wrong_clock,
+            "{receiver} with {active:?}"
+        );
         let state = host.daemon_state();
         let daemon = host.daemon().unwrap().unwrap();
         let stopped = Effect::ProcessStopped { process: daemon };
-        let holds_process = |fault: &ActiveFault| effects(&fault.report, &receiver).contains(&stopped);
+        let holds_process =
+            |fault: &ActiveFault| effects(&fault.report, &receiver).contains(&stopped);
         if state != ProcessState::Gone {
             let is_held = active.iter().any(|fault| holds_process(fault));
-            assert_eq!(state == ProcessState::Stopped, is_held, "{receiver} is {state:?} with {active:?}");
+            assert_eq!(
+                state == ProcessState::Stopped,
+                is_held,
+                "{receiver} is {state:?} with {active:?}"
+            );
         }
         let holds_node = |fault: &ActiveFault| matches!(&fault.resolved, Fault::Kill { target: nodes } if nodes.contains(&receiver));
         if active.iter().any(|fault| holds_node(fault)) {
@@ -108,8 +125,8 @@ proptest! {
                 bench.outstanding(),
                 bench.engine.active().map(|fault| fault.report.fault_id).collect::<Vec<_>>()
             );
-            // A failed step may leave a fault half undone. Remember such faults here, because a nemesis that takes over does not know
-            // about the failure.
+            // A failed step may leave a fault half undone. Remember such faults here, because a
+            // nemesis that takes over does not know about the failure.
             let half_done = bench.engine.active().filter(|fault| !fault.report.failures.is_empty());
             possibly_partial.extend(half_done.map(|fault| fault.report.fault_id));
             let is_fully_applied = bench.engine.active().all(|fault| !possibly_partial.contains(&fault.report.fault_id));

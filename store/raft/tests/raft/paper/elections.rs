@@ -80,7 +80,8 @@ fn a_request_that_is_refused_does_not_keep_a_follower_from_campaigning() {
         solo.receive(2, 1, vote(0, 0));
     }
     assert_eq!(solo.node.status().role, Role::Candidate);
-    // Reference: section 5.2 (Figure 2: "without receiving AppendEntries from current leader or granting vote")
+    // Reference: section 5.2 (Figure 2: "without receiving AppendEntries from current leader or
+    // granting vote")
 }
 
 #[test]
@@ -88,7 +89,9 @@ fn election_timeouts_are_random_and_within_their_bounds() {
     let mut timeouts = std::collections::BTreeSet::new();
     for seed in 0..100 {
         let mut solo = Solo::with(Config { seed, ..config(1, 3) }, 1, &[]);
-        let fired = (1..=200).find(|_| !sent(&solo.advance(1)).is_empty()).expect("a timeout within 200 ms");
+        let fired = (1..=200)
+            .find(|_| !sent(&solo.advance(1)).is_empty())
+            .expect("a timeout within 200 ms");
         assert!((100..125).contains(&fired), "{fired}");
         timeouts.insert(fired);
     }
@@ -99,7 +102,8 @@ fn election_timeouts_are_random_and_within_their_bounds() {
 /// Returns the intervals between the first `campaigns` campaigns of a node that gets no replies.
 fn waits(config: Config, campaigns: usize) -> Vec<u64> {
     let mut solo = Solo::with(config, 1, &[]);
-    let mut wait_ms = || (1..=1000).find(|_| !sent(&solo.advance(1)).is_empty()).expect("a campaign");
+    let mut wait_ms =
+        || (1..=1000).find(|_| !sent(&solo.advance(1)).is_empty()).expect("a campaign");
     (0..campaigns).map(|_| wait_ms()).collect()
 }
 
@@ -122,7 +126,8 @@ fn failed_campaign_is_retried_quickly_and_then_with_growing_jitter() {
         min_ms >= 100 && (180..200).contains(&max_ms),
         "later retries wait as in the paper: {min_ms} to {max_ms} ms"
     );
-    // Without pre-vote, each retry starts a new term and disrupts other candidates, so the node never retries quickly.
+    // Without pre-vote, each retry starts a new term and disrupts other candidates, so the node
+    // never retries quickly.
     for (position, limit) in [(0, 125), (1, 150), (2, 200), (5, 200)] {
         let (min_ms, max_ms) = wait_range(position, false);
         assert!(
@@ -159,12 +164,19 @@ fn of_two_simultaneous_candidates_one_withdraws() {
         let mut solo = Solo::new(3, 1, log);
         solo.advance(200);
         assert_eq!(solo.node.status().role, Role::PreCandidate);
-        let pre_vote =
-            MessageBody::PreVote { last_index: LogIndex(rival_last.0), last_term: Term(rival_last.1) };
+        let pre_vote = MessageBody::PreVote {
+            last_index: LogIndex(rival_last.0),
+            last_term: Term(rival_last.1),
+        };
         let reply = granted(&solo.receive(2, 2, pre_vote));
         let role = solo.node.status().role;
-        assert_eq!((reply, role == Role::Follower), (Some(withdraws), withdraws), "{log:?} {rival_last:?}");
-        // A node that has withdrawn ignores replies that grant its abandoned pre-vote, and retries soon if no leader emerges.
+        assert_eq!(
+            (reply, role == Role::Follower),
+            (Some(withdraws), withdraws),
+            "{log:?} {rival_last:?}"
+        );
+        // A node that has withdrawn ignores replies that grant its abandoned pre-vote, and retries
+        // soon if no leader emerges.
         solo.receive(2, 2, MessageBody::PreVoteReply { granted: true });
         let expected = if withdraws { Role::Follower } else { Role::Candidate };
         assert_eq!(solo.node.status().role, expected);
@@ -209,7 +221,11 @@ fn at_most_one_vote_per_term_and_repeated_requests_get_the_same_reply() {
     assert_eq!(granted(&solo.receive(2, 2, vote(0, 0))), Some(true));
     assert_eq!(granted(&solo.receive(3, 2, vote(0, 0))), Some(false));
     assert_eq!(granted(&solo.receive(2, 2, vote(0, 0))), Some(true));
-    assert_eq!(granted(&solo.receive(3, 3, vote(0, 0))), Some(true), "a node may vote again in a new term");
+    assert_eq!(
+        granted(&solo.receive(3, 3, vote(0, 0))),
+        Some(true),
+        "a node may vote again in a new term"
+    );
     // Reference: section 5.2
 }
 
@@ -228,10 +244,15 @@ fn a_vote_requires_a_log_that_is_at_least_as_up_to_date() {
     ];
     for (log, (last_index, last_term), expected) in cases {
         let real = Solo::new(3, 2, log).receive(2, 3, vote(last_index, last_term));
-        let pre_vote = MessageBody::PreVote { last_index: LogIndex(last_index), last_term: Term(last_term) };
+        let pre_vote =
+            MessageBody::PreVote { last_index: LogIndex(last_index), last_term: Term(last_term) };
         let pre_vote = Solo::new(3, 2, log).receive(2, 3, pre_vote);
         assert_eq!(granted(&real), Some(expected), "{log:?} {last_index}/{last_term}");
-        assert_eq!(granted(&pre_vote), Some(expected), "{log:?} {last_index}/{last_term}, pre-vote");
+        assert_eq!(
+            granted(&pre_vote),
+            Some(expected),
+            "{log:?} {last_index}/{last_term}, pre-vote"
+        );
     }
     // Reference: section 5.4.1
 }
@@ -241,11 +262,19 @@ fn vote_is_sent_only_once_it_is_durable() {
     let mut solo = Solo::new(3, 1, &[]);
     solo.slow = true;
     assert_eq!(granted(&solo.receive(2, 2, vote(0, 0))), None);
-    assert_eq!(granted(&solo.receive(2, 2, vote(0, 0))), None, "a repeated request gets no reply either");
+    assert_eq!(
+        granted(&solo.receive(2, 2, vote(0, 0))),
+        None,
+        "a repeated request gets no reply either"
+    );
     let written = solo.batches.last().and_then(|batch| batch.hard_state);
     assert_eq!(written, Some(HardState { term: Term(2), voted_for: Some(NodeId(2)) }));
     let effects = solo.persisted();
-    assert_eq!(sent(&effects), [&MessageBody::VoteReply { granted: true }], "the vote is sent only once");
+    assert_eq!(
+        sent(&effects),
+        [&MessageBody::VoteReply { granted: true }],
+        "the vote is sent only once"
+    );
     // Reference: section 5.1 (Figure 2: "updated on stable storage before responding to RPCs")
 }
 
@@ -274,7 +303,11 @@ fn a_candidate_becomes_leader_with_a_majority_of_votes_of_its_term_each_voter_co
         (9, 2, yes.clone()),
     ] {
         solo.receive(from, term, body);
-        assert_eq!(solo.node.status().role, Role::Candidate, "after the reply of {from} in term {term}");
+        assert_eq!(
+            solo.node.status().role,
+            Role::Candidate,
+            "after the reply of {from} in term {term}"
+        );
     }
     solo.receive(5, 2, yes);
     assert_eq!(solo.node.status().role, Role::Leader);
@@ -287,7 +320,10 @@ fn a_candidate_follows_a_leader_of_its_own_term() {
     solo.advance(200);
     solo.append(2, 2, (0, 0), &[], 0);
     let status = solo.node.status();
-    assert_eq!((status.role, status.term, status.leader), (Role::Follower, Term(2), Some(NodeId(2))));
+    assert_eq!(
+        (status.role, status.term, status.leader),
+        (Role::Follower, Term(2), Some(NodeId(2)))
+    );
     // Reference: section 5.2
 }
 

@@ -1,4 +1,5 @@
-//! The leader: its log, commitment, clients, reads (paper 5.3, 5.4.2, 8; thesis 3.6.2, 6.2, 6.4, 10.2.1).
+//! The leader: its log, commitment, clients, reads (paper 5.3, 5.4.2, 8; thesis 3.6.2, 6.2, 6.4,
+//! 10.2.1).
 
 use labrys_raft::RefusalReason;
 
@@ -17,7 +18,10 @@ fn new_leader_sends_heartbeats_immediately_and_then_at_each_interval() {
 fn new_leader_appends_a_noop() {
     let solo = Solo::leader(1, &[1]);
     assert_eq!(solo.terms(), [1, 2]);
-    assert_eq!(solo.node.entry(LogIndex(2)).map(|entry| entry.payload.clone()), Some(Payload::Noop));
+    assert_eq!(
+        solo.node.entry(LogIndex(2)).map(|entry| entry.payload.clone()),
+        Some(Payload::Noop)
+    );
     // Reference: thesis, section 3.6.2 and 6.4
 }
 
@@ -37,13 +41,18 @@ fn only_the_leader_accepts_proposals_and_reads_and_others_redirect() {
 fn stale_rejection_changes_nothing() {
     let mut solo = Solo::leader(1, &[1, 1]);
     solo.acknowledge(2, 3);
-    let rejection = AppendRejection { rejected: LogIndex(2), hint_index: LogIndex(1), hint_term: Term(1) };
-    let effects = solo.receive(2, 2, MessageBody::AppendReply { round: 1, outcome: Err(rejection) });
+    let rejection =
+        AppendRejection { rejected: LogIndex(2), hint_index: LogIndex(1), hint_term: Term(1) };
+    let effects =
+        solo.receive(2, 2, MessageBody::AppendReply { round: 1, outcome: Err(rejection) });
     assert_eq!(effects, []);
     let effects = solo.propose(1);
-    let streams =
-        |body: &&MessageBody| matches!(body, MessageBody::Append { entries, .. } if entries.len() == 1);
-    assert_eq!(sent(&effects).into_iter().filter(streams).count(), 1, "follower 2 is still streamed to");
+    let streams = |body: &&MessageBody| matches!(body, MessageBody::Append { entries, .. } if entries.len() == 1);
+    assert_eq!(
+        sent(&effects).into_iter().filter(streams).count(),
+        1,
+        "follower 2 is still streamed to"
+    );
     // Reference: section 5.3
 }
 
@@ -113,7 +122,11 @@ fn a_leader_never_drops_an_entry_of_its_own() {
     assert!(matches!(effects[..], [Effect::InvariantBroken { .. }]), "{effects:?}");
     assert_eq!(solo.terms(), [1, 1, 2]);
     let reason = RefusalReason::NotLeader { leader: None };
-    assert_eq!(solo.propose(1), [Effect::Refused { token: Token(1), reason }], "a halted node refuses");
+    assert_eq!(
+        solo.propose(1),
+        [Effect::Refused { token: Token(1), reason }],
+        "a halted node refuses"
+    );
     assert_eq!(solo.advance(1000), []);
     // Reference: section 5.3 (Leader Append-Only)
 }
@@ -124,8 +137,8 @@ fn pending_requests_of_a_deposed_leader_end_as_unknown() {
     solo.propose(1);
     solo.step(read(2));
     let effects = solo.append(2, 3, (0, 0), &[], 0);
-    let ended =
-        [Token(1), Token(2)].map(|token| Effect::Refused { token, reason: RefusalReason::LeadershipLost });
+    let ended = [Token(1), Token(2)]
+        .map(|token| Effect::Refused { token, reason: RefusalReason::LeadershipLost });
     assert!(ended.iter().all(|effect| effects.contains(effect)), "{effects:?}");
     assert!(!RefusalReason::LeadershipLost.is_definite());
     // Reference: section 8
@@ -154,8 +167,18 @@ fn a_read_waits_until_the_leader_has_committed_in_its_term_and_applied() {
     let mut solo = Solo::leader(1, &[1]);
     solo.step(read(1));
     let reply = |matched| MessageBody::AppendReply { round: 99, outcome: Ok(LogIndex(matched)) };
-    assert!(!solo.receive(2, 2, reply(1)).iter().any(|effect| matches!(effect, Effect::ReadReady { .. })));
-    assert!(!solo.receive(2, 2, reply(2)).iter().any(|effect| matches!(effect, Effect::ReadReady { .. })));
+    assert!(
+        !solo
+            .receive(2, 2, reply(1))
+            .iter()
+            .any(|effect| matches!(effect, Effect::ReadReady { .. }))
+    );
+    assert!(
+        !solo
+            .receive(2, 2, reply(2))
+            .iter()
+            .any(|effect| matches!(effect, Effect::ReadReady { .. }))
+    );
     assert_eq!(solo.commit(), 2);
     assert_eq!(solo.step(Input::Applied { index: LogIndex(1) }), []);
     let ready = Effect::ReadReady { token: Token(1), index: LogIndex(2), valid_until_ms: None };

@@ -57,9 +57,17 @@ fn acknowledgement_is_sent_only_once_the_entries_are_durable() {
     let mut solo = Solo::new(3, 1, &[]);
     solo.slow = true;
     assert_eq!(outcome(&solo.append(2, 1, (0, 0), &[1, 1], 0)), None);
-    assert_eq!(outcome(&solo.append(2, 1, (0, 0), &[1, 1], 0)), None, "a duplicate gets no reply either");
+    assert_eq!(
+        outcome(&solo.append(2, 1, (0, 0), &[1, 1], 0)),
+        None,
+        "a duplicate gets no reply either"
+    );
     let heartbeat = solo.append(2, 1, (2, 1), &[], 0);
-    assert_eq!(outcome(&heartbeat), Some(Ok(LogIndex(0))), "a heartbeat reply carries the durable index");
+    assert_eq!(
+        outcome(&heartbeat),
+        Some(Ok(LogIndex(0))),
+        "a heartbeat reply carries the durable index"
+    );
     assert_eq!(outcome(&solo.persisted()), Some(Ok(LogIndex(2))));
     // Reference: section 5.3; thesis, section 3.8
 }
@@ -74,7 +82,8 @@ fn late_sync_of_replaced_entries_does_not_make_their_replacements_durable() {
     let with_term = solo.written;
     solo.append(3, 2, (1, 1), &[2], 0);
     let effects = solo.step(Input::Persisted { sequence: with_term });
-    let acknowledged = |body: &&MessageBody| matches!(body, MessageBody::AppendReply { outcome: Ok(_), .. });
+    let acknowledged =
+        |body: &&MessageBody| matches!(body, MessageBody::AppendReply { outcome: Ok(_), .. });
     let last = sent(&effects).into_iter().rfind(acknowledged);
     assert_eq!(last, Some(&MessageBody::AppendReply { round: 1, outcome: Ok(LogIndex(1)) }));
     // Reference: section 5.3
@@ -112,7 +121,11 @@ fn rejection_hints_where_the_logs_may_match_by_term() {
             hint_index: LogIndex(hint_index),
             hint_term: Term(hint_term),
         };
-        assert_eq!(outcome(&solo.append(2, 5, prev, &[], 0)), Some(Err(rejection)), "{log:?} {prev:?}");
+        assert_eq!(
+            outcome(&solo.append(2, 5, prev, &[], 0)),
+            Some(Err(rejection)),
+            "{log:?} {prev:?}"
+        );
     }
     // Reference: section 5.3, its end
 }

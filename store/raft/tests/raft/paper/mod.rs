@@ -1,5 +1,5 @@
-//! One test per rule of the paper's Figure 2 and of the thesis. Each test runs only node 1, supplies the messages of its peers by hand, and
-//! cites its source at the end.
+//! One test per rule of the paper's Figure 2 and of the thesis. Each test runs only node 1,
+//! supplies the messages of its peers by hand, and cites its source at the end.
 
 mod elections;
 mod leaders;
@@ -7,8 +7,8 @@ mod logs;
 
 use bytes::Bytes;
 use labrys_raft::{
-    AppendRejection, Config, Effect, Entry, HardState, Input, LogIndex, Message, MessageBody, Node, NodeId,
-    Payload, PersistBatch, ReadMode, Recovered, Role, Sequence, Term, Token,
+    AppendRejection, Config, Effect, Entry, HardState, Input, LogIndex, Message, MessageBody, Node,
+    NodeId, Payload, PersistBatch, ReadMode, Recovered, Role, Sequence, Term, Token,
 };
 
 use crate::cluster::config;
@@ -39,7 +39,8 @@ fn entries(first: u64, terms: &[u64]) -> Vec<Entry> {
 }
 
 impl Solo {
-    /// Creates node 1 of a cluster of `voters` nodes. It starts in `term`, and its entries have the terms in `log`.
+    /// Creates node 1 of a cluster of `voters` nodes. It starts in `term`, and its entries have the
+    /// terms in `log`.
     fn new(voters: u64, term: u64, log: &[u64]) -> Solo {
         Solo::with(config(1, voters), term, log)
     }
@@ -51,7 +52,8 @@ impl Solo {
         Solo { node, slow: false, written: Sequence(0), batches: Vec::new(), now_ms: 0 }
     }
 
-    /// Creates node 1 of a cluster of three, and makes it the leader of `term + 1` with the vote of node 2.
+    /// Creates node 1 of a cluster of three, and makes it the leader of `term + 1` with the vote of
+    /// node 2.
     fn leader(term: u64, log: &[u64]) -> Solo {
         let mut solo = Solo::new(3, term, log);
         solo.elect();
@@ -94,11 +96,23 @@ impl Solo {
     }
 
     fn receive(&mut self, from: u64, term: u64, body: MessageBody) -> Vec<Effect> {
-        self.step(Input::Receive(Message { from: NodeId(from), to: NodeId(1), term: Term(term), body }))
+        self.step(Input::Receive(Message {
+            from: NodeId(from),
+            to: NodeId(1),
+            term: Term(term),
+            body,
+        }))
     }
 
     /// Delivers an append from leader `from` in `term`.
-    fn append(&mut self, from: u64, term: u64, prev: (u64, u64), terms: &[u64], commit: u64) -> Vec<Effect> {
+    fn append(
+        &mut self,
+        from: u64,
+        term: u64,
+        prev: (u64, u64),
+        terms: &[u64],
+        commit: u64,
+    ) -> Vec<Effect> {
         let body = MessageBody::Append {
             prev_index: LogIndex(prev.0),
             prev_term: Term(prev.1),
@@ -111,7 +125,11 @@ impl Solo {
 
     fn acknowledge(&mut self, from: u64, matched: u64) -> Vec<Effect> {
         let term = self.node.status().term.0;
-        self.receive(from, term, MessageBody::AppendReply { round: 0, outcome: Ok(LogIndex(matched)) })
+        self.receive(
+            from,
+            term,
+            MessageBody::AppendReply { round: 0, outcome: Ok(LogIndex(matched)) },
+        )
     }
 
     fn propose(&mut self, token: u64) -> Vec<Effect> {
@@ -122,7 +140,10 @@ impl Solo {
     }
 
     fn terms(&self) -> Vec<u64> {
-        (1..).map_while(|index| self.node.entry(LogIndex(index))).map(|entry| entry.term.0).collect()
+        (1..)
+            .map_while(|index| self.node.entry(LogIndex(index)))
+            .map(|entry| entry.term.0)
+            .collect()
     }
 
     fn commit(&self) -> u64 {
@@ -147,7 +168,9 @@ fn messages(effects: &[Effect]) -> Vec<&Message> {
 
 fn granted(effects: &[Effect]) -> Option<bool> {
     sent(effects).into_iter().find_map(|body| match body {
-        MessageBody::VoteReply { granted } | MessageBody::PreVoteReply { granted } => Some(*granted),
+        MessageBody::VoteReply { granted } | MessageBody::PreVoteReply { granted } => {
+            Some(*granted)
+        }
         _ => None,
     })
 }
@@ -160,7 +183,11 @@ fn outcome(effects: &[Effect]) -> Option<Result<LogIndex, AppendRejection>> {
 }
 
 fn vote(last_index: u64, last_term: u64) -> MessageBody {
-    MessageBody::Vote { last_index: LogIndex(last_index), last_term: Term(last_term), is_transfer: false }
+    MessageBody::Vote {
+        last_index: LogIndex(last_index),
+        last_term: Term(last_term),
+        is_transfer: false,
+    }
 }
 
 fn read(token: u64) -> Input {

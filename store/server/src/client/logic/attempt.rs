@@ -37,8 +37,8 @@ pub struct Attempt {
     pub timeout_ms: u64,
 }
 
-/// The result of an executed operation. An operation counts as executed even if it read a revision that is not available, or if its
-/// condition did not hold.
+/// The result of an executed operation. An operation counts as executed even if it read a revision
+/// that is not available, or if its condition did not hold.
 #[allow(missing_docs, reason = "the variants document their fields")]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Success {
@@ -55,15 +55,20 @@ pub enum Success {
 impl Success {
     pub(super) fn matches(&self, request: &Request) -> bool {
         match (self, request) {
-            (Success::Read(reading), Request::Read(query)) => reading_matches(&reading.found, query),
-            (Success::Written(written), Request::Write(operation)) => done_matches(&written.done, operation),
+            (Success::Read(reading), Request::Read(query)) => {
+                reading_matches(&reading.found, query)
+            }
+            (Success::Written(written), Request::Write(operation)) => {
+                done_matches(&written.done, operation)
+            }
             (Success::MembershipChanged { .. }, Request::Change(_)) => true,
             (Success::Transferred { .. }, Request::Transfer(_)) => true,
             _ => false,
         }
     }
 
-    /// Returns whether the state machine now knows the session, which is certain once a write of the session has a log index.
+    /// Returns whether the state machine now knows the session, which is certain once a write of
+    /// the session has a log index.
     pub(super) fn proves_session(&self) -> bool {
         matches!(self, Success::Written(written) if written.index > LogIndex(0))
     }
@@ -94,11 +99,15 @@ fn done_matches(done: &Done, operation: &Operation) -> bool {
             matches!(done, Done::Committed | Done::Conflict { .. } | Done::Revision(_))
         }
         Operation::Compact { .. } => matches!(done, Done::Compacted { .. } | Done::Revision(_)),
-        Operation::GrantLease { .. } => matches!(done, Done::LeaseGranted { .. } | Done::TooManyLeases),
+        Operation::GrantLease { .. } => {
+            matches!(done, Done::LeaseGranted { .. } | Done::TooManyLeases)
+        }
         Operation::GrantLeaseAs { .. } => {
             matches!(done, Done::LeaseGranted { .. } | Done::TooManyLeases | Done::LeaseExists)
         }
-        Operation::RenewLease { .. } => matches!(done, Done::LeaseRenewed { .. } | Done::LeaseUnknown),
+        Operation::RenewLease { .. } => {
+            matches!(done, Done::LeaseRenewed { .. } | Done::LeaseUnknown)
+        }
         Operation::RevokeLease { .. } => matches!(done, Done::LeaseRevoked | Done::LeaseUnknown),
         Operation::AcquireLock { .. } => {
             matches!(done, Done::LockAcquired { .. } | Done::LockBusy { .. } | Done::LeaseUnknown)
@@ -115,7 +124,8 @@ fn result_matches(result: &StepResult, step: &Step) -> bool {
             | (StepResult::Value(_), Step::Get { .. })
             | (StepResult::Range(_), Step::Range(_) | Step::WholeRange(_))
             | (StepResult::DeletedRange { .. }, Step::DeleteRange(_))
-            // A compare-and-set may return `Put`: with a defect, the leader compares when it proposes, and logs a plain put.
+            // A compare-and-set may return `Put`: with a defect, the leader compares when it
+            // proposes, and logs a plain put.
             | (StepResult::Put, Step::Put { .. } | Step::CompareAndSet { .. })
             | (StepResult::Swapped | StepResult::NotSwapped { .. }, Step::CompareAndSet { .. })
             | (StepResult::Deleted { .. }, Step::Delete { .. })

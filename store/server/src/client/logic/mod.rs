@@ -1,14 +1,18 @@
-//! The client as a state machine without I/O. Operations, replies and ticks go in; attempts and one completion come
-//! out. Both the tonic transport and the simulator drive it.
+//! The client as a state machine without I/O. Operations, replies and ticks go in; attempts and one
+//! completion come out. Both the tonic transport and the simulator drive it.
 //!
-//! - It runs one operation at a time, with sequential attempts. All attempts of a write carry the same [`WriteId`]. Membership changes and
-//!   transfers have no `WriteId` to deduplicate them, so they are not retried after an indefinite error.
-//! - Every attempt has a unique [`RequestId`]. A reply is ignored unless it has the id of the current attempt.
-//! - A timed-out attempt closes its connection ([`Action::Abandon`]), so that no late reply arrives on it.
-//! - The client starts with its preferred node and stays with any node that serves it, unless `begins_at_preferred` is
-//!   set. When a node names the leader, the client goes there at once. After most other errors it tries the next node, with
-//!   exponential backoff. It tracks one node for reads and one for writes, so a node that wrongly serves reads keeps getting them, and
-//!   its bug stays visible.
+//! - It runs one operation at a time, with sequential attempts. All attempts of a write carry the
+//!   same [`WriteId`]. Membership changes and transfers have no `WriteId` to deduplicate them, so
+//!   they are not retried after an indefinite error.
+//! - Every attempt has a unique [`RequestId`]. A reply is ignored unless it has the id of the
+//!   current attempt.
+//! - A timed-out attempt closes its connection ([`Action::Abandon`]), so that no late reply arrives
+//!   on it.
+//! - The client starts with its preferred node and stays with any node that serves it, unless
+//!   `begins_at_preferred` is set. When a node names the leader, the client goes there at once.
+//!   After most other errors it tries the next node, with exponential backoff. It tracks one node
+//!   for reads and one for writes, so a node that wrongly serves reads keeps getting them, and its
+//!   bug stays visible.
 //! - [`super::errors`] defines when a failure is definite.
 
 mod attempt;
@@ -40,9 +44,11 @@ pub struct ClientOptions {
     pub session: Option<u128>,
     /// Credentials, used by the transport.
     pub security: Security,
-    /// How reads are served. With `Follower` and `Local`, any node can serve them, so they normally go to the preferred node.
+    /// How reads are served. With `Follower` and `Local`, any node can serve them, so they normally
+    /// go to the preferred node.
     pub read_mode: ReadMode,
-    /// Whether each operation starts at the preferred node instead of the node that served the previous operation.
+    /// Whether each operation starts at the preferred node instead of the node that served the
+    /// previous operation.
     pub begins_at_preferred: bool,
 }
 
@@ -83,7 +89,8 @@ impl Running {
         matches!(self.request, Request::Read(_))
     }
 
-    /// Membership changes and transfers are not deduplicated, so they cannot be retried after an attempt whose outcome is unknown.
+    /// Membership changes and transfers are not deduplicated, so they cannot be retried after an
+    /// attempt whose outcome is unknown.
     fn is_retryable(&self) -> bool {
         !self.in_doubt || matches!(self.request, Request::Read(_) | Request::Write(_))
     }
@@ -107,7 +114,8 @@ pub struct ClientLogic {
 }
 
 impl ClientLogic {
-    /// Creates a client that tries `nodes[preferred % nodes.len()]` first. Panics if `nodes` is empty.
+    /// Creates a client that tries `nodes[preferred % nodes.len()]` first. Panics if `nodes` is
+    /// empty.
     pub fn new(
         nodes: Vec<String>,
         preferred: usize,
@@ -142,15 +150,21 @@ impl ClientLogic {
         self.last_node
     }
 
-    /// Returns how often a write was retried after an indefinite error. These retries exercise the store's
-    /// deduplication.
+    /// Returns how often a write was retried after an indefinite error. These retries exercise the
+    /// store's deduplication.
     pub fn retried_writes(&self) -> u64 {
         self.retried_writes
     }
 
-    /// Starts an operation that completes by `deadline_ms`. If another operation is still running, it is cancelled: it
-    /// gets no `Action::Complete`, and its sequence number is not reused.
-    pub fn begin(&mut self, now_ms: u64, request: Request, deadline_ms: u64, actions: &mut Vec<Action>) {
+    /// Starts an operation that completes by `deadline_ms`. If another operation is still running,
+    /// it is cancelled: it gets no `Action::Complete`, and its sequence number is not reused.
+    pub fn begin(
+        &mut self,
+        now_ms: u64,
+        request: Request,
+        deadline_ms: u64,
+        actions: &mut Vec<Action>,
+    ) {
         if let Some(Running { phase: Phase::Sent { node, .. }, .. }) = self.running.take() {
             actions.push(Action::Abandon { node });
         }
@@ -210,7 +224,13 @@ impl ClientLogic {
             Phase::Sent { deadline_ms, .. } if now_ms < deadline_ms => None,
             Phase::Sent { node, .. } => {
                 actions.push(Action::Abandon { node });
-                self.failed(now_ms, running, node, AttemptError::Timeout, "no answer in time".to_owned())
+                self.failed(
+                    now_ms,
+                    running,
+                    node,
+                    AttemptError::Timeout,
+                    "no answer in time".to_owned(),
+                )
             }
             Phase::Waiting { .. } if now_ms >= running.deadline_ms => Some(Err(failure(running))),
             Phase::Waiting { until_ms } if now_ms < until_ms => None,
@@ -232,8 +252,11 @@ impl ClientLogic {
             Request::Read(query) => ClientRequest::Read(query.clone(), self.options.read_mode),
             Request::Write(operation) => {
                 self.retried_writes += u64::from(running.in_doubt);
-                let write_id =
-                    WriteId { session: self.session, sequence: self.sequence, established: self.established };
+                let write_id = WriteId {
+                    session: self.session,
+                    sequence: self.sequence,
+                    established: self.established,
+                };
                 ClientRequest::Write(Command { write_id, operation: operation.clone() })
             }
             Request::Change(change) => ClientRequest::Change(change.clone()),
@@ -261,7 +284,9 @@ impl ClientLogic {
                 let detail = format!("the reply does not match the request: {success:?}");
                 self.failed(now_ms, running, node, AttemptError::MismatchedReply, detail)
             }
-            Reply::NotLeader { address, .. } => self.redirected(now_ms, running, node, address, actions),
+            Reply::NotLeader { address, .. } => {
+                self.redirected(now_ms, running, node, address, actions)
+            }
             Reply::Failed { error, detail } => {
                 if loses_connection(error) {
                     actions.push(Action::Abandon { node });
@@ -271,8 +296,8 @@ impl ClientLogic {
         }
     }
 
-    /// Returns the position of `address`. An unknown address is added, because the cluster may have grown. Returns `None` if the address
-    /// is unknown and the list is full.
+    /// Returns the position of `address`. An unknown address is added, because the cluster may have
+    /// grown. Returns `None` if the address is unknown and the list is full.
     fn position_of(&mut self, address: &str) -> Option<usize> {
         let known = self.nodes.iter().position(|known| known == address);
         known.or_else(|| {
@@ -295,7 +320,8 @@ impl ClientLogic {
             Some(address) => format!("{} names {address} as the leader", self.nodes[node]),
             None => format!("{} knows no leader", self.nodes[node]),
         };
-        let (Some(leader), true) = (hinted.filter(|leader| *leader != node), running.hops < self.nodes.len())
+        let (Some(leader), true) =
+            (hinted.filter(|leader| *leader != node), running.hops < self.nodes.len())
         else {
             return self.failed(now_ms, running, node, AttemptError::NotLeader, detail);
         };
@@ -339,7 +365,8 @@ impl ClientLogic {
         if is_read { &mut self.read_node } else { &mut self.write_node }
     }
 
-    /// Starts a new session. Its id is a hash of the old id, so it is as unlikely to collide as a random id.
+    /// Starts a new session. Its id is a hash of the old id, so it is as unlikely to collide as a
+    /// random id.
     fn renew_session(&mut self) {
         self.session = SessionId(xxhash_rust::xxh3::xxh3_128(&self.session.0.to_le_bytes()));
         self.established = false;

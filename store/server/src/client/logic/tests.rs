@@ -71,7 +71,11 @@ impl Driver {
     }
 
     fn deliver_reply(&mut self, attempt: &Attempt, reply: Reply) {
-        self.logic.handle(self.now_ms, Event::Reply { request: attempt.request, reply }, &mut self.actions);
+        self.logic.handle(
+            self.now_ms,
+            Event::Reply { request: attempt.request, reply },
+            &mut self.actions,
+        );
     }
 
     fn fail(&mut self, attempt: &Attempt, error: AttemptError) {
@@ -89,7 +93,11 @@ impl Driver {
     fn fail_until_the_end(&mut self, mut attempt: Attempt, error: AttemptError) -> ClientError {
         loop {
             self.fail(&attempt, error);
-            while !self.actions.iter().any(|action| matches!(action, Action::Send(_) | Action::Complete(_))) {
+            while !self
+                .actions
+                .iter()
+                .any(|action| matches!(action, Action::Send(_) | Action::Complete(_)))
+            {
                 self.advance();
             }
             match self.completion() {
@@ -120,7 +128,10 @@ fn an_operation_starts_with_the_preferred_node_and_ends_with_its_reply() {
 fn leader_hint_is_followed_immediately_and_only_affects_that_kind_of_operation() {
     let mut driver = Driver::new();
     let attempt = driver.begin(put());
-    driver.deliver_reply(&attempt, Reply::NotLeader { leader: None, address: Some("c:1".to_owned()) });
+    driver.deliver_reply(
+        &attempt,
+        Reply::NotLeader { leader: None, address: Some("c:1".to_owned()) },
+    );
     let second = driver.next_attempt();
     assert_eq!((second.node, driver.now_ms), (2, 0));
     driver.deliver_reply(&second, Reply::Ok(put_at(1)));
@@ -136,7 +147,10 @@ fn begins_at_preferred_restarts_each_operation_at_the_preferred_node() {
     for index in 1..4 {
         let attempt = driver.begin(put());
         assert_eq!(attempt.node, 1);
-        driver.deliver_reply(&attempt, Reply::NotLeader { leader: None, address: Some("c:1".to_owned()) });
+        driver.deliver_reply(
+            &attempt,
+            Reply::NotLeader { leader: None, address: Some("c:1".to_owned()) },
+        );
         let second = driver.next_attempt();
         assert_eq!(second.node, 2, "the leader hint is still followed");
         driver.deliver_reply(&second, Reply::Ok(put_at(index)));
@@ -148,7 +162,10 @@ fn begins_at_preferred_restarts_each_operation_at_the_preferred_node() {
 fn hint_to_an_unknown_leader_adds_that_node() {
     let mut driver = Driver::new();
     let attempt = driver.begin(put());
-    driver.deliver_reply(&attempt, Reply::NotLeader { leader: None, address: Some("new:1".to_owned()) });
+    driver.deliver_reply(
+        &attempt,
+        Reply::NotLeader { leader: None, address: Some("new:1".to_owned()) },
+    );
     let second = driver.next_attempt();
     assert_eq!((second.node, driver.now_ms), (NODES.len(), 0));
     assert_eq!(driver.logic.nodes().last().map(String::as_str), Some("new:1"));
@@ -280,7 +297,10 @@ fn a_deadline_that_has_passed_sends_nothing() {
     let mut driver = Driver::new();
     driver.logic.begin(100, put(), 100, &mut driver.actions);
     let failure = driver.completion().unwrap().unwrap_err();
-    assert_eq!((failure.error, failure.definite, failure.attempts), (AttemptError::NotSent, true, 0));
+    assert_eq!(
+        (failure.error, failure.definite, failure.attempts),
+        (AttemptError::NotSent, true, 0)
+    );
 }
 
 #[test]
@@ -307,8 +327,9 @@ fn cancelled_operation_abandons_its_connection_and_sequence_number() {
 }
 
 proptest! {
-    /// For any replies and delays, an operation completes exactly once, within its deadline plus one backoff. A write fails
-    /// definitely only if every attempt failed definitely. Request ids are never reused.
+    /// For any replies and delays, an operation completes exactly once, within its deadline plus
+    /// one backoff. A write fails definitely only if every attempt failed definitely. Request ids
+    /// are never reused.
     #[test]
     fn every_operation_ends_once_and_in_time(replies in prop::collection::vec((0..26usize, 0..1500u64), 1..40)) {
         let mut driver = Driver::new();

@@ -1,12 +1,14 @@
 //! An in-memory disk that loses, tears and fails writes as a real one may.
 //!
-//! Processes see the *volatile* view; the *durable* view is what a power loss is guaranteed to preserve. A power loss may cut each
-//! file's unsynced data off at any length, and may lose any of the blocks before the cut (lost blocks read as zeros, as on ext4). It
-//! keeps a prefix of the unsynced directory operations. The caller supplies these choices, so that a property test or a seeded
-//! simulation can control them.
+//! Processes see the *volatile* view; the *durable* view is what a power loss is guaranteed to
+//! preserve. A power loss may cut each file's unsynced data off at any length, and may lose any of
+//! the blocks before the cut (lost blocks read as zeros, as on ext4). It keeps a prefix of the
+//! unsynced directory operations. The caller supplies these choices, so that a property test or a
+//! seeded simulation can control them.
 //!
-//! A process crash is different: the page cache survives it. The next process reads everything that was written,
-//! although the unsynced part is still not durable. This catches programs that assume that readable data is durable.
+//! A process crash is different: the page cache survives it. The next process reads everything that
+//! was written, although the unsynced part is still not durable. This catches programs that assume
+//! that readable data is durable.
 
 mod pages;
 #[cfg(test)]
@@ -37,7 +39,8 @@ impl FailureKind {
     }
 }
 
-/// A function that makes the choices during a power loss: given `limit`, returns a number in `0..=limit`.
+/// A function that makes the choices during a power loss: given `limit`, returns a number in
+/// `0..=limit`.
 pub type PowerLoss<'a> = &'a mut dyn FnMut(u64) -> u64;
 
 /// The unit in which unsynced data is kept or lost.
@@ -51,7 +54,8 @@ struct FileContent {
     durable: Vec<u8>,
     /// Length of the prefix known to be equal in both views, so that a sync copies only new data.
     common_prefix: usize,
-    /// The range that a failed sync marked clean without writing. It stays readable but is never written.
+    /// The range that a failed sync marked clean without writing. It stays readable but is never
+    /// written.
     dropped: Option<(usize, usize)>,
     /// Start of the data that the last sync made durable; `None` before the first sync.
     last_sync_from: Option<usize>,
@@ -60,13 +64,15 @@ struct FileContent {
 }
 
 impl FileContent {
-    /// Returns the *settled* length: the length that was already durable before the last sync. Returns 0 for a file that was just
-    /// truncated, because its new end may fall within the data of any earlier sync.
+    /// Returns the *settled* length: the length that was already durable before the last sync.
+    /// Returns 0 for a file that was just truncated, because its new end may fall within the data
+    /// of any earlier sync.
     fn settled(&self) -> usize {
         if self.overwrites.is_some() {
             return self.durable.len();
         }
-        let common_prefix = if self.durable.len() > self.common_prefix { 0 } else { self.common_prefix };
+        let common_prefix =
+            if self.durable.len() > self.common_prefix { 0 } else { self.common_prefix };
         self.last_sync_from.map_or(common_prefix, |from| from.min(common_prefix))
     }
 
@@ -88,8 +94,9 @@ impl FileContent {
         }
     }
 
-    /// Sets both views to `surviving`, the content after a power loss. The settled length does not grow, because data is settled only
-    /// once a later sync follows it, and the next process might never sync this file.
+    /// Sets both views to `surviving`, the content after a power loss. The settled length does not
+    /// grow, because data is settled only once a later sync follows it, and the next process might
+    /// never sync this file.
     fn settle(&mut self, surviving: Vec<u8>) {
         self.last_sync_from = Some(self.settled());
         self.common_prefix = surviving.len();
@@ -118,7 +125,8 @@ struct Damage {
 }
 
 impl Corrupted {
-    /// Returns whether both corruptions affect the same bytes, in which case they cannot be undone independently.
+    /// Returns whether both corruptions affect the same bytes, in which case they cannot be undone
+    /// independently.
     pub fn overlaps(&self, other: &Corrupted) -> bool {
         let both = [(&self.volatile, &other.volatile), (&self.durable, &other.durable)];
         let overlap = |(one, other): (&Option<Damage>, &Option<Damage>)| {
@@ -160,7 +168,9 @@ impl Damage {
         let end = self.offset + self.corrupted.len();
         if self.corrupted.is_empty() && view.len() == self.offset {
             view.extend_from_slice(&self.original);
-        } else if !self.corrupted.is_empty() && view.get(self.offset..end) == Some(&self.corrupted[..]) {
+        } else if !self.corrupted.is_empty()
+            && view.get(self.offset..end) == Some(&self.corrupted[..])
+        {
             view[self.offset..end].copy_from_slice(&self.original);
         }
     }
@@ -178,7 +188,8 @@ enum DirectoryChange {
 enum Lifetime {
     #[default]
     Endless,
-    /// The process completes this many more mutating operations, and crashes during the one after them.
+    /// The process completes this many more mutating operations, and crashes during the one after
+    /// them.
     Left(u64),
     Killed,
 }
@@ -244,7 +255,8 @@ fn tear(file: &FileContent, choose: PowerLoss<'_>) -> Vec<u8> {
         return file.durable.clone();
     }
     // An unsynced truncation may or may not have happened.
-    let base = if file.durable.len() > common && choose(1) == 0 { file.durable.len() } else { common };
+    let base =
+        if file.durable.len() > common && choose(1) == 0 { file.durable.len() } else { common };
     let mut surviving = file.durable[..base].to_vec();
     if base == common {
         let unsynced = &file.volatile[common..];
@@ -260,8 +272,9 @@ fn tear(file: &FileContent, choose: PowerLoss<'_>) -> Vec<u8> {
 }
 
 impl SimulatedDisk {
-    /// The `limit` passed to [`PowerLoss`] for each unsynced block; choosing 0 loses the block. This value does not identify a choice about
-    /// a block with certainty, because the limits of other choices are lengths or counts, which may happen to equal it.
+    /// The `limit` passed to [`PowerLoss`] for each unsynced block; choosing 0 loses the block.
+    /// This value does not identify a choice about a block with certainty, because the limits of
+    /// other choices are lengths or counts, which may happen to equal it.
     pub const HOLE_LIMIT: u64 = 3;
 
     /// Creates an empty disk.
@@ -273,9 +286,9 @@ impl SimulatedDisk {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Lets `operations` more mutating operations complete, and crashes the process during the one after them. An interrupted append
-    /// writes half of its data; any other interrupted operation has no effect. All later mutations fail until
-    /// [`SimulatedDisk::start_process`].
+    /// Lets `operations` more mutating operations complete, and crashes the process during the one
+    /// after them. An interrupted append writes half of its data; any other interrupted operation
+    /// has no effect. All later mutations fail until [`SimulatedDisk::start_process`].
     pub fn kill_process_after(&self, operations: u64) {
         self.state().life = Lifetime::Left(operations);
     }
@@ -288,7 +301,8 @@ impl SimulatedDisk {
         std::mem::take(&mut state.life) == Lifetime::Killed
     }
 
-    /// Simulates a power loss: `choose` decides which unsynced data survives. The result is durable.
+    /// Simulates a power loss: `choose` decides which unsynced data survives. The result is
+    /// durable.
     pub fn lose_power(&self, choose: PowerLoss<'_>) {
         let mut state = self.state();
         let changes = std::mem::take(&mut state.unsynced_changes);
@@ -298,8 +312,11 @@ impl SimulatedDisk {
         }
         state.volatile_names = state.durable_names.clone();
         for file in state.files.values_mut() {
-            let surviving =
-                if file.overwrites.is_some() { pages::tear(file, choose) } else { tear(file, choose) };
+            let surviving = if file.overwrites.is_some() {
+                pages::tear(file, choose)
+            } else {
+                tear(file, choose)
+            };
             file.settle(surviving);
         }
         state.drop_unlinked();
@@ -330,8 +347,9 @@ impl SimulatedDisk {
         self.state().fail_sync = Some(kind);
     }
 
-    /// Makes the next file sync fail. Later syncs succeed but never write the data that it missed, because the kernel has marked
-    /// those pages clean (Rebello et al., *Can Applications Recover from fsync Failures?*, ATC 2020).
+    /// Makes the next file sync fail. Later syncs succeed but never write the data that it missed,
+    /// because the kernel has marked those pages clean (Rebello et al., *Can Applications Recover
+    /// from fsync Failures?*, ATC 2020).
     pub fn fail_next_sync(&self, kind: FailureKind) {
         self.state().fail_next_sync = Some(kind);
     }
@@ -347,16 +365,16 @@ impl SimulatedDisk {
         assert!(self.corrupt(name, flip).is_some());
     }
 
-    /// Like [`SimulatedDisk::files`], but returns the length that was durable before each file's last sync. Recovery cannot
-    /// distinguish corruption beyond that length from a torn write.
+    /// Like [`SimulatedDisk::files`], but returns the length that was durable before each file's
+    /// last sync. Recovery cannot distinguish corruption beyond that length from a torn write.
     pub fn settled_files(&self) -> Vec<(String, usize)> {
         let state = self.state();
         let settled = |id: &FileId| state.files.get(id).map_or(0, FileContent::settled);
         state.volatile_names.iter().map(|(name, id)| (name.clone(), settled(id))).collect()
     }
 
-    /// Applies `corrupt`, which may modify or truncate the bytes, to both views of a file. Returns `None` if nothing
-    /// changed.
+    /// Applies `corrupt`, which may modify or truncate the bytes, to both views of a file. Returns
+    /// `None` if nothing changed.
     pub fn corrupt(&self, name: &str, mut corrupt: impl FnMut(&mut Vec<u8>)) -> Option<Corrupted> {
         let mut state = self.state();
         let id = state.volatile_names.get(name).copied()?;
@@ -382,7 +400,9 @@ impl SimulatedDisk {
             [(&mut file.volatile, &corrupted.volatile), (&mut file.durable, &corrupted.durable)]
         {
             match (damage, &file.overwrites) {
-                (Some(damage), Some(overwrites)) => overwrites.repair(damage, corrupted.overwrites, view),
+                (Some(damage), Some(overwrites)) => {
+                    overwrites.repair(damage, corrupted.overwrites, view)
+                }
                 (Some(damage), None) => damage.repair(view),
                 (None, _) => {}
             }
@@ -397,7 +417,10 @@ impl SimulatedDisk {
 
 impl State {
     fn file(&mut self, name: &str) -> io::Result<&mut FileContent> {
-        let id = self.volatile_names.get(name).ok_or_else(|| io::Error::from(io::ErrorKind::NotFound))?;
+        let id = self
+            .volatile_names
+            .get(name)
+            .ok_or_else(|| io::Error::from(io::ErrorKind::NotFound))?;
         self.files.get_mut(id).ok_or_else(|| io::Error::from(io::ErrorKind::NotFound))
     }
 

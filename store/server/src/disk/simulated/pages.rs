@@ -1,4 +1,5 @@
-//! Files that are overwritten in place. Both views of such a file have the same length, so a lost extension reads as zeros.
+//! Files that are overwritten in place. Both views of such a file have the same length, so a lost
+//! extension reads as zeros.
 
 use std::io;
 use std::ops::Range;
@@ -56,7 +57,8 @@ pub(super) fn sync(file: &mut FileContent, failure: Option<FailureKind>) -> io::
     Ok(())
 }
 
-/// Returns the content after a power loss, which keeps any of the unsynced sectors up to some point.
+/// Returns the content after a power loss, which keeps any of the unsynced sectors up to some
+/// point.
 pub(super) fn tear(file: &mut FileContent, choose: PowerLoss<'_>) -> Vec<u8> {
     let sectors: Vec<_> =
         take_unsynced(file).into_iter().flat_map(|range| range.step_by(SECTOR_BYTES)).collect();
@@ -84,7 +86,8 @@ impl PageFile for SimulatedPages {
         Ok(())
     }
 
-    /// It is no crash point of its own: a crash at the next sync, with a power loss, can leave any part of the writes.
+    /// It is no crash point of its own: a crash at the next sync, with a power loss, can leave any
+    /// part of the writes.
     fn write_at(&self, offset: u64, data: &[u8]) -> io::Result<()> {
         let mut state = self.disk.state();
         if state.life == Lifetime::Killed {

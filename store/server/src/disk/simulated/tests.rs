@@ -86,11 +86,14 @@ fn corrupted_bytes_are_restored_unless_they_were_overwritten() {
     let (disk, first) = corrupted(|bytes| bytes.swap(3, 150));
     let other = |corrupt: fn(&mut Vec<u8>)| disk.corrupt("a", corrupt).unwrap();
     assert!(
-        first.overlaps(&other(|bytes| bytes[9] ^= 1)) && first.overlaps(&other(|bytes| bytes.truncate(100)))
+        first.overlaps(&other(|bytes| bytes[9] ^= 1))
+            && first.overlaps(&other(|bytes| bytes.truncate(100)))
     );
     assert!(!first.overlaps(&other(|bytes| bytes[2] ^= 1)));
     let (disk, _) = corrupted(|bytes| bytes[0] = 1);
-    assert!(disk.corrupt("a", |_| {}).is_none() && disk.corrupt("b", |bytes| bytes[0] = 2).is_none());
+    assert!(
+        disk.corrupt("a", |_| {}).is_none() && disk.corrupt("b", |bytes| bytes[0] = 2).is_none()
+    );
 }
 
 #[test]
@@ -111,7 +114,9 @@ fn a_killed_process_loses_nothing_and_makes_nothing_durable() {
     disk.append("a", b"whole").unwrap();
     disk.create("b").unwrap();
     assert!(disk.append("a", b"half").is_err());
-    assert!(disk.append("a", b"none").is_err() && disk.sync("a").is_err() && disk.remove("a").is_err());
+    assert!(
+        disk.append("a", b"none").is_err() && disk.sync("a").is_err() && disk.remove("a").is_err()
+    );
     assert!(disk.start_process(), "the previous process crashed");
     assert_eq!(disk.read("a").unwrap(), b"wholeha");
     assert_eq!(disk.list().unwrap(), ["a", "b"]);
@@ -138,7 +143,11 @@ fn retrying_a_failed_sync_does_not_write_the_dropped_data() {
     assert!(disk.sync("a").is_err());
     disk.append("a", b"more").unwrap();
     disk.sync("a").unwrap();
-    assert_eq!(disk.read("a").unwrap(), b"safelostmore", "the page cache still has the dropped data");
+    assert_eq!(
+        disk.read("a").unwrap(),
+        b"safelostmore",
+        "the page cache still has the dropped data"
+    );
     disk.lose_power(&mut |limit| limit);
     assert_eq!(disk.read("a").unwrap(), b"safe\0\0\0\0more");
     disk.truncate("a", 2).unwrap();

@@ -7,8 +7,8 @@ fn without_and_with<T>(defect: Defect, scenario: impl Fn(Defects) -> T) -> [T; 2
     [scenario(Defects::NONE), scenario(Defects::NONE.with(defect))]
 }
 
-/// Returns whether two replicas have equal digests after `commands`. Their clocks differ by `apart_ms`, and the first
-/// replica is the one that proposed every entry.
+/// Returns whether two replicas have equal digests after `commands`. Their clocks differ by
+/// `apart_ms`, and the first replica is the one that proposed every entry.
 fn replicas_agree(
     defects: Defects,
     apart_ms: u64,

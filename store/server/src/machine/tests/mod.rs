@@ -56,15 +56,21 @@ impl Driver {
 
     fn with(options: MachineOptions, defects: Defects) -> Driver {
         let store = SnapshotStore::open(Box::new(SimulatedDisk::new()), options, defects).unwrap();
-        Driver { machine: Machine::new(options, defects), time_ms: 0, sequence: 0, store, saving: None }
+        Driver {
+            machine: Machine::new(options, defects),
+            time_ms: 0,
+            sequence: 0,
+            store,
+            saving: None,
+        }
     }
 
     fn begin_or_end_checkpoint(&mut self) {
         match self.saving.take() {
             None => self.saving = Some(self.machine.begin_checkpoint()),
-            Some(state) => {
-                self.machine.end_checkpoint(&self.store.take(point(state.applied().0), &state).unwrap())
-            }
+            Some(state) => self
+                .machine
+                .end_checkpoint(&self.store.take(point(state.applied().0), &state).unwrap()),
         }
     }
 
@@ -75,7 +81,13 @@ impl Driver {
         self.machine = self.store.newest().unwrap().unwrap().1;
     }
 
-    fn run(&mut self, session: u128, sequence: u64, established: bool, operation: Operation) -> Outcome {
+    fn run(
+        &mut self,
+        session: u128,
+        sequence: u64,
+        established: bool,
+        operation: Operation,
+    ) -> Outcome {
         let write_id = WriteId { session: SessionId(session), sequence, established };
         self.body(Body::Client(Command { write_id, operation })).unwrap()
     }
@@ -89,7 +101,12 @@ impl Driver {
         }
     }
 
-    fn transact(&mut self, conditions: Vec<Condition>, then: Vec<Step>, otherwise: Vec<Step>) -> Done {
+    fn transact(
+        &mut self,
+        conditions: Vec<Condition>,
+        then: Vec<Step>,
+        otherwise: Vec<Step>,
+    ) -> Done {
         self.done(Operation::Transaction(Transaction { conditions, then, otherwise }))
     }
 
@@ -123,7 +140,8 @@ impl Driver {
 
     /// Appends one byte to each of these keys, in one transaction.
     fn append_to(&mut self, keys: &[&str]) -> Done {
-        let steps = keys.iter().map(|key| Step::Append { key: bytes(key), suffix: bytes("1") }).collect();
+        let steps =
+            keys.iter().map(|key| Step::Append { key: bytes(key), suffix: bytes("1") }).collect();
         self.transact(Vec::new(), steps, Vec::new())
     }
 
@@ -143,14 +161,20 @@ fn done_at(index: u64, revision: u64, done: Done) -> Outcome {
 fn put_compare_and_set_and_delete() {
     let mut driver = Driver::new(8, Defects::NONE);
     assert_eq!(driver.run(1, 1, false, put("x", "0")), done_at(1, 2, step(StepResult::Put)));
-    assert_eq!(driver.run(1, 2, true, cas("x", Some("0"), "1")), done_at(2, 3, step(StepResult::Swapped)));
+    assert_eq!(
+        driver.run(1, 2, true, cas("x", Some("0"), "1")),
+        done_at(2, 3, step(StepResult::Swapped))
+    );
     let actual = Some(Bytes::from_static(b"1"));
     assert_eq!(
         driver.run(1, 3, true, cas("x", Some("0"), "2")),
         done_at(3, 3, step(StepResult::NotSwapped { actual }))
     );
     assert_eq!(driver.value("x"), Some(bytes("1")));
-    assert_eq!(driver.run(1, 4, true, cas("y", None, "new")), done_at(4, 4, step(StepResult::Swapped)));
+    assert_eq!(
+        driver.run(1, 4, true, cas("y", None, "new")),
+        done_at(4, 4, step(StepResult::Swapped))
+    );
     let deleted = |existed| step(StepResult::Deleted { existed });
     assert_eq!(driver.run(1, 5, true, Operation::delete("x")), done_at(5, 5, deleted(true)));
     assert_eq!(driver.run(1, 6, true, Operation::delete("x")), done_at(6, 5, deleted(false)));
@@ -189,7 +213,10 @@ fn a_late_duplicate_of_an_earlier_operation_is_refused() {
 #[test]
 fn undecodable_command_changes_nothing() {
     let mut driver = Driver::new(2, Defects::NONE);
-    assert_eq!(driver.entry(Payload::Command(Bytes::from_static(b"\xff\xff"))), Some(Outcome::Malformed));
+    assert_eq!(
+        driver.entry(Payload::Command(Bytes::from_static(b"\xff\xff"))),
+        Some(Outcome::Malformed)
+    );
     assert_eq!(driver.entry(Payload::Noop), None);
     assert_eq!(driver.machine.applied(), LogIndex(2));
 }
@@ -202,7 +229,8 @@ fn digests_are_kept_for_the_latest_indexes_and_differ_after_any_difference() {
         left.run(1, sequence, false, put("x", "same"));
         right.run(1, sequence, false, put("x", if sequence == 5 { "other" } else { "same" }));
     }
-    let known: Vec<u64> = (0..9).filter(|index| left.machine.digest(LogIndex(*index)).is_some()).collect();
+    let known: Vec<u64> =
+        (0..9).filter(|index| left.machine.digest(LogIndex(*index)).is_some()).collect();
     assert_eq!(known, [3, 4, 5, 6]);
     assert_eq!(left.machine.digest(LogIndex(4)), right.machine.digest(LogIndex(4)));
     assert_ne!(left.machine.digest(LogIndex(5)), right.machine.digest(LogIndex(5)));

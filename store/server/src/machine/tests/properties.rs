@@ -19,7 +19,9 @@ fn key() -> impl Strategy<Value = Bytes> {
 
 fn value() -> impl Strategy<Value = Bytes> {
     prop::sample::select(
-        ["", "0", "1", "-3", "9223372036854775807", "text", &"large".repeat(80)].map(bytes).to_vec(),
+        ["", "0", "1", "-3", "9223372036854775807", "text", &"large".repeat(80)]
+            .map(bytes)
+            .to_vec(),
     )
 }
 
@@ -32,7 +34,11 @@ fn token() -> impl Strategy<Value = LockToken> {
 }
 
 fn query() -> impl Strategy<Value = RangeQuery> {
-    (key(), prop::option::of(key()), 0..3u32).prop_map(|(start, end, limit)| RangeQuery { start, end, limit })
+    (key(), prop::option::of(key()), 0..3u32).prop_map(|(start, end, limit)| RangeQuery {
+        start,
+        end,
+        limit,
+    })
 }
 
 fn any_step() -> impl Strategy<Value = Step> {
@@ -41,16 +47,10 @@ fn any_step() -> impl Strategy<Value = Step> {
         query().prop_map(Step::Range),
         query().prop_map(Step::WholeRange),
         query().prop_map(Step::DeleteRange),
-        (key(), value(), prop::option::weighted(0.3, lease())).prop_map(|(key, value, lease)| Step::Put {
-            key,
-            value,
-            lease
-        }),
-        (key(), prop::option::of(value()), value()).prop_map(|(key, expected, value)| Step::CompareAndSet {
-            key,
-            expected,
-            value
-        }),
+        (key(), value(), prop::option::weighted(0.3, lease()))
+            .prop_map(|(key, value, lease)| Step::Put { key, value, lease }),
+        (key(), prop::option::of(value()), value())
+            .prop_map(|(key, expected, value)| Step::CompareAndSet { key, expected, value }),
         key().prop_map(|key| Step::Delete { key }),
         (key(), value()).prop_map(|(key, suffix)| Step::Append { key, suffix }),
         (key(), -2..3i64).prop_map(|(key, by)| Step::Increment { key, by }),
@@ -58,8 +58,12 @@ fn any_step() -> impl Strategy<Value = Step> {
 }
 
 fn condition() -> impl Strategy<Value = Condition> {
-    let relation =
-        prop::sample::select(vec![Relation::Equal, Relation::NotEqual, Relation::Less, Relation::Greater]);
+    let relation = prop::sample::select(vec![
+        Relation::Equal,
+        Relation::NotEqual,
+        Relation::Less,
+        Relation::Greater,
+    ]);
     let operand = prop_oneof![
         value().prop_map(Operand::Value),
         (0..4u64).prop_map(Operand::Version),
@@ -136,7 +140,9 @@ impl Driver {
                 None
             }
             Event::Retry if self.sequence == 0 => None,
-            Event::Retry => Some(self.run(0, self.sequence, false, Operation::delete("a retry's content"))),
+            Event::Retry => {
+                Some(self.run(0, self.sequence, false, Operation::delete("a retry's content")))
+            }
             Event::Pass(duration_ms) => {
                 self.advance(duration_ms);
                 None
@@ -145,12 +151,13 @@ impl Driver {
     }
 }
 
-/// Compares results. The reference reports a commit's earliest conflict, but the machine may report a later one, provided that
-/// the named revision really changed the named key.
+/// Compares results. The reference reports a commit's earliest conflict, but the machine may report
+/// a later one, provided that the named revision really changed the named key.
 fn is_same(found: &Done, expected: &Done, reference: &Reference) -> bool {
     match (found, expected) {
         (Done::Conflict { key, revision }, Done::Conflict { revision: earliest, .. }) => {
-            revision >= earliest && reference.changed(revision.0).iter().any(|(changed, _)| changed == key)
+            revision >= earliest
+                && reference.changed(revision.0).iter().any(|(changed, _)| changed == key)
         }
         _ => found == expected,
     }
@@ -159,16 +166,25 @@ fn is_same(found: &Done, expected: &Done, reference: &Reference) -> bool {
 fn check_reads(driver: &Driver, reference: &Reference, revision: Revision, range: &RangeQuery) {
     let requested = Some(revision);
     for name in ["", "a", "ab", "b", "c", "d"] {
-        let found = match driver.machine.read(&Query::Get { key: bytes(name), revision: requested }).found {
+        let found = match driver
+            .machine
+            .read(&Query::Get { key: bytes(name), revision: requested })
+            .found
+        {
             Found::Value(record) => Ok(record.map(|record| (*record).clone())),
             Found::Problem(problem) => Err(problem),
             other => panic!("{other:?}"),
         };
         assert_eq!(found, reference.get(&bytes(name), revision), "{name} at {revision}");
     }
-    let found = match driver.machine.read(&Query::Range { range: range.clone(), revision: requested }).found {
+    let found = match driver
+        .machine
+        .read(&Query::Range { range: range.clone(), revision: requested })
+        .found
+    {
         Found::Range(result) => {
-            let items = result.items.into_iter().map(|(key, record)| (key, (*record).clone())).collect();
+            let items =
+                result.items.into_iter().map(|(key, record)| (key, (*record).clone())).collect();
             Ok((items, result.more))
         }
         Found::Problem(problem) => Err(problem),
@@ -179,7 +195,8 @@ fn check_reads(driver: &Driver, reference: &Reference, revision: Revision, range
 
 type Changes = Vec<(Bytes, Option<Record>)>;
 
-/// A watch that polls for changes in batches of limited size. Each poll resumes where the previous batch ended.
+/// A watch that polls for changes in batches of limited size. Each poll resumes where the previous
+/// batch ended.
 struct Watcher {
     range: RangeQuery,
     next: Revision,
@@ -187,22 +204,35 @@ struct Watcher {
 }
 
 impl Watcher {
-    fn poll(&mut self, driver: &Driver, reference: &Reference, max_revisions: usize, max_bytes: usize) {
+    fn poll(
+        &mut self,
+        driver: &Driver,
+        reference: &Reference,
+        max_revisions: usize,
+        max_bytes: usize,
+    ) {
         match driver.machine.changes(self.next, &self.range, max_revisions, max_bytes) {
             Ok(batch) => {
-                assert!(batch.through.next() >= self.next && batch.through <= driver.machine.revision());
+                assert!(
+                    batch.through.next() >= self.next && batch.through <= driver.machine.revision()
+                );
                 for revision in batch.revisions {
                     let changes = revision.changes.into_iter();
-                    let changes =
-                        changes.map(|change| (change.key, change.record.map(|record| (*record).clone())));
+                    let changes = changes
+                        .map(|change| (change.key, change.record.map(|record| (*record).clone())));
                     self.seen.push((revision.revision, changes.collect()));
                 }
                 self.next = batch.through.next();
             }
             Err(first) => {
-                assert_eq!(first.0, reference.compacted(), "the error names the oldest available revision");
+                assert_eq!(
+                    first.0,
+                    reference.compacted(),
+                    "the error names the oldest available revision"
+                );
                 assert!(self.next < first, "available revisions are not refused");
-                // The machine reported these revisions as compacted. Take them from the reference, so that the rest can be compared.
+                // The machine reported these revisions as compacted. Take them from the reference,
+                // so that the rest can be compared.
                 for revision in self.next.0..first.0 {
                     self.expect(reference, revision);
                 }
@@ -227,7 +257,8 @@ pub(crate) fn cases() -> u32 {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(cases()))]
 
-    /// Outcomes, reads at every revision, ranges, and a watch that resumes at random points all match the reference.
+    /// Outcomes, reads at every revision, ranges, and a watch that resumes at random points all
+    /// match the reference.
     #[test]
     fn machine_matches_the_reference_model(
         events in prop::collection::vec((event(), 0..25u64, query(), 0..3usize, 1..300usize), 0..60),

@@ -1,5 +1,5 @@
-//! A naive reference model that keeps a full copy of the keys for every revision. It is written from the commands'
-//! documentation, not from their code.
+//! A naive reference model that keeps a full copy of the keys for every revision. It is written
+//! from the commands' documentation, not from their code.
 
 use std::collections::BTreeMap;
 
@@ -58,7 +58,11 @@ impl Reference {
         Ok(&self.states[usize::try_from(revision.0).unwrap()])
     }
 
-    pub(super) fn get(&self, key: &Bytes, revision: Revision) -> Result<Option<Record>, RevisionProblem> {
+    pub(super) fn get(
+        &self,
+        key: &Bytes,
+        revision: Revision,
+    ) -> Result<Option<Record>, RevisionProblem> {
         Ok(self.readable(revision)?.get(key).cloned())
     }
 
@@ -109,7 +113,9 @@ impl Reference {
 
     pub(super) fn apply(&mut self, operation: Operation) -> Done {
         match operation {
-            Operation::Shard(_) => unreachable!("shards have their own model, in `percolator::tests`"),
+            Operation::Shard(_) => {
+                unreachable!("shards have their own model, in `percolator::tests`")
+            }
             Operation::Step(one) => match self.steps(vec![one]) {
                 Ok(mut results) => Done::Step(results.remove(0)),
                 Err((_, problem)) => Done::Step(StepResult::Problem(problem)),
@@ -133,13 +139,17 @@ impl Reference {
                 Done::Compacted { first: Revision(self.compacted) }
             }
             Operation::GrantLease { ttl_ms } => {
-                self.last_lease =
-                    (self.last_lease + 1..).find(|id| !self.leases.contains_key(&LeaseId(*id))).unwrap();
+                self.last_lease = (self.last_lease + 1..)
+                    .find(|id| !self.leases.contains_key(&LeaseId(*id)))
+                    .unwrap();
                 self.apply(Operation::GrantLeaseAs { lease: LeaseId(self.last_lease), ttl_ms })
             }
-            Operation::GrantLeaseAs { lease, .. } if self.leases.contains_key(&lease) => Done::LeaseExists,
+            Operation::GrantLeaseAs { lease, .. } if self.leases.contains_key(&lease) => {
+                Done::LeaseExists
+            }
             Operation::GrantLeaseAs { lease, ttl_ms } => {
-                self.leases.insert(lease, ReferenceLease { ttl_ms, expires_ms: self.time_ms + ttl_ms });
+                self.leases
+                    .insert(lease, ReferenceLease { ttl_ms, expires_ms: self.time_ms + ttl_ms });
                 Done::LeaseGranted { lease }
             }
             Operation::RenewLease { lease } => match self.leases.get_mut(&lease) {
@@ -151,7 +161,9 @@ impl Reference {
             },
             Operation::RevokeLease { lease } if self.end_lease(lease) => Done::LeaseRevoked,
             Operation::RevokeLease { .. } => Done::LeaseUnknown,
-            Operation::AcquireLock { lease, .. } if !self.leases.contains_key(&lease) => Done::LeaseUnknown,
+            Operation::AcquireLock { lease, .. } if !self.leases.contains_key(&lease) => {
+                Done::LeaseUnknown
+            }
             Operation::AcquireLock { name, lease } => match self.locks.get(&name) {
                 Some(holder) if holder.lease == lease => Done::LockAcquired { token: holder.token },
                 Some(holder) => Done::LockBusy { holder: *holder },
@@ -184,7 +196,8 @@ impl Reference {
         Ok(results)
     }
 
-    /// Adds a revision unless `map` is unchanged. A `set` always changes `map`, even with the same value, because it updates `modified`.
+    /// Adds a revision unless `map` is unchanged. A `set` always changes `map`, even with the same
+    /// value, because it updates `modified`.
     fn push(&mut self, map: Map) {
         if map != *self.now() {
             self.states.push(map);
@@ -214,7 +227,9 @@ impl Reference {
                 map.retain(|key, _| !query.contains(key));
                 StepResult::DeletedRange { count: (before - map.len()) as u64 }
             }
-            Step::WholeRange(query) if range(map, &query).1 => return Err(StepProblem::ResultTooLarge),
+            Step::WholeRange(query) if range(map, &query).1 => {
+                return Err(StepProblem::ResultTooLarge);
+            }
             Step::Range(query) | Step::WholeRange(query) => {
                 let (items, more) = range(map, &query);
                 let items = items.into_iter().map(|(key, record)| (key, record.into())).collect();
@@ -278,9 +293,15 @@ impl Reference {
                         .and_then(|record| record.lease)
                         .map_or(0, |lease| lease.0.cast_signed())
                         .cmp(id),
-                    Operand::Version(version) => record.map_or(0, |record| record.version).cmp(version),
-                    Operand::Created(at) => record.map_or(Revision(0), |record| record.created).cmp(at),
-                    Operand::Modified(at) => record.map_or(Revision(0), |record| record.modified).cmp(at),
+                    Operand::Version(version) => {
+                        record.map_or(0, |record| record.version).cmp(version)
+                    }
+                    Operand::Created(at) => {
+                        record.map_or(Revision(0), |record| record.created).cmp(at)
+                    }
+                    Operand::Modified(at) => {
+                        record.map_or(Revision(0), |record| record.modified).cmp(at)
+                    }
                 };
                 match relation {
                     Relation::Equal => ordering.is_eq(),
@@ -292,7 +313,8 @@ impl Reference {
         }
     }
 
-    /// Executes a commit. If there are several conflicts, this reports the earliest, whereas the real state machine may report any of them.
+    /// Executes a commit. If there are several conflicts, this reports the earliest, whereas the
+    /// real state machine may report any of them.
     fn commit(&mut self, commit: &Commit) -> Done {
         if let Err(problem) = self.readable(commit.snapshot) {
             return Done::Revision(problem);

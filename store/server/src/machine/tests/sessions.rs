@@ -40,7 +40,10 @@ fn new_session_is_refused_while_none_can_be_evicted() {
     assert_eq!(driver.run(3, 1, false, put("x", "3")), Outcome::TooManySessions);
     assert_eq!(driver.value("x"), Some(bytes("2")));
     driver.time_ms = 100;
-    assert!(is_done(&driver.run(3, 1, false, put("x", "3"))), "session 1 has been idle long enough");
+    assert!(
+        is_done(&driver.run(3, 1, false, put("x", "3"))),
+        "session 1 has been idle long enough"
+    );
     assert_eq!(driver.run(4, 1, false, put("x", "4")), Outcome::TooManySessions);
     assert_eq!(driver.run(1, 2, true, put("x", "1")), Outcome::SessionExpired);
 }
@@ -70,8 +73,8 @@ fn short_ttl_does_not_evict_a_session_whose_first_write_may_be_retried() {
     assert_eq!(driver.value("x"), Some(bytes("3")));
 }
 
-/// An action of a correct client. A correct client numbers its writes, retries only its latest write, and marks its session as
-/// established once it has received a reply.
+/// An action of a correct client. A correct client numbers its writes, retries only its latest
+/// write, and marks its session as established once it has received a reply.
 #[derive(Clone, Debug)]
 enum Move {
     /// Begins its next write.
@@ -90,8 +93,9 @@ fn moves() -> impl Strategy<Value = Vec<(usize, Move, bool, u64)>> {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(cases()))]
 
-    /// However small the session table, an acknowledged write is executed exactly once and a refused attempt is not executed,
-    /// provided that all attempts of a session's first write are within `first_write_ms` of each other.
+    /// However small the session table, an acknowledged write is executed exactly once and a
+    /// refused attempt is not executed, provided that all attempts of a session's first write are
+    /// within `first_write_ms` of each other.
     #[test]
     fn writes_are_executed_at_most_once_and_refused_ones_never(
         moves in moves(),
@@ -99,7 +103,8 @@ proptest! {
     ) {
         let mut driver =
             with_sessions(|limits| *limits = SessionLimits { count, ttl_ms: 60, first_write_ms: 40 });
-        // Session, sequence, established, time of the first attempt, and whether the write was executed.
+        // Session, sequence, established, time of the first attempt, and whether the write was
+        // executed.
         let mut clients: Vec<(u128, u64, bool, u64, bool)> = (0..5).map(|id| (id, 0, false, 0, false)).collect();
         let (mut next_session, mut expected) = (5, 0_i64);
         for (client, action, receives_reply, elapsed_ms) in moves {

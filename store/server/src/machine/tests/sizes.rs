@@ -19,9 +19,16 @@ fn a_history_of_large_values_is_compacted_by_its_bytes() {
         assert!(driver.machine.state.keys.history_bytes() <= max_history_bytes, "round {round}");
     }
     let compacted = driver.machine.read(&Query::Revision).compacted.0;
-    assert!((40..45).contains(&compacted), "nine or so of the old values fit, not {}", 50 - compacted);
+    assert!(
+        (40..45).contains(&compacted),
+        "nine or so of the old values fit, not {}",
+        50 - compacted
+    );
     assert_eq!(driver.at(compacted, "x").unwrap().unwrap().len(), value.len());
-    assert_eq!(driver.at(compacted - 1, "x"), Err(RevisionProblem::Compacted { first: Revision(compacted) }));
+    assert_eq!(
+        driver.at(compacted - 1, "x"),
+        Err(RevisionProblem::Compacted { first: Revision(compacted) })
+    );
 }
 
 #[test]
@@ -67,7 +74,8 @@ fn ranges_in_a_transaction_stop_at_the_result_limit() {
         driver.done(put(&format!("{number:02}"), "v"));
     }
     let all = || Step::Range(RangeQuery { start: Bytes::new(), end: None, limit: 0 });
-    let done = driver.transact(Vec::new(), vec![Step::Delete { key: bytes("01") }, all()], Vec::new());
+    let done =
+        driver.transact(Vec::new(), vec![Step::Delete { key: bytes("01") }, all()], Vec::new());
     let Done::Transaction { results, .. } = done else { panic!("{done:?}") };
     let StepResult::Range(range) = &results[1] else { panic!("{results:?}") };
     let keys: Vec<&[u8]> = range.items.iter().take(3).map(|(key, _)| &key[..]).collect();
@@ -94,19 +102,24 @@ proptest! {
 
 #[test]
 fn the_oldest_large_replies_are_forgotten_and_their_writes_are_not_repeated() {
-    let mut driver = Driver::with(MachineOptions { max_reply_bytes: 2500, ..options() }, Defects::NONE);
+    let mut driver =
+        Driver::with(MachineOptions { max_reply_bytes: 2500, ..options() }, Defects::NONE);
     let small = driver.run(9, 1, false, put("x", &"v".repeat(1000)));
     let mut first = [1, 2, 3].map(|session| driver.run(session, 1, false, cas("x", None, "mine")));
     driver.done(Operation::delete("x"));
     first[0] = Outcome::Forgotten;
-    assert_eq!([1, 2, 3].map(|session| driver.run(session, 1, false, cas("x", None, "mine"))), first);
+    assert_eq!(
+        [1, 2, 3].map(|session| driver.run(session, 1, false, cas("x", None, "mine"))),
+        first
+    );
     assert_eq!(driver.run(9, 1, false, put("x", "")), small);
     assert_eq!(driver.value("x"), None);
 }
 
 #[test]
 fn a_command_compares_its_ranges_with_only_so_many_changes() {
-    let mut driver = Driver::with(MachineOptions { max_scanned_changes: 4, ..options() }, Defects::NONE);
+    let mut driver =
+        Driver::with(MachineOptions { max_scanned_changes: 4, ..options() }, Defects::NONE);
     let from = |start| RangeQuery { start: bytes(start), end: None, limit: 0 };
     driver.append_to(&["a", "b", "c"]);
     driver.append_to(&["a", "b", "c"]);
@@ -130,7 +143,9 @@ fn a_lease_takes_only_so_many_keys_and_full_ones_expire_one_at_a_time() {
     let mut driver = with(|options| options.max_lease_bytes = 100);
     for [first, second] in [["a", "b"], ["c", "d"]] {
         let lease = driver.lease(10);
-        let put = |key| Operation::Step(Step::Put { key: bytes(key), value: bytes(""), lease: Some(lease) });
+        let put = |key| {
+            Operation::Step(Step::Put { key: bytes(key), value: bytes(""), lease: Some(lease) })
+        };
         for key in [first, second, first] {
             assert_eq!(driver.done(put(key)), step(StepResult::Put));
         }
@@ -150,10 +165,17 @@ fn large_values_are_not_moved_by_a_deletion_nor_compared_without_end() {
     let mut driver = with(|options| options.max_examined_bytes = 200_000);
     driver.done(put("x", &"v".repeat(100_000)));
     driver.restart();
-    let condition =
-        Condition::Key { key: bytes("x"), relation: Relation::Greater, operand: Operand::Value(bytes("a")) };
+    let condition = Condition::Key {
+        key: bytes("x"),
+        relation: Relation::Greater,
+        operand: Operand::Value(bytes("a")),
+    };
     let mut delete = |count| {
-        driver.transact(vec![condition.clone(); count], vec![Step::Delete { key: bytes("x") }], Vec::new())
+        driver.transact(
+            vec![condition.clone(); count],
+            vec![Step::Delete { key: bytes("x") }],
+            Vec::new(),
+        )
     };
     assert!(matches!(delete(3), Done::Aborted { problem: StepProblem::TooMuchWork, .. }));
     assert!(matches!(delete(2), Done::Transaction { held: true, .. }));

@@ -7,7 +7,8 @@ use crate::snapshots::tests::stream;
 
 #[test]
 fn only_with_dedup_lost_in_snapshot_is_a_retry_applied_again() {
-    for (defects, expected) in [(Defects::NONE, "1"), (Defects::NONE.with(Defect::DedupLostInSnapshot), "2")]
+    for (defects, expected) in
+        [(Defects::NONE, "1"), (Defects::NONE.with(Defect::DedupLostInSnapshot), "2")]
     {
         let mut driver = Driver::new(8, defects);
         for _ in 0..2 {

@@ -1,5 +1,6 @@
-//! Examples of the operations, and cases that the random tests in `properties` do not reach. The examples are not exhaustive,
-//! because the random tests already cover all steps, conditions and conflicts.
+//! Examples of the operations, and cases that the random tests in `properties` do not reach. The
+//! examples are not exhaustive, because the random tests already cover all steps, conditions and
+//! conflicts.
 
 use super::*;
 
@@ -50,7 +51,10 @@ fn every_revision_can_be_read_until_it_is_compacted() {
     assert_eq!(driver.at(7, "a"), Err(RevisionProblem::Future { current: Revision(6) }));
 
     let compact = |revision| Operation::Compact { revision: Revision(revision) };
-    assert_eq!(driver.done(compact(7)), Done::Revision(RevisionProblem::Future { current: Revision(6) }));
+    assert_eq!(
+        driver.done(compact(7)),
+        Done::Revision(RevisionProblem::Future { current: Revision(6) })
+    );
     assert_eq!(driver.done(compact(5)), Done::Compacted { first: Revision(5) });
     assert_eq!(
         driver.done(compact(3)),
@@ -60,7 +64,9 @@ fn every_revision_can_be_read_until_it_is_compacted() {
     let gone = Err(RevisionProblem::Compacted { first: Revision(5) });
     assert_eq!(history(&driver)[2..], [gone.clone(), gone.clone(), Ok(None), some("3")]);
     assert_eq!(driver.at(5, "a"), some("2"));
-    let watch = |from| driver.machine.changes(Revision(from), &all(""), 10, 1000).map(|batch| batch.through);
+    let watch = |from| {
+        driver.machine.changes(Revision(from), &all(""), 10, 1000).map(|batch| batch.through)
+    };
     assert_eq!(watch(4), Err(Revision(5)));
     assert_eq!(watch(5), Ok(Revision(6)), "the changes at the compaction point stay");
     driver.done(compact(6));
@@ -69,7 +75,8 @@ fn every_revision_can_be_read_until_it_is_compacted() {
 
 #[test]
 fn old_revisions_are_compacted_automatically() {
-    let mut driver = Driver::with(MachineOptions { retained_revisions: 10, ..options() }, Defects::NONE);
+    let mut driver =
+        Driver::with(MachineOptions { retained_revisions: 10, ..options() }, Defects::NONE);
     for number in 0..1000 {
         driver.done(put("x", &number.to_string()));
         assert!(driver.machine.state.keys.past_len() <= 11);
@@ -83,7 +90,8 @@ fn transaction_runs_one_branch_and_its_steps_see_each_other() {
     let mut driver = Driver::new(8, Defects::NONE);
     driver.done(put("x", "1"));
     let conditions = vec![compare("x", Relation::Equal, Operand::Value(bytes("1")))];
-    let then = vec![get("x"), put_step("x", "2"), append("x", "!"), get("x"), increment("n", 3), get("n")];
+    let then =
+        vec![get("x"), put_step("x", "2"), append("x", "!"), get("x"), increment("n", 3), get("n")];
     let done = driver.transact(conditions.clone(), then.clone(), vec![get("x")]);
     let Done::Transaction { held: true, results } = done else { panic!("{done:?}") };
     assert_eq!(
@@ -139,7 +147,10 @@ fn lease_expires_by_log_time_and_deletes_its_keys() {
     assert!(driver.value("moved").is_some() && driver.value("set anew").is_some());
     assert_eq!(driver.machine.revision(), before.next(), "a lease's expiry creates a revision");
     assert_eq!(driver.done(Operation::RenewLease { lease }), Done::LeaseUnknown);
-    assert_eq!(driver.done(put_with("x", lease)), step(StepResult::Problem(StepProblem::LeaseUnknown)));
+    assert_eq!(
+        driver.done(put_with("x", lease)),
+        step(StepResult::Problem(StepProblem::LeaseUnknown))
+    );
     assert_eq!(driver.done(Operation::RevokeLease { lease: other }), Done::LeaseRevoked);
     assert_eq!(driver.value("moved"), None);
     assert_eq!(driver.done(Operation::RevokeLease { lease: other }), Done::LeaseUnknown);
@@ -188,7 +199,11 @@ fn lock_is_exclusive_and_tokens_increase() {
     assert_eq!(driver.transact(fenced(token), vec![], vec![]), held(false), "the lease has ended");
     assert_eq!(driver.done(acquire(first)), Done::LeaseUnknown);
     assert_eq!(driver.done(acquire(second)), Done::LockAcquired { token: LockToken(2) });
-    assert_eq!(driver.done(release(token)), Done::LockNotHeld, "a late release frees nobody else's lock");
+    assert_eq!(
+        driver.done(release(token)),
+        Done::LockNotHeld,
+        "a late release frees nobody else's lock"
+    );
     assert_eq!(driver.done(release(LockToken(2))), Done::LockReleased);
     assert_eq!(driver.done(acquire(second)), Done::LockAcquired { token: LockToken(3) });
 }

@@ -1,5 +1,5 @@
-//! Runs concurrent coordinators and oracles in random interleavings, with delayed, lost and duplicated commands and with
-//! crashes, and compares the results with a model.
+//! Runs concurrent coordinators and oracles in random interleavings, with delayed, lost and
+//! duplicated commands and with crashes, and compares the results with a model.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -41,19 +41,26 @@ impl Chance {
         self.is_faulty.get() && self.below(one_in) == 0
     }
 
-    /// Yields to other tasks a random number of times: usually at most twice, but sometimes much more often.
+    /// Yields to other tasks a random number of times: usually at most twice, but sometimes much
+    /// more often.
     async fn delay(&self) {
         for _ in 0..self.below(if self.fault(8) { 60 } else { 3 }) {
             let mut is_first = true;
-            std::future::poll_fn(
-                |_| if std::mem::take(&mut is_first) { Poll::Pending } else { Poll::Ready(()) },
-            )
+            std::future::poll_fn(|_| {
+                if std::mem::take(&mut is_first) { Poll::Pending } else { Poll::Ready(()) }
+            })
             .await;
         }
     }
 
-    /// Runs the tasks, `width` at a time. Sometimes drops an unfinished task, which simulates a crash.
-    fn run<'a>(&self, width: usize, mut waiting: impl Iterator<Item = Task<'a>>, between: impl Fn()) {
+    /// Runs the tasks, `width` at a time. Sometimes drops an unfinished task, which simulates a
+    /// crash.
+    fn run<'a>(
+        &self,
+        width: usize,
+        mut waiting: impl Iterator<Item = Task<'a>>,
+        between: impl Fn(),
+    ) {
         let mut running: Vec<Task<'a>> = waiting.by_ref().take(width).collect();
         while !running.is_empty() {
             let chosen = self.below(running.len());
@@ -114,12 +121,18 @@ impl World {
     fn background(&self) {
         let count = self.in_flight.borrow().len();
         if count > 0 && self.chance.below(15) == 0 {
-            let (shard, command) = self.in_flight.borrow_mut().swap_remove(self.chance.below(count));
+            let (shard, command) =
+                self.in_flight.borrow_mut().swap_remove(self.chance.below(count));
             self.apply(shard, command);
         }
     }
 
-    async fn transact(&self, coordinator: &Coordinator<'_, &World>, range: KeyRange, writes: Vec<Write>) {
+    async fn transact(
+        &self,
+        coordinator: &Coordinator<'_, &World>,
+        range: KeyRange,
+        writes: Vec<Write>,
+    ) {
         let Ok(snapshot) = self.timestamp().await else { return };
         let Ok(page) = coordinator.read(range.clone(), snapshot).await else { return };
         self.reads.borrow_mut().push((snapshot, range, page));
@@ -129,22 +142,24 @@ impl World {
         }
     }
 
-    /// Checks snapshot isolation: reads see exactly the commits below their snapshot, concurrent commits write disjoint keys,
-    /// and every commit or definite failure that a coordinator reported matches what happened on the shards.
+    /// Checks snapshot isolation: reads see exactly the commits below their snapshot, concurrent
+    /// commits write disjoint keys, and every commit or definite failure that a coordinator
+    /// reported matches what happened on the shards.
     fn check(&self) -> Result<(), String> {
         let transactions = self.transactions.borrow();
         let committed: BTreeMap<Timestamp, &Transaction> =
             transactions.values().filter_map(|one| Some((one.committed?, one))).collect();
         for (snapshot, range, page) in self.reads.borrow().iter() {
-            let state: BTreeMap<_, _> = committed.range(..snapshot).flat_map(|(_, one)| &one.writes).fold(
-                BTreeMap::new(),
-                |mut state, (key, value)| {
+            let state: BTreeMap<_, _> = committed
+                .range(..snapshot)
+                .flat_map(|(_, one)| &one.writes)
+                .fold(BTreeMap::new(), |mut state, (key, value)| {
                     state.insert(key.clone(), value.clone());
                     state
-                },
-            );
+                });
             let rows = state.into_iter().filter_map(|(key, value)| Some((key, value?)));
-            let expected = Page { rows: rows.filter(|(key, _)| range.contains(key)).collect(), next: None };
+            let expected =
+                Page { rows: rows.filter(|(key, _)| range.contains(key)).collect(), next: None };
             if *page != expected {
                 return Err(format!("read {page:?} at {snapshot}, not {expected:?}"));
             }
@@ -157,7 +172,8 @@ impl World {
             }
         }
         for (snapshot, outcome) in self.outcomes.borrow().iter() {
-            let truth = committed.iter().find(|(_, one)| one.snapshot == *snapshot).map(|(at, _)| at);
+            let truth =
+                committed.iter().find(|(_, one)| one.snapshot == *snapshot).map(|(at, _)| at);
             if outcome.as_ref().ok() != truth && !matches!(outcome, Err(Error::Unknown(_))) {
                 return Err(format!("{outcome:?} was reported for a commit at {truth:?}"));
             }
@@ -211,7 +227,8 @@ fn settings(lock_ttl_ms: u64, retention_ms: u64, defects: Defects) -> Settings {
     Settings { splits: vec!["c".into(), "e".into()], lock_ttl_ms, retention_ms, defects }
 }
 
-/// Runs random transactions and garbage collections under faults. Then turns the faults off, collects all garbage and reads all keys.
+/// Runs random transactions and garbage collections under faults. Then turns the faults off,
+/// collects all garbage and reads all keys.
 fn run_transactions(seed: u64, defects: Defects) -> World {
     let world = World { chance: Chance::new(seed), defects, ..World::default() };
     let chance = &world.chance;
@@ -249,7 +266,11 @@ fn transactions_have_snapshot_isolation_and_leave_no_garbage() {
         let mut shards = world.shards.borrow_mut();
         let items = shards.iter_mut().flat_map(Shard::tables).flat_map(|(id, rows)| rows.all(id));
         // A version has two rows.
-        assert_eq!((range, items.count()), (KeyRange::default(), 2 * last.rows.len()), "seed {seed}");
+        assert_eq!(
+            (range, items.count()),
+            (KeyRange::default(), 2 * last.rows.len()),
+            "seed {seed}"
+        );
         for outcome in world.outcomes.borrow().values() {
             *outcomes.entry(outcome.as_ref().map_or_else(Error::name, |_| "ok")).or_insert(0) += 1;
         }
@@ -272,7 +293,8 @@ fn each_defect_of_the_protocol_breaks_snapshot_isolation() {
         Defect::ShardedSecondaryRolledBack,
     ] {
         assert!(
-            (0..SEEDS).any(|seed| run_transactions(seed, Defects::NONE.with(defect)).check().is_err()),
+            (0..SEEDS)
+                .any(|seed| run_transactions(seed, Defects::NONE.with(defect)).check().is_err()),
             "{defect}"
         );
     }
@@ -289,7 +311,10 @@ fn a_large_range_is_read_in_pages_across_shards() {
         let mut pages = Vec::new();
         let mut next = Some(Bytes::from("b"));
         while let Some(start) = next {
-            let page = coordinator.read(KeyRange { start, end: Some("f".into()) }, snapshot).await.unwrap();
+            let page = coordinator
+                .read(KeyRange { start, end: Some("f".into()) }, snapshot)
+                .await
+                .unwrap();
             pages.push(page.rows.into_iter().map(|(key, _)| key).collect::<Vec<_>>());
             next = page.next;
         }
@@ -317,8 +342,8 @@ impl StoredBound for (&Chance, &Cell<Timestamp>) {
     }
 }
 
-/// Runs competing oracles with jumping clocks. Returns whether all batches of timestamps were disjoint, and each batch was above
-/// every batch that had been returned before it was requested.
+/// Runs competing oracles with jumping clocks. Returns whether all batches of timestamps were
+/// disjoint, and each batch was above every batch that had been returned before it was requested.
 fn timestamps_increase(seed: u64, defects: Defects) -> bool {
     let chance = Chance::new(seed);
     let bound = Cell::default();
@@ -329,10 +354,13 @@ fn timestamps_increase(seed: u64, defects: Defects) -> bool {
             let mut oracle = Oracle::new(defects);
             let mut now_ms = 0;
             for _ in 0..20 {
-                now_ms = if chance.fault(10) { chance.below(5000) } else { now_ms + chance.below(3) };
+                now_ms =
+                    if chance.fault(10) { chance.below(5000) } else { now_ms + chance.below(3) };
                 let floor = batches.borrow().iter().map(|(_, end)| *end).max().unwrap_or(0);
                 let count = 1 + chance.below(2000) as u32;
-                if let Ok(first) = oracle.allocate(&mut (&chance, &bound), count, now_ms as u64).await {
+                if let Ok(first) =
+                    oracle.allocate(&mut (&chance, &bound), count, now_ms as u64).await
+                {
                     is_ordered.set(is_ordered.get() && first.0 >= floor);
                     batches.borrow_mut().push((first.0, first.0 + u64::from(count)));
                 }
@@ -350,6 +378,9 @@ fn timestamps_increase(seed: u64, defects: Defects) -> bool {
 fn timestamps_increase_across_failovers_and_clock_jumps_only_with_a_bound() {
     assert_eq!((0..SEEDS).find(|seed| !timestamps_increase(*seed, Defects::NONE)), None);
     assert!(
-        !(0..SEEDS).all(|seed| timestamps_increase(seed, Defects::NONE.with(Defect::ShardedOracleSavesTime)))
+        !(0..SEEDS).all(|seed| timestamps_increase(
+            seed,
+            Defects::NONE.with(Defect::ShardedOracleSavesTime)
+        ))
     );
 }

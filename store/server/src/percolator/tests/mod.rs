@@ -19,7 +19,12 @@ fn prewrite(shard: &mut Shard, txn: u64, value: Option<&'static str>) -> Reply {
     let writes = vec![(KEY, value.map(Bytes::from))];
     apply(
         shard,
-        Command::Prewrite { txn: Timestamp(txn), snapshot: Timestamp(txn - 1), primary: KEY, writes },
+        Command::Prewrite {
+            txn: Timestamp(txn),
+            snapshot: Timestamp(txn - 1),
+            primary: KEY,
+            writes,
+        },
     )
 }
 
@@ -32,11 +37,17 @@ fn roll_back(shard: &mut Shard, txn: u64) -> Reply {
 }
 
 fn scan(shard: &Shard, snapshot: u64) -> Reply {
-    shard.read(&Query::Scan { range: KeyRange::default(), snapshot: Timestamp(snapshot) }, Defects::NONE)
+    shard.read(
+        &Query::Scan { range: KeyRange::default(), snapshot: Timestamp(snapshot) },
+        Defects::NONE,
+    )
 }
 
 fn page(value: Option<&'static str>) -> Reply {
-    Reply::Page(Page { rows: value.map(|value| (KEY, value.into())).into_iter().collect(), next: None })
+    Reply::Page(Page {
+        rows: value.map(|value| (KEY, value.into())).into_iter().collect(),
+        next: None,
+    })
 }
 
 #[test]

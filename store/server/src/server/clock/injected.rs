@@ -1,18 +1,22 @@
 //! Clock fault injection: makes the node's clock run fast or slow, freeze, or jump ahead.
 //!
-//! The injector atomically replaces the file named by `--clock-file` with a [`ClockCommand`]. The node polls it when it reads its clock, at
-//! most every [`CHECK_EVERY`], and acknowledges each new command by replacing `<file>.reading` with a [`Reading`]. The reading comes from
-//! the same clock that leases depend on, and proves to the injector that the fault took effect and was later healed.
+//! The injector atomically replaces the file named by `--clock-file` with a [`ClockCommand`]. The
+//! node polls it when it reads its clock, at most every [`CHECK_EVERY`], and acknowledges each new
+//! command by replacing `<file>.reading` with a [`Reading`]. The reading comes from the same clock
+//! that leases depend on, and proves to the injector that the fault took effect and was later
+//! healed.
 //!
-//! Commands come from a file because the alternatives are worse. An RPC would be open to every client, would compete with the node's
-//! work, and would fail during a partition or before startup. A signal carries no data. The file grants no new access: anyone who can
-//! write it can already write the data directory. It also applies to restarted processes, and can be edited by hand if the injector
-//! dies. Without the file, the clock is correct. The flag requires
+//! Commands come from a file because the alternatives are worse. An RPC would be open to every
+//! client, would compete with the node's work, and would fail during a partition or before startup.
+//! A signal carries no data. The file grants no new access: anyone who can write it can already
+//! write the data directory. It also applies to restarted processes, and can be edited by hand if
+//! the injector dies. Without the file, the clock is correct. The flag requires
 //! [`CLOCK_FAULTS_VARIABLE`](crate::options::CLOCK_FAULTS_VARIABLE).
 //!
-//! Invariants: the clock never runs backwards. Commands change its rate or jump it forward, and the offset that a fault has built up
-//! remains after the fault ends. Each jump happens once per process, and the jumps in the command found at startup are skipped, because
-//! they belong to earlier processes.
+//! Invariants: the clock never runs backwards. Commands change its rate or jump it forward, and the
+//! offset that a fault has built up remains after the fault ends. Each jump happens once per
+//! process, and the jumps in the command found at startup are skipped, because they belong to
+//! earlier processes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
@@ -36,7 +40,8 @@ pub struct ClockCommand {
     pub serial: u64,
     /// Clock milliseconds per real second; 0 freezes the clock.
     pub rate_permille: u64,
-    /// The size of each forward jump, keyed by an id. A jump is applied once, even if later commands repeat its id.
+    /// The size of each forward jump, keyed by an id. A jump is applied once, even if later
+    /// commands repeat its id.
     pub jumps_ms: BTreeMap<u64, u64>,
 }
 
@@ -69,7 +74,8 @@ impl Deviation {
     fn reading_at(&self, machine: Duration) -> Duration {
         let elapsed_ns =
             machine.saturating_sub(self.since).as_nanos() * u128::from(self.rate_permille) / 1000;
-        self.base.saturating_add(Duration::from_nanos(u64::try_from(elapsed_ns).unwrap_or(u64::MAX)))
+        self.base
+            .saturating_add(Duration::from_nanos(u64::try_from(elapsed_ns).unwrap_or(u64::MAX)))
     }
 
     fn change(&mut self, machine: Duration, rate_permille: u64, jump: Duration) {
@@ -93,13 +99,17 @@ pub(super) struct InjectedClock {
 
 impl InjectedClock {
     pub fn new(file: &Path) -> InjectedClock {
-        let deviation = Deviation { base: Duration::ZERO, since: Duration::ZERO, rate_permille: 1000 };
+        let deviation =
+            Deviation { base: Duration::ZERO, since: Duration::ZERO, rate_permille: 1000 };
         InjectedClock { file: file.to_owned(), deviation, ..InjectedClock::default() }
     }
 
     /// Returns the clock's reading at real time `machine`, after polling the file if that is due.
     pub fn reading_at(&mut self, machine: Duration) -> Duration {
-        if self.checked_at.is_none_or(|checked_at| machine.saturating_sub(checked_at) >= CHECK_EVERY) {
+        if self
+            .checked_at
+            .is_none_or(|checked_at| machine.saturating_sub(checked_at) >= CHECK_EVERY)
+        {
             self.checked_at = Some(machine);
             self.check(machine);
         }
@@ -110,7 +120,8 @@ impl InjectedClock {
         let content = match std::fs::read(&self.file) {
             Ok(content) => content,
             Err(error) if error.kind() == ErrorKind::NotFound => Vec::new(),
-            // Keep the current command: resetting the clock on a read error would be an unplanned fault.
+            // Keep the current command: resetting the clock on a read error would be an unplanned
+            // fault.
             Err(_) => return,
         };
         if content != self.content {
@@ -254,7 +265,10 @@ mod tests {
         assert_eq!(fixture.reading(), expected);
         fixture.command(2_000, &[(7, 30)]);
         let _ = fixture.clock.reading_at(ms(20));
-        assert_eq!((fixture.reading().before_ns, fixture.reading().after_ns), (60_000_000, 60_000_000));
+        assert_eq!(
+            (fixture.reading().before_ns, fixture.reading().after_ns),
+            (60_000_000, 60_000_000)
+        );
     }
 
     #[test]

@@ -1,9 +1,10 @@
 //! The node's clock. It is monotonic, and keeps counting while the machine is suspended.
 //!
-//! [`std::time::Instant`] uses `CLOCK_MONOTONIC`, which stops during suspend. A suspended leader would wake up with its
-//! lease intact and serve stale reads, so this clock uses `CLOCK_BOOTTIME`.
+//! [`std::time::Instant`] uses `CLOCK_MONOTONIC`, which stops during suspend. A suspended leader
+//! would wake up with its lease intact and serve stale reads, so this clock uses `CLOCK_BOOTTIME`.
 //!
-//! For testing, the clock can be subjected to [`injected`] faults, or follow the wall clock ([`Clock::start_wall`]).
+//! For testing, the clock can be subjected to [`injected`] faults, or follow the wall clock
+//! ([`Clock::start_wall`]).
 
 pub mod injected;
 
@@ -29,7 +30,8 @@ pub struct Clock {
 enum Fault {
     None,
     Injected(Arc<Mutex<InjectedClock>>),
-    /// The wall clock, which may be set back. Holds the highest reading so far, in nanoseconds, to stay monotonic.
+    /// The wall clock, which may be set back. Holds the highest reading so far, in nanoseconds, to
+    /// stay monotonic.
     WallClock(Arc<AtomicU64>),
 }
 
@@ -42,7 +44,9 @@ impl Clock {
     pub fn start() -> Clock {
         let clock = |id| read(id).map(|zero| Clock { id, zero, fault: Fault::None });
         let boot_time = clock(ClockId::CLOCK_BOOTTIME);
-        boot_time.or_else(|_| clock(ClockId::CLOCK_MONOTONIC)).expect("CLOCK_MONOTONIC is always available")
+        boot_time
+            .or_else(|_| clock(ClockId::CLOCK_MONOTONIC))
+            .expect("CLOCK_MONOTONIC is always available")
     }
 
     /// Starts a clock that follows the commands in `file`.
@@ -114,7 +118,8 @@ mod tests {
         let clock = Clock::start_injected(&file);
         let clone = clock.clone();
         assert!(clock.elapsed() < Duration::from_secs(3_600));
-        std::fs::write(&file, r#"{"serial":1,"rate_permille":1000,"jumps_ms":{"4":7200000}}"#).unwrap();
+        std::fs::write(&file, r#"{"serial":1,"rate_permille":1000,"jumps_ms":{"4":7200000}}"#)
+            .unwrap();
         while clone.elapsed() < Duration::from_secs(7_200) {
             std::thread::yield_now();
         }

@@ -25,7 +25,8 @@ const VERSION: &str = "3.4.23";
 
 /// Each backup in progress holds a thread and a version of the state.
 pub const MAX_BACKUPS: usize = 2;
-/// No page is reused during a backup, so the file grows with each write. A client has a minute, and this long for each chunk: 10 MB/s.
+/// No page is reused during a backup, so the file grows with each write. A client has a minute, and
+/// this long for each chunk: 10 MB/s.
 const GRACE: Duration = Duration::from_secs(60);
 const TIME_PER_CHUNK: Duration = Duration::from_millis(25);
 const CHUNK_BYTES: usize = 256 * 1024;
@@ -36,10 +37,14 @@ impl Cluster for Etcd {
         if request.get_ref().linearizable {
             self.catch_up().await?;
         }
-        let (header, membership) = self.inspect(|node| node.replica().raft().membership().clone()).await?;
+        let (header, membership) =
+            self.inspect(|node| node.replica().raft().membership().clone()).await?;
         let member = |id: NodeId| {
-            let endpoint =
-                self.node.addresses.of(id).and_then(|address| self.node.security.endpoint(&address).ok());
+            let endpoint = self
+                .node
+                .addresses
+                .of(id)
+                .and_then(|address| self.node.security.endpoint(&address).ok());
             let urls: Vec<_> = endpoint
                 .map(|it| it.uri().to_string().trim_end_matches('/').to_owned())
                 .into_iter()
@@ -86,8 +91,12 @@ impl Maintenance for Etcd {
         let node = self.node.handle.clone();
         tokio::task::spawn_blocking(move || {
             let sent = Backup::of(state).and_then(|backup| {
-                let chunks =
-                    Chunks { sender: &sender, header, remaining_bytes: backup.size_bytes(), patience: GRACE };
+                let chunks = Chunks {
+                    sender: &sender,
+                    header,
+                    remaining_bytes: backup.size_bytes(),
+                    patience: GRACE,
+                };
                 backup.write_to(BufWriter::with_capacity(CHUNK_BYTES, chunks))
             });
             if let Err(error) = sent {
@@ -139,10 +148,13 @@ impl Write for Chunks<'_> {
 impl Health for Etcd {
     async fn check(&self, request: Request<HealthCheckRequest>) -> Answer<HealthCheckResponse> {
         if !request.get_ref().service.is_empty() {
-            return Err(Status::not_found("only the whole node has a health: leave `service` empty"));
+            return Err(Status::not_found(
+                "only the whole node has a health: leave `service` empty",
+            ));
         }
         let (_, leader) = self.inspect(|node| node.status().leader).await?;
-        let status = if leader.is_some() { ServingStatus::Serving } else { ServingStatus::NotServing };
+        let status =
+            if leader.is_some() { ServingStatus::Serving } else { ServingStatus::NotServing };
         Ok(Response::new(HealthCheckResponse { status: status.into() }))
     }
 }

@@ -10,13 +10,13 @@ use super::ranges::{self, Selection, key_values, range_of, revision_of, successo
 use super::{Answer, Etcd};
 use crate::api::etcd::services::k_v_server::KV;
 use crate::api::etcd::{
-    CompactionRequest, Compare, CompareResult, CompareTarget, DeleteRangeRequest, DeleteRangeResponse,
-    HeaderResponse, PutRequest, PutResponse, RangeRequest, RangeResponse, RequestOp, ResponseHeader,
-    ResponseOp, TxnRequest, TxnResponse,
+    CompactionRequest, Compare, CompareResult, CompareTarget, DeleteRangeRequest,
+    DeleteRangeResponse, HeaderResponse, PutRequest, PutResponse, RangeRequest, RangeResponse,
+    RequestOp, ResponseHeader, ResponseOp, TxnRequest, TxnResponse,
 };
 use crate::machine::{
-    Condition, Done, Found, LeaseId, Operand, Operation, RangeResult, Relation, Revision, Step, StepResult,
-    Transaction,
+    Condition, Done, Found, LeaseId, Operand, Operation, RangeResult, Relation, Revision, Step,
+    StepResult, Transaction,
 };
 
 /// The length of each list in a transaction, as in etcd.
@@ -59,10 +59,13 @@ impl KV for Etcd {
             range.start = successor(last);
             selection.add(page)?;
             let _reservation = self.node.handle.reply_memory().hold(selection.size_bytes());
-            page = match self.read(selection.query(&range, revision), ReadMode::Local).await?.found {
+            page = match self.read(selection.query(&range, revision), ReadMode::Local).await?.found
+            {
                 // The client has named no revision. etcd's clients repeat a read after this code.
                 Found::Problem(_) if request.revision <= 0 => {
-                    return Err(Status::unavailable("a compaction has overtaken the read. Try again"));
+                    return Err(Status::unavailable(
+                        "a compaction has overtaken the read. Try again",
+                    ));
                 }
                 found => page_of(found)?,
             };
@@ -76,14 +79,22 @@ impl KV for Etcd {
         self.execute(operation).await?.put.map(Response::new).ok_or_else(mismatch)
     }
 
-    async fn delete_range(&self, request: Request<DeleteRangeRequest>) -> Answer<DeleteRangeResponse> {
-        let operation = RequestOp { delete_range: Some(request.into_inner()), ..RequestOp::default() };
+    async fn delete_range(
+        &self,
+        request: Request<DeleteRangeRequest>,
+    ) -> Answer<DeleteRangeResponse> {
+        let operation =
+            RequestOp { delete_range: Some(request.into_inner()), ..RequestOp::default() };
         self.execute(operation).await?.delete_range.map(Response::new).ok_or_else(mismatch)
     }
 
     async fn txn(&self, request: Request<TxnRequest>) -> Answer<TxnResponse> {
         let TxnRequest { compare, success, failure } = request.into_inner();
-        let txn = Txn { compare: decoded(compare)?, success: decoded(success)?, failure: decoded(failure)? };
+        let txn = Txn {
+            compare: decoded(compare)?,
+            success: decoded(success)?,
+            failure: decoded(failure)?,
+        };
         self.transact(&txn).await.map(Response::new)
     }
 
@@ -92,9 +103,12 @@ impl KV for Etcd {
         if physical {
             return Err(unsupported("`physical`: it frees compacted revisions bit by bit"));
         }
-        let written =
-            self.write(Operation::Compact { revision: revision_of(revision).unwrap_or_default() }).await?;
-        let Done::Compacted { .. } = written.done else { return Err(errors::of_result(&written.done)) };
+        let written = self
+            .write(Operation::Compact { revision: revision_of(revision).unwrap_or_default() })
+            .await?;
+        let Done::Compacted { .. } = written.done else {
+            return Err(errors::of_result(&written.done));
+        };
         Ok(Response::new(HeaderResponse { header: Some(self.header(written.revision)) }))
     }
 }
@@ -151,8 +165,9 @@ fn condition_of(compare: &Compare) -> Result<Condition, Status> {
     if !compare.range_end.is_empty() {
         return Err(unsupported("a comparison of a range"));
     }
-    let unsigned =
-        |number: i64| u64::try_from(number).map_err(|_| unsupported("a comparison with a negative number"));
+    let unsigned = |number: i64| {
+        u64::try_from(number).map_err(|_| unsupported("a comparison with a negative number"))
+    };
     let operand = match CompareTarget::try_from(compare.target).map_err(unknown_value)? {
         CompareTarget::Version => Operand::Version(unsigned(compare.version())?),
         CompareTarget::Create => Operand::Created(Revision(unsigned(compare.create_revision())?)),
@@ -201,7 +216,9 @@ fn steps_of(operations: &[RequestOp]) -> Result<Vec<Step>, Status> {
                 }
                 steps.push(Step::DeleteRange(range));
             }
-            _ => return Err(Status::invalid_argument("an operation must have exactly one request")),
+            _ => {
+                return Err(Status::invalid_argument("an operation must have exactly one request"));
+            }
         }
     }
     Ok(steps)
@@ -209,10 +226,13 @@ fn steps_of(operations: &[RequestOp]) -> Result<Vec<Step>, Status> {
 
 /// Deletions may overlap each other.
 fn writes_a_key_twice(steps: &[Step]) -> bool {
-    let is_deleted =
-        |key| steps.iter().any(|step| matches!(step, Step::DeleteRange(range) if range.contains(key)));
+    let is_deleted = |key| {
+        steps.iter().any(|step| matches!(step, Step::DeleteRange(range) if range.contains(key)))
+    };
     let mut keys = BTreeSet::new();
-    steps.iter().any(|step| matches!(step, Step::Put { key, .. } if !keys.insert(key) || is_deleted(key)))
+    steps
+        .iter()
+        .any(|step| matches!(step, Step::Put { key, .. } if !keys.insert(key) || is_deleted(key)))
 }
 
 /// Takes the results of the [steps](steps_of) of one operation.
@@ -237,9 +257,14 @@ fn response_to(
         response.put = Some(PutResponse { header: Some(header), prev_kv });
     } else if let Some(delete) = &operation.delete_range {
         let prev_kvs = key_values(read_if(delete.prev_kv)?).collect();
-        let Some(StepResult::DeletedRange { count }) = results.next() else { return Err(mismatch()) };
-        response.delete_range =
-            Some(DeleteRangeResponse { header: Some(header), deleted: count.cast_signed(), prev_kvs });
+        let Some(StepResult::DeletedRange { count }) = results.next() else {
+            return Err(mismatch());
+        };
+        response.delete_range = Some(DeleteRangeResponse {
+            header: Some(header),
+            deleted: count.cast_signed(),
+            prev_kvs,
+        });
     }
     Ok(response)
 }

@@ -11,7 +11,8 @@ use crate::api::etcd::{
 };
 use crate::machine::{Done, LeaseId, Operation, RECORD_BYTES};
 
-/// As etcd does with its default options, the store lengthens a shorter lease, and refuses a longer one.
+/// As etcd does with its default options, the store lengthens a shorter lease, and refuses a longer
+/// one.
 const MIN_TTL_S: i64 = 2;
 const MAX_TTL_S: i64 = 9_000_000_000;
 
@@ -30,11 +31,19 @@ impl Lease for Etcd {
             return Err(Status::out_of_range("etcdserver: too large lease TTL"));
         }
         let ttl_ms = ttl.max(MIN_TTL_S).cast_unsigned() * 1000;
-        // Clients choose small ids, and rely on etcd's own being far from those, and on their never coming back after a restore.
-        let id = if id == 0 { (crate::client::transport::random_session() >> 66) as i64 + 1 } else { id };
-        let written =
-            self.write(Operation::GrantLeaseAs { lease: LeaseId(id.cast_unsigned()), ttl_ms }).await?;
-        let Done::LeaseGranted { .. } = written.done else { return Err(errors::of_result(&written.done)) };
+        // Clients choose small ids, and rely on etcd's own being far from those, and on their never
+        // coming back after a restore.
+        let id = if id == 0 {
+            (crate::client::transport::random_session() >> 66) as i64 + 1
+        } else {
+            id
+        };
+        let written = self
+            .write(Operation::GrantLeaseAs { lease: LeaseId(id.cast_unsigned()), ttl_ms })
+            .await?;
+        let Done::LeaseGranted { .. } = written.done else {
+            return Err(errors::of_result(&written.done));
+        };
         Ok(Response::new(LeaseResponse {
             header: Some(self.header(written.revision)),
             id,
@@ -70,7 +79,8 @@ impl Lease for Etcd {
         let memory = self.node.handle.reply_memory().clone();
         let seen = self.inspect_state(move |machine| {
             let keys = if wants_keys { machine.keys_of(lease) } else { Vec::new() };
-            let reservation = memory.reserve(keys.iter().map(|key| key.len() + RECORD_BYTES).sum())?;
+            let reservation =
+                memory.reserve(keys.iter().map(|key| key.len() + RECORD_BYTES).sum())?;
             Some((machine.lease(lease), keys, reservation))
         });
         let (header, seen) = seen.await?;
@@ -101,7 +111,8 @@ impl Lease for Etcd {
 
 impl Etcd {
     async fn renew(self, id: i64) -> Result<LeaseResponse, Status> {
-        let written = self.write(Operation::RenewLease { lease: LeaseId(id.cast_unsigned()) }).await?;
+        let written =
+            self.write(Operation::RenewLease { lease: LeaseId(id.cast_unsigned()) }).await?;
         let ttl = match written.done {
             Done::LeaseRenewed { ttl_ms } => seconds(ttl_ms),
             Done::LeaseUnknown => 0,

@@ -1,7 +1,8 @@
 //! Serves etcd's v3 API, by translating its requests to those of the state machine.
 //!
-//! etcd's clients expect any node to serve any request. So a follower forwards writes to the leader, and serves reads after asking it
-//! for the commit index. These clients have no sessions, so a write is sent again only if it has certainly not been executed.
+//! etcd's clients expect any node to serve any request. So a follower forwards writes to the
+//! leader, and serves reads after asking it for the commit index. These clients have no sessions,
+//! so a write is sent again only if it has certainly not been executed.
 
 mod cluster;
 mod errors;
@@ -68,7 +69,8 @@ impl Etcd {
         &self,
         look: impl FnOnce(&mut NodeLoop) -> T + Send + 'static,
     ) -> Result<(ResponseHeader, T), Status> {
-        let seen = self.node.handle.inspect(|node| (node.replica().progress().revision, look(node)));
+        let seen =
+            self.node.handle.inspect(|node| (node.replica().progress().revision, look(node)));
         let (revision, seen) = seen.await.ok_or_else(errors::stopped)?;
         Ok((self.header(revision), seen))
     }
@@ -78,8 +80,10 @@ impl Etcd {
         &self,
         look: impl FnOnce(&Machine) -> T + Send + 'static,
     ) -> Result<(ResponseHeader, T), Status> {
-        let seen =
-            self.node.handle.inspect_state(|state| (state.machine().revision(), look(state.machine())));
+        let seen = self
+            .node
+            .handle
+            .inspect_state(|state| (state.machine().revision(), look(state.machine())));
         let (revision, seen) = seen.await.ok_or_else(errors::stopped)?;
         Ok((self.header(revision), seen))
     }
@@ -97,7 +101,10 @@ impl Etcd {
     }
 
     async fn write(&self, operation: Operation) -> Result<Written, Status> {
-        match self.perform(ClientRequest::Write(Command { write_id: WriteId::NONE, operation })).await? {
+        match self
+            .perform(ClientRequest::Write(Command { write_id: WriteId::NONE, operation }))
+            .await?
+        {
             Success::Written(written) => Ok(written),
             _ => Err(errors::mismatch()),
         }
@@ -127,18 +134,24 @@ impl Etcd {
 
     async fn attempt(&self, request: &ClientRequest, deadline: Instant) -> Reply {
         let Services { handle, addresses, .. } = &*self.node;
-        let reply = handle.request(request.clone(), deadline).await.with_address(|node| addresses.of(node));
+        let reply =
+            handle.request(request.clone(), deadline).await.with_address(|node| addresses.of(node));
         let Reply::NotLeader { address: Some(leader), .. } = reply else { return reply };
         if let ClientRequest::Read(query, _) = request {
-            return handle.request(ClientRequest::Read(query.clone(), ReadMode::Follower), deadline).await;
+            return handle
+                .request(ClientRequest::Read(query.clone(), ReadMode::Follower), deadline)
+                .await;
         }
         let mut reply = self.forward(request.clone(), leader, deadline).await;
         let _reservation = handle.reply_memory().admit(&mut reply);
-        // As in etcd, the node that has acknowledged a write shows it to stale reads, and not to later watches.
+        // As in etcd, the node that has acknowledged a write shows it to stale reads, and not to
+        // later watches.
         if let Reply::Ok(Success::Written(written)) = &reply {
             // The read brings the commit index sooner than the next heartbeat would.
             if !handle.has_applied(written.index) {
-                handle.request(ClientRequest::Read(Query::Revision, ReadMode::Follower), deadline).await;
+                handle
+                    .request(ClientRequest::Read(Query::Revision, ReadMode::Follower), deadline)
+                    .await;
             }
             handle.await_applied(written.index).await;
         }
@@ -169,9 +182,8 @@ impl Etcd {
 fn should_retry(request: &ClientRequest, reply: &Reply) -> bool {
     use AttemptError::{CannotConnect, LeadershipLost, Superseded, Transferring};
     match reply {
-        Reply::NotLeader { .. } | Reply::Failed { error: CannotConnect | Superseded | Transferring, .. } => {
-            true
-        }
+        Reply::NotLeader { .. }
+        | Reply::Failed { error: CannotConnect | Superseded | Transferring, .. } => true,
         Reply::Failed { error: LeadershipLost, .. } => matches!(request, ClientRequest::Read(..)),
         Reply::Failed { .. } | Reply::Ok(_) => false,
     }

@@ -4,7 +4,9 @@ use bytes::Bytes;
 use tonic::Status;
 
 use super::errors::{require_key, unknown_value};
-use crate::api::etcd::{KeyValue, RangeRequest, RangeResponse, ResponseHeader, SortOrder, SortTarget};
+use crate::api::etcd::{
+    KeyValue, RangeRequest, RangeResponse, ResponseHeader, SortOrder, SortTarget,
+};
 use crate::machine::{Query, RECORD_BYTES, RangeQuery, RangeResult, Record, Revision};
 
 const MAX_REPLY_MIB: usize = 64;
@@ -68,7 +70,9 @@ impl Selection<'_> {
             && request.sort_target() == SortTarget::Key
             && request.sort_order() != SortOrder::Descend;
         let is_full = keeps_first && response.kvs.len() as i64 >= request.limit;
-        if is_full || request.count_only || (request.keys_only && request.sort_target() != SortTarget::Value)
+        if is_full
+            || request.count_only
+            || (request.keys_only && request.sort_target() != SortTarget::Value)
         {
             return Query::Keys { range, revision };
         }

@@ -11,7 +11,9 @@ use tonic::{Request, Response, Status, Streaming};
 use super::ranges::{key_value, range_of, revision_of, successor};
 use super::{Answer, Etcd, errors};
 use crate::api::etcd::services::watch_server::Watch;
-use crate::api::etcd::{Event, EventType, KeyValue, WatchCreateRequest, WatchRequest, WatchResponse};
+use crate::api::etcd::{
+    Event, EventType, KeyValue, WatchCreateRequest, WatchRequest, WatchResponse,
+};
 use crate::machine::query::MAX_PREVIOUS_BYTES;
 use crate::machine::{Change, ChangeBatch, Revision};
 use crate::server::connections::Usage;
@@ -22,7 +24,8 @@ use crate::server::watches::WatchId;
 const NO_WATCH: WatchId = -1;
 const MAX_KEY_BYTES: usize = 4096;
 
-/// A client may ask for an error if the node is cut off. That comes after so long without a leader, as in etcd.
+/// A client may ask for an error if the node is cut off. That comes after so long without a leader,
+/// as in etcd.
 const MAX_LEADERLESS: Duration = Duration::from_secs(3);
 
 #[tonic::async_trait]
@@ -30,7 +33,8 @@ impl Watch for Etcd {
     type WatchStream = ReceiverStream<Result<WatchResponse, Status>>;
 
     async fn watch(&self, requests: Request<Streaming<WatchRequest>>) -> Answer<Self::WatchStream> {
-        let needs_leader = requests.metadata().get("hasleader").is_some_and(|value| value == "true");
+        let needs_leader =
+            requests.metadata().get("hasleader").is_some_and(|value| value == "true");
         let (sender, responses) = mpsc::channel(1);
         let node = self.node.handle.clone();
         let stream = Stream {
@@ -106,12 +110,18 @@ impl Stream {
                 let cancel_reason = reason.to_owned();
                 let response = self.response(NO_WATCH, self.revision());
                 return self
-                    .send(WatchResponse { created: true, canceled: true, cancel_reason, ..response })
+                    .send(WatchResponse {
+                        created: true,
+                        canceled: true,
+                        cancel_reason,
+                        ..response
+                    })
                     .await;
             }
         };
         let id = if watch.watch_id == 0 { self.new_id() } else { watch.watch_id };
-        let added = self.feed.add(id, range, revision_of(watch.start_revision), watch.prev_kv, room);
+        let added =
+            self.feed.add(id, range, revision_of(watch.start_revision), watch.prev_kv, room);
         let revision = added.await.ok_or_else(errors::stopped)?;
         self.watches.insert(id, watch);
         self.send(WatchResponse { created: true, ..self.response(id, revision) }).await
@@ -126,7 +136,8 @@ impl Stream {
             Some("labrys-store does not support `fragment`")
         } else if watch.key.len().max(watch.range_end.len()) > MAX_KEY_BYTES {
             Some("the key of a watch may have at most 4 KiB")
-        } else if watch.filters.len() > 2 || !watch.filters.iter().copied().all(EventType::is_valid) {
+        } else if watch.filters.len() > 2 || !watch.filters.iter().copied().all(EventType::is_valid)
+        {
             Some("unknown or repeated filters")
         } else if watch.watch_id < 0 || watch.start_revision < 0 {
             Some("the id and the revision of a watch must not be negative")
@@ -148,23 +159,35 @@ impl Stream {
             return Ok(());
         }
         self.feed.remove(id);
-        self.send(WatchResponse { canceled: true, compact_revision, ..self.response(id, self.revision()) })
-            .await
+        self.send(WatchResponse {
+            canceled: true,
+            compact_revision,
+            ..self.response(id, self.revision())
+        })
+        .await
     }
 
     async fn send_events(&mut self, id: WatchId, batch: ChangeBatch) -> Result<(), Status> {
         let watch = &self.watches[&id];
         let mut events = Vec::new();
         for changed in batch.revisions {
-            events.extend(changed.changes.into_iter().map(|change| event_of(change, changed.revision)));
+            events.extend(
+                changed.changes.into_iter().map(|change| event_of(change, changed.revision)),
+            );
         }
         if events.iter().map(prost::Message::encoded_len).sum::<usize>() > MAX_PREVIOUS_BYTES {
             self.watches.remove(&id);
             self.feed.remove(id);
-            let cancel_reason =
-                format!("with `prev_kv`, the events of a revision exceed {} MiB", MAX_PREVIOUS_BYTES >> 20);
+            let cancel_reason = format!(
+                "with `prev_kv`, the events of a revision exceed {} MiB",
+                MAX_PREVIOUS_BYTES >> 20
+            );
             return self
-                .send(WatchResponse { canceled: true, cancel_reason, ..self.response(id, self.revision()) })
+                .send(WatchResponse {
+                    canceled: true,
+                    cancel_reason,
+                    ..self.response(id, self.revision())
+                })
                 .await;
         }
         events.retain(|event| !watch.filters.contains(&event.kind));
@@ -189,7 +212,11 @@ impl Stream {
     }
 
     fn response(&self, watch_id: WatchId, revision: Revision) -> WatchResponse {
-        WatchResponse { header: Some(self.etcd.header(revision)), watch_id, ..WatchResponse::default() }
+        WatchResponse {
+            header: Some(self.etcd.header(revision)),
+            watch_id,
+            ..WatchResponse::default()
+        }
     }
 
     /// Also waits until the response has left the channel: see [`Feed::next`].
@@ -201,7 +228,8 @@ impl Stream {
     }
 }
 
-/// A client resumes after the last progress that it has heard of, so a node that lags behind it must report none.
+/// A client resumes after the last progress that it has heard of, so a node that lags behind it
+/// must report none.
 fn has_begun(watch: &WatchCreateRequest, through: Revision) -> bool {
     revision_of(watch.start_revision).is_none_or(|start| start <= through.next())
 }

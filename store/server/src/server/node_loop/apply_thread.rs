@@ -1,6 +1,7 @@
 //! The thread of the [`Applier`].
 //!
-//! Its queue needs no limit of its own: the core limits the entries, the node loop the reads, and each inspection has a waiting call.
+//! Its queue needs no limit of its own: the core limits the entries, the node loop the reads, and
+//! each inspection has a waiting call.
 
 use std::sync::mpsc::{Receiver, SyncSender};
 
@@ -55,8 +56,10 @@ impl ApplyThread {
             }
             replies.push(output);
         };
-        let progress =
-            jobs.into_iter().filter_map(|job| self.applier.handle(job, now_ms, &mut admit)).collect();
+        let progress = jobs
+            .into_iter()
+            .filter_map(|job| self.applier.handle(job, now_ms, &mut admit))
+            .collect();
         self.sleepers.lock().update(self.applier.machine());
         // If the node loop has ended, `Stop` is in the queue.
         let _ = self.node_loop.send(LoopInput::Applied { progress, replies, reservations });

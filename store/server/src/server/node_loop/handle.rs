@@ -12,7 +12,9 @@ use crate::api::LeaderChange;
 use crate::client::AttemptError;
 use crate::client::logic::Reply;
 use crate::disk::StorageError;
-use crate::server::replica::{Applier, ApplyJob, ClientRequest, Progress, ReplicaOutput, SnapshotEvent};
+use crate::server::replica::{
+    Applier, ApplyJob, ClientRequest, Progress, ReplicaOutput, SnapshotEvent,
+};
 use crate::server::reply_memory::{ReplyMemory, Reservation};
 use crate::server::watches::Sleepers;
 
@@ -53,26 +55,39 @@ pub struct NodeHandle {
 }
 
 impl NodeHandle {
-    /// Submits a request and waits for its reply. A request that is still queued at `deadline` is not proposed.
+    /// Submits a request and waits for its reply. A request that is still queued at `deadline` is
+    /// not proposed.
     ///
     /// A caller that keeps the reply across an `await` must reserve [`ReplyMemory`] for it.
     pub async fn request(&self, request: ClientRequest, deadline: Instant) -> Reply {
         let (client, reply) = oneshot::channel();
-        let (error, detail) = match self.queue.try_send(LoopInput::Client { request, deadline, client }) {
-            Ok(()) => match reply.await {
-                Ok((reply, _reservation)) => return reply,
-                Err(_) => (AttemptError::ShutDownWhileWaiting, "the node shut down while the request waited"),
-            },
-            Err(TrySendError::Full(_)) => (AttemptError::Overloaded, "the node's queue is full"),
-            Err(TrySendError::Disconnected(_)) => (AttemptError::ShuttingDown, "the node is shutting down"),
-        };
+        let (error, detail) =
+            match self.queue.try_send(LoopInput::Client { request, deadline, client }) {
+                Ok(()) => match reply.await {
+                    Ok((reply, _reservation)) => return reply,
+                    Err(_) => (
+                        AttemptError::ShutDownWhileWaiting,
+                        "the node shut down while the request waited",
+                    ),
+                },
+                Err(TrySendError::Full(_)) => {
+                    (AttemptError::Overloaded, "the node's queue is full")
+                }
+                Err(TrySendError::Disconnected(_)) => {
+                    (AttemptError::ShuttingDown, "the node is shutting down")
+                }
+            };
         Reply::failed(error, detail)
     }
 
-    /// Queues a peer's messages, or drops them if the queue is full. Returns false if the node is shutting down.
+    /// Queues a peer's messages, or drops them if the queue is full. Returns false if the node is
+    /// shutting down.
     #[must_use]
     pub fn deliver(&self, messages: Vec<Message>) -> bool {
-        !matches!(self.queue.try_send(LoopInput::Peer(messages)), Err(TrySendError::Disconnected(_)))
+        !matches!(
+            self.queue.try_send(LoopInput::Peer(messages)),
+            Err(TrySendError::Disconnected(_))
+        )
     }
 
     pub fn reply_memory(&self) -> &ReplyMemory {
@@ -115,8 +130,8 @@ impl NodeHandle {
         let _ = self.leadership.clone().wait_for(|_| false).await;
     }
 
-    /// Waits for a durable snapshot of everything applied so far, and returns its index. Returns `None` if the node is
-    /// shutting down.
+    /// Waits for a durable snapshot of everything applied so far, and returns its index. Returns
+    /// `None` if the node is shutting down.
     pub async fn take_snapshot(&self) -> Option<LogIndex> {
         let wanted = *self.applied.borrow();
         self.applier.send(ApplyInput::Jobs(vec![ApplyJob::SaveThrough(wanted)])).ok()?;
@@ -124,7 +139,8 @@ impl NodeHandle {
         durable.wait_for(|index| *index >= wanted).await.ok().map(|index| *index)
     }
 
-    /// Runs `inspect` on the node loop and returns its result, or `None` if the node is shutting down.
+    /// Runs `inspect` on the node loop and returns its result, or `None` if the node is shutting
+    /// down.
     pub(in crate::server) async fn inspect<T: Send + 'static>(
         &self,
         inspect: impl FnOnce(&mut NodeLoop) -> T + Send + 'static,

@@ -1,7 +1,9 @@
-//! The node loop: reads batches of inputs from one bounded queue, and performs the replica's outputs in order.
+//! The node loop: reads batches of inputs from one bounded queue, and performs the replica's
+//! outputs in order.
 //!
-//! Every batch starts with a tick. A node that was paused, suspended or starved of CPU therefore notices the lost time
-//! before it handles anything else, and steps down or refuses instead of serving stale state.
+//! Every batch starts with a tick. A node that was paused, suspended or starved of CPU therefore
+//! notices the lost time before it handles anything else, and steps down or refuses instead of
+//! serving stale state.
 //!
 //! When the queue is full, client requests fail definitely and peer messages are dropped.
 
@@ -13,7 +15,9 @@ use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, sync_channel};
 use std::time::{Duration, Instant};
 
-use labrys_raft::{Defect, Defects, LogIndex, Message, MessageBody, NodeId, Role, Sequence, Term, Token};
+use labrys_raft::{
+    Defect, Defects, LogIndex, Message, MessageBody, NodeId, Role, Sequence, Term, Token,
+};
 use tokio::sync::watch;
 use tracing::{error, info, warn};
 
@@ -41,7 +45,8 @@ const BATCH_INPUTS: usize = 512;
 /// Number of leader changes to keep for the status.
 const KEPT_LEADER_CHANGES: usize = 32;
 
-/// Starts a link to a node. Returns `None` for an invalid address, or while the cluster's id is unknown.
+/// Starts a link to a node. Returns `None` for an invalid address, or while the cluster's id is
+/// unknown.
 pub type Connect = Box<dyn Fn(NodeId, &str) -> Option<Link> + Send>;
 
 pub struct NodeLoop {
@@ -135,11 +140,14 @@ impl NodeLoop {
         self.connect_all();
         let mut next_tick = Instant::now();
         loop {
-            let first = self.queue.recv_timeout(next_tick.saturating_duration_since(Instant::now()));
+            let first =
+                self.queue.recv_timeout(next_tick.saturating_duration_since(Instant::now()));
             next_tick = Instant::now() + self.node.tick_interval;
-            // With this defect, the clock is read here, before the batch is collected, so the tick misses any later pause. The whole
-            // step uses that stale time, including a follower's promise not to vote while the leader's lease lasts.
-            let awake_ms = self.node.defects.has(Defect::LeaseReadAfterPause).then(|| self.now_ms());
+            // With this defect, the clock is read here, before the batch is collected, so the tick
+            // misses any later pause. The whole step uses that stale time, including a follower's
+            // promise not to vote while the leader's lease lasts.
+            let awake_ms =
+                self.node.defects.has(Defect::LeaseReadAfterPause).then(|| self.now_ms());
             self.pass(Point::BeforeIntake)?;
             self.inputs.push(ReplicaInput::Tick { now_ms: 0 });
             let persisted = self.node.disk.persisted();
@@ -156,27 +164,33 @@ impl NodeLoop {
                     break;
                 }
                 next = self.queue.try_recv().ok();
-                // Under load, the sender that woke this thread has more to queue. Yielding once merges several batches
-                // into one, which saves 13 to 23 % of CPU time with 64 clients, and costs nothing when idle.
+                // Under load, the sender that woke this thread has more to queue. Yielding once
+                // merges several batches into one, which saves 13 to 23 % of CPU time with 64
+                // clients, and costs nothing when idle.
                 if next.is_none() && !has_yielded {
                     has_yielded = true;
                     std::thread::yield_now();
                     next = self.queue.try_recv().ok();
                 }
             }
-            // Read the clock after collecting the batch, so that the tick includes any pause up to now. This also ensures that a
-            // follower's promise not to vote during the leader's lease starts no earlier than the arrival of the leader's message.
-            self.inputs[0] = ReplicaInput::Tick { now_ms: awake_ms.unwrap_or_else(|| self.now_ms()) };
+            // Read the clock after collecting the batch, so that the tick includes any pause up to
+            // now. This also ensures that a follower's promise not to vote during the leader's
+            // lease starts no earlier than the arrival of the leader's message.
+            self.inputs[0] =
+                ReplicaInput::Tick { now_ms: awake_ms.unwrap_or_else(|| self.now_ms()) };
             self.pass(Point::BeforeStep)?;
             self.node.replica.handle(self.inputs.drain(..), &mut self.outputs);
             let applied = self.node.replica.progress().applied;
             self.applied.send_if_modified(|index| std::mem::replace(index, applied) != applied);
             self.perform()?;
-            // Publish the snapshot index only after the outputs that result from the snapshot, such as log compaction, have been issued.
+            // Publish the snapshot index only after the outputs that result from the snapshot, such
+            // as log compaction, have been issued.
             let snapshot = self.node.replica.raft().status().snapshot;
-            self.snapshot_index.send_if_modified(|index| std::mem::replace(index, snapshot) != snapshot);
+            self.snapshot_index
+                .send_if_modified(|index| std::mem::replace(index, snapshot) != snapshot);
             if stop {
-                // Returning drops the reply channels, which tells the waiting clients that the node has shut down.
+                // Returning drops the reply channels, which tells the waiting clients that the node
+                // has shut down.
                 return Ok(());
             }
         }
@@ -209,7 +223,9 @@ impl NodeLoop {
                 self.waiting.insert(token, client);
                 self.inputs.push(ReplicaInput::Request { token, request });
             }
-            LoopInput::Peer(messages) => self.inputs.extend(messages.into_iter().map(ReplicaInput::Receive)),
+            LoopInput::Peer(messages) => {
+                self.inputs.extend(messages.into_iter().map(ReplicaInput::Receive))
+            }
             LoopInput::Inspect(inspect) => inspect(self),
             LoopInput::Snapshot(event) => self.inputs.push(ReplicaInput::Snapshot(event)),
             LoopInput::Applied { progress, replies, reservations } => {
@@ -223,7 +239,8 @@ impl NodeLoop {
         false
     }
 
-    /// Replies to a request, unless the client is gone or, with a defect enabled, the request already got a reply.
+    /// Replies to a request, unless the client is gone or, with a defect enabled, the request
+    /// already got a reply.
     fn send_reply(&mut self, token: Token, reply: Reply) {
         let reservation = self.reservations.remove(&token);
         if let Some(client) = self.waiting.remove(&token) {
@@ -279,8 +296,8 @@ impl NodeLoop {
         }
     }
 
-    /// Updates the links to match the address book. A link is started as soon as its address is known, because messages
-    /// sent before it connects are lost.
+    /// Updates the links to match the address book. A link is started as soon as its address is
+    /// known, because messages sent before it connects are lost.
     fn connect_all(&mut self) {
         let addresses = self.node.addresses.all();
         self.links.retain(|node, _| addresses.contains_key(node));
@@ -291,7 +308,8 @@ impl NodeLoop {
         }
     }
 
-    /// Sends a message. If the recipient has no link, updates the links first, because it may have just announced its address.
+    /// Sends a message. If the recipient has no link, updates the links first, because it may have
+    /// just announced its address.
     fn send(&mut self, message: Message) {
         let point = match message.body {
             MessageBody::VoteReply { .. } => Some(Point::BeforeVoteReply),
@@ -337,7 +355,8 @@ impl NodeLoop {
                 }
                 ReplicaOutput::AnswerUnderLease { token, reply, valid_until_ms } => {
                     let reply = self.apply_reply_failpoint(reply);
-                    // Check the lease after the read: the process may have been paused since the last tick.
+                    // Check the lease after the read: the process may have been paused since the
+                    // last tick.
                     let is_valid = self.now_ms() < valid_until_ms;
                     self.send_reply(token, if is_valid { reply } else { Reply::lease_expired() });
                 }
@@ -345,17 +364,21 @@ impl NodeLoop {
                     let reply = self.apply_reply_failpoint(reply);
                     self.send_reply(token, reply);
                 }
-                ReplicaOutput::RoleChanged { term, role, leader } => self.role_changed(term, role, leader),
+                ReplicaOutput::RoleChanged { term, role, leader } => {
+                    self.role_changed(term, role, leader)
+                }
                 ReplicaOutput::RemovedFromCluster => warn!(
-                    "this node was removed from the cluster; it can be stopped and its data directory deleted"
+                    "this node was removed from the cluster; it can be stopped and its data \
+                     directory deleted"
                 ),
                 ReplicaOutput::FollowerLostLog { follower, acknowledged } => error!(
                     event = "follower_lost_log",
                     node = self.node.id.0,
                     follower = follower.0,
                     acknowledged = acknowledged.0,
-                    "a follower lost acknowledged entries; was its data directory wiped? They will be resent, but the commits \
-                     and elections that it took part in are no longer safe"
+                    "a follower lost acknowledged entries; was its data directory wiped? They \
+                     will be resent, but the commits and elections that it took part in are no \
+                     longer safe"
                 ),
                 ReplicaOutput::InvariantBroken { what } => {
                     let fatal = self.node.defects.is_empty();
@@ -388,7 +411,14 @@ impl NodeLoop {
             let role = serde_json::json!(role);
             let leader = leader.map(|leader| leader.0);
             let role = role.as_str();
-            info!(event = "role", node, term = term.0, role, leader, "changed role, term or leader");
+            info!(
+                event = "role",
+                node,
+                term = term.0,
+                role,
+                leader,
+                "changed role, term or leader"
+            );
         }
         let change = LeaderChange { term: term.0, leader: leader.map(|leader| leader.0) };
         if self.leader_changes.back() != Some(&change) {

@@ -1,5 +1,5 @@
-//! [`Applier`]: the half of a replica that owns the state machine. It has a thread of its own, so that neither a large command nor a
-//! read from disk delays a heartbeat.
+//! [`Applier`]: the half of a replica that owns the state machine. It has a thread of its own, so
+//! that neither a large command nor a read from disk delays a heartbeat.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -12,7 +12,8 @@ use crate::client::{AttemptError, Success};
 use crate::database::Checkpoint;
 use crate::machine::{LeaseId, LocalContext, Machine, MachineSnapshot, Outcome, Query, Revision};
 
-/// While a checkpoint is being written, entries wait once the changes in memory are so many times [`SnapshotPolicy::bytes`].
+/// While a checkpoint is being written, entries wait once the changes in memory are so many times
+/// [`SnapshotPolicy::bytes`].
 const MAX_UNSAVED_CHECKPOINTS: u64 = 3;
 
 /// A job for the [`Applier`].
@@ -27,7 +28,8 @@ pub enum ApplyJob {
     Restore(Box<Machine>),
     /// Make a checkpoint that covers this index, whatever the policy says.
     SaveThrough(LogIndex),
-    /// The answer to [`Progress::to_save`]: its checkpoint, or `None` if Raft allows none at that index.
+    /// The answer to [`Progress::to_save`]: its checkpoint, or `None` if Raft allows none at that
+    /// index.
     Saved(Option<Arc<Checkpoint>>),
 }
 
@@ -108,8 +110,8 @@ impl Applier {
         }
     }
 
-    /// Runs a job at the local time `now_ms`, and passes each reply to `output` at once. The result is for
-    /// [`ReplicaInput::Applied`](super::ReplicaInput::Applied).
+    /// Runs a job at the local time `now_ms`, and passes each reply to `output` at once. The result
+    /// is for [`ReplicaInput::Applied`](super::ReplicaInput::Applied).
     pub fn handle(
         &mut self,
         job: ApplyJob,
@@ -122,7 +124,9 @@ impl Applier {
                 let reply = Reply::Ok(Success::Read(self.machine.read(&query)));
                 output(match valid_until_ms {
                     None => ReplicaOutput::Answer { token, reply },
-                    Some(valid_until_ms) => ReplicaOutput::AnswerUnderLease { token, reply, valid_until_ms },
+                    Some(valid_until_ms) => {
+                        ReplicaOutput::AnswerUnderLease { token, reply, valid_until_ms }
+                    }
                 });
                 return None;
             }
@@ -143,10 +147,12 @@ impl Applier {
 
     fn restore(&mut self, machine: Machine, output: &mut impl FnMut(ReplicaOutput)) {
         for token in self.waiting.iter().filter_map(|committed| committed.token) {
-            let reply = Reply::failed(AttemptError::LeadershipLost, "a snapshot has replaced its entry");
+            let reply =
+                Reply::failed(AttemptError::LeadershipLost, "a snapshot has replaced its entry");
             output(ReplicaOutput::Answer { token, reply });
         }
-        let saving = if self.saving == Saving::Nothing { Saving::Nothing } else { Saving::FormerMachine };
+        let saving =
+            if self.saving == Saving::Nothing { Saving::Nothing } else { Saving::FormerMachine };
         *self = Applier { saving, ..Applier::new(machine, self.policy, self.defects) };
     }
 
@@ -160,7 +166,10 @@ impl Applier {
             && let Some(Committed { entry, token, query }) = self.waiting.pop_front()
         {
             self.log_bytes += command_bytes(&entry);
-            self.machine.set_local_context(LocalContext { clock_ms: now_ms, proposed_here: token.is_some() });
+            self.machine.set_local_context(LocalContext {
+                clock_ms: now_ms,
+                proposed_here: token.is_some(),
+            });
             let outcome = self.machine.apply(&entry);
             let Some(token) = token else { continue };
             let reply = match (outcome, query) {
@@ -187,7 +196,8 @@ impl Applier {
     /// Returns whether memory is full, and a checkpoint is being written or can begin.
     fn must_wait(&mut self) -> bool {
         let can_save = self.saving != Saving::Nothing || self.machine.applied() > self.begun;
-        can_save && self.unsaved_bytes() >= self.policy.bytes.saturating_mul(MAX_UNSAVED_CHECKPOINTS)
+        can_save
+            && self.unsaved_bytes() >= self.policy.bytes.saturating_mul(MAX_UNSAVED_CHECKPOINTS)
     }
 
     fn unsaved_bytes(&mut self) -> u64 {
@@ -223,7 +233,8 @@ impl Applier {
         }
     }
 
-    /// Returns the first revision of a watch: `requested` if it is given, and otherwise the revision after the current one.
+    /// Returns the first revision of a watch: `requested` if it is given, and otherwise the
+    /// revision after the current one.
     pub fn watch_from(&self, requested: Option<Revision>) -> Revision {
         match requested {
             Some(revision) if !self.defects.has(Defect::WatchGapOnReconnect) => revision,
@@ -247,13 +258,17 @@ pub(super) fn reply_of(outcome: Outcome) -> Reply {
         Outcome::SequencePassed => {
             (AttemptError::SequencePassed, "a later write of the session has been carried out")
         }
-        Outcome::Forgotten => {
-            (AttemptError::ReplyForgotten, "the write was executed, but its large reply is no longer kept")
+        Outcome::Forgotten => (
+            AttemptError::ReplyForgotten,
+            "the write was executed, but its large reply is no longer kept",
+        ),
+        Outcome::Malformed => {
+            (AttemptError::Malformed, "the state machine cannot decode the command")
         }
-        Outcome::Malformed => (AttemptError::Malformed, "the state machine cannot decode the command"),
         Outcome::TooManySessions => (
             AttemptError::Overloaded,
-            "the cluster remembers as many new sessions as it may; use a session for more than one write",
+            "the cluster remembers as many new sessions as it may; use a session for more than \
+             one write",
         ),
     };
     Reply::failed(error, detail)

@@ -1,6 +1,7 @@
 //! [`Backlog`]: the entries that the applier has been given, and has not applied yet.
 //!
-//! While there are too many, a leader refuses writes, and a follower stops acknowledging entries, as if its disk were slow.
+//! While there are too many, a leader refuses writes, and a follower stops acknowledging entries,
+//! as if its disk were slow.
 
 use std::collections::VecDeque;
 

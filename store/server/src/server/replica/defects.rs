@@ -1,4 +1,5 @@
-//! The code of the replica's defects (deliberate bugs that can be enabled), where it is too long to write inline.
+//! The code of the replica's defects (deliberate bugs that can be enabled), where it is too long to
+//! write inline.
 
 use bytes::Bytes;
 use labrys_raft::{Entry, LogIndex, Payload, Term, Token};
@@ -24,7 +25,8 @@ impl Replica {
         }
     }
 
-    /// Defect: applies an uncommitted command to a copy of the state machine. The leader then serves reads from that copy.
+    /// Defect: applies an uncommitted command to a copy of the state machine. The leader then
+    /// serves reads from that copy.
     pub(super) fn apply_optimistically(&mut self, command: Bytes) {
         let machine = self.optimistic.take().unwrap_or_else(|| self.copy_of_machine().clone());
         let machine = self.optimistic.insert(machine);

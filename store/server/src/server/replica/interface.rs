@@ -1,7 +1,8 @@
 //! Inputs and outputs of a replica.
 
 use labrys_raft::{
-    Change, LogIndex, Membership, Message, NodeId, PersistBatch, ReadMode, Role, Sequence, Term, Token,
+    Change, LogIndex, Membership, Message, NodeId, PersistBatch, ReadMode, Role, Sequence, Term,
+    Token,
 };
 use serde::{Deserialize, Serialize};
 
@@ -17,8 +18,8 @@ pub enum ReplicaInput {
     Tick { now_ms: u64 },
     /// A message from a peer.
     Receive(Message),
-    /// A client request. `token` must be unique over the replica's lifetime. The request gets exactly one reply, unless the replica is
-    /// dropped first.
+    /// A client request. `token` must be unique over the replica's lifetime. The request gets
+    /// exactly one reply, unless the replica is dropped first.
     Request { token: Token, request: ClientRequest },
     /// Everything up to and including this batch is durable.
     Persisted { sequence: Sequence },
@@ -49,7 +50,8 @@ pub enum ReplicaOutput {
     Persist(PersistBatch),
     /// The log up to and including `up_to` may be dropped.
     CompactLog { up_to: LogIndex },
-    /// Run the job in the background, in order with other jobs, then report [`ReplicaInput::Snapshot`].
+    /// Run the job in the background, in order with other jobs, then report
+    /// [`ReplicaInput::Snapshot`].
     Snapshot(SnapshotJob),
     /// Pass the job to [`super::Applier::handle`], in order with other such jobs.
     Apply(ApplyJob),
@@ -57,11 +59,12 @@ pub enum ReplicaOutput {
     SnapshotInstalled { index: LogIndex, length_bytes: u64 },
     /// Send the message.
     Send(Message),
-    /// Reply to the client; the driver fills in the leader's address. If a defect is enabled, a second reply for the same token may
-    /// follow, which the driver should ignore.
+    /// Reply to the client; the driver fills in the leader's address. If a defect is enabled, a
+    /// second reply for the same token may follow, which the driver should ignore.
     Answer { token: Token, reply: Reply },
-    /// Reply to a lease read. First read the clock of [`ReplicaInput::Tick`] again, and send the reply only if the time is still before
-    /// `valid_until_ms`. Otherwise the leader's lease has expired and the result may be stale.
+    /// Reply to a lease read. First read the clock of [`ReplicaInput::Tick`] again, and send the
+    /// reply only if the time is still before `valid_until_ms`. Otherwise the leader's lease has
+    /// expired and the result may be stale.
     AnswerUnderLease { token: Token, reply: Reply, valid_until_ms: u64 },
     /// A new configuration is active, possibly with new addresses.
     MembershipChanged { membership: Box<Membership> },

@@ -1,8 +1,10 @@
-//! The Raft core joined with the state machine. Requests, messages and durability reports go in; disk batches, messages
-//! and replies come out. It uses no clock, disk, socket or thread, so the server and the simulator run the same code.
+//! The Raft core joined with the state machine. Requests, messages and durability reports go in;
+//! disk batches, messages and replies come out. It uses no clock, disk, socket or thread, so the
+//! server and the simulator run the same code.
 //!
-//! [`Replica`] has the core, and hands committed entries and reads to the [`Applier`], which has the state machine. The caller must
-//! perform the outputs in order, and report [`ReplicaInput::Persisted`] only after a batch is durable.
+//! [`Replica`] has the core, and hands committed entries and reads to the [`Applier`], which has
+//! the state machine. The caller must perform the outputs in order, and report
+//! [`ReplicaInput::Persisted`] only after a batch is durable.
 
 mod applier;
 mod backlog;
@@ -15,8 +17,8 @@ mod tests;
 use std::collections::BTreeMap;
 
 use labrys_raft::{
-    ChangeRefusal, Config, Defect, Defects, Effect, Entry, Input, LogIndex, Node, Recovered, RefusalReason,
-    Role, Sequence, StartError, Token,
+    ChangeRefusal, Config, Defect, Defects, Effect, Entry, Input, LogIndex, Node, Recovered,
+    RefusalReason, Role, Sequence, StartError, Token,
 };
 
 use super::log_clock::LogClock;
@@ -46,7 +48,8 @@ pub struct Replica {
     reads: BTreeMap<Token, Query>,
     now_ms: u64,
     clock: LogClock,
-    /// The token of the tick command (see `propose_tick`) that has been proposed but not yet committed, if any.
+    /// The token of the tick command (see `propose_tick`) that has been proposed but not yet
+    /// committed, if any.
     tick: Option<Token>,
     /// The index of the last one that was committed.
     tick_index: LogIndex,
@@ -63,7 +66,8 @@ pub struct Replica {
 }
 
 impl Replica {
-    /// Creates a replica at time `now_ms`. `applier` must have the state of the snapshot in `recovered`, if there is one.
+    /// Creates a replica at time `now_ms`. `applier` must have the state of the snapshot in
+    /// `recovered`, if there is one.
     pub fn new(
         config: Config,
         recovered: Recovered,
@@ -237,7 +241,8 @@ impl Replica {
             Reply::failed(
                 AttemptError::NoSpace,
                 format!(
-                    "the store has {size} bytes of data. Delete keys, or raise --max-data-bytes from {limit}"
+                    "the store has {size} bytes of data. Delete keys, or raise --max-data-bytes \
+                     from {limit}"
                 ),
             )
         } else {
@@ -284,20 +289,26 @@ impl Replica {
         Stamped { time_ms: self.clock.stamp_ms(self.now_ms), body }
     }
 
-    /// Proposes a tick command if a client's lease is due to expire. This log entry advances the state machine's time, so that leases
-    /// end even without client writes. At most one tick command is pending at a time.
+    /// Proposes a tick command if a client's lease is due to expire. This log entry advances the
+    /// state machine's time, so that leases end even without client writes. At most one tick
+    /// command is pending at a time.
     fn propose_tick(&mut self) {
         let stamp_ms = self.clock.stamp_ms(self.now_ms);
         let due = self.progress.next_expiry.filter(|(expires_ms, _)| *expires_ms <= stamp_ms);
         let is_due = due.is_some() || !self.overdue.is_empty();
-        if !is_due || self.tick.is_some() || self.tick_index > self.progress.applied || !self.leads() {
+        if !is_due
+            || self.tick.is_some()
+            || self.tick_index > self.progress.applied
+            || !self.leads()
+        {
             return;
         }
         if self.defects.has(Defect::LeaseRevokedByOldLeader) {
             self.overdue.extend(due.map(|(_, lease)| lease));
         }
         if let Ok(command) = self.stamped(Body::Tick { revoked: self.overdue.clone() }).encode() {
-            // These tokens count down from the maximum, so that they do not collide with the tokens of client requests.
+            // These tokens count down from the maximum, so that they do not collide with the tokens
+            // of client requests.
             let token = Token(u64::MAX - self.ticks);
             self.ticks += 1;
             self.tick = Some(token);
@@ -316,14 +327,27 @@ impl Replica {
                 outputs.push(ReplicaOutput::Snapshot(SnapshotJob::DropBelow { index: below }));
             }
             Effect::WriteSnapshotChunk { snapshot, offset, data } => {
-                outputs.push(ReplicaOutput::Snapshot(SnapshotJob::Receive { snapshot, offset, data }));
+                outputs.push(ReplicaOutput::Snapshot(SnapshotJob::Receive {
+                    snapshot,
+                    offset,
+                    data,
+                }));
             }
             Effect::ReadSnapshotChunk { to, index, offset, length } => {
-                outputs.push(ReplicaOutput::Snapshot(SnapshotJob::Read { to, index, offset, length }));
+                outputs.push(ReplicaOutput::Snapshot(SnapshotJob::Read {
+                    to,
+                    index,
+                    offset,
+                    length,
+                }));
             }
             Effect::ReadReady { token, valid_until_ms, .. } => {
                 if let Some(query) = self.reads.remove(&token) {
-                    outputs.push(ReplicaOutput::Apply(ApplyJob::Read { token, query, valid_until_ms }));
+                    outputs.push(ReplicaOutput::Apply(ApplyJob::Read {
+                        token,
+                        query,
+                        valid_until_ms,
+                    }));
                 }
             }
             Effect::TransferDone { token, leader } => {
@@ -342,7 +366,9 @@ impl Replica {
             Effect::RoleChanged { term, role, leader } => {
                 outputs.push(ReplicaOutput::RoleChanged { term, role, leader });
             }
-            Effect::InvariantBroken { what } => outputs.push(ReplicaOutput::InvariantBroken { what }),
+            Effect::InvariantBroken { what } => {
+                outputs.push(ReplicaOutput::InvariantBroken { what })
+            }
             Effect::RemovedFromCluster => outputs.push(ReplicaOutput::RemovedFromCluster),
             Effect::FollowerLostLog { follower, acknowledged } => {
                 outputs.push(ReplicaOutput::FollowerLostLog { follower, acknowledged });
@@ -362,7 +388,9 @@ impl Replica {
 
     pub(super) fn refusal(&self, reason: RefusalReason) -> Reply {
         let (error, detail) = match reason {
-            RefusalReason::NotLeader { leader } => return Reply::NotLeader { leader, address: None },
+            RefusalReason::NotLeader { leader } => {
+                return Reply::NotLeader { leader, address: None };
+            }
             RefusalReason::ChangeRefused(refusal) => {
                 let is_transient = matches!(
                     refusal,
@@ -370,7 +398,8 @@ impl Replica {
                         | ChangeRefusal::TermNotEstablished
                         | ChangeRefusal::NoLiveMajority
                 );
-                let error = if is_transient { AttemptError::NotYet } else { AttemptError::Malformed };
+                let error =
+                    if is_transient { AttemptError::NotYet } else { AttemptError::Malformed };
                 return Reply::failed(error, refusal.to_string());
             }
             RefusalReason::Transferring { .. } => {
@@ -379,13 +408,16 @@ impl Replica {
             RefusalReason::TransferTimedOut => {
                 (AttemptError::UnknownRefusal, "leadership was not taken over in time")
             }
-            RefusalReason::Overloaded => (AttemptError::Overloaded, "too many requests are waiting"),
+            RefusalReason::Overloaded => {
+                (AttemptError::Overloaded, "too many requests are waiting")
+            }
             RefusalReason::Superseded => {
                 (AttemptError::Superseded, "another entry was committed in its place")
             }
-            RefusalReason::LeadershipLost if self.defects.has(Defect::StepdownKeepsPending) => {
-                (AttemptError::LeadershipLost, "leadership was lost while it waited; it never takes effect")
-            }
+            RefusalReason::LeadershipLost if self.defects.has(Defect::StepdownKeepsPending) => (
+                AttemptError::LeadershipLost,
+                "leadership was lost while it waited; it never takes effect",
+            ),
             RefusalReason::LeadershipLost => {
                 (AttemptError::LeadershipLost, "leadership was lost while it waited")
             }

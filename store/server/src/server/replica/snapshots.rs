@@ -1,4 +1,5 @@
-//! The replica's part in snapshots. They are written in the background, and a received one arrives here as a state machine.
+//! The replica's part in snapshots. They are written in the background, and a received one arrives
+//! here as a state machine.
 
 use std::sync::Arc;
 
@@ -54,10 +55,11 @@ pub enum SnapshotEvent {
 pub(super) struct Snapshots {
     /// The size of the newest snapshot.
     last_bytes: u64,
-    /// Received snapshots that the core has not installed yet. There can be several, because the snapshots of two successive leaders
-    /// can arrive in one batch.
+    /// Received snapshots that the core has not installed yet. There can be several, because the
+    /// snapshots of two successive leaders can arrive in one batch.
     received: Vec<(Snapshot, Box<Machine>)>,
-    /// Defect: a snapshot installed before its data arrived. `delayed` holds the entries to apply after it.
+    /// Defect: a snapshot installed before its data arrived. `delayed` holds the entries to apply
+    /// after it.
     awaited: Option<Snapshot>,
     delayed: Vec<(Entry, Option<Token>)>,
 }
@@ -85,7 +87,11 @@ impl Snapshots {
 }
 
 impl Replica {
-    pub(super) fn on_snapshot_event(&mut self, event: SnapshotEvent, outputs: &mut Vec<ReplicaOutput>) {
+    pub(super) fn on_snapshot_event(
+        &mut self,
+        event: SnapshotEvent,
+        outputs: &mut Vec<ReplicaOutput>,
+    ) {
         let input = match event {
             SnapshotEvent::Taken(checkpoint) => {
                 let snapshot = checkpoint.snapshot.clone();
@@ -95,7 +101,9 @@ impl Replica {
             }
             SnapshotEvent::Received(snapshot, machine) => {
                 self.snapshots.received.push((snapshot.clone(), machine));
-                if let Some(awaited) = self.snapshots.awaited.take_if(|awaited| *awaited == snapshot) {
+                if let Some(awaited) =
+                    self.snapshots.awaited.take_if(|awaited| *awaited == snapshot)
+                {
                     self.restore(&awaited, outputs);
                 }
                 Input::SnapshotStored { snapshot }
@@ -107,7 +115,8 @@ impl Replica {
 
     /// Replaces the state machine with that of a received snapshot.
     pub(super) fn restore(&mut self, snapshot: &Snapshot, outputs: &mut Vec<ReplicaOutput>) {
-        let Some(position) = self.snapshots.received.iter().position(|(received, _)| received == snapshot)
+        let Some(position) =
+            self.snapshots.received.iter().position(|(received, _)| received == snapshot)
         else {
             // Reached only with a defect: the core installed the snapshot before its data arrived.
             self.snapshots.awaited = Some(snapshot.clone());
@@ -117,7 +126,8 @@ impl Replica {
         outputs.push(ReplicaOutput::Apply(ApplyJob::Restore(machine)));
         self.snapshots.last_bytes = snapshot.length_bytes;
         let index = snapshot.index();
-        outputs.push(ReplicaOutput::SnapshotInstalled { index, length_bytes: snapshot.length_bytes });
+        outputs
+            .push(ReplicaOutput::SnapshotInstalled { index, length_bytes: snapshot.length_bytes });
         let delayed = std::mem::take(&mut self.snapshots.delayed);
         if !delayed.is_empty() {
             self.apply(delayed, outputs);

@@ -12,14 +12,18 @@ use crate::server::data_dir::{self, DataDirError};
 use crate::snapshots::{SnapshotStore, backup};
 use crate::wal::{Wal, WalOptions};
 
-/// Creates the data directory of `options`, which must not exist. It appears only when it is complete.
+/// Creates the data directory of `options`, which must not exist. It appears only when it is
+/// complete.
 ///
-/// By default, the cluster's id follows from the backup and the founders. So no survivor of the old cluster gets in, nor does a node that has
-/// been restored from another backup, or from none.
+/// By default, the cluster's id follows from the backup and the founders. So no survivor of the old
+/// cluster gets in, nor does a node that has been restored from another backup, or from none.
 pub fn create_from_backup(file: &Path, options: &ServerOptions) -> Result<(), StartError> {
     let directory = &options.data_dir;
-    let failed =
-        |source| DataDirError::Io { action: "restore a backup", directory: directory.clone(), source };
+    let failed = |source| DataDirError::Io {
+        action: "restore a backup",
+        directory: directory.clone(),
+        source,
+    };
     if directory.try_exists().map_err(failed)? {
         return Err(failed(io::Error::other("it exists. Move it away, or name a new one")).into());
     }
@@ -31,8 +35,8 @@ pub fn create_from_backup(file: &Path, options: &ServerOptions) -> Result<(), St
     }
     let disk = Box::new(RealDisk::open(partial).map_err(failed)?);
     let mut store = SnapshotStore::open(disk, options.machine, Defects::NONE)?;
-    let restored =
-        File::open(file).and_then(|file| backup::restore(file, &mut store, options.raft.initial.clone()));
+    let restored = File::open(file)
+        .and_then(|file| backup::restore(file, &mut store, options.raft.initial.clone()));
     let checksum = restored.map_err(|source| {
         let _ = fs::remove_dir_all(partial);
         let source = if source.kind() == io::ErrorKind::UnexpectedEof {
@@ -51,7 +55,11 @@ pub fn create_from_backup(file: &Path, options: &ServerOptions) -> Result<(), St
     )?;
     // The log begins after the snapshot, so that the node notices if that is lost.
     let reset_after = store.newest()?.map(|(snapshot, _)| snapshot.index());
-    let log = WalOptions { segment_bytes: options.segment_bytes, defects: Defects::NONE, must_exist: false };
+    let log = WalOptions {
+        segment_bytes: options.segment_bytes,
+        defects: Defects::NONE,
+        must_exist: false,
+    };
     Wal::open(Box::new(opened.disk), options.raft.id, log)?
         .wal
         .write(&[PersistBatch { reset_after, ..PersistBatch::default() }])?;

@@ -60,8 +60,8 @@ const MAX_STREAMS: u32 = 1024;
 /// Size of the HTTP/2 flow-control window, enough for several batches of log entries.
 const WINDOW_BYTES: u32 = 8 * 1024 * 1024;
 
-/// A running node. Dropping it without calling `stop` simulates a crash. Unlike a real crash, the drop waits for the node's threads to
-/// exit.
+/// A running node. Dropping it without calling `stop` simulates a crash. Unlike a real crash, the
+/// drop waits for the node's threads to exit.
 pub struct Server {
     handle: NodeHandle,
     disk: Arc<DiskQueue>,
@@ -76,8 +76,12 @@ pub struct Server {
 }
 
 impl Server {
-    /// Starts a node that serves on `listener`, on the current tokio runtime and four threads of its own.
-    pub fn start(listener: std::net::TcpListener, options: &ServerOptions) -> Result<Server, StartError> {
+    /// Starts a node that serves on `listener`, on the current tokio runtime and four threads of
+    /// its own.
+    pub fn start(
+        listener: std::net::TcpListener,
+        options: &ServerOptions,
+    ) -> Result<Server, StartError> {
         let clock = clock(options);
         let id = options.raft.id;
         let failpoints = options.failpoints.then(Arc::<Failpoints>::default);
@@ -93,7 +97,8 @@ impl Server {
             data_dir::open(&options.data_dir, id, &initial_members, options.cluster_id)?;
         let mut options = options.clone();
         options.set_initial_members(&identity.members);
-        let snapshot_disk = RealDisk::open(&options.data_dir).map_err(system("open the data directory"))?;
+        let snapshot_disk =
+            RealDisk::open(&options.data_dir).map_err(system("open the data directory"))?;
         let Restored { wal, replica, applier, store, entries } = restore(
             Box::new(real_disk.with_failpoints(failpoints.clone())),
             Box::new(snapshot_disk.with_failpoints(failpoints.clone())),
@@ -173,7 +178,17 @@ impl Server {
         let startup_ms = clock.elapsed().as_secs_f64() * 1000.0;
         info!(event = "listening", node = id.0, address = %address, snapshot, entries, term, startup_ms, "serving");
         let shutdown = Some(shutdown);
-        Ok(Server { handle, disk, threads, serving, shutdown, ending, failpoints, fatal, _lock: lock })
+        Ok(Server {
+            handle,
+            disk,
+            threads,
+            serving,
+            shutdown,
+            ending,
+            failpoints,
+            fatal,
+            _lock: lock,
+        })
     }
 
     /// Waits for a fatal error.
@@ -251,14 +266,17 @@ fn clock(options: &ServerOptions) -> Clock {
     Clock::start()
 }
 
-/// Handles a `--peers` whose ids differ from the recorded initial members. If the log or a snapshot contains a configuration, that
-/// configuration defines the quorum, and the difference is only logged. Otherwise the difference is an error.
+/// Handles a `--peers` whose ids differ from the recorded initial members. If the log or a snapshot
+/// contains a configuration, that configuration defines the quorum, and the difference is only
+/// logged. Otherwise the difference is an error.
 fn check_members(
     identity: &Identity,
     replica: &Replica,
     requested: &BTreeMap<u64, String>,
 ) -> Result<(), StartError> {
-    if replica.raft().membership_index() == LogIndex(0) && replica.raft().status().snapshot == LogIndex(0) {
+    if replica.raft().membership_index() == LogIndex(0)
+        && replica.raft().status().snapshot == LogIndex(0)
+    {
         return Err(data_dir::other_members(identity, requested).into());
     }
     info!(
@@ -275,8 +293,12 @@ fn connector(options: &ServerOptions, cluster: Arc<ClusterId>) -> Connect {
     let runtime = tokio::runtime::Handle::current();
     let address = options.peers.get(&options.raft.id.0).cloned().unwrap_or_default();
     let security = options.security.clone();
-    let own =
-        links::Introduction { node: options.raft.id, address, peer_token: security.peer_token(), cluster };
+    let own = links::Introduction {
+        node: options.raft.id,
+        address,
+        peer_token: security.peer_token(),
+        cluster,
+    };
     Box::new(move |peer, address| {
         own.cluster.get()?;
         let _entered = runtime.enter();
@@ -294,17 +316,24 @@ fn listeners(
     let connections = Connections::new(limit);
     let limited = |socket: std::net::TcpListener| {
         socket.set_nonblocking(true)?;
-        Ok(Listener { socket: TcpListener::from_std(socket)?, connections: Arc::clone(&connections) })
+        Ok(Listener {
+            socket: TcpListener::from_std(socket)?,
+            connections: Arc::clone(&connections),
+        })
     };
     let grpc = limited(grpc).map_err(system("use the listening socket"))?;
-    let metrics =
-        options.metrics_listen.as_ref().map(|address| limited(std::net::TcpListener::bind(address)?));
+    let metrics = options
+        .metrics_listen
+        .as_ref()
+        .map(|address| limited(std::net::TcpListener::bind(address)?));
     Ok((grpc, metrics.transpose().map_err(system("listen on --metrics-listen"))?))
 }
 
 async fn serve_metrics(listener: Option<Listener>, services: &Services) -> Result<(), String> {
     match listener {
-        Some(listener) => metrics::serve(listener, services.clone()).await.map_err(|error| chain(&error)),
+        Some(listener) => {
+            metrics::serve(listener, services.clone()).await.map_err(|error| chain(&error))
+        }
         None => std::future::pending().await,
     }
 }
@@ -330,7 +359,9 @@ async fn serve(
         .initial_connection_window_size(WINDOW_BYTES)
         .add_service(node)
         .add_service(KVServer::new(etcd.clone()).max_decoding_message_size(etcd::MAX_MESSAGE_BYTES))
-        .add_service(WatchServer::new(etcd.clone()).max_decoding_message_size(etcd::MAX_MESSAGE_BYTES))
+        .add_service(
+            WatchServer::new(etcd.clone()).max_decoding_message_size(etcd::MAX_MESSAGE_BYTES),
+        )
         .add_service(LeaseServer::new(etcd.clone()))
         .add_service(ClusterServer::new(etcd.clone()))
         .add_service(MaintenanceServer::new(etcd.clone()))

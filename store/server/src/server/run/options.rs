@@ -19,15 +19,19 @@ pub struct ServerOptions {
     pub peers: BTreeMap<u64, String>,
     /// The address to listen on.
     pub listen: String,
-    /// Whether to wait to be added to a cluster instead of founding one. `peers` then needs only this node.
+    /// Whether to wait to be added to a cluster instead of founding one. `peers` then needs only
+    /// this node.
     pub join: bool,
-    /// The cluster's id for a new data directory, if it is not to follow from `peers` or from the first leader that calls.
+    /// The cluster's id for a new data directory, if it is not to follow from `peers` or from the
+    /// first leader that calls.
     pub cluster_id: Option<u64>,
     /// The directory for the log and snapshots.
     pub data_dir: PathBuf,
-    /// The file from which the node reads commands for [`injected`](crate::server::clock::injected) clock faults.
+    /// The file from which the node reads commands for [`injected`](crate::server::clock::injected)
+    /// clock faults.
     pub clock_file: Option<PathBuf>,
-    /// Whether to use the wall clock: see [`Clock::start_wall`](crate::server::clock::Clock::start_wall).
+    /// Whether to use the wall clock: see
+    /// [`Clock::start_wall`](crate::server::clock::Clock::start_wall).
     pub wall_clock: bool,
     /// Whether to enable [`failpoints`](crate::server::failpoints).
     pub failpoints: bool,
@@ -89,11 +93,14 @@ impl ServerOptions {
         self
     }
 
-    /// Makes `members`, a map from node ID to address, the initial voters. An address in `self.peers` overrides the address in `members`.
+    /// Makes `members`, a map from node ID to address, the initial voters. An address in
+    /// `self.peers` overrides the address in `members`.
     pub(super) fn set_initial_members(&mut self, members: &BTreeMap<u64, String>) {
-        let address =
-            |(id, recorded): (&u64, &String)| (NodeId(*id), self.peers.get(id).unwrap_or(recorded).clone());
+        let address = |(id, recorded): (&u64, &String)| {
+            (NodeId(*id), self.peers.get(id).unwrap_or(recorded).clone())
+        };
         let voters = members.keys().copied().map(NodeId);
-        self.raft.initial = Membership::of_voters(voters).with_addresses(members.iter().map(address));
+        self.raft.initial =
+            Membership::of_voters(voters).with_addresses(members.iter().map(address));
     }
 }

@@ -23,8 +23,8 @@ pub struct Restored {
     pub entries: usize,
 }
 
-/// Recovers the log and the newest snapshot, and builds a replica from them. Both disks must refer to the same
-/// directory. `has_log` is [`WalOptions::must_exist`].
+/// Recovers the log and the newest snapshot, and builds a replica from them. Both disks must refer
+/// to the same directory. `has_log` is [`WalOptions::must_exist`].
 pub fn restore(
     log_disk: Box<dyn Disk>,
     snapshot_disk: Box<dyn Disk>,
@@ -32,8 +32,11 @@ pub fn restore(
     has_log: bool,
 ) -> Result<Restored, StartError> {
     let config = options.raft.clone();
-    let wal_options =
-        WalOptions { segment_bytes: options.segment_bytes, defects: config.defects, must_exist: has_log };
+    let wal_options = WalOptions {
+        segment_bytes: options.segment_bytes,
+        defects: config.defects,
+        must_exist: has_log,
+    };
     let opened = Wal::open(log_disk, config.id, wal_options)?;
     for repair in &opened.repairs {
         warn!(event = "log_repaired", file = repair.file, offset = repair.offset, "{repair}");
@@ -41,7 +44,13 @@ pub fn restore(
     let store = SnapshotStore::open(snapshot_disk, options.machine, config.defects)?;
     let mut recovered = opened.recovered;
     let machine = match store.newest()? {
-        None if recovered.entries.first().map_or(opened.wal.next_index(), |first| first.index).0 > 1 => {
+        None if recovered
+            .entries
+            .first()
+            .map_or(opened.wal.next_index(), |first| first.index)
+            .0
+            > 1 =>
+        {
             return Err(StorageError::damaged("state-*.redb.manifest", "it is missing").into());
         }
         None => Machine::new(options.machine, config.defects),

@@ -15,7 +15,8 @@ use tempfile::TempDir;
 pub const TIMEOUT: Duration = Duration::from_secs(30);
 
 pub fn block_on<T>(future: impl Future<Output = T>) -> T {
-    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build();
+    let runtime =
+        tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build();
     runtime.unwrap().block_on(future)
 }
 
@@ -84,14 +85,21 @@ impl Cluster {
             .map(|(id, listener)| (*id, listener.local_addr().unwrap().to_string()))
             .collect();
         let directory = tempfile::tempdir().unwrap();
-        let mut cluster = Cluster { directory, peers, nodes: BTreeMap::new(), adjust: Box::new(adjust) };
+        let mut cluster =
+            Cluster { directory, peers, nodes: BTreeMap::new(), adjust: Box::new(adjust) };
         for (id, listener) in listeners {
             cluster.start_on(id, listener, cluster.peers.clone(), false);
         }
         cluster
     }
 
-    fn start_on(&mut self, id: u64, listener: TcpListener, peers: BTreeMap<u64, String>, join: bool) {
+    fn start_on(
+        &mut self,
+        id: u64,
+        listener: TcpListener,
+        peers: BTreeMap<u64, String>,
+        join: bool,
+    ) {
         let data_dir = self.directory.path().join(format!("node-{id}"));
         let mut options = ServerOptions::new(id, peers, data_dir);
         (options.join, options.raft.seed) = (join, 11);
@@ -99,7 +107,8 @@ impl Cluster {
         self.nodes.insert(id, Server::start(listener, &options).unwrap());
     }
 
-    /// Starts a node that knows only its own address, and that stays idle until it is added to the cluster.
+    /// Starts a node that knows only its own address, and that stays idle until it is added to the
+    /// cluster.
     pub fn join(&mut self, id: u64) {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let own = BTreeMap::from([(id, listener.local_addr().unwrap().to_string())]);
@@ -143,12 +152,14 @@ impl Cluster {
         leader_of(&self.running()).await.0
     }
 
-    /// Waits until the running nodes have applied the same index, asserts that their digests match, and returns their
-    /// statuses.
+    /// Waits until the running nodes have applied the same index, asserts that their digests match,
+    /// and returns their statuses.
     pub async fn settled(&self) -> Vec<NodeStatus> {
         let are_equal = |statuses: &[NodeStatus]| {
             let applied = statuses[0].applied_index;
-            statuses.iter().all(|status| (status.applied_index, status.last_index) == (applied, applied))
+            statuses
+                .iter()
+                .all(|status| (status.applied_index, status.last_index) == (applied, applied))
         };
         let statuses = wait_for_statuses(&self.running(), are_equal).await;
         assert!(statuses.iter().all(|status| status.digest == statuses[0].digest), "{statuses:?}");

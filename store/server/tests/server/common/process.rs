@@ -40,7 +40,8 @@ pub fn refused(arguments: &[&str]) -> (i32, String) {
     (output.status.code().unwrap(), text)
 }
 
-/// Returns an unused address, and never the same one twice: a test may take several before it listens on any.
+/// Returns an unused address, and never the same one twice: a test may take several before it
+/// listens on any.
 pub fn free_address() -> String {
     static TAKEN: Mutex<BTreeSet<u16>> = Mutex::new(BTreeSet::new());
     loop {
@@ -70,7 +71,8 @@ impl Node {
     /// Starts the binary through the shell `script`, in which `"$@"` is the node's command line.
     pub fn start_in_shell(prefix: &[&str], script: &str, arguments: &[String]) -> Node {
         let words =
-            [prefix, &["sh", "-c", script, "sh", env!("CARGO_BIN_EXE_labrys-store-standalone")]].concat();
+            [prefix, &["sh", "-c", script, "sh", env!("CARGO_BIN_EXE_labrys-store-standalone")]]
+                .concat();
         let mut command = command(words[0]);
         command.args(&words[1..]).args(arguments);
         Node::spawn(command)
@@ -96,7 +98,11 @@ impl Node {
     }
 
     /// Waits for an `event` line that satisfies `wanted`. Returns all lines read, and that line.
-    pub fn event_matching(&self, event: &str, wanted: impl Fn(&Value) -> bool) -> (Vec<String>, Value) {
+    pub fn event_matching(
+        &self,
+        event: &str,
+        wanted: impl Fn(&Value) -> bool,
+    ) -> (Vec<String>, Value) {
         let deadline = Instant::now() + TIMEOUT;
         let mut lines = Vec::new();
         loop {
@@ -107,7 +113,8 @@ impl Node {
                     &lines[lines.len().saturating_sub(20)..]
                 )
             });
-            let line: Value = serde_json::from_str(&text).unwrap_or_else(|_| panic!("not JSON: {text}"));
+            let line: Value =
+                serde_json::from_str(&text).unwrap_or_else(|_| panic!("not JSON: {text}"));
             lines.push(text);
             if line["event"] == event && wanted(&line) {
                 return (lines, line);

@@ -1,5 +1,6 @@
-//! Sends the same random requests to real etcd and to a node of the store, and compares the replies, the errors and the events.
-//! The store's README lists the differences that are allowed for here.
+//! Sends the same random requests to real etcd and to a node of the store, and compares the
+//! replies, the errors and the events. The store's README lists the differences that are allowed
+//! for here.
 
 use std::fmt::Debug;
 use std::process::{Command, Stdio};
@@ -40,16 +41,25 @@ impl Transcript {
         let channel = Channel::from_shared(format!("http://{address}")).unwrap().connect_lazy();
         let mut kv = KVClient::new(channel.clone());
         let ready = async {
-            while kv.range(RangeRequest { key: MARKER.into(), ..RangeRequest::default() }).await.is_err() {
+            while kv
+                .range(RangeRequest { key: MARKER.into(), ..RangeRequest::default() })
+                .await
+                .is_err()
+            {
                 tokio::time::sleep(TIMEOUT / 1000).await;
             }
         };
         timeout(TIMEOUT, ready).await.unwrap();
         // etcd sends the headers only with its first response.
         let (watch_requests, stream) = mpsc::unbounded_channel();
-        let reversed =
-            WatchCreateRequest { key: "b".into(), range_end: "a".into(), ..WatchCreateRequest::default() };
-        watch_requests.send(WatchRequest { create: Some(reversed), ..WatchRequest::default() }).unwrap();
+        let reversed = WatchCreateRequest {
+            key: "b".into(),
+            range_end: "a".into(),
+            ..WatchCreateRequest::default()
+        };
+        watch_requests
+            .send(WatchRequest { create: Some(reversed), ..WatchRequest::default() })
+            .unwrap();
         let watch_responses = WatchClient::new(channel.clone())
             .watch(UnboundedReceiverStream::new(stream))
             .await
@@ -119,7 +129,8 @@ impl Transcript {
         let id = self.draw(Requests::lease);
         match self.requests.rng.random_range(0..6) {
             0 | 1 => {
-                let mut reply = self.leases.grant(LeaseGrantRequest { ttl: 9000, id }).await?.into_inner();
+                let mut reply =
+                    self.leases.grant(LeaseGrantRequest { ttl: 9000, id }).await?.into_inner();
                 self.note_reply(reply.header.take(), reply);
             }
             2 => {
@@ -127,14 +138,20 @@ impl Transcript {
                 self.note_reply(reply.header, "revoked");
             }
             3 => {
-                let mut replies =
-                    self.leases.keep_alive(tokio_stream::once(LeaseReference { id })).await?.into_inner();
+                let mut replies = self
+                    .leases
+                    .keep_alive(tokio_stream::once(LeaseReference { id }))
+                    .await?
+                    .into_inner();
                 let mut reply = replies.message().await?.unwrap();
                 self.note_reply(reply.header.take(), reply);
             }
             4 => {
-                let mut reply =
-                    self.leases.time_to_live(LeaseTimeToLiveRequest { id, keys: true }).await?.into_inner();
+                let mut reply = self
+                    .leases
+                    .time_to_live(LeaseTimeToLiveRequest { id, keys: true })
+                    .await?
+                    .into_inner();
                 reply.keys.sort();
                 reply.ttl = reply.ttl.min(5000);
                 self.note_reply(reply.header.take(), reply);
@@ -167,7 +184,9 @@ impl Transcript {
     /// Makes requests under a new watch, and then compacts.
     async fn round(&mut self, compacted: &mut i64) {
         let watch = self.draw(|requests| random_watch(requests, *compacted));
-        self.watch_requests.send(WatchRequest { create: Some(watch), ..WatchRequest::default() }).unwrap();
+        self.watch_requests
+            .send(WatchRequest { create: Some(watch), ..WatchRequest::default() })
+            .unwrap();
         let watch_id = self.note_watch_response().await;
         for _ in 0..self.requests.rng.random_range(0..40) {
             let outcome = if self.requests.rng.random_ratio(1, 5) {
@@ -177,7 +196,8 @@ impl Transcript {
             };
             self.note_outcome(outcome);
         }
-        let marked = self.kv.put(PutRequest { key: MARKER.into(), ..PutRequest::default() }).await.unwrap();
+        let marked =
+            self.kv.put(PutRequest { key: MARKER.into(), ..PutRequest::default() }).await.unwrap();
         self.note_reply(marked.into_inner().header, MARKER);
         self.note_events(watch_id).await;
         let revision = self.draw(Requests::revision);
@@ -200,13 +220,17 @@ impl Transcript {
             }
             events.extend(response.events);
         }
-        for of_revision in events.chunk_by_mut(|one, next| pair(one).mod_revision == pair(next).mod_revision)
+        for of_revision in
+            events.chunk_by_mut(|one, next| pair(one).mod_revision == pair(next).mod_revision)
         {
             of_revision.sort_by_key(|event| pair(event).key);
             self.note(of_revision);
         }
         self.watch_requests
-            .send(WatchRequest { cancel: Some(WatchCancelRequest { watch_id }), ..WatchRequest::default() })
+            .send(WatchRequest {
+                cancel: Some(WatchCancelRequest { watch_id }),
+                ..WatchRequest::default()
+            })
             .unwrap();
         self.note_watch_response().await;
     }
@@ -220,7 +244,12 @@ fn random_watch(requests: &mut Requests, compacted: i64) -> WatchCreateRequest {
         range_end: end.into(),
         // etcd 3.4 loses the deletions of the revision at which it has compacted.
         start_revision: if revision == compacted || requests.rng.random() { 0 } else { revision },
-        filters: requests.rng.random_ratio(1, 4).then_some(EventType::Delete.into()).into_iter().collect(),
+        filters: requests
+            .rng
+            .random_ratio(1, 4)
+            .then_some(EventType::Delete.into())
+            .into_iter()
+            .collect(),
         prev_kv: requests.rng.random(),
         ..WatchCreateRequest::default()
     }
@@ -228,7 +257,8 @@ fn random_watch(requests: &mut Requests, compacted: i64) -> WatchCreateRequest {
 
 async fn transcript_of(address: &str, seed: u64) -> Vec<String> {
     let rounds =
-        std::env::var("LABRYS_STORE_CASES").map_or(300, |cases| cases.parse().unwrap()).min(10_000) / 10;
+        std::env::var("LABRYS_STORE_CASES").map_or(300, |cases| cases.parse().unwrap()).min(10_000)
+            / 10;
     let mut transcript = Transcript::begin(address, seed).await;
     let mut compacted = 0;
     for _ in 0..rounds {
@@ -250,11 +280,17 @@ fn a_leader_and_a_follower_answer_as_etcd_does() {
             format!("--listen-peer-urls=http://{}", free_address()),
         ];
         let _etcd = Running(
-            Command::new("etcd").args(flags).current_dir(&directory).stderr(Stdio::null()).spawn().unwrap(),
+            Command::new("etcd")
+                .args(flags)
+                .current_dir(&directory)
+                .stderr(Stdio::null())
+                .spawn()
+                .unwrap(),
         );
         let (theirs, ours) = block_on(async {
             // An election on a busy machine would leave a write in doubt.
-            let cluster = Cluster::start_adjusted(nodes, |options| options.raft.election_timeout_ms = 1500);
+            let cluster =
+                Cluster::start_adjusted(nodes, |options| options.raft.election_timeout_ms = 1500);
             let node = &cluster.peers[&(cluster.leader().await % nodes + 1)];
             tokio::join!(transcript_of(&address, seed), transcript_of(node, seed))
         });

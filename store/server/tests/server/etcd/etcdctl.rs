@@ -31,7 +31,11 @@ fn first_lines(address: &str, arguments: &str, count: usize) -> Vec<String> {
     let mut command = Command::new("etcdctl");
     command.args(["--endpoints", address]).args(arguments.split(' ')).stdout(Stdio::piped());
     let mut running = Running(command.spawn().unwrap());
-    BufReader::new(running.0.stdout.take().unwrap()).lines().take(count).map(Result::unwrap).collect()
+    BufReader::new(running.0.stdout.take().unwrap())
+        .lines()
+        .take(count)
+        .map(Result::unwrap)
+        .collect()
 }
 
 fn steady_cluster() -> Cluster {
@@ -51,7 +55,10 @@ fn each_command_works_on_each_node() {
             for (script, expected) in [
                 (r#"printf 'value("a") = "1"\n\nput ab 2\n\n\n' | etcdctl txn"#, "SUCCESS OK"),
                 ("etcdctl get a --prefix; etcdctl del a --prefix", "a 1 ab 2 2"),
-                (&format!("{lease}; etcdctl lease keep-alive --once $l"), "keepalived with TTL(99)"),
+                (
+                    &format!("{lease}; etcdctl lease keep-alive --once $l"),
+                    "keepalived with TTL(99)",
+                ),
                 (&format!("{lease}; etcdctl lease timetolive --keys $l"), "attached keys([b])"),
                 (&format!("{lease}; etcdctl lease revoke $l; etcdctl del b"), "revoked 0"),
                 ("etcdctl endpoint status", &format!(", {}, false, ", *id == leader)),
@@ -68,7 +75,10 @@ fn each_command_works_on_each_node() {
             assert_eq!(first_lines(node, &format!("elect office{id} me"), 2)[1], "me");
             let compacted = shell(
                 node,
-                &format!("etcdctl compaction {}; ! etcdctl get a --rev {revision} 2>&1", revision + 1),
+                &format!(
+                    "etcdctl compaction {}; ! etcdctl get a --rev {revision} 2>&1",
+                    revision + 1
+                ),
             );
             assert!(compacted.ends_with("has been compacted"), "{compacted}");
         }
@@ -81,7 +91,8 @@ fn a_lock_excludes_the_clients_of_other_nodes() {
     block_on(async {
         let cluster = steady_cluster();
         let leader = &cluster.peers[&cluster.leader().await];
-        let add = "for i in 1 2 3; do etcdctl lock l -- sh -c 'etcdctl put n x$(etcdctl get n --print-value-only)'; done";
+        let add = "for i in 1 2 3; do etcdctl lock l -- sh -c 'etcdctl put n x$(etcdctl get n \
+                   --print-value-only)'; done";
         std::thread::scope(|scope| {
             for node in cluster.peers.values() {
                 scope.spawn(|| shell(node, add));
@@ -133,7 +144,8 @@ fn the_backup_of_a_lone_survivor_restores_into_a_new_cluster() {
         ]
     };
     for flags in [1, 2].map(flags) {
-        let restore = |file| [&["restore", file][..], &flags.each_ref().map(String::as_str)].concat();
+        let restore =
+            |file| [&["restore", file][..], &flags.each_ref().map(String::as_str)].concat();
         assert_eq!(refused(&restore("/dev/zero")).0, 5);
         assert!(run(&restore(&backup)).status.success());
         assert!(refused(&restore(&backup)).1.contains("it exists"));
@@ -148,13 +160,15 @@ fn the_backup_of_a_lone_survivor_restores_into_a_new_cluster() {
 #[requires("etcdctl")]
 #[test]
 fn the_readme_starts_three_nodes() {
-    let block = include_str!("../../../README.md").split("```").nth(1).unwrap().strip_prefix("sh").unwrap();
+    let block =
+        include_str!("../../../README.md").split("```").nth(1).unwrap().strip_prefix("sh").unwrap();
     let directory = tempfile::tempdir().unwrap();
     let mut script = block.replace("labrys-store", env!("CARGO_BIN_EXE_labrys-store-standalone"));
     for port in 7001..=7003 {
         script = script.replace(&format!("127.0.0.1:{port}"), &free_address());
     }
     let script = format!("trap 'kill $(jobs -p); wait' EXIT\n{script}");
-    let output = Command::new("bash").args(["-ec", &script]).current_dir(&directory).output().unwrap();
+    let output =
+        Command::new("bash").args(["-ec", &script]).current_dir(&directory).output().unwrap();
     assert_eq!(String::from_utf8_lossy(&output.stdout), "OK\ngreeting\nhello\n", "{output:?}");
 }

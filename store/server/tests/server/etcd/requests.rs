@@ -22,7 +22,11 @@ impl Requests {
         if self.rng.random_ratio(1, one_in) { draw(self) } else { T::default() }
     }
 
-    fn list<T: prost::Message>(&mut self, max: usize, draw: impl Fn(&mut Requests) -> T) -> Vec<Bytes> {
+    fn list<T: prost::Message>(
+        &mut self,
+        max: usize,
+        draw: impl Fn(&mut Requests) -> T,
+    ) -> Vec<Bytes> {
         (0..self.rng.random_range(0..=max)).map(|_| draw(self).encode_to_vec().into()).collect()
     }
 
@@ -101,7 +105,9 @@ impl Requests {
         };
         match compare.target() {
             CompareTarget::Version => compare.version = Some(self.rng.random_range(0..3)),
-            CompareTarget::Create => compare.create_revision = Some(self.seldom(2, Requests::revision)),
+            CompareTarget::Create => {
+                compare.create_revision = Some(self.seldom(2, Requests::revision))
+            }
             CompareTarget::Mod => compare.mod_revision = Some(self.seldom(2, Requests::revision)),
             CompareTarget::Value => compare.value = Some(self.value()),
             CompareTarget::Lease => compare.lease = Some(self.seldom(2, Requests::lease)),

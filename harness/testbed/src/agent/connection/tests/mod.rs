@@ -26,17 +26,22 @@ struct Local {
 }
 
 impl Local {
-    fn connect(setup: &AgentSetup, timing: Timing) -> Result<(Local, AgentConnection), ConnectError> {
+    fn connect(
+        setup: &AgentSetup,
+        timing: Timing,
+    ) -> Result<(Local, AgentConnection), ConnectError> {
         let socket = setup.directory.join("agent.sock");
         let local = Local { socket, opened: Arc::default(), refused: Arc::default() };
-        let connection = AgentConnection::open_with(timing, setup.clone(), Box::new(local.clone()))?;
+        let connection =
+            AgentConnection::open_with(timing, setup.clone(), Box::new(local.clone()))?;
         Ok((local, connection))
     }
 }
 
 impl Transport for Local {
     fn open(&self, watchdog: &Watchdog) -> Result<Channel, ConnectError> {
-        let failed = |error: std::io::Error| ConnectError { reason: error.to_string(), is_final: false };
+        let failed =
+            |error: std::io::Error| ConnectError { reason: error.to_string(), is_final: false };
         if self.refused.load(Ordering::SeqCst) > 0 {
             return Err(failed(ErrorKind::ConnectionRefused.into()));
         }
@@ -90,8 +95,13 @@ impl AgentConnection {
 impl Fixture {
     fn agents(&self) -> Agents {
         let journal = self.root.path().join("journal.jsonl");
-        Agents::new([self.connection.clone()], &self.setup.run_tag, &journal, &serde_json::Value::Null)
-            .expect("agents")
+        Agents::new(
+            [self.connection.clone()],
+            &self.setup.run_tag,
+            &journal,
+            &serde_json::Value::Null,
+        )
+        .expect("agents")
     }
 
     fn sleeper(&self) -> DaemonSpec {
@@ -116,7 +126,10 @@ fn a_remote_machine_works_like_a_local_host() {
     let content: Vec<u8> = (0..3_000_000_u32).map(|number| (number % 251) as u8).collect();
     host.write_file(&file, &content).expect("written");
     assert!(host.read_file(&file).expect("read") == content, "what is read is what was written");
-    assert_eq!(host.list_files(&fixture.setup.directory).expect("listed")[Path::new("deep/file")], 3_000_000);
+    assert_eq!(
+        host.list_files(&fixture.setup.directory).expect("listed")[Path::new("deep/file")],
+        3_000_000
+    );
     let missing = host.read_file(Path::new("/no/such/file")).expect_err("the file does not exist");
     let is_not_found =
         matches!(&missing, HostError::File { source, .. } if source.kind() == ErrorKind::NotFound);
@@ -124,8 +137,9 @@ fn a_remote_machine_works_like_a_local_host() {
     assert_eq!(host.run("sh", &["-c", "echo out; echo err >&2"]).expect("run"), "out\n");
     let failed = host.run("sh", &["-c", "echo why >&2; exit 3"]).expect_err("exit 3").to_string();
     assert!(failed.starts_with("n1: `sh") && failed.contains("why"), "{failed}");
-    let late =
-        host.run_within(Duration::from_millis(100), "sleep", &["60"]).expect_err("the command times out");
+    let late = host
+        .run_within(Duration::from_millis(100), "sleep", &["60"])
+        .expect_err("the command times out");
     assert!(late.to_string().contains("it did not exit within 0.1 s"), "{late}");
 
     assert_eq!(host.daemon().expect("the query succeeds"), None);
@@ -150,7 +164,8 @@ fn a_request_is_executed_once_however_often_its_connection_breaks() {
     let lines = fixture.setup.directory.join("lines");
     let script = format!("sleep 0.05; echo x >> {}", lines.display());
     std::thread::scope(|threads| {
-        let running: Vec<_> = (0..20).map(|_| threads.spawn(|| host.run("sh", &["-c", &script]))).collect();
+        let running: Vec<_> =
+            (0..20).map(|_| threads.spawn(|| host.run("sh", &["-c", &script]))).collect();
         for broken in 1..=5 {
             eventually("broken", || {
                 fixture.connection.cut();
@@ -187,8 +202,9 @@ fn a_fault_is_applied_by_the_agent_of_its_node() {
     assert_ne!(second, first);
     let reports = agents.undo_all().expect("undone");
     assert_eq!(reports.iter().map(|report| report.fault_id).collect::<Vec<_>>(), [1]);
-    let elsewhere =
-        agents.apply(3, &Fault::Pause { target: vec!["n2".to_owned()] }).expect("nothing to do here");
+    let elsewhere = agents
+        .apply(3, &Fault::Pause { target: vec!["n2".to_owned()] })
+        .expect("nothing to do here");
     assert_eq!(elsewhere.evidence.details, []);
     let unknown_node =
         agents.apply(4, &Fault::Pause { target: vec!["n9".to_owned()] }).expect_err("no such node");
@@ -220,9 +236,17 @@ fn an_agent_cleans_up_after_losing_its_harness() {
     let directory = fixture.setup.directory.clone();
     // Heartbeats alone keep the agent alive.
     let since = Instant::now();
-    eventually("twice the heartbeat timeout has passed", || since.elapsed() > 2 * heartbeat_timeout);
-    assert_eq!(host.process_state(daemon).expect("the agent is still alive"), ProcessState::Stopped);
-    assert_eq!((fixture.connection.times_lost(), fixture.local.opened.load(Ordering::SeqCst)), (0, 1));
+    eventually("twice the heartbeat timeout has passed", || {
+        since.elapsed() > 2 * heartbeat_timeout
+    });
+    assert_eq!(
+        host.process_state(daemon).expect("the agent is still alive"),
+        ProcessState::Stopped
+    );
+    assert_eq!(
+        (fixture.connection.times_lost(), fixture.local.opened.load(Ordering::SeqCst)),
+        (0, 1)
+    );
     // Prevent reconnection.
     fixture.local.refused.store(1, Ordering::SeqCst);
     fixture.connection.cut();
@@ -230,10 +254,15 @@ fn an_agent_cleans_up_after_losing_its_harness() {
     let state = crate::process::state_and_start(daemon.pid);
     assert!(state.is_none_or(|(state, _)| state == 'Z'), "{state:?}");
     assert!(read_journal(&directory.join(JOURNAL)).expect("a journal").outstanding.is_empty());
-    let why = std::fs::read_to_string(directory.join("ended.txt")).expect("the exit reason is recorded");
+    let why =
+        std::fs::read_to_string(directory.join("ended.txt")).expect("the exit reason is recorded");
     assert!(why.contains("it had received nothing for 1.5 s"), "{why}");
     let healed = heal(&directory, false).expect("healed");
-    assert_eq!((healed.left.len(), healed.undone.len(), healed.ended.len()), (0, 0, 0), "{healed:?}");
+    assert_eq!(
+        (healed.left.len(), healed.undone.len(), healed.ended.len()),
+        (0, 0, 0),
+        "{healed:?}"
+    );
     let error = agents.undo(1).expect_err("the agent has exited").to_string();
     assert!(error.contains("could not be undone"), "{error}");
 }
@@ -275,7 +304,8 @@ fn heal_waits_for_a_disconnected_harness_to_reconnect() {
             healing.is_finished() || asked_at.elapsed() > Duration::from_millis(300)
         });
         fixture.local.refused.store(0, Ordering::SeqCst);
-        let refused = healing.join().expect("no panic").expect_err("the harness has reconnected").to_string();
+        let refused =
+            healing.join().expect("no panic").expect_err("the harness has reconnected").to_string();
         assert!(refused.contains("has not ended"), "{refused}");
     });
     fixture.connection.daemon().expect("the connection is restored");
@@ -300,7 +330,10 @@ fn faults_of_a_killed_agent_are_undone_from_its_journal_alone() {
         fault_id: 1,
         resolved: Fault::Pause { target: vec!["n1".to_owned()] },
     }));
-    assert!(matches!(&answer, Ok(Response::Nemesis(Ok(faults))) if faults.len() == 1), "{answer:?}");
+    assert!(
+        matches!(&answer, Ok(Response::Nemesis(Ok(faults))) if faults.len() == 1),
+        "{answer:?}"
+    );
     // Simulate a crashed agent: copy its journal and state to a directory without a socket.
     let copy = fixture.root.path().join("copy");
     std::fs::create_dir(&copy).expect("a directory");
@@ -308,12 +341,16 @@ fn faults_of_a_killed_agent_are_undone_from_its_journal_alone() {
         std::fs::copy(fixture.setup.directory.join(name), copy.join(name)).expect("copied");
     }
     let journal = std::fs::read_to_string(copy.join("journal.jsonl")).expect("text");
-    let moved = journal.replace(&*fixture.setup.directory.to_string_lossy(), &copy.to_string_lossy());
+    let moved =
+        journal.replace(&*fixture.setup.directory.to_string_lossy(), &copy.to_string_lossy());
     std::fs::write(copy.join("journal.jsonl"), moved).expect("written");
     let report = heal(&copy, false).expect("healed");
     assert_eq!(report.undone, ["pause n1"]);
     assert_eq!((report.left.len(), report.ended.len()), (0, 1), "{report:?}");
     assert_eq!(host.process_state(daemon).expect("state"), ProcessState::Gone);
-    assert_eq!(heal(&copy, false).expect("again"), crate::agent::protocol::CleanupReport::default());
+    assert_eq!(
+        heal(&copy, false).expect("again"),
+        crate::agent::protocol::CleanupReport::default()
+    );
     fixture.finish();
 }

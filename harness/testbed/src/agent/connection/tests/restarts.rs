@@ -26,8 +26,10 @@ fn a_fault_undone_by_a_restarted_agent_keeps_its_evidence() {
     let agent = fake_agent(move |stream| {
         let pid = next_pid.fetch_add(1, Ordering::SeqCst);
         let undone = if pid == 0 { Vec::new() } else { vec![report([cut(), dropped()])] };
-        let incarnation =
-            ProcessIdentity { pid: i32::try_from(pid).expect("the pid fits in an i32"), start_ticks: 1 };
+        let incarnation = ProcessIdentity {
+            pid: i32::try_from(pid).expect("the pid fits in an i32"),
+            start_ticks: 1,
+        };
         write_message(&stream, &FromAgent::Welcome { incarnation, boot: String::new(), undone });
         for line in BufReader::new(&stream).lines().map_while(Result::ok) {
             let message: ToAgent = serde_json::from_str(&line).expect("valid message");
@@ -38,7 +40,10 @@ fn a_fault_undone_by_a_restarted_agent_keeps_its_evidence() {
                 Request::Undo { .. } => (report([]), false),
                 other => panic!("{other:?}"),
             };
-            write_message(&stream, &FromAgent::Response { id, answer: Response::Nemesis(Ok(vec![known])) });
+            write_message(
+                &stream,
+                &FromAgent::Response { id, answer: Response::Nemesis(Ok(vec![known])) },
+            );
             if dies {
                 return;
             }
@@ -46,14 +51,17 @@ fn a_fault_undone_by_a_restarted_agent_keeps_its_evidence() {
     });
     let connection = agent.connect(Timing::default()).expect("welcome");
     let journal = agent.setup.directory.join("journal.jsonl");
-    let agents = Agents::new([connection.clone()], &agent.setup.run_tag, &journal, &serde_json::Value::Null)
-        .expect("agents");
+    let agents =
+        Agents::new([connection.clone()], &agent.setup.run_tag, &journal, &serde_json::Value::Null)
+            .expect("agents");
     let resolved = Fault::Pause { target: vec!["n1".to_owned()] };
     assert!(!agents.apply(1, &resolved).expect("applied").evidence.took_effect);
     eventually("the agent has restarted", || connection.ended_early(1).is_some());
     let report = agents.undo(1).expect("undone");
     let effects: Vec<&Effect> = report.evidence.details.iter().map(|seen| &seen.effect).collect();
-    let [first, second, Effect::EndedEarly { by, .. }] = &effects[..] else { panic!("{effects:?}") };
+    let [first, second, Effect::EndedEarly { by, .. }] = &effects[..] else {
+        panic!("{effects:?}")
+    };
     assert_eq!((*first, *second, report.evidence.took_effect), (&cut(), &dropped(), true));
     assert!(by.contains("had exited"), "{by}");
     let description = report.evidence.to_string();

@@ -14,7 +14,8 @@ const SHORT_TIMEOUT: Timing = Timing {
     max_line_bytes: 1 << 20,
 };
 
-/// Timing with an idle timeout that is long enough not to expire by accident on an overloaded machine.
+/// Timing with an idle timeout that is long enough not to expire by accident on an overloaded
+/// machine.
 const LONG_TIMEOUT: Timing = Timing { idle_timeout: Duration::from_secs(2), ..SHORT_TIMEOUT };
 
 /// A socket that calls `serve` once for each connection.
@@ -46,7 +47,10 @@ pub(super) fn write_message(mut stream: &UnixStream, what: &FromAgent) {
 
 fn welcome(stream: &UnixStream) {
     let incarnation = ProcessIdentity { pid: 1, start_ticks: 1 };
-    write_message(stream, &FromAgent::Welcome { incarnation, boot: String::new(), undone: Vec::new() });
+    write_message(
+        stream,
+        &FromAgent::Welcome { incarnation, boot: String::new(), undone: Vec::new() },
+    );
 }
 
 #[test]
@@ -66,7 +70,9 @@ fn a_stalled_agent_is_disconnected_even_if_all_writers_are_blocked() {
     let connection = agent.connect(SHORT_TIMEOUT).expect("welcome");
     let host = connection.clone();
     let writing = std::thread::spawn(move || {
-        host.run("true", &["x".repeat(8 << 20).as_str()]).expect_err("the agent does not read").to_string()
+        host.run("true", &["x".repeat(8 << 20).as_str()])
+            .expect_err("the agent does not read")
+            .to_string()
     });
     eventually("the connection was closed twice", || connection.times_lost() >= 2);
     connection.close();
@@ -79,7 +85,9 @@ fn a_slow_response_does_not_time_out() {
     let agent = fake_agent(|stream| {
         welcome(&stream);
         let requests = BufReader::new(&stream).lines().map_while(Result::ok);
-        let Some(request) = requests.into_iter().find(|line| line.contains("\"request\"")) else { return };
+        let Some(request) = requests.into_iter().find(|line| line.contains("\"request\"")) else {
+            return;
+        };
         let request: ToAgent = serde_json::from_str(&request).expect("a request");
         let ToAgent::Request { id, .. } = request else { panic!("{request:?}") };
         let answer = FromAgent::Response { id, answer: Response::Host(Ok("slow".into())) };
@@ -104,5 +112,8 @@ fn an_endless_line_is_an_error() {
     });
     let connection = agent.connect(LONG_TIMEOUT).expect("welcome");
     let error = connection.run("true", &[]).expect_err("the line is too long").to_string();
-    assert!(error.contains("malformed message from the agent: a line of more than 1048576 bytes"), "{error}");
+    assert!(
+        error.contains("malformed message from the agent: a line of more than 1048576 bytes"),
+        "{error}"
+    );
 }

@@ -13,7 +13,8 @@ fn a_stalled_applier_stops_writes_but_not_heartbeats() {
         for applier in &mut cluster.appliers {
             *applier = Applier::new(applier.machine().clone(), never, Defects::NONE);
         }
-        cluster.stalled = stalled.iter().map(|offset| ((leader + offset) % 3, Vec::new())).collect();
+        cluster.stalled =
+            stalled.iter().map(|offset| ((leader + offset) % 3, Vec::new())).collect();
         let term = cluster.replicas[leader].raft().status().term;
         for session in 1..=14 {
             cluster.request(leader, write(session, Operation::put("x", vec![0; 3 << 20])));
@@ -24,8 +25,9 @@ fn a_stalled_applier_stops_writes_but_not_heartbeats() {
         assert_eq!((status.role, status.term, status.commit), (Role::Leader, term, LogIndex(12)));
 
         for (position, jobs) in std::mem::take(&mut cluster.stalled) {
-            let progress =
-                jobs.into_iter().filter_map(|job| cluster.appliers[position].handle(job, 0, &mut drop));
+            let progress = jobs
+                .into_iter()
+                .filter_map(|job| cluster.appliers[position].handle(job, 0, &mut drop));
             let inputs = progress.map(ReplicaInput::Applied).collect();
             cluster.input(position, inputs);
         }
@@ -39,13 +41,19 @@ fn entries_wait_for_a_checkpoint_when_memory_is_full() {
     let mut applier =
         Applier::new(Machine::new(MachineOptions::default(), Defects::NONE), policy, Defects::NONE);
     let mut store = open(&SimulatedDisk::new(), Defects::NONE).unwrap();
-    let body =
-        Body::Client(Command { write_id: WriteId::NONE, operation: Operation::put("x", vec![0; 100_000]) });
+    let body = Body::Client(Command {
+        write_id: WriteId::NONE,
+        operation: Operation::put("x", vec![0; 100_000]),
+    });
     let payload = Payload::Command(Stamped { time_ms: 0, body }.encode().unwrap());
-    let entries =
-        (1..=7).map(|index| Entry { term: Term(1), index: LogIndex(index), payload: payload.clone() });
-    let mut job =
-        ApplyJob::Entries(entries.map(|entry| Committed { entry, token: None, query: None }).collect());
+    let entries = (1..=7).map(|index| Entry {
+        term: Term(1),
+        index: LogIndex(index),
+        payload: payload.clone(),
+    });
+    let mut job = ApplyJob::Entries(
+        entries.map(|entry| Committed { entry, token: None, query: None }).collect(),
+    );
     for applied in [3, 6, 7] {
         let state = applier.handle(job, 0, &mut drop).unwrap().to_save.unwrap();
         assert_eq!(state.applied(), LogIndex(applied));
@@ -59,7 +67,10 @@ fn a_full_store_refuses_new_data_until_some_is_deleted() {
     let leader = cluster.leader();
     cluster.replicas[leader].max_data_bytes = 100;
     assert!(has_result(&cluster.call(leader, put(1, "1")), &StepResult::Put));
-    assert!(matches!(cluster.call(leader, put(2, "2")), Reply::Failed { error: AttemptError::NoSpace, .. }));
+    assert!(matches!(
+        cluster.call(leader, put(2, "2")),
+        Reply::Failed { error: AttemptError::NoSpace, .. }
+    ));
     cluster.call(leader, write(3, Operation::delete("x")));
     assert!(has_result(&cluster.call(leader, put(4, "4")), &StepResult::Put));
 }
@@ -86,6 +97,12 @@ fn changes_of_the_members_that_could_not_be_undone_are_refused() {
     let add = |id| AddLearner { id: NodeId(id), address: "n:1".to_owned() };
     assert_eq!(change(Remove { id: up }), Err(ChangeRefusal::NoLiveMajority.to_string()));
     assert_eq!(change(Remove { id: down }), Ok(()));
-    assert_eq!(change(add(u64::MAX)), Err(ChangeRefusal::IdTooHigh { last: NodeId(3) }.to_string()));
-    assert_eq!((4..70).try_for_each(|id| change(add(id))), Err(ChangeRefusal::TooManyLearners.to_string()));
+    assert_eq!(
+        change(add(u64::MAX)),
+        Err(ChangeRefusal::IdTooHigh { last: NodeId(3) }.to_string())
+    );
+    assert_eq!(
+        (4..70).try_for_each(|id| change(add(id))),
+        Err(ChangeRefusal::TooManyLearners.to_string())
+    );
 }

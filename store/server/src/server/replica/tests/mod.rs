@@ -4,12 +4,14 @@ use std::path::PathBuf;
 
 use bytes::Bytes;
 use labrys_raft::{
-    Entry, LogIndex, Membership, Message, MessageBody, NodeId, Payload, ReadMode, Snapshot, SnapshotPoint,
-    Term,
+    Entry, LogIndex, Membership, Message, MessageBody, NodeId, Payload, ReadMode, Snapshot,
+    SnapshotPoint, Term,
 };
 
 use super::*;
-use crate::machine::{Done, Found, MachineOptions, Reading, SessionId, StepResult, WriteId, Written};
+use crate::machine::{
+    Done, Found, MachineOptions, Reading, SessionId, StepResult, WriteId, Written,
+};
 use crate::server::ServerOptions;
 
 mod limits;
@@ -74,7 +76,11 @@ impl Cluster {
             if self.stalled.contains_key(&position) {
                 self.replicas[position].handle(inputs, &mut outputs);
             } else {
-                self.replicas[position].handle_with(&mut self.appliers[position], inputs, &mut outputs);
+                self.replicas[position].handle_with(
+                    &mut self.appliers[position],
+                    inputs,
+                    &mut outputs,
+                );
             }
             for output in outputs {
                 match output {
@@ -98,9 +104,12 @@ impl Cluster {
                         assert!(self.now_ms < valid_until_ms);
                         self.replies.entry(token).or_insert(reply);
                     }
-                    ReplicaOutput::RoleChanged { .. } | ReplicaOutput::MembershipChanged { .. } => {}
+                    ReplicaOutput::RoleChanged { .. } | ReplicaOutput::MembershipChanged { .. } => {
+                    }
                     ReplicaOutput::InvariantBroken { what } => panic!("{what}"),
-                    ReplicaOutput::FollowerLostLog { follower, .. } => panic!("node {follower} lost its log"),
+                    ReplicaOutput::FollowerLostLog { follower, .. } => {
+                        panic!("node {follower} lost its log")
+                    }
                     other => panic!("unexpected output: {other:?}"),
                 }
             }
@@ -163,11 +172,17 @@ fn put(session: u128, value: &'static str) -> ClientRequest {
 }
 
 fn cas(session: u128, expected: &'static str, value: &'static str) -> ClientRequest {
-    write(session, Operation::compare_and_set("x", Some(Bytes::from_static(expected.as_bytes())), value))
+    write(
+        session,
+        Operation::compare_and_set("x", Some(Bytes::from_static(expected.as_bytes())), value),
+    )
 }
 
 fn get() -> ClientRequest {
-    ClientRequest::Read(Query::Get { key: Bytes::from_static(b"x"), revision: None }, ReadMode::ReadIndex)
+    ClientRequest::Read(
+        Query::Get { key: Bytes::from_static(b"x"), revision: None },
+        ReadMode::ReadIndex,
+    )
 }
 
 /// Returns whether `reply` reports a single-step write whose result is `expected`.
@@ -191,7 +206,10 @@ fn a_write_is_applied_everywhere_with_one_digest_and_read_back() {
     assert!(has_result(&cluster.call(leader, put(1, "1")), &StepResult::Put));
     assert_eq!(value_of(cluster.call(leader, get())), Some(Bytes::from_static(b"1")));
     let digests = cluster.digests();
-    assert!(digests[0].1.is_some() && digests.iter().all(|digest| *digest == digests[0]), "{digests:?}");
+    assert!(
+        digests[0].1.is_some() && digests.iter().all(|digest| *digest == digests[0]),
+        "{digests:?}"
+    );
 }
 
 #[test]
@@ -238,7 +256,8 @@ fn with_async_replication_ack_a_follower_still_refuses() {
     assert!(matches!(reply, Reply::NotLeader { .. }), "{reply:?}");
 }
 
-/// Two clients each send a compare-and-set that expects the same value; both requests reach the leader before either is committed.
+/// Two clients each send a compare-and-set that expects the same value; both requests reach the
+/// leader before either is committed.
 fn swap_twice(defects: Defects) -> [Reply; 2] {
     let mut cluster = Cluster::new(defects);
     let leader = cluster.leader();
@@ -310,7 +329,8 @@ fn received(entries: u64) -> SnapshotEvent {
     SnapshotEvent::Received(Snapshot { point, length_bytes: 10, checksum: 0 }, Box::new(machine))
 }
 
-/// Two successive leaders each sent a snapshot, and both become durable before the replica's next step.
+/// Two successive leaders each sent a snapshot, and both become durable before the replica's next
+/// step.
 #[test]
 fn two_snapshots_in_one_batch_are_both_installed() {
     let (mut replica, mut applier) = replica(1, members(), Defects::NONE);
@@ -326,7 +346,10 @@ fn two_snapshots_in_one_batch_are_both_installed() {
         _ => None,
     });
     assert_eq!(installed.collect::<Vec<_>>(), [5, 8]);
-    assert_eq!((replica.raft().status().applied, applier.machine().applied()), (LogIndex(8), LogIndex(8)));
+    assert_eq!(
+        (replica.raft().status().applied, applier.machine().applied()),
+        (LogIndex(8), LogIndex(8))
+    );
 }
 
 fn takes_snapshot(outputs: &[ReplicaOutput]) -> bool {
@@ -353,7 +376,9 @@ fn requested_snapshot_is_deferred_until_it_is_possible() {
             &mut outputs,
         );
         let persisted = outputs.iter().rev().find_map(|output| match output {
-            ReplicaOutput::Persist(batch) => Some(ReplicaInput::Persisted { sequence: batch.sequence }),
+            ReplicaOutput::Persist(batch) => {
+                Some(ReplicaInput::Persisted { sequence: batch.sequence })
+            }
             _ => None,
         });
         let applied = applier.machine().applied();
@@ -361,7 +386,11 @@ fn requested_snapshot_is_deferred_until_it_is_possible() {
         let progress = applier
             .handle(ApplyJob::SaveThrough(applied), 1, &mut |reply| outputs.push(reply))
             .map(ReplicaInput::Applied);
-        replica.handle_with(&mut applier, persisted.into_iter().chain(progress).collect(), &mut outputs);
+        replica.handle_with(
+            &mut applier,
+            persisted.into_iter().chain(progress).collect(),
+            &mut outputs,
+        );
         assert_eq!(takes_snapshot(&outputs), was_taken);
         (applied, was_taken)
     };

@@ -34,7 +34,9 @@ impl Cluster {
 
     /// Counts the replicas that have `lease`, which must be the only lease.
     fn holders(&self, lease: LeaseId) -> usize {
-        let has = |replica: &&Replica| replica.progress.next_expiry.is_some_and(|(_, first)| first == lease);
+        let has = |replica: &&Replica| {
+            replica.progress.next_expiry.is_some_and(|(_, first)| first == lease)
+        };
         self.replicas.iter().filter(has).count()
     }
 }
@@ -59,8 +61,9 @@ fn event() -> impl Strategy<Value = Event> {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(crate::machine::tests::properties::cases() / 10))]
 
-    /// For any leader changes and clock offsets, a lease lasts at least its TTL, measured in real time from the moment it was
-    /// requested. The lease expires on all nodes once the cluster is healed, even without writes.
+    /// For any leader changes and clock offsets, a lease lasts at least its TTL, measured in real
+    /// time from the moment it was requested. The lease expires on all nodes once the cluster is
+    /// healed, even without writes.
     #[test]
     fn leases_never_expire_early_and_always_expire(
         ahead_ms in prop::array::uniform3(0..1_000_000u64),
@@ -101,8 +104,8 @@ proptest! {
     }
 }
 
-/// Pauses the leader for longer than a lease's TTL while its successor renews the lease, then gets the old leader re-elected. Returns
-/// whether the lease survived.
+/// Pauses the leader for longer than a lease's TTL while its successor renews the lease, then gets
+/// the old leader re-elected. Returns whether the lease survived.
 fn survives_return_of_old_leader(defects: Defects) -> bool {
     let mut cluster = Cluster::new(defects);
     let old = cluster.leader();
@@ -116,7 +119,8 @@ fn survives_return_of_old_leader(defects: Defects) -> bool {
     cluster.paused = None;
     cluster.advance(5);
     cluster.cut.clear();
-    // Cut off each new leader in turn until the old leader wins an election. This takes less than the TTL.
+    // Cut off each new leader in turn until the old leader wins an election. This takes less than
+    // the TTL.
     cluster.write(Operation::RenewLease { lease });
     let renewed_ms = cluster.now_ms;
     while cluster.leader() != old {
@@ -157,7 +161,8 @@ fn with_stepdown_keeps_pending_a_deposed_leader_fails_its_proposals_definitely()
     assert!(stepdown(Defects::NONE.with(Defect::StepdownKeepsPending)));
 }
 
-/// Returns what a partitioned leader reads after its own uncommitted write, and what its successor reads.
+/// Returns what a partitioned leader reads after its own uncommitted write, and what its successor
+/// reads.
 fn uncommitted(defects: Defects) -> (Option<Option<Bytes>>, Option<Bytes>) {
     let mut cluster = Cluster::new(defects);
     let leader = cluster.leader();
