@@ -1,14 +1,13 @@
 //! Pairs each completion with its invocation, once and for all formats, and brings the pair into
 //! the form that models expect. O(n).
 //!
-//! | in the file | becomes |
-//! | --- | --- |
-//! | lists of micro-operations, under any function | transactions, if the history has nothing else |
-//! | an argument that only the completion has | the argument |
-//! | a read that failed with `not-found` | a read of nil |
-//! | `false` from `cas`, `acquire`, `release` or `delete` | a failure |
-//! | `true` or `"ok"` from an update | an acknowledgement |
-//! | another result of an update, which the user maps with `--outcome` | that outcome |
+//! - Lists of micro-operations, under any function, become transactions if the history has nothing
+//!   else.
+//! - An argument that only the completion has becomes the argument.
+//! - A read that failed with `not-found` becomes a read of nil.
+//! - `false` from `cas`, `acquire`, `release` or `delete` becomes a failure.
+//! - `true` or `"ok"` from an update becomes an acknowledgement.
+//! - Another result of an update becomes the outcome to which the user maps it with `--outcome`.
 //!
 //! Any other result stays, and the checker refuses it unless the model reads it.
 
@@ -85,8 +84,12 @@ fn is_empty_list(value: &Value) -> bool {
 /// Renames a transaction to `txn`. If the file `keeps_names`, a list that looks like
 /// micro-operations is only a value.
 fn name_transaction(Event { f, value, .. }: &mut Event, keeps_names: bool) -> Result<(), String> {
-    let may_rename = f.is_empty() || !keeps_names && f != "txn";
-    if may_rename && can_be_transaction(f, value) || f.is_empty() && is_empty_list(value) {
+    let is_renamed = if f.is_empty() {
+        can_be_transaction(f, value) || is_empty_list(value)
+    } else {
+        !keeps_names && f != "txn" && can_be_transaction(f, value)
+    };
+    if is_renamed {
         *f = arcstr::literal!("txn");
     }
     if f.is_empty() {
@@ -120,9 +123,9 @@ fn match_argument(
     if invocation.value.is_nil() && !only_returns(f) && !options.literal {
         let value = &completion.value;
         // Old versions of Jepsen put an error such as `:timed-out` in the place of the value.
-        let is_error = completion.kind != EventKind::Ok
-            && (matches!(value, Value::Keyword(_))
-                || recorded.argument && value.as_text().is_some());
+        let may_be_error =
+            matches!(value, Value::Keyword(_)) || (recorded.argument && value.as_text().is_some());
+        let is_error = completion.kind != EventKind::Ok && may_be_error;
         let is_result = recorded.result_field && completion.kind == EventKind::Ok || says_ok(value);
         let is_stored = stores_argument(f) || f == "add" && !matches!(value, Value::Bool(_));
         invocation.value = beside
@@ -173,16 +176,13 @@ fn match_result(
             None
         }
         (f, _) if !(is_update(f) || f == "remove" && !invocation.value.is_nil()) => None,
-        (f, result)
-            if *result == Value::Bool(true) && f != "delete"
-                || says_ok(result)
-                || result.as_text() == Some("") =>
-        {
-            Some(Outcome::Ok)
-        }
-        (_, result) => {
-            options.outcomes.get(&code(result)).copied().filter(|it| *it != Outcome::Invoke)
-        }
+        (f, Value::Bool(true)) if f != "delete" => Some(Outcome::Ok),
+        (_, result) if says_ok(result) || result.as_text() == Some("") => Some(Outcome::Ok),
+        (_, result) => options
+            .outcomes
+            .get(&code(result))
+            .copied()
+            .filter(|outcome| *outcome != Outcome::Invoke),
     };
     if let Some(outcome) = outcome {
         completion.value = invocation.value.clone();
@@ -211,7 +211,11 @@ fn match_steps(invocation: &mut Event, completion: &Event) -> Result<(), String>
     }
     let mut completed = MicroOp::all_in(&completion.value);
     let is_same = |a: MicroOp<'_>, b: MicroOp<'_>| {
-        a.f == b.f && a.key == b.key && (a.f == "r" || a.value == b.value || a.value.is_nil())
+        if a.f != b.f || a.key != b.key {
+            return false;
+        }
+        // The completion may supply a value that the invocation could not know.
+        a.f == "r" || a.value == b.value || a.value.is_nil()
     };
     match MicroOp::all_in(&invocation.value)
         .find(|invoked| !completed.any(|step| is_same(*invoked, step)))
@@ -235,18 +239,17 @@ pub(crate) fn apply_outcome(event: &mut Event, options: &ReadOptions) {
     // specific. It does not overrule the `info` of an update, which may have taken effect.
     let refined = || {
         options.outcome(error).filter(|outcome| {
-            outcome.is_observation()
-                && !options.literal
-                && (event.kind == EventKind::Fail || is_read(&event.f))
+            let had_no_effect = event.kind == EventKind::Fail || is_read(&event.f);
+            outcome.is_observation() && !options.literal && had_no_effect
         })
     };
     let Some(outcome) = mapped.or_else(refined).filter(|outcome| *outcome != Outcome::Invoke)
     else {
         return;
     };
-    if outcome == Outcome::NotFound && is_read(&event.f)
-        || outcome.is_observation() && error.as_text() != Some(outcome.name())
-    {
+    let is_empty_read = outcome == Outcome::NotFound && is_read(&event.f);
+    let needs_standard_code = outcome.is_observation() && error.as_text() != Some(outcome.name());
+    if is_empty_read || needs_standard_code {
         set_outcome(event, outcome);
     } else if !outcome.is_observation() && error.as_text().and_then(Outcome::named).is_some() {
         // The user says that this error reveals nothing about the state.

@@ -105,16 +105,14 @@ impl<'t> Object<'t> {
         };
         let is_torn_event =
             !self.is_complete && self.fields.iter().all(|(name, _)| FIELDS.contains(&&**name));
-        let is_event =
-            has("process") && has("kind") && has("f") && (has("time_ns") || !has("time"));
+        let has_foreign_time = has("time") && !has("time_ns");
+        let is_event = has("process") && has("kind") && has("f") && !has_foreign_time;
+        let is_porcupine_event = has("ClientId") && has_all(&["kind", "id"]);
+        let has_input = has_all(&["input"]) || has_all(&["request"]);
+        let is_porcupine_operation = has_all(&["call", "return"]) && has_input && !has_all(&["op"]);
         if is_event || is_torn_event || has(LOST) {
             Format::JsonLines
-        } else if has("ClientId") && has_all(&["kind", "id"])
-            || has_all(&["call", "return"])
-                && (has_all(&["input"]) || has_all(&["request"]))
-                && !has_all(&["op"])
-            || has("Input")
-        {
+        } else if is_porcupine_event || is_porcupine_operation || has("Input") {
             Format::Porcupine
         } else {
             Format::Json

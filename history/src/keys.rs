@@ -45,7 +45,8 @@ fn lacks_argument(event: &Event) -> bool {
 pub(crate) fn must_be_split(events: &[Event]) -> bool {
     let is_no_plain_pair = |event: &Event| {
         parts(event).is_some_and(|(key, value)| {
-            !key.is_nil() && (value.is_nil() && only_returns(&event.f) || is_transaction(&value))
+            let has_no_argument = value.is_nil() && only_returns(&event.f);
+            !key.is_nil() && (has_no_argument || is_transaction(&value))
         })
     };
     let has_boolean = |event: &Event| matches!(parts(event), Some((_, Value::Bool(_))));
@@ -113,8 +114,11 @@ impl History {
             && results
                 .all(|event| parts(event).is_some_and(|(key, _)| key.as_sequence().is_none()));
         let fits = |event: &Event| {
+            if may_have_key(event) {
+                return true;
+            }
             let may_lack_key = source.lacks_real_time || results_have_keys && is_read(&event.f);
-            may_have_key(event) || may_lack_key && event.key.is_none() && lacks_argument(event)
+            may_lack_key && event.key.is_none() && lacks_argument(event)
         };
         if !may_have_pairs
             || !invocations(self.events()).all(fits)

@@ -100,9 +100,8 @@ pub(crate) fn remove_remarks(raw: &mut RawEvents) -> Option<String> {
 pub(crate) fn is_porcupine_kv_log(events: &[Event]) -> bool {
     let fits = |event: &Event| {
         let has_value = event.kind == EventKind::Ok || &*event.f != "get";
-        event.key.is_some()
-            && matches!(&*event.f, "get" | "put" | "append")
-            && (!has_value || matches!(event.value, Value::String(_)))
+        let value_fits = !has_value || matches!(event.value, Value::String(_));
+        event.key.is_some() && matches!(&*event.f, "get" | "put" | "append") && value_fits
     };
     events.iter().all(fits)
         && events.iter().any(|event| &*event.f == "get" && event.value.as_text() == Some(""))

@@ -364,7 +364,7 @@ impl RawEvents {
         {
             event.add_extra(
                 ORIGINAL_TIME,
-                Value::integer(&event.time_ns.to_string()).unwrap_or_default(),
+                Value::integer(&event.time_ns.to_string()).expect("a u64 prints as an integer"),
             );
             event.time_ns = time_ns;
         }
@@ -441,7 +441,7 @@ impl RawEvents {
             let (has_completed, continues) = progress.entry(&event.process).or_default();
             match event.kind {
                 EventKind::Invoke => *continues |= *has_completed,
-                _ => *has_completed = true,
+                EventKind::Ok | EventKind::Fail | EventKind::Info => *has_completed = true,
             }
         }
         let rank = |event: &Event| match (progress[&event.process].1, event.kind) {

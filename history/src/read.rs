@@ -518,8 +518,8 @@ impl<'a> Reader<'a> {
         self.source.format = Some(format);
         let embedded =
             self.source.extract(if self.has_extras { &mut self.raw.events } else { &mut [] });
-        let keeps_extras = self.is_verbatim
-            || (embedded.has_metadata || options.keep_fields) && options.fields.is_empty();
+        let may_keep_extras = embedded.has_metadata || options.keep_fields;
+        let keeps_extras = self.is_verbatim || (may_keep_extras && options.fields.is_empty());
         if matches!(format, Format::JsonLines | Format::Edn) && self.has_extras && !keeps_extras {
             self.apply_extras(if embedded.has_metadata { Format::Edn } else { format })?;
         } else if format == Format::JsonLines
@@ -612,9 +612,8 @@ impl<'a> Reader<'a> {
     fn check_pipe(&mut self, format: Format) -> Result<(), Diagnostic> {
         let has_brackets =
             matches!(format, Format::JsonLines | Format::Json | Format::Porcupine | Format::Edn);
-        if self.is_piped
-            && (self.raw.events.is_empty() || !has_brackets && !self.text.ends_with(b"\n"))
-        {
+        let ends_within_line = !has_brackets && !self.text.ends_with(b"\n");
+        if self.is_piped && (self.raw.events.is_empty() || ends_within_line) {
             let message = "the input has no operations, or ends within a line. Check whether the \
                 program that writes it has failed";
             return Err(Diagnostic::new(self.text.len(), message));
@@ -689,7 +688,7 @@ impl<'a> Reader<'a> {
                 !used
                     .iter()
                     .chain(&self.functions)
-                    .any(|it| it == *name || functions::standard(it) == Some(name))
+                    .any(|known| known == *name || functions::standard(known) == Some(name))
             }) {
                 let message = format!(
                     "--{option} {0}=… does nothing: the file has no {option} `{0}` that can be \
@@ -738,7 +737,7 @@ impl<'a> Reader<'a> {
                 self.raw
                     .events
                     .iter_mut()
-                    .filter(|it| it.process.is_client())
+                    .filter(|event| event.process.is_client())
                     .for_each(|event| completions::apply_outcome(event, options));
             }
             return Ok(());

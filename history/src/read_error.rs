@@ -55,7 +55,11 @@ pub enum ReadError {
     UnknownFormat { file: PathBuf, message: String },
     /// Reading would exceed
     /// [`ReadOptions::memory_limit_bytes`](crate::ReadOptions::memory_limit_bytes).
-    #[error("{}: reading it needs more than the memory limit of {} MiB. Raise --memory-limit", file.display(), limit_bytes.div_ceil(1 << 20))]
+    #[error(
+        "{}: reading it needs more than the memory limit of {} MiB. Raise --memory-limit",
+        file.display(),
+        limit_bytes.div_ceil(1 << 20)
+    )]
     TooLarge { file: PathBuf, limit_bytes: usize },
     /// The content violates its format.
     #[error("{location}: {message}")]
@@ -64,7 +68,10 @@ pub enum ReadError {
     #[error("{location}: {message}")]
     Record { location: Location, message: String },
     /// The file has fields whose meaning is unknown.
-    #[error("{location}: found fields that are not standard: {}", Vec::from_iter(fields.iter().take(20).map(visible)).join(", "))]
+    #[error(
+        "{location}: found fields that are not standard: {}",
+        fields.iter().take(20).map(visible).collect::<Vec<_>>().join(", ")
+    )]
     UnknownFields { location: Location, fields: BTreeSet<Text> },
     /// An event cannot follow the events before it.
     #[error("{location}: {problem}")]

@@ -75,7 +75,7 @@ fn model_fields(invocation: &Event, options: &ReadOptions) -> u32 {
         .iter()
         .filter(|(_, value)| !is_empty(value) && *value != Value::Bool(false));
     let positions = set.filter_map(|(name, _)| {
-        options.model_fields.iter().position(|it| crate::options::is_same_name(it, name))
+        options.model_fields.iter().position(|field| crate::options::is_same_name(field, name))
     });
     positions.fold(0, |bits, position| bits | 1 << position)
 }
@@ -92,7 +92,7 @@ impl Shapes {
     ) {
         let Event { f, value: argument, .. } = invocation;
         let recorded = origin.recorded;
-        let kind = completion.map_or(EventKind::Info, |it| it.kind);
+        let kind = completion.map_or(EventKind::Info, |event| event.kind);
         if kind == EventKind::Fail {
             return;
         }
@@ -102,7 +102,7 @@ impl Shapes {
             shape.late_argument.add(is_late, origin);
         }
         let Some(Event { value: result, .. }) =
-            completion.filter(|it| kind == EventKind::Ok && it.field(FOUND).is_none())
+            completion.filter(|event| kind == EventKind::Ok && event.field(FOUND).is_none())
         else {
             return;
         };
@@ -127,11 +127,8 @@ impl Shapes {
         if !(stores_argument(f) || matches!(&**f, "create" | "acquire")) {
             let only_writes =
                 f == "txn" && crate::MicroOp::all_in(argument).all(|step| step.f != "r");
-            if !is_update(f)
-                && !only_writes
-                && recorded.result
-                && (recorded.result_field || !result.is_nil())
-            {
+            let shows_result = recorded.result && (recorded.result_field || !result.is_nil());
+            if !is_update(f) && !only_writes && shows_result {
                 shape.result_field.add(recorded.result_field, origin);
             }
             return;
@@ -140,9 +137,8 @@ impl Shapes {
         if !is_empty(argument) && (is_echo || is_empty(result)) {
             shape.echo.add(is_echo && recorded.result_field, origin);
         }
-        let acknowledges = says_ok(result)
-            || *result == Value::Bool(true)
-            || f == "acquire" && result.as_int().is_some();
+        let is_token = f == "acquire" && result.as_int().is_some();
+        let acknowledges = says_ok(result) || *result == Value::Bool(true) || is_token;
         if acknowledges != is_echo || is_empty(result) {
             shape
                 .acknowledgements
@@ -197,7 +193,7 @@ impl Shapes {
                 let is_seen = shape
                     .acknowledgements
                     .iter()
-                    .any(|(fewer, it)| it.is_seen && fewer & !fields == 0);
+                    .any(|(fewer, other)| other.is_seen && fewer & !fields == 0);
                 rules.push((f, Presence { is_seen, ..*presence }, silent));
             }
             // No model sees a drain, only its dequeues.
@@ -211,8 +207,8 @@ impl Shapes {
         }
         let broken = rules
             .into_iter()
-            .filter(|(_, it, _)| it.is_seen)
-            .filter_map(|(f, it, problem)| Some((it.lacking?, f, problem)));
+            .filter(|(_, presence, _)| presence.is_seen)
+            .filter_map(|(f, presence, problem)| Some((presence.lacking?, f, problem)));
         broken.min().map_or(Ok(()), |(offset, f, problem)| {
             Err(Diagnostic::new(offset, format!("this {} {problem}", visible(f))))
         })

@@ -14,7 +14,10 @@ const CHUNK_BYTES: usize = 64 * 1024;
 #[derive(Debug, Error)]
 pub enum WriteError {
     /// The format is read-only.
-    #[error("{0} is a read-only format. Use one of {names}", names = Format::names(Format::WRITABLE))]
+    #[error(
+        "{0} is a read-only format. Use one of {names}",
+        names = Format::names(Format::WRITABLE)
+    )]
     ReadOnly(Format),
     /// Writing failed.
     #[error(transparent)]

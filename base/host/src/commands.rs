@@ -47,7 +47,8 @@ pub struct NodeCommand {
 #[serde(
     untagged,
     deny_unknown_fields,
-    expecting = "a command (a list of arguments), or a table with `run` and optional `undo` and `verify`"
+    expecting = "a command (a list of arguments), or a table with `run` and optional \
+                 `undo` and `verify`"
 )]
 #[schemars(rename = "CommandOrTable")]
 enum RawCommand {
@@ -93,7 +94,8 @@ pub struct MembershipCommands {
     /// This node's address, as it appears in the member list.
     pub address: String,
     /// Prints the members, as seen by the leader or by this node, as a JSON object:
-    /// `{"node":1,"leader":1,"members":[{"id":1,"address":"10.0.0.1:7000","role":"voter"}],"joint":false,"index":1,"committed":true,"last_id":1}`.
+    /// `{"node":1,"leader":1,"members":[{"id":1,"address":"10.0.0.1:7000","role":"voter"}],
+    /// "joint":false,"index":1,"committed":true,"last_id":1}`.
     /// A role is `voter`, `learner`, or a transitional state.
     pub list: CommandLine,
     /// Prints the member id of this node's process.

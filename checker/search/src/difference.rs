@@ -101,7 +101,8 @@ mod tests {
                     if key == changed { value } else { "" }
                 )
             };
-            format!("state = {{{}}}", Vec::from_iter((0..50).map(entry)).join(", "))
+            let entries: Vec<_> = (0..50).map(entry).collect();
+            format!("state = {{{}}}", entries.join(", "))
         };
         for key in 0..50 {
             let shown = differing(&map(key, "NEW"), &map(key, "old"));
@@ -115,7 +116,7 @@ mod tests {
     #[test]
     fn a_removal_is_shown_by_its_neighbours() {
         let list =
-            |without: u32| format!("{:?}", Vec::from_iter((0..40).filter(|n| *n != without)));
+            |without: u32| format!("{:?}", (0..40).filter(|n| *n != without).collect::<Vec<_>>());
         assert_eq!(differing(&list(20), &list(99)), "[0, …, 19, 21, …, 39]");
         assert_eq!(differing(&list(99), &list(20)), "[0, …, 20, …, 39]");
         assert_eq!(differing("[1, 2]", &list(20)), "[1, 2]");

@@ -140,11 +140,12 @@ impl<const W: usize> Antichain<W> {
     }
 
     pub fn bytes(&self) -> usize {
+        let listed = self.members.capacity().min(self.by_state.len() * DOMINANCE_SCAN_LIMIT);
         self.members.capacity() * size_of::<Configuration<W>>()
             // While the table grows, the old allocation is live too.
             + 3 * self.others.allocation_size()
             + self.by_state.capacity() * (size_of::<Vec<u32>>() + 16)
-            + self.members.capacity().min(self.by_state.len() * DOMINANCE_SCAN_LIMIT) * 2 * size_of::<u32>()
+            + listed * 2 * size_of::<u32>()
     }
 }
 

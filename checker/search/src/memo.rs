@@ -99,6 +99,7 @@ impl Memo {
         table.insert_unique(hash, entry, |&other| {
             hash_of(&words_of(chunks, entry_words, other)[..key_words])
         });
+        debug_assert_eq!(self.table.len(), self.entries);
         Ok(())
     }
 

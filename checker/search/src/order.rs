@@ -69,6 +69,7 @@ impl Link {
     /// `done` lists the calls that have taken effect while their successors have not. Returns that
     /// list after this call, or `None` if its predecessor is missing.
     pub fn step(&self, done: &[u32]) -> Option<Vec<u32>> {
+        debug_assert!(done.is_sorted(), "equal sets must be equal lists");
         let mut done = done.to_vec();
         if let Some(after) = self.after {
             done.remove(done.iter().position(|&other| other == after)?);

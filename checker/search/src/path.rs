@@ -140,13 +140,17 @@ impl Paths {
             if compiled.is_pure(entry.call) {
                 let position =
                     positions.find(|&at| compiled.step(states[at], entry.call) != REFUSED);
-                before[position.unwrap_or(0)].pure.extend(position.map(|_| number as u32));
+                if let Some(position) = position {
+                    before[position].pure.push(number as u32);
+                }
             } else if facts.blind_writes[entry.call as usize] {
                 let position = positions.find(|&at| {
                     let step = steps.get(at).filter(|step| step.level <= entry.level);
                     step.is_some_and(|step| facts.is_blind_write(step.taken, problem))
                 });
-                before[position.unwrap_or(0)].hidden.extend(position.map(|_| number as u32));
+                if let Some(position) = position {
+                    before[position].hidden.push(number as u32);
+                }
             }
             pace.work(visited)?;
         }

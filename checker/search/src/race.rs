@@ -146,6 +146,7 @@ impl Runner for Targeted<'_> {
                     .map(|(level, longest)| Found::Nothing { level, longest });
             }
             let target = reached + self.stride.min((self.beyond - reached) / 2).max(1);
+            debug_assert!(reached < target && target < self.beyond, "a restart narrows the range");
             self.spent += self.search.configurations;
             self.search = Search::new(self.model, self.problem, self.counted)
                 .stopping_at(target)
@@ -183,17 +184,21 @@ struct Lane<'r> {
     account: Account<'r>,
 }
 
-/// Searches `problem`, counting the uses of the `counted` groups of crashed operations. `bound` is
-/// a known upper bound on the reachable level.
-pub(crate) fn race(
-    model: &dyn Machine,
-    problem: &Problem,
-    counted: &[bool],
-    bound: Option<u32>,
-    algorithm: Algorithm,
-    meter: &Meter<'_>,
-    limit: Turn<'_>,
-) -> Solved {
+/// The inputs of a race, which stay the same when it restarts with a bound.
+#[derive(Clone, Copy)]
+pub(crate) struct Race<'r> {
+    pub model: &'r dyn Machine,
+    pub problem: &'r Problem,
+    /// For each group of crashed operations, whether its uses are counted.
+    pub counted: &'r [bool],
+    pub algorithm: Algorithm,
+    pub meter: &'r Meter<'r>,
+}
+
+/// Runs the searches until one finishes. `bound` is a known upper bound on the reachable level.
+pub(crate) fn run(race: Race<'_>, bound: Option<u32>, limit: Turn<'_>) -> Solved {
+    let Race { model, problem, counted, algorithm, meter } = race;
+    debug_assert_eq!(counted.len(), problem.groups.len());
     // Exploring the state space takes steps of the model too. If the search is no longer wanted,
     // its next poll finds that out.
     let announce_domain = || (limit.is_wanted)(domain::max_steps(&problem.calls));
@@ -256,7 +261,7 @@ pub(crate) fn race(
             drop((lane, lanes));
             let rest = limit.after(spent);
             let limit = Turn { steps: rest.steps.min(STEPS_TO_KNOWN_LEVEL), ..rest };
-            let mut solved = race(model, problem, counted, Some(level), algorithm, meter, limit);
+            let mut solved = run(race, Some(level), limit);
             solved.configurations += spent;
             return solved;
         }

@@ -18,7 +18,7 @@
 //! the level counts at least one more group.
 
 use super::problem::Problem;
-use super::race::{self, Algorithm, Solved, Turn, race};
+use super::race::{self, Algorithm, Race, Solved, Turn};
 use super::search::{CONFIGURATIONS_FOR_LONGER, Found, Search, Taken};
 use crate::budget::{Account, Meter};
 use crate::machine::Machine;
@@ -41,8 +41,8 @@ pub(crate) fn refine(
     // Upper bound on the reachable level.
     let mut bound = None;
     loop {
-        let mut solved =
-            race(model, problem, &counted, bound, algorithm, meter, turn.after(configurations));
+        let race = Race { model, problem, counted: &counted, algorithm, meter };
+        let mut solved = race::run(race, bound, turn.after(configurations));
         configurations += solved.configurations;
         peak_bytes = peak_bytes.max(solved.peak_bytes);
         rounds += 1;

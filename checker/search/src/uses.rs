@@ -19,7 +19,8 @@ impl Uses {
     pub const NONE: UsesId = 0;
 
     pub fn new(groups: usize) -> Uses {
-        let ids = [([Self::NONE; 2], Self::NONE)].into_iter().collect();
+        let mut ids = FxHashMap::default();
+        ids.insert([Self::NONE; 2], Self::NONE);
         Uses { depth: groups.next_power_of_two().ilog2(), children: vec![[Self::NONE; 2]], ids }
     }
 

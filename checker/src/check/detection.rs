@@ -22,7 +22,10 @@ pub(super) fn detect(
     if operations.is_empty() {
         return Ok(ModelId::Register.declaration());
     }
-    let recognizes = |model: &&Declaration| matches!(model.detection, Detection::ByShape(has_shape) if has_shape(operations));
+    let recognizes = |model: &&Declaration| {
+        let Detection::ByShape(has_shape) = model.detection else { return false };
+        has_shape(operations)
+    };
     if let Some(model) = declarations().find(recognizes) {
         return Ok(model);
     }

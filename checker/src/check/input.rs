@@ -88,7 +88,7 @@ pub(super) fn validate(
         }
     }
     let has_flags = model.keys == Keys::InField
-        || model.functions.iter().any(|it| it.result == Returns::Boolean);
+        || model.functions.iter().any(|function| function.result == Returns::Boolean);
     if !has_flags || history.source().format.is_none_or(Format::is_jepsen) {
         Ok(())
     } else {
@@ -126,8 +126,9 @@ pub(super) fn require_parts_of_fitting_models(history: &History) -> Result<(), C
 
 fn missing_part(history: &History, model: &Declaration) -> Option<CheckError> {
     let mut missing = history.source().missing.iter();
-    let (offset, f, part) = missing
-        .find(|(_, f, part)| model.function(f).is_some_and(|it| it.requires.contains(part)))?;
+    let (offset, f, part) = missing.find(|(_, f, part)| {
+        model.function(f).is_some_and(|function| function.requires.contains(part))
+    })?;
     Some(lacks(*offset, f, *part))
 }
 
@@ -286,10 +287,10 @@ fn misplaced_field(operation: &Operation<'_>, model: &Declaration) -> Option<Str
             let repeated = field_in(opposite, name);
             // Go writes 0 for a field that is not set, but a condition that only the completion has
             // can be 0 too.
-            let is_unset = field_in(fields, name).is_none()
-                || *value == Value::Bool(false)
-                || *value == Value::Int(0)
-                    && (repeated.is_some() || !function.given.contains(name));
+            let is_unset_number =
+                *value == Value::Int(0) && (repeated.is_some() || !function.given.contains(name));
+            let is_unset =
+                field_in(fields, name).is_none() || *value == Value::Bool(false) || is_unset_number;
             let is_repeated = read_opposite.contains(name)
                 && (repeated == Some(value) || operation.completed_at().is_none());
             if !(read.contains(name) || is_unset || is_repeated) {
@@ -325,8 +326,9 @@ fn refuse_omitted_false(
     for operation in operations {
         let f = operation.f();
         // A delete of a range may count the keys.
-        let says_whether = model.function(f).is_some_and(|it| it.result == Returns::Boolean)
-            || f == "delete" && model.keys == Keys::InField;
+        let says_whether =
+            model.function(f).is_some_and(|function| function.result == Returns::Boolean)
+                || f == "delete" && model.keys == Keys::InField;
         let (true, Completion::Ok { value, .. }) = (says_whether, operation.completion()) else {
             continue;
         };
@@ -338,7 +340,9 @@ fn refuse_omitted_false(
             with_false.insert(f);
         }
     }
-    let Some(silent) = silent.values().find(|it| has_true && !with_false.contains(it.f())) else {
+    let Some(silent) =
+        silent.values().find(|operation| has_true && !with_false.contains(operation.f()))
+    else {
         return Ok(());
     };
     let message = format!(

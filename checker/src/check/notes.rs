@@ -49,7 +49,10 @@ pub fn notes(history: &History, verdict: &Verdict, budget: Budget<'_>) -> Vec<St
 /// Names the workload checkers that hold although the model that implies them does not.
 fn satisfied_workloads(verdict: &Verdict) -> impl Iterator<Item = String> {
     let holds = |weaker: &&Declaration| {
-        matches!(weaker.property, Property::Workload { implied_by: Some(model), .. } if Some(model) == model_of(&verdict.spec))
+        let Property::Workload { implied_by: Some(model), .. } = weaker.property else {
+            return false;
+        };
+        Some(model) == model_of(&verdict.spec)
             && verdict
                 .checks
                 .iter()

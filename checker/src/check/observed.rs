@@ -118,13 +118,16 @@ pub(super) fn may_mix_clocks(history: &History) -> bool {
     }
     let mut starts_ns = Vec::new();
     let mut durations_ns = Vec::new();
-    for operation in
-        history.operations().iter().filter(|it| it.completion().kind() != EventKind::Info)
+    for operation in history
+        .operations()
+        .iter()
+        .filter(|operation| operation.completion().kind() != EventKind::Info)
     {
         let start_ns = operation.invoke_time_ns();
         starts_ns.push(start_ns);
-        durations_ns
-            .extend(operation.completion().time_ns().map(|end_ns| end_ns.saturating_sub(start_ns)));
+        if let Some(end_ns) = operation.completion().time_ns() {
+            durations_ns.push(end_ns.saturating_sub(start_ns));
+        }
     }
     let gaps_ns = starts_ns.windows(2).map(|pair| pair[0].abs_diff(pair[1])).collect();
     median_above_zero(durations_ns)
@@ -235,7 +238,7 @@ fn has_result(
             let answers =
                 [Outcome::NotFound.name(), Outcome::PreconditionFailed.name(), "present", "absent"];
             (can_answer || mode == Mode::ReadWrite)
-                && error.and_then(Value::as_text).is_some_and(|it| answers.contains(&it))
+                && error.and_then(Value::as_text).is_some_and(|code| answers.contains(&code))
         }
         (Completion::Ok { value, .. }, Mode::Read) => {
             !value.is_nil() || spec.nil_read != Some(NilRead::Any)
@@ -248,12 +251,14 @@ fn has_result(
             false
         }
         (Completion::Ok { value, .. }, Mode::Write) => {
-            can_answer && !super::input::says_nothing(operation, value)
-                || model.keys != Keys::InField && is_conditional(operation, function)
-                || function
-                    .returned
-                    .iter()
-                    .any(|name| field_in(operation.result_fields(), name).is_some())
+            if can_answer && !super::input::says_nothing(operation, value) {
+                return true;
+            }
+            // The success of a conditional write shows that its condition held.
+            if model.keys != Keys::InField && is_conditional(operation, function) {
+                return true;
+            }
+            function.returned.iter().any(|name| field_in(operation.result_fields(), name).is_some())
         }
     }
 }

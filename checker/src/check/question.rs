@@ -413,10 +413,11 @@ fn property(
              option to check the model's own property",
             model.name,
             DataModel::ALL.map(DataModel::name).join(" and "),
-            Vec::from_iter(
-                declarations().filter(|model| has_guarantees(model)).map(|model| model.name)
-            )
-            .join(", ")
+            declarations()
+                .filter(|model| has_guarantees(model))
+                .map(|model| model.name)
+                .collect::<Vec<_>>()
+                .join(", ")
         )),
     }
 }

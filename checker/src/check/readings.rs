@@ -1,13 +1,17 @@
 //! Checks a history under every plausible *reading*: an interpretation of the points that neither
 //! the options nor the file settle.
 //!
-//! | open | readings | plausible if |
-//! | --- | --- | --- |
-//! | the order of events | by line, by time | line order and timestamps contradict each other |
-//! | keys | values are `[key value]`, or just pairs | every argument is a pair, and the model can interpret both readings |
-//! | comparison | exact, loose | a key or a value is spelled in two ways, in a format other than Jepsen's |
-//! | the initial state | empty, unknown | a result shows something that no operation had written by then |
-//! | a read of nil | absent, any | the file is in Jepsen's format, and the initial state is not empty |
+//! What may be open, and when several readings are plausible:
+//!
+//! - The order of events, by line or by time: if line order and timestamps contradict each other.
+//! - Whether values are `[key value]` or just pairs: if every argument is a pair, and the model can
+//!   interpret both readings.
+//! - Exact or loose comparison: if a key or a value is spelled in two ways, in a format other than
+//!   Jepsen's.
+//! - An empty or unknown initial state: if a result shows something that no operation had written
+//!   by then.
+//! - Whether a read of nil means absent or any value: if the file is in Jepsen's format, and the
+//!   initial state is not empty.
 //!
 //! A different event order, splitting off keys, or treating two spellings of a key as one key, can
 //! create a violation, so those readings are always checked. The other readings can only remove
@@ -100,8 +104,10 @@ impl Readings<'_> {
     fn check_all(&mut self, mut spec: CheckSpec) -> Result<(), CheckError> {
         let history = self.history;
         let source = self.history.source();
-        let asked =
-            CheckSpec { compare: spec.compare.filter(|it| *it == Compare::Loose), ..spec.clone() };
+        let asked = CheckSpec {
+            compare: spec.compare.filter(|compare| *compare == Compare::Loose),
+            ..spec.clone()
+        };
         let is_initial_open =
             spec.initial.is_none() && source.initial.is_none() && !self.question.is_run;
         if spec.initial.is_none() && source.initial.is_none() {

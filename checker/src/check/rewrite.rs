@@ -110,7 +110,7 @@ pub(super) fn has_similar_keys(history: &History, question: &Question) -> bool {
         return false;
     }
     let keys: FxHashSet<&Value> =
-        history.each_operation().flat_map(|it| keys_in_argument(&it)).collect();
+        history.each_operation().flat_map(|operation| keys_in_argument(&operation)).collect();
     have_collision(keys.iter().copied().filter(|key| !key.is_nil()))
 }
 
@@ -169,7 +169,8 @@ pub(super) fn without_placeholders(
 
 /// Returns whether the history spells one value in two ways.
 pub(super) fn has_similar_values(history: &History, initial: &Initial) -> bool {
-    let mut scalars = FxHashSet::from_iter([&Value::Nil]);
+    let mut scalars = FxHashSet::default();
+    scalars.insert(&Value::Nil);
     client_events(history).for_each(|event| collect(&event.value, &mut scalars));
     initial.values().into_iter().for_each(|value| collect(value, &mut scalars));
     // An empty string that is written, or is the initial value, is a value, not a way to spell nil.

@@ -326,8 +326,10 @@ fn echoed_amounts(history: &History, question: &Question) -> Option<String> {
         return None;
     }
     let echo = history.each_operation().find(|operation| {
+        let Completion::Ok { value, .. } = operation.completion() else { return false };
         matches!(operation.f(), "add" | "increment" | "decrement")
-            && matches!(operation.completion(), Completion::Ok { value, .. } if !value.is_nil() && value == operation.value())
+            && !value.is_nil()
+            && value == operation.value()
     })?;
     let f = echo.f();
     Some(format!(

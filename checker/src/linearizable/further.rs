@@ -106,7 +106,7 @@ fn totals_out_of_bounds(
     let mut searches = 0;
     let totals = (0..)
         .zip(&intervals)
-        .filter(|(_, it)| matches!(model.role(&it.call), Some(Role::Total(_))));
+        .filter(|(_, interval)| matches!(model.role(&interval.call), Some(Role::Total(_))));
     for (position, read) in totals.take(WORK_LIMIT / intervals.len().max(1)) {
         if searches == SEARCHES || meter.check_time().is_err() {
             break;
@@ -116,9 +116,9 @@ fn totals_out_of_bounds(
             continue;
         }
         searches += 1;
-        let rest = intervals
-            .iter()
-            .filter(|it| it.operation == read.operation || !model.is_pure(&it.call));
+        let rest = intervals.iter().filter(|interval| {
+            interval.operation == read.operation || !model.is_pure(&interval.call)
+        });
         let rest = Operations::of(&model, rest.cloned());
         if let Outcome::NonLinearizable(impasse) =
             answer(&rest, Algorithm::Auto, meter, Turn::of(STEPS)).outcome

@@ -278,10 +278,10 @@ fn with_fewer_pure(
     }
     for only_unequal in [false, true] {
         let is_kept = |interval: &&Interval<Call>| {
-            let is_unequal = matches!(model.role(&interval.call), Some(Role::CompareUnequal(_)));
-            interval.operation == blocked
-                || !model.is_pure(&interval.call)
-                || (only_unequal && !is_unequal)
+            if interval.operation == blocked || !model.is_pure(&interval.call) {
+                return true;
+            }
+            only_unequal && !matches!(model.role(&interval.call), Some(Role::CompareUnequal(_)))
         };
         let rest: Vec<Interval<Call>> = prefix.iter().filter(is_kept).cloned().collect();
         if let Ok(Some(Answer::NonLinearizable)) = polynomial::decide(&model, &rest, meter) {

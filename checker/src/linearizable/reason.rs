@@ -170,9 +170,10 @@ impl<'r> Replayed<'r> {
             }
             Some(_) | None => String::new(),
         };
-        let [needed, actual] = [&missed.state, &self.states[self.order.len()]]
+        let [needed_state, actual_state] = [&missed.state, &self.states[self.order.len()]]
             .map(|state| model.describe_state(state));
-        let (needed, actual) = (differing(&needed, &actual), differing(&actual, &needed));
+        let needed = differing(&needed_state, &actual_state);
+        let actual = differing(&actual_state, &needed_state);
         let states = if needed == actual {
             String::new()
         } else {
@@ -317,7 +318,7 @@ pub(super) fn of_bad_read(
         }
     }
     let written = if is_set { "added" } else { "written" };
-    let it = if is_set {
+    let value = if is_set {
         format!("The element {seen}")
     } else if matches!(bad_read.seen, Effect::FoundAny | Effect::Changed) {
         "It".to_owned()
@@ -325,12 +326,15 @@ pub(super) fn of_bad_read(
         format!("The value {seen}")
     };
     let (origin, source) = match bad_read.origin {
-        Origin::Initial => (format!("{it} is the initial value."), None),
-        Origin::Write(source) => (format!("{it} was {written} by {}.", id(source)), Some(source)),
-        Origin::Future(later) => {
-            (format!("{it} was first {written} by {}, which began later.", id(later)), Some(later))
+        Origin::Initial => (format!("{value} is the initial value."), None),
+        Origin::Write(source) => {
+            (format!("{value} was {written} by {}.", id(source)), Some(source))
         }
-        Origin::Nowhere => (format!("{it} was never {written}."), None),
+        Origin::Future(later) => (
+            format!("{value} was first {written} by {}, which began later.", id(later)),
+            Some(later),
+        ),
+        Origin::Nowhere => (format!("{value} was never {written}."), None),
     };
     Reason {
         anomaly,

@@ -161,16 +161,17 @@ impl<'i> Window<'i> {
             let end = interval.completed.map(|completed| (completed.at, completed.index));
             end.is_some_and(|end| cut.from.is_none_or(|from| end >= from))
         };
+        // A crashed operation that changes nothing constrains nothing.
+        let matters = |interval: &Interval<Call>| {
+            interval.completed.is_some() || !model.is_pure(&interval.call)
+        };
         let mut intervals = Vec::new();
         let mut done = Vec::new();
         for (interval, is_placed) in whole.iter().zip(is_placed) {
             if is_placed && completes_here(interval) {
                 done.push(intervals.len() as u32);
                 intervals.push(interval.clone());
-            } else if !is_placed
-                && ending.has(interval)
-                && (interval.completed.is_some() || !model.is_pure(&interval.call))
-            {
+            } else if !is_placed && ending.has(interval) && matters(interval) {
                 intervals.push(interval.clone());
             }
         }

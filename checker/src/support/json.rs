@@ -15,7 +15,7 @@ pub(crate) fn to_json(value: &Value) -> serde_json::Value {
         Value::Map(entries) if entries.iter().all(|(key, _)| matches!(key, Value::String(_))) => {
             entries
                 .iter()
-                .map(|(key, value)| (key.as_text().unwrap_or_default(), to_json(value)))
+                .map(|(key, value)| (key.as_text().expect("every key is a string"), to_json(value)))
                 .collect()
         }
         other => {

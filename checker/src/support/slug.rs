@@ -14,7 +14,7 @@ const DATES: &str =
 #[must_use]
 pub fn slug(message: &str) -> String {
     let message = message.to_lowercase();
-    let tokens = message.split(|it: char| it.is_whitespace() || "\"'`,=()[]{}<>".contains(it));
+    let tokens = message.split(|c: char| c.is_whitespace() || "\"'`,=()[]{}<>".contains(c));
     let words: Vec<&str> = tokens.flat_map(words_of).collect();
     let whole = words.join("-");
     if whole.len() <= MAX_BYTES {
@@ -32,10 +32,10 @@ fn words_of(token: &str) -> impl Iterator<Item = &str> {
         _ => token,
     };
     let has_digits = token.contains(char::is_numeric);
-    token.split(|it: char| !it.is_alphanumeric()).filter_map(move |word| {
+    token.split(|c: char| !c.is_alphanumeric()).filter_map(move |word| {
         // Of `crc32`, this keeps `crc`.
         let word = word.trim_end_matches(char::is_numeric);
-        let may_be_of_number = word.len() < 3 || word.chars().all(|it| it.is_ascii_hexdigit());
+        let may_be_of_number = word.len() < 3 || word.chars().all(|c| c.is_ascii_hexdigit());
         let is_number = word.contains(char::is_numeric) || has_digits && may_be_of_number;
         let is_date = DATES.split(' ').any(|date| date == word);
         (!word.is_empty() && !is_number && !is_date).then_some(word)

@@ -110,7 +110,15 @@ impl Role<'_> {
             | Role::Remove(_)
             | Role::RemoveAny => false,
             Role::Send(..) | Role::Acquire(..) | Role::Release(..) => false,
-            _ => true,
+            Role::Read(_)
+            | Role::CompareUnequal(_)
+            | Role::Empty
+            | Role::Contains(..)
+            | Role::Members(_)
+            | Role::Total(_)
+            | Role::Poll(..)
+            | Role::Denied
+            | Role::Unheld => true,
         }
     }
 }

@@ -229,7 +229,10 @@ pub enum ModelChoiceError {
         found: String,
     },
     /// No model can interpret the history.
-    #[error("{}", nearly.as_ref().map_or_else(|| format!("no model supports all of {}", functions.join(", ")), ToString::to_string))]
+    #[error("{}", match nearly {
+        Some(error) => error.to_string(),
+        None => format!("no model supports all of {}", functions.join(", ")),
+    })]
     NoneMatches {
         /// The functions of the history.
         functions: Vec<String>,

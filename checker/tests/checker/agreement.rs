@@ -362,11 +362,17 @@ fn any_op() -> impl Strategy<Value = Op> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: histories(2_000) as u32, failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig {
+        cases: histories(2_000) as u32,
+        failure_persistence: None,
+        ..ProptestConfig::default()
+    })]
 
     /// Arbitrary histories, with shrinking.
     #[test]
-    fn the_search_agrees_with_brute_force_on_arbitrary_intervals(ops in proptest::collection::vec(any_op(), 0..7)) {
+    fn the_search_agrees_with_brute_force_on_arbitrary_intervals(
+        ops in proptest::collection::vec(any_op(), 0..7),
+    ) {
         assert_correct(&ops, &ALGORITHMS, "arbitrary");
     }
 }

@@ -98,7 +98,7 @@ fn the_reason_names_the_key_and_counts_the_keys_that_were_not_checked() {
 fn the_reason_of_a_stale_read_names_a_write_of_the_minimal_counterexample() {
     let text = "0 inv w1; 0 ok; 0 inv w2; 0 ok; 0 inv w3; 0 ok; 0 inv w4; 0 ok; 1 inv r; 1 ok 1";
     let minimal = evidence_on(text).minimal.expect("a counterexample").operations;
-    assert_eq!(Vec::from_iter(minimal.iter().map(|shown| shown.operation)), [0, 6, 8]);
+    assert_eq!(minimal.iter().map(|shown| shown.operation).collect::<Vec<_>>(), [0, 6, 8]);
     let reason = verdict_on(text).checks.remove(0).reason;
     assert!(reason.contains("after write 4 (#6) had completed. Only 4 was"), "{reason}");
 }
@@ -145,7 +145,7 @@ fn a_crashed_write_that_can_never_take_effect_does_not_replace_the_source_of_a_s
             "{before}0 inv w6; 0 ok; 0 inv w5; 0 ok; 1 inv c8>6; 1 info; 2 inv r; 2 ok 6"
         ));
         let shown = evidence.minimal.expect("a counterexample").operations;
-        assert_eq!(Vec::from_iter(shown.iter().map(|shown| shown.operation)), expected);
+        assert_eq!(shown.iter().map(|shown| shown.operation).collect::<Vec<_>>(), expected);
         assert!(evidence.what.starts_with("Stale read: "), "{}", evidence.what);
     }
 }
@@ -155,7 +155,7 @@ fn a_read_of_a_failed_write_shows_that_write() {
     let evidence = evidence_on("0 inv w1; 0 ok; 0 inv w2; 0 fail; 1 inv r; 1 ok 2");
     let shown = evidence.minimal.expect("a counterexample").operations;
     assert_eq!(
-        Vec::from_iter(shown.iter().map(|shown| &*shown.description)),
+        shown.iter().map(|shown| &*shown.description).collect::<Vec<_>>(),
         ["write 2 (failed)", "read → 2"]
     );
     assert!(

@@ -393,7 +393,8 @@ fn is_too_early(ops: &[Op]) -> bool {
     let shows_end = |seen: &Op| {
         let was_put =
             ops.iter().any(|op| is(op, &["put"]) && op.end == OK && op.to_ms < seen.from_ms);
-        seen.end == End::Unknown || (is(seen, &["read"]) && seen.end == NIL && was_put)
+        let misses_put = is(seen, &["read"]) && seen.end == NIL && was_put;
+        seen.end == End::Unknown || misses_put
     };
     ops.iter().filter(|seen| shows_end(seen) && !may_be_revoked_by(seen.to_ms)).any(|seen| {
         ops.iter().any(|promise| {

@@ -216,8 +216,8 @@ fn no_timeout_stands_in_for_the_acknowledged_write_right_before_a_result() {
     for (ops, evidence) in violations_with_timeouts() {
         let minimal = evidence.minimal.as_ref().expect("a counterexample");
         let indices = history_of(&ops).1;
-        let op = |index: u64| ops[indices.iter().position(|it| it.0 == index).unwrap()];
-        let shown: Vec<_> = minimal.operations.iter().map(|it| op(it.operation)).collect();
+        let op = |index: u64| ops[indices.iter().position(|pair| pair.0 == index).unwrap()];
+        let shown: Vec<_> = minimal.operations.iter().map(|shown| op(shown.operation)).collect();
         let precedes = |a: &Op, b: &Op| a.completed.is_some_and(|at| at < b.invoked);
         with_timeouts += u64::from(shown.iter().any(|op| op.completed.is_none()));
         for pair in minimal.linearization.windows(2) {
@@ -226,15 +226,15 @@ fn no_timeout_stands_in_for_the_acknowledged_write_right_before_a_result() {
             let (Call::Read(value) | Call::Cas(value, _)) = observer.call else { continue };
             // Anything in between could show that the write had been overwritten.
             let is_last = |write: &Op| {
-                let mut others = ops
-                    .iter()
-                    .filter(|it| ![write, &observer].contains(it) && it.completed.is_some());
+                let mut others = ops.iter().filter(|other| {
+                    ![write, &observer].contains(other) && other.completed.is_some()
+                });
                 precedes(write, &observer)
-                    && others.all(|it| precedes(it, write) || precedes(&observer, it))
+                    && others.all(|other| precedes(other, write) || precedes(&observer, other))
             };
             if source.completed.is_none()
                 && let Some(write) =
-                    ops.iter().find(|it| it.call == Call::Write(value) && is_last(it))
+                    ops.iter().find(|other| other.call == Call::Write(value) && is_last(other))
                 && !shown.contains(write)
             {
                 missing.push(format!("{write:?} is missing from {shown:?}"));
@@ -253,14 +253,14 @@ fn an_acknowledged_write_is_shown_although_a_timeout_had_already_written_its_val
     let config = CheckConfig::linearizable("cas-register", None).unwrap();
     let verdict = config.check(&mini::history(text)).unwrap();
     let minimal = proofs(&verdict)[0].1.minimal.as_ref().unwrap();
-    assert_eq!(Vec::from_iter(minimal.operations.iter().map(|op| op.operation)), [19, 21, 23]);
+    assert_eq!(minimal.operations.iter().map(|op| op.operation).collect::<Vec<_>>(), [19, 21, 23]);
 }
 
 /// Asserts that each number in the words of `evidence` is an operation or a value of its
 /// counterexample, or the initial 0.
 fn assert_names_only_what_is_shown(evidence: &NonLinearizable) {
     let numbers = |text: &str| -> Vec<String> {
-        let words = text.split(|it: char| it != '#' && !it.is_ascii_digit());
+        let words = text.split(|c: char| c != '#' && !c.is_ascii_digit());
         words.filter(|word| !["", "#", "0"].contains(word)).map(str::to_owned).collect()
     };
     let minimal = evidence.minimal.as_ref().expect("a counterexample");
@@ -341,7 +341,10 @@ fn a_wrong_read_of_a_set_is_explained_without_most_changes_of_its_members() {
 
 #[test]
 fn evidence_without_a_minimal_history_is_still_read() {
-    let text = r#"{"type":"non-linearizable","anomaly":"stale-read","what":"","prefix_end":1,"operation":0,"longest_linearization":[],"state":"","candidates":[]}"#;
+    let text = concat!(
+        r#"{"type":"non-linearizable","anomaly":"stale-read","what":"","prefix_end":1,"#,
+        r#""operation":0,"longest_linearization":[],"state":"","candidates":[]}"#,
+    );
     let Evidence::NonLinearizable(evidence) = serde_json::from_str(text).unwrap() else {
         panic!("{text}")
     };

@@ -55,8 +55,8 @@ pub(super) fn plain_integer(text: &[u8]) -> Option<(i64, usize)> {
         length += 1;
     }
     let is_entire_token = text.get(length).is_none_or(|next| !is_word(*next));
-    (is_entire_token && (length == 1 || (length > 1 && text[0] != b'0')))
-        .then_some((number, length))
+    let has_leading_zero = length > 1 && text[0] == b'0';
+    (is_entire_token && length > 0 && !has_leading_zero).then_some((number, length))
 }
 
 /// Parses a token that is neither a keyword nor a tag. The error says what was expected.

@@ -254,8 +254,8 @@ impl<'a> Parser<'a> {
             .filter(|&&byte| !(byte.is_ascii_alphanumeric() | (byte == b' ') | (byte == b':')))
             .count();
         let text = rest.get(..inside.len() + "[:]".len() + others)?;
-        (others == 0 || others == 1 && inside.contains(&b'[') && text.ends_with("]]"))
-            .then_some(text)
+        let has_one_list = others == 1 && inside.contains(&b'[') && text.ends_with("]]");
+        (others == 0 || has_one_list).then_some(text)
     }
 
     fn sequence(&mut self, close: u8, depth: usize) -> Parsed<Items<Value>> {

@@ -54,12 +54,13 @@ impl Interpreter<'_> {
             event.extra.push((arcstr::literal!("node"), node));
         }
         let value = record.take_value(&f)?;
-        let is_transaction = f == "txn"
-            || f.is_empty()
-            || !options.literal && value.as_ref().is_some_and(|it| can_be_transaction(&f, it));
+        let looks_like_transaction = || {
+            !options.literal && value.as_ref().is_some_and(|value| can_be_transaction(&f, value))
+        };
+        let is_transaction = f == "txn" || f.is_empty() || looks_like_transaction();
         if is_transaction {
             // It may have its results in `value`.
-            record.standard[Role::Result as usize].take_if(|it| it.is_nil());
+            record.standard[Role::Result as usize].take_if(|result| result.is_nil());
         }
         let result = record.take_result(&f, value.as_ref(), &mut event)?;
         // A count that happens to equal the argument would pass for an echo of it.
@@ -86,7 +87,7 @@ impl Interpreter<'_> {
             || matches!(&*f, "batch" | "list" | "remove")
             || is_transaction;
         event.recorded.argument =
-            value.as_ref().is_some_and(|it| !it.is_nil() || self.format != Format::Csv);
+            value.as_ref().is_some_and(|value| !value.is_nil() || self.format != Format::Csv);
         event.recorded.result = result.is_some() || value.is_some() && value_is_result;
         event.recorded.result_field = result.is_some();
         let value = value.unwrap_or_default();
@@ -95,7 +96,7 @@ impl Interpreter<'_> {
         } else {
             self.event(record, event, value, result)?
         };
-        match record.standard.iter().position(|it| !matches!(it, None | Some(Value::Nil))) {
+        match record.standard.iter().position(|field| !matches!(field, None | Some(Value::Nil))) {
             Some(unused) => Err(format!(
                 "the field `{}` means nothing in this {}",
                 NAMES[unused].0.name(),
@@ -150,12 +151,12 @@ impl Interpreter<'_> {
             );
         }
         let f = completion.f.as_deref().unwrap_or_default();
-        if end.is_none()
-            && completion.kind == Some(EventKind::Ok)
-            && (completion.recorded.success
-                || only_returns(f) && !value.is_nil() && value.as_text() != Some("")
-                || result.as_ref().is_some_and(|it| !it.is_nil()))
-        {
+        let shows_success = || {
+            let value_is_result = only_returns(f) && !value.is_nil() && value.as_text() != Some("");
+            let has_result = result.as_ref().is_some_and(|result| !result.is_nil());
+            completion.recorded.success || value_is_result || has_result
+        };
+        if end.is_none() && completion.kind == Some(EventKind::Ok) && shows_success() {
             return Err(
                 "expected the `end` of this operation, because it has a result or succeeded"
                     .to_owned(),
@@ -265,16 +266,13 @@ impl Record {
 
     /// Returns `value`, or the fields that stand for it in the function `f`.
     fn take_value(&mut self, f: &str) -> Result<Option<Value>, String> {
-        let is_set = |role| self.get(role).is_some_and(|it| !it.is_nil());
+        let is_set = |role| self.get(role).is_some_and(|value| !value.is_nil());
         let or_value =
             |role| if is_set(role) || !self.has(Role::Value) { role } else { Role::Value };
         let has_pair = self.get(Role::Value).and_then(Value::as_sequence).is_some();
+        let value_is_new = self.has(Role::Expected) && is_set(Role::Value) && !has_pair;
         let roles: &[Role] = match f {
-            "cas"
-                if is_set(Role::Expected)
-                    || is_set(Role::New)
-                    || self.has(Role::Expected) && is_set(Role::Value) && !has_pair =>
-            {
+            "cas" if is_set(Role::Expected) || is_set(Role::New) || value_is_new => {
                 &[Role::Expected, or_value(Role::New)]
             }
             "cas" if is_set(Role::To) => &[Role::From, Role::To],
@@ -316,7 +314,7 @@ impl Record {
                 if f == "contains"
                     && result
                         .as_ref()
-                        .is_none_or(|it| it.is_nil() || *it == Value::Bool(found)) =>
+                        .is_none_or(|result| result.is_nil() || *result == Value::Bool(found)) =>
             {
                 return Ok(Some(Value::Bool(found)));
             }

@@ -29,7 +29,7 @@ pub(crate) fn arrange(
         let named = pairs
             .iter_mut()
             .zip(raw.origins.iter().step_by(2))
-            .filter(|([it, _], _)| it.process != ANONYMOUS);
+            .filter(|([invocation, _], _)| invocation.process != ANONYMOUS);
         let records = named.map(|([invocation, end], origin)| {
             let end_ns = busy_until_ns(invocation, end);
             (origin.offset, &mut invocation.process, invocation.time_ns..end_ns)
@@ -54,8 +54,11 @@ fn busy_until_ns(invocation: &Event, completion: &Event) -> u64 {
 }
 
 fn assign_processes(raw: &mut RawEvents, source: &mut Source) -> Result<(), Diagnostic> {
-    let numbers =
-        raw.events.iter().filter(|it| it.process != ANONYMOUS).filter_map(|it| it.process.number());
+    let numbers = raw
+        .events
+        .iter()
+        .filter(|event| event.process != ANONYMOUS)
+        .filter_map(|event| event.process.number());
     let first_unused = numbers.max().map_or(0, |max| max + 1);
     let mut last_used = first_unused;
     // The position of the last completion of each client.

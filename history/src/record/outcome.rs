@@ -45,9 +45,9 @@ impl Record {
         let of_status = meaning(&status);
         let says_ok =
             ok == Some(true) || kind == Some(Outcome::Ok) || of_status == Some(Outcome::Ok);
-        let denies = |it: &Value| {
-            matches!(options.outcome(it), Some(Outcome::Fail | Outcome::Info))
-                && !options.outcomes.contains_key(&code(it))
+        let denies = |reason: &Value| {
+            matches!(options.outcome(reason), Some(Outcome::Fail | Outcome::Info))
+                && !options.outcomes.contains_key(&code(reason))
         };
         if says_ok && (is_unknown || error.iter().chain(&status).any(denies)) {
             return Err("this record reports success, and also a failure or an unknown outcome. \
@@ -59,7 +59,10 @@ impl Record {
             status = None;
         }
         let any_other = || options.outcomes.get("*").copied();
-        let outcome = match (kind.into_iter().chain(of_status).find(|it| !is_success(it)), &error) {
+        let outcome = match (
+            kind.into_iter().chain(of_status).find(|outcome| !is_success(outcome)),
+            &error,
+        ) {
             _ if is_unknown => Outcome::Info,
             // A server that answers every exception with 500 also does so for a missing key.
             (_, Some(reason))
@@ -67,26 +70,26 @@ impl Record {
             {
                 let stated = options.outcomes.get(&code(reason)).copied().or_else(any_other);
                 let outcome = stated
-                    .or(meaning(&error).filter(|it| !it.is_observation()))
+                    .or(meaning(&error).filter(|outcome| !outcome.is_observation()))
                     .ok_or_else(|| unknown_code(reason))?;
                 if outcome == Outcome::NotFound { outcome } else { Outcome::Info }
             }
             (Some(Outcome::Fail), _) => {
-                of_status.filter(|it| it.is_observation()).unwrap_or(Outcome::Fail)
+                of_status.filter(|outcome| outcome.is_observation()).unwrap_or(Outcome::Fail)
             }
             (Some(outcome), _) => outcome,
             (None, _) => {
                 // A semaphore that is `unavailable` has answered, unlike a server. Only the status
                 // tells which is meant.
-                let is_ambiguous = |it: &Value| {
+                let is_ambiguous = |reason: &Value| {
                     status.is_some()
                         && meaning(&error) == Some(Outcome::Info)
-                        && is_read_by_a_model(f, &code(it))
+                        && is_read_by_a_model(f, &code(reason))
                 };
                 let not_ok = ok.filter(|ok| !ok).map(Value::Bool);
                 match error
                     .iter()
-                    .filter(|it| !is_ambiguous(it))
+                    .filter(|reason| !is_ambiguous(reason))
                     .chain(&status)
                     .chain(&not_ok)
                     .next()
@@ -121,8 +124,9 @@ impl Record {
         options: &ReadOptions,
     ) -> Result<(), String> {
         // Without a key, the `value` of a get may be its key.
-        let value = self.get(Role::Value).filter(|it| {
-            is_read(f) && (f == "read" || self.has(Role::Key)) && it.as_sequence().is_none()
+        let value = self.get(Role::Value).filter(|value| {
+            let may_be_key = f != "read" && !self.has(Role::Key);
+            is_read(f) && !may_be_key && value.as_sequence().is_none()
         });
         let result = self.get(Role::Result).or(value).unwrap_or(&Value::Nil);
         let is_contradicted = match outcome {
@@ -148,9 +152,11 @@ impl Record {
         }
         let Some(reason) = error else { return Ok(()) };
         let text = code(reason);
+        let may_have_condition =
+            matches!(f, "create" | "list" | "put" | "write") && !options.model_fields.is_empty();
         let may_observe = only_returns(f)
             || matches!(f, "" | "add" | "cas" | "contains" | "delete" | "remove")
-            || matches!(f, "create" | "list" | "put" | "write") && !options.model_fields.is_empty();
+            || may_have_condition;
         // A code may stand in a sentence, as in `i/o timeout`.
         let mut codes = text.split(|c: char| !c.is_alphabetic()).filter_map(Outcome::of_code);
         match options

@@ -333,7 +333,8 @@ impl SimulatedObject for Plain {
         if matches!(self.stage, ViolationStage::Observing { by, .. } if by == call.number) {
             self.stage = ViolationStage::Done;
         }
-        if matches!(self.stage, ViolationStage::Reserved { added_by: Some(number) } if number == call.number)
+        if let ViolationStage::Reserved { added_by: Some(number) } = self.stage
+            && number == call.number
         {
             self.stage = ViolationStage::Ready(None);
         }

@@ -93,7 +93,12 @@ impl Recipe {
             }
             Object::Queue => clients.run(Queue::new(self)),
             Object::ListAppend | Object::RwRegister => clients.run(Transactions::new(self)),
-            _ => clients.run(Plain::new(self)),
+            Object::QueueOfFew(_)
+            | Object::Texts
+            | Object::List
+            | Object::Log
+            | Object::Counter(_)
+            | Object::Set(_) => clients.run(Plain::new(self)),
         };
         match self.violation_at_percent {
             // The recipe needs more operations, fewer clients or keys, or an earlier violation.
@@ -110,7 +115,13 @@ impl Recipe {
         match self.object {
             Object::Texts => true,
             Object::ListAppend | Object::RwRegister => false,
-            _ => self.keys > 1,
+            Object::Register { .. }
+            | Object::Queue
+            | Object::QueueOfFew(_)
+            | Object::List
+            | Object::Log
+            | Object::Counter(_)
+            | Object::Set(_) => self.keys > 1,
         }
     }
 
@@ -124,11 +135,19 @@ impl Recipe {
     }
 
     fn validate(&self) -> Result<(), RecipeError> {
-        let has_two_values = !matches!(
-            self.object,
-            Object::Register { values: Values::Below(number), .. } | Object::QueueOfFew(number) | Object::Set(number)
-                if number < 2
-        );
+        let has_two_values = match self.object {
+            Object::Register { values: Values::Below(number), .. }
+            | Object::QueueOfFew(number)
+            | Object::Set(number) => number >= 2,
+            Object::Register { values: Values::Unique, .. }
+            | Object::Queue
+            | Object::Texts
+            | Object::List
+            | Object::Log
+            | Object::Counter(_)
+            | Object::ListAppend
+            | Object::RwRegister => true,
+        };
         for (is_met, what) in [
             (self.clients > 0, "a client"),
             (self.keys > 0, "a key"),

@@ -34,7 +34,11 @@ fn values_stay_as_the_file_has_them() {
     ] {
         let value: Value = serde_json::from_str(json).unwrap();
         let records = format!(
-            r#"{{"op":"write","value":{json},"start":0,"end":1}} {{"op":"read","result":{json},"start":2,"end":3}}"#
+            concat!(
+                r#"{{"op":"write","value":{json},"start":0,"end":1}} "#,
+                r#"{{"op":"read","result":{json},"start":2,"end":3}}"#,
+            ),
+            json = json
         );
         let cell = json.replace('"', "\"\"");
         let table =
@@ -54,9 +58,10 @@ fn values_stay_as_the_file_has_them() {
 
 #[test]
 fn names_may_keep_their_colons() {
-    let history = read(
-        r#"{":process":":nemesis",":type":":info",":f":":kill"} {":process":0,":type":":invoke",":f":":send",":value":":x"}"#,
-    )
+    let history = read(concat!(
+        r#"{":process":":nemesis",":type":":info",":f":":kill"} "#,
+        r#"{":process":0,":type":":invoke",":f":":send",":value":":x"}"#,
+    ))
     .history;
     let [fault, send] = history.events() else { panic!("two events") };
     assert_eq!(

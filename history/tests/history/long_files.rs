@@ -22,7 +22,14 @@ fn operation(number: u64, inside: &str) -> String {
     let call = 10 * number;
     let end = 10 * number + 5;
     format!(
-        r#"{{"ClientId":3,"Metadata":[{inside}],"Input":{{"f":"write","value":{number}}},"Call":{call},"Output":{{}},"Return":{end}}}"#
+        concat!(
+            r#"{{"ClientId":3,"Metadata":[{inside}],"Input":{{"f":"write","value":{number}}},"#,
+            r#""Call":{call},"Output":{{}},"Return":{end}}}"#,
+        ),
+        inside = inside,
+        number = number,
+        call = call,
+        end = end
     )
 }
 
@@ -66,7 +73,10 @@ fn an_object_inside_of_another_is_not_taken_for_an_operation() {
 
 #[test]
 fn the_first_of_several_errors_is_reported_at_its_line() {
-    let native_line = r#"{"index":I,"time_ns":I,"process":"nemesis","kind":"info","f":"start-partition","value":null}"#;
+    let native_line = concat!(
+        r#"{"index":I,"time_ns":I,"process":"nemesis","kind":"info","#,
+        r#""f":"start-partition","value":null}"#,
+    );
     let mut lines: Vec<String> =
         (0..OPERATIONS).map(|index| native_line.replace('I', &index.to_string())).collect();
     let mut operations: Vec<String> = (0..OPERATIONS).map(|number| operation(number, "")).collect();

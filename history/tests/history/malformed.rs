@@ -10,7 +10,7 @@ fn read(text: &[u8], format: Format) -> Result<ReadReport, ReadError> {
 /// For each format: a valid record, and rows `TEXT => LINE:COLUMN MESSAGE`. In `TEXT`, `VALID`
 /// stands for that record and `⏎` for a line break. A `COLUMN` of `*` matches any column. A
 /// `MESSAGE` that starts with `warning:` means that the reader repairs the input instead of
-/// rejecting it.
+/// rejecting it. A row that ends in `\` continues on the next line, indented by four spaces.
 const MALFORMED_INPUTS: &[(Format, &str, &str)] = &[
     (
         Format::JsonLines,
@@ -37,10 +37,17 @@ const MALFORMED_INPUTS: &[(Format, &str, &str)] = &[
 {"value":{"$map":[[1,2,3]]}}⏎VALID => 1:* expected [key, value]
 VALID {}⏎VALID => 1:* expected nothing after the object
 VALID⏎⏎{"f":"ü🪓",x}⏎VALID => 3:11 expected the name of a field: a string
-VALID⏎{"index":1,"ti => 2:15 warning: the last line is torn and was dropped (expected the rest of a string
-VALID⏎{"index":1,"time_ns":5,"process":4,"kind":"ok","f":"read"} => 2:1 process 4 completes `read` with `ok`, but has no open operation; expected its `invoke` before
-VALID⏎{"index":1,"time_ns":5,"process":0,"kind":"invoke","f":"cas"} => 2:1 process 0 invokes `cas` while its `read` of event 0 is still open; expected the completion of that first
-VALID⏎{"index":1,"time_ns":5,"process":0,"kind":"ok","f":"cas"} => 2:1 process 0 completes `cas`, but its open operation is the `read` of event 0; expected a completion of that
+VALID⏎{"index":1,"ti => 2:15 warning: the last line is torn and was dropped (expected the rest of \
+    a string
+VALID⏎{"index":1,"time_ns":5,"process":4,"kind":"ok","f":"read"} \
+    => 2:1 process 4 completes `read` with `ok`, but has no open operation; \
+    expected its `invoke` before
+VALID⏎{"index":1,"time_ns":5,"process":0,"kind":"invoke","f":"cas"} \
+    => 2:1 process 0 invokes `cas` while its `read` of event 0 is still open; \
+    expected the completion of that first
+VALID⏎{"index":1,"time_ns":5,"process":0,"kind":"ok","f":"cas"} \
+    => 2:1 process 0 completes `cas`, but its open operation is the `read` of event 0; \
+    expected a completion of that
 "#,
     ),
     (
@@ -105,22 +112,32 @@ VALID⏎VALID => 2:1 process 0 invokes `abc` while its `abc` of event 0 is still
 [{"Call":7,⏎"Return":3}] => 1:2 expected an operation that ends at or after its start
 [{"Call":1,"Return": => 1:21 expected the rest of a value, found the end of the file
 VALID => 1:1 expected the function of the operation
-[{"ClientId":0,"Input":{"Op":"put","Key":"x","Foo":7},"Call":0,"Output":{"Value":""},"Return":0}] => 1:* not standard: Input.Foo
-{"ClientId":0,"Input":{"Type":"txn","Range":null,"Txn":{"Conditions":[{"Key":"x","ExpectedRevision":4}],"OperationsOnSuccess":[{"Type":"put-operation","Put":{"Key":"x","Value":{"Value":"1"},"LeaseID":7},"Delete":{"Key":""}}],"OperationsOnFailure":[{"Type":"delete-operation","Put":{"Key":""},"Delete":{"Key":"x"}}]}},"Call":0,"Output":{"Error":"timeout"},"Return":5} => 1:1 expected a transaction that writes in one of its branches
+[{"ClientId":0,"Input":{"Op":"put","Key":"x","Foo":7},"Call":0,"Output":{"Value":""},"Return":0}] \
+    => 1:* not standard: Input.Foo
+{"ClientId":0,"Input":{"Type":"txn","Range":null,"Txn":{"Conditions":[{"Key":"x",\
+    "ExpectedRevision":4}],"OperationsOnSuccess":[{"Type":"put-operation","Put":{"Key":"x",\
+    "Value":{"Value":"1"},"LeaseID":7},"Delete":{"Key":""}}],\
+    "OperationsOnFailure":[{"Type":"delete-operation","Put":{"Key":""},"Delete":{"Key":"x"}}]}},\
+    "Call":0,"Output":{"Error":"timeout"},"Return":5} \
+    => 1:1 expected a transaction that writes in one of its branches
 "#,
     ),
     (
         Format::JepsenLog,
         "INFO  jepsen.util - 0 :invoke :read nil",
         r#"
-VALID⏎INFO  jepsen.util - 1 :begin :read nil => 2:23 expected :invoke, :ok, :fail or :info, found `:begin`
+VALID⏎INFO  jepsen.util - 1 :begin :read nil \
+    => 2:23 expected :invoke, :ok, :fail or :info, found `:begin`
 VALID⏎INFO  jepsen.util - 0 7 :read nil => 2:23 expected :invoke, :ok, :fail or :info, found `7`
-VALID⏎INFO  jepsen.util - -1 :invoke :read nil => 2:21 expected a process: an integer from 0, or a keyword, found `-1`
-VALID⏎INFO  jepsen.util - 18446744073709551616 :ok :read 1 => 2:21 expected a process: an integer from 0, or a keyword
+VALID⏎INFO  jepsen.util - -1 :invoke :read nil \
+    => 2:21 expected a process: an integer from 0, or a keyword, found `-1`
+VALID⏎INFO  jepsen.util - 18446744073709551616 :ok :read 1 \
+    => 2:21 expected a process: an integer from 0, or a keyword
 VALID⏎INFO  jepsen.util - 1 :invoke read nil => 2:31 expected a function: a keyword, found `read`
 VALID⏎INFO  jepsen.util - 1 :invoke :read => 2:36 expected a value, found the end of the line
 VALID⏎INFO  jepsen.util - 1 :invoke :cas [1 2 => 2:40 expected a value or a closing bracket
-VALID⏎INFO  jepsen.util - 1 :ok :read nil => 2:1 process 1 completes `read` with `ok`, but has no open
+VALID⏎INFO  jepsen.util - 1 :ok :read nil \
+    => 2:1 process 1 completes `read` with `ok`, but has no open
 VALID⏎VALID => 2:1 process 0 invokes `read` while its `read` of event 0
 "#,
     ),
@@ -142,6 +159,7 @@ process,type,f⏎0,maybe,read => 2:* "maybe" is not a standard code
 fn malformed_input_gets_an_error_or_a_warning_with_its_position() {
     let mut wrong = Vec::new();
     for (format, valid, rows) in MALFORMED_INPUTS {
+        let rows = rows.replace("\\\n    ", "");
         for (text, expected) in rows.lines().filter_map(|row| row.split_once(" => ")) {
             let text = text.replace("VALID", valid).replace('⏎', "\n");
             let actual = match read(text.as_bytes(), *format) {

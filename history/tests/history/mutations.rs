@@ -67,11 +67,15 @@ enum Mutation {
 }
 
 /// Tokens of the formats, separated by `⏎` or line breaks.
-const TOKENS: &str = r##"{⏎}⏎[⏎]⏎(⏎)⏎"⏎\⏎#⏎#_⏎#{⏎:⏎,⏎ ⏎$⏎null⏎nil⏎-⏎1e999⏎##NaN⏎\u⏎\ud800⏎;⏎99999999999999999999
-#labrys/tagged⏎:labrys/extra⏎:labrys/independent true⏎:time -1⏎:f :drain ⏎:type :ok ⏎:time 0.5 ⏎{"$map":[[1,⏎"$extra":
-jepsen.util⏎INFO  jepsen.util - 0 :ok⏎,start_ms,end,⏎,invoke,⏎"type":"ok",⏎"f":"drain",⏎"kind":"return",⏎"start":1.5,"end":null,
-"time":"2026-01-05T10:00:00Z",⏎"labrys":{"index":0,"completed_index":null},⏎{"Call":1,"Return":2}⏎"ClientId":
-{"Op":1,"Key":"x","Value":""}⏎{"Type":"txn","Range":null,"Txn":{"OperationsOnSuccess":[{}]}}⏎{"operations":[⏎"request":{"key":1},"##;
+const TOKENS: &str = r##"{⏎}⏎[⏎]⏎(⏎)⏎"⏎\⏎#⏎#_⏎#{⏎:⏎,⏎ ⏎$⏎null⏎nil⏎-⏎1e999⏎##NaN⏎\u
+\ud800⏎;⏎99999999999999999999⏎#labrys/tagged⏎:labrys/extra⏎:labrys/independent true
+:time -1⏎:f :drain ⏎:type :ok ⏎:time 0.5 ⏎{"$map":[[1,⏎"$extra":⏎jepsen.util
+INFO  jepsen.util - 0 :ok⏎,start_ms,end,⏎,invoke,⏎"type":"ok",⏎"f":"drain",
+"kind":"return",⏎"start":1.5,"end":null,⏎"time":"2026-01-05T10:00:00Z",
+"labrys":{"index":0,"completed_index":null},⏎{"Call":1,"Return":2}⏎"ClientId":
+{"Op":1,"Key":"x","Value":""}
+{"Type":"txn","Range":null,"Txn":{"OperationsOnSuccess":[{}]}}⏎{"operations":[
+"request":{"key":1},"##;
 
 fn mutation() -> impl Strategy<Value = Mutation> {
     let tokens: Vec<&str> =

@@ -30,23 +30,43 @@ fn request(client: u64, request: &str, call: u64, response: &str) -> String {
 
 fn etcd_transaction(conditions: &str, success: &str, failure: &str) -> String {
     format!(
-        r#"{{"Type":"txn","Range":null,"Txn":{{"Conditions":[{conditions}],"OperationsOnSuccess":[{success}],"OperationsOnFailure":[{failure}]}}}}"#
+        concat!(
+            r#"{{"Type":"txn","Range":null,"Txn":{{"Conditions":[{conditions}],"#,
+            r#""OperationsOnSuccess":[{success}],"OperationsOnFailure":[{failure}]}}}}"#,
+        ),
+        conditions = conditions,
+        success = success,
+        failure = failure
     )
 }
 
-const PUT: &str = r#"{"Type":"put-operation","Put":{"Key":"x","Value":{"Value":"1"},"LeaseID":7},"Delete":{"Key":""}}"#;
+const PUT: &str = concat!(
+    r#"{"Type":"put-operation","Put":{"Key":"x","Value":{"Value":"1"},"#,
+    r#""LeaseID":7},"Delete":{"Key":""}}"#,
+);
 const DELETE: &str = r#"{"Type":"delete-operation","Put":{"Key":""},"Delete":{"Key":"x"}}"#;
 const GET: &str = r#"{"Type":"range-operation","Range":{"Start":"y","End":"","Limit":0}}"#;
-const DONE: &str = r#"{"Txn":{"Failure":false,"Results":[{"KVs":null},{"KVs":[{"Key":"y","Value":{"Hash":9}}]}]},"Error":""}"#;
+const DONE: &str = concat!(
+    r#"{"Txn":{"Failure":false,"Results":[{"KVs":null},{"KVs":[{"Key":"y","#,
+    r#""Value":{"Hash":9}}]}]},"Error":""}"#,
+);
 
 #[test]
 fn requests_to_etcd_are_operations_on_a_map() {
     let range = |end: &str, revision: u8| {
         format!(
-            r#"{{"Type":"range","Range":{{"Start":"x","End":"{end}","Limit":0,"Revision":{revision}}},"Txn":null}}"#
+            concat!(
+                r#"{{"Type":"range","Range":{{"Start":"x","End":"{end}","Limit":0,"#,
+                r#""Revision":{revision}}},"Txn":null}}"#,
+            ),
+            end = end,
+            revision = revision
         )
     };
-    let found = r#"{"Range":{"KVs":[{"Key":"x","Value":{"Value":"1"},"ModRevision":2}],"Count":1},"Error":""}"#;
+    let found = concat!(
+        r#"{"Range":{"KVs":[{"Key":"x","Value":{"Value":"1"},"#,
+        r#""ModRevision":2}],"Count":1},"Error":""}"#,
+    );
     let absent = r#"{"Key":"x","ExpectedRevision":0,"ExpectedVersion":0}"#;
     let at_revision = r#"{"Key":"x","ExpectedRevision":4,"ExpectedVersion":0}"#;
     let failed = r#"{"Txn":{"Failure":true,"Results":[{"KVs":[]}]},"Error":""}"#;

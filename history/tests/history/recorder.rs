@@ -222,10 +222,8 @@ fn a_full_disk_is_noticed_without_any_flush_by_the_caller() {
             Err(error) => break error,
         }
     };
-    assert!(
-        matches!(&error, RecordError::Io { source, .. } if source.kind() == io::ErrorKind::StorageFull),
-        "{error}"
-    );
+    let RecordError::Io { source, .. } = &error else { panic!("{error}") };
+    assert_eq!(source.kind(), io::ErrorKind::StorageFull, "{error}");
 }
 
 #[test]

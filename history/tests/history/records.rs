@@ -6,23 +6,26 @@ use labrys_history::{ReadOptions, read_bytes};
 
 use crate::support::{error_of, formatted_operations, read};
 
-/// Rows `FIELDS => f key argument -> completion`. The test adds a client and times to `FIELDS`, and
-/// expects the record to be read as the operation on the right.
-const SHAPES: &str = r#"
-"op":"read","value":1 => read - nil -> 1
-"op":"GET","key":"a","status":404 => get "a" nil -> nil
-"op":"get","key":"a","found":false => get "a" nil -> nil
-"op":"set","key":"a","value":1,"result":"OK" => put "a" 1 -> 1
-"op":"write","value":1,"error":"timeout" => write - 1 -> info
-"op":"write","value":1,"status":429 => write - 1 -> fail
-"op":"write","value":1,"status":"fail","error":"any text" => write - 1 -> fail
-"op":"cas","expected":1,"new":2,"result":false => cas - [1 2] -> fail
-"op":"transfer","from":0,"to":1,"amount":5,"status":"unknown" => transfer - {"from" 0, "to" 1, "amount" 5} -> info
-"#;
+/// The fields of a record, to which the test adds a client and times, and the operation that it
+/// must be read as: `f key argument -> completion`.
+const SHAPES: &[(&str, &str)] = &[
+    (r#""op":"read","value":1"#, "read - nil -> 1"),
+    (r#""op":"GET","key":"a","status":404"#, r#"get "a" nil -> nil"#),
+    (r#""op":"get","key":"a","found":false"#, r#"get "a" nil -> nil"#),
+    (r#""op":"set","key":"a","value":1,"result":"OK""#, r#"put "a" 1 -> 1"#),
+    (r#""op":"write","value":1,"error":"timeout""#, "write - 1 -> info"),
+    (r#""op":"write","value":1,"status":429"#, "write - 1 -> fail"),
+    (r#""op":"write","value":1,"status":"fail","error":"any text""#, "write - 1 -> fail"),
+    (r#""op":"cas","expected":1,"new":2,"result":false"#, "cas - [1 2] -> fail"),
+    (
+        r#""op":"transfer","from":0,"to":1,"amount":5,"status":"unknown""#,
+        r#"transfer - {"from" 0, "to" 1, "amount" 5} -> info"#,
+    ),
+];
 
 #[test]
 fn standard_fields_need_no_option() {
-    for (fields, expected) in SHAPES.lines().filter_map(|row| row.split_once(" => ")) {
+    for (fields, expected) in SHAPES {
         assert_eq!(
             formatted_operations(&read(&format!(r#"{{"client":0,{fields},"start":0,"end":1}}"#))),
             [format!("0 {expected}")]
@@ -105,8 +108,16 @@ fn times_keep_their_order_and_length_in_any_unit() {
     ] {
         let end = name.replace("start", "end");
         let text = format!(
-            r#"{{"op":"read","value":1,"{name}":{},"{end}":{}}}{{"op":"read","value":2,"{name}":{},"{end}":{}}}"#,
-            times[0], times[1], times[2], times[3]
+            concat!(
+                r#"{{"op":"read","value":1,"{name}":{},"{end}":{}}}"#,
+                r#"{{"op":"read","value":2,"{name}":{},"{end}":{}}}"#,
+            ),
+            times[0],
+            times[1],
+            times[2],
+            times[3],
+            name = name,
+            end = end
         );
         let read_ns: Vec<u64> =
             read(&text).history.events().iter().map(|event| event.time_ns).collect();

@@ -42,7 +42,8 @@ proptest! {
     #[test]
     fn any_value_is_the_same_after_json(value in strategies::value()) {
         let text = serde_json::to_string(&value).unwrap();
-        prop_assert_eq!(serde_json::from_str::<Value>(&text).map_err(|error| format!("{error} in {text}")), Ok(value));
+        let reread = serde_json::from_str::<Value>(&text);
+        prop_assert_eq!(reread.map_err(|error| format!("{error} in {text}")), Ok(value));
     }
 
     #[test]
@@ -55,7 +56,8 @@ proptest! {
     #[test]
     fn any_event_is_the_same_after_json(event in strategies::event()) {
         let text = serde_json::to_string(&event).unwrap();
-        prop_assert_eq!(serde_json::from_str::<Event>(&text).map_err(|error| format!("{error} in {text}")), Ok(event));
+        let reread = serde_json::from_str::<Event>(&text);
+        prop_assert_eq!(reread.map_err(|error| format!("{error} in {text}")), Ok(event));
     }
 
     #[test]
@@ -90,7 +92,8 @@ proptest! {
             if history.events().is_empty() {
                 continue;
             }
-            let report = read_bytes(&written(&history, format), "x", &ReadOptions::default()).unwrap();
+            let bytes = written(&history, format);
+            let report = read_bytes(&bytes, "x", &ReadOptions::default()).unwrap();
             prop_assert_eq!(report.format, format);
             prop_assert_eq!(report.history, history);
         }

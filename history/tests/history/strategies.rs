@@ -10,10 +10,11 @@ pub fn text() -> BoxedStrategy<String> {
         2 => ".{0,6}",
         1 => "[\\PC\\n\\r\\t\\x00-\\x1f\"\\\\/:#$,;{}()\\[\\] ]{0,5}",
         1 => proptest::sample::select(vec![
-            "", "nil", "true", "1", "-1", "1/2", "1.5M", "0x1f", "1.5", "##NaN", ":a", "a/b", "/", "'", "$keyword", "$map",
-            "$extra", "index", "time_ns", "kind", "key", "type", "process", "f", "value", "time", "error",
-            "labrys/keyword", "labrys/tagged", "labrys/extra", "labrys/independent", "_", "#_", "a\u{a0}b", "ü", "🪓",
-            "\u{2028}", "\u{feff}", "nemesis", "NaN", "inf", "+", "-", "+a", "-0", "N", "..",
+            "", "nil", "true", "1", "-1", "1/2", "1.5M", "0x1f", "1.5", "##NaN", ":a", "a/b", "/",
+            "'", "$keyword", "$map", "$extra", "index", "time_ns", "kind", "key", "type", "process",
+            "f", "value", "time", "error", "labrys/keyword", "labrys/tagged", "labrys/extra",
+            "labrys/independent", "_", "#_", "a\u{a0}b", "ü", "🪓", "\u{2028}", "\u{feff}",
+            "nemesis", "NaN", "inf", "+", "-", "+a", "-0", "N", "..",
         ])
         .prop_map(str::to_owned),
     ]
@@ -55,14 +56,17 @@ fn scalar() -> impl Strategy<Value = Value> {
         4 => any::<i64>().prop_map(Value::Int),
         2 => (-9_i64..10).prop_map(Value::Int),
         1 => big_integer(),
-        1 => "-?[0-9]{1,20}\\.[0-9]{1,25}(e-?[0-9]{1,2})?".prop_map(|text| Value::decimal(&text).expect("a number")),
+        1 => "-?[0-9]{1,20}\\.[0-9]{1,25}(e-?[0-9]{1,2})?"
+            .prop_map(|text| Value::decimal(&text).expect("a number")),
         2 => float(),
         2 => shared_text().prop_map(Value::string),
         2 => shared_text().prop_map(Value::keyword),
         2 => shared_text().prop_map(Value::Symbol),
         2 => any::<char>().prop_map(Value::Char),
-        1 => proptest::sample::select(vec!['u', 'n', '\n', ' ', '(', '\\', '\u{8}', '\u{85}', '\u{3000}', ',', ';', 'o'])
-            .prop_map(Value::Char),
+        1 => proptest::sample::select(vec![
+            'u', 'n', '\n', ' ', '(', '\\', '\u{8}', '\u{85}', '\u{3000}', ',', ';', 'o',
+        ])
+        .prop_map(Value::Char),
     ]
 }
 

@@ -99,12 +99,21 @@ proptest! {
                 prop_assert_eq!(completion.kind, operation.completion().kind());
                 prop_assert!(index > operation.invoke_index());
             } else {
-                let without = Completion::Info { time_ns: None, index: None, value: &Value::Nil, error: None };
+                let without = Completion::Info {
+                    time_ns: None,
+                    index: None,
+                    value: &Value::Nil,
+                    error: None,
+                };
                 prop_assert_eq!(operation.completion(), without);
             }
         }
-        let mut by_key: Vec<u64> =
-            history.by_key().into_iter().flat_map(|(_, operations)| operations).map(|o| o.invoke_index()).collect();
+        let mut by_key: Vec<u64> = history
+            .by_key()
+            .into_iter()
+            .flat_map(|(_, operations)| operations)
+            .map(|operation| operation.invoke_index())
+            .collect();
         by_key.sort_unstable();
         prop_assert!(operations.iter().map(|operation| operation.invoke_index()).eq(by_key));
     }

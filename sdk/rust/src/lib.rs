@@ -151,7 +151,8 @@ pub fn check<M: Model>(model: &M, history: &[Operation<M::Op>]) -> Verdict {
 ///     fn is_read_only(&self, &(amount, _): &Self::Op) -> bool { amount == 0 }
 /// }
 ///
-/// let history = [Operation::unknown(0, (5, None), 0), Operation::completed(1, (0, Some(5)), 10, 20)];
+/// let history =
+///     [Operation::unknown(0, (5, None), 0), Operation::completed(1, (0, Some(5)), 10, 20)];
 /// let checker = Checker::with_hints(&Counter).time_limit(std::time::Duration::from_secs(60));
 /// assert_eq!(checker.check(&history).validity(), Validity::Valid);
 /// ```

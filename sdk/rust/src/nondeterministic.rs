@@ -33,7 +33,10 @@ const STATES_DESCRIBED: usize = 5;
 /// }
 ///
 /// let validity = |ops: [Op; 3]| {
-///     let history: Vec<_> = (0..).zip(ops).map(|(n, op)| Operation::completed(0, op, 2 * n, 2 * n + 1)).collect();
+///     let history: Vec<_> = (0..)
+///         .zip(ops)
+///         .map(|(n, op)| Operation::completed(0, op, 2 * n, 2 * n + 1))
+///         .collect();
 ///     check(&Nondeterministic(Cache), &history).validity()
 /// };
 /// assert_eq!(validity([Op::Put(1), Op::Get(Some(1)), Op::Get(None)]), Validity::Valid);

@@ -285,8 +285,8 @@ impl FakeTime {
 
     /// Returns the content of the library's timestamp file.
     pub fn text(&self) -> String {
-        // Cannot fail: all fields are numbers or maps with numeric keys.
-        let json = serde_json::to_string(self).unwrap_or_default();
+        let json =
+            serde_json::to_string(self).expect("all fields are numbers or maps with numeric keys");
         format!("{}\n# {json}\n", self.command())
     }
 

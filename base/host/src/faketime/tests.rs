@@ -107,7 +107,10 @@ fn a_program_that_cannot_load_the_library_is_refused_before_anything_is_changed(
 proptest! {
     #[test]
     fn a_clock_never_runs_back_if_its_changes_begin_in_time(
-        changes in prop::collection::vec((0_i64..5 * SECOND_NS, 0_i64..INSTALL_WINDOW_NS, 0_u64..3_000, 0_u64..2_000), 1..20)
+        changes in prop::collection::vec(
+            (0_i64..5 * SECOND_NS, 0_i64..INSTALL_WINDOW_NS, 0_u64..3_000, 0_u64..2_000),
+            1..20,
+        ),
     ) {
         let mut now_ns = NOW_NS;
         let mut setting = FakeTime::accurate(now_ns);
@@ -116,7 +119,8 @@ proptest! {
             let next = setting.at_rate(now_ns, rate_permille);
             let begins_ns = now_ns + late_ns;
             let gap_ns = next.reading_ns(begins_ns) - setting.reading_ns(begins_ns);
-            let max_ns = INSTALL_WINDOW_NS * i64::try_from(rate_permille.abs_diff(setting.rate_permille)).unwrap() / 1000;
+            let change_permille = rate_permille.abs_diff(setting.rate_permille);
+            let max_ns = INSTALL_WINDOW_NS * i64::try_from(change_permille).unwrap() / 1000;
             // Allow for two roundings.
             prop_assert!((-2..=max_ns + 2).contains(&gap_ns), "{gap_ns}");
             setting = next.jumped(number, jump_ms.cast_signed());

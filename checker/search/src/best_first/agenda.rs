@@ -38,6 +38,7 @@ pub(super) struct Agenda {
 
 impl Agenda {
     pub fn push(&mut self, cost: Cost, promise: u64, node: NodeId) {
+        debug_assert!(cost <= MAX_COST);
         if self.queues.len() <= usize::from(cost) {
             self.queues.resize_with(usize::from(cost) + 1, Queue::default);
         }
@@ -50,6 +51,7 @@ impl Agenda {
         let (cost, _) = occupied
             .min_by_key(|&(cost, queue): &(u64, _)| (queue.charged + DELAY * cost) * (cost + 1))?;
         let items = &mut self.queues[cost as usize].items;
+        debug_assert!(!items.is_empty(), "an occupied queue has items");
         let (_, node) = items.pop()?;
         if items.is_empty() {
             self.occupied &= !(1 << cost);

@@ -25,7 +25,8 @@ impl Window {
 
     pub fn move_to(&mut self, level: u32, problem: &Problem) {
         while self.level < level {
-            self.entries.remove(0);
+            let completed = self.entries.remove(0);
+            debug_assert_eq!(completed, problem.completes[self.level as usize]);
             self.level += 1;
             self.arrive(problem);
         }

@@ -189,7 +189,7 @@ fn a_result_without_an_explanation_is_shown_with_the_concurrent_changes() {
         let expected = (blocked - 2..blocked).filter(is_change).chain([blocked]);
         assert_eq!(
             found.positions,
-            Vec::from_iter(expected.map(|position| position as u32)),
+            expected.map(|position| position as u32).collect::<Vec<_>>(),
             "{seed}"
         );
     }

@@ -225,7 +225,7 @@ impl<D: Discipline> Open for Container<D> {
             }
             // Taking the inserted copy is never worse: an initial copy can still be assumed later.
             Some(rest) => vec![with(rest)],
-            None => of_initial.into_iter().collect::<Vec<_>>(),
+            None => of_initial.into_iter().collect(),
         }
     }
 }

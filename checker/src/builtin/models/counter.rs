@@ -1,16 +1,17 @@
 //! A counter: `add`, `read`, and `add-and-get`.
 //!
-//! | operation | completion | meaning |
-//! | --- | --- | --- |
-//! | `add n`, `add` | `ok` | adds `n`, or 1; `n` may be negative |
-//! | `increment`, `decrement`, with or without `n` | | same as `add n` and `add -n` |
-//! | `read` | `ok t` | the value was `t`; nil is 0 |
-//! | `read` | `fail`, `info` | ignored |
-//! | `add-and-get n`, `increment-and-get` | `ok t`, or `ok [n t]` | adds `n`, or 1; the new value is `t` |
-//! | `decrement-and-get`, with or without `n` | `ok t`, or `ok [n t]` | same as `add-and-get -n` |
-//! | `add-and-get n` | `ok nil` | same as `add n` |
-//! | any addition | `fail` | no effect |
-//! | any addition | `info` | may take effect at any later time |
+//! The meaning of each operation and its completion:
+//!
+//! - `add n`, `add` → `ok`: adds `n`, or 1; `n` may be negative.
+//! - `increment`, `decrement`, with or without `n`: same as `add n` and `add -n`.
+//! - `read` → `ok t`: the value was `t`; nil is 0.
+//! - `read` → `fail`, `info`: ignored.
+//! - `add-and-get n`, `increment-and-get` → `ok t`, or `ok [n t]`: adds `n`, or 1; the new value is
+//!   `t`.
+//! - `decrement-and-get`, with or without `n` → `ok t`, or `ok [n t]`: same as `add-and-get -n`.
+//! - `add-and-get n` → `ok nil`: same as `add n`.
+//! - Any addition → `fail`: no effect.
+//! - Any addition → `info`: may take effect at any later time.
 //!
 //! The initial value defaults to 0.
 

@@ -392,7 +392,10 @@ mod tests {
             };
             let mut ops: Vec<Op> = (0..600).map(operation).collect();
             assert_eq!(validity(&ops), Validity::Valid, "{name} {number}");
-            let returned_value = |op: &Op| matches!(&op.outcome, Outcome::Answered(Answer::Ok(value)) if !value.is_nil());
+            let returned_value = |op: &Op| match &op.outcome {
+                Outcome::Answered(Answer::Ok(value)) => !value.is_nil(),
+                _ => false,
+            };
             let late = ops
                 .iter()
                 .rposition(|op| op.call.f == remove && returned_value(op))

@@ -2,14 +2,16 @@
 //! Tokens increase with each acquisition, and a write with an outdated token must be rejected
 //! (Kleppmann, "How to do distributed locking", 2016).
 //!
-//! | operation | completion | meaning |
-//! | --- | --- | --- |
-//! | `acquire` | `ok t` | `t` is greater than all earlier tokens |
-//! | `write-if-held [t v]` | `ok` | writes `v`; no greater token was issued or used, and `t` was not released |
-//! | `write-if-held [t v]` | `info` | may take effect at any later time |
-//! | `release t` | `ok` | legal only if a write with `t` would be; afterwards, writes with `t` are illegal |
-//! | `read` | `ok v` | the register held `v` |
-//! | any | any other | ignored |
+//! The meaning of each operation and its completion:
+//!
+//! - `acquire` → `ok t`: `t` is greater than all earlier tokens.
+//! - `write-if-held [t v]` → `ok`: writes `v`; no greater token was issued or used, and `t` was not
+//!   released.
+//! - `write-if-held [t v]` → `info`: may take effect at any later time.
+//! - `release t` → `ok`: legal only if a write with `t` would be; afterwards, writes with `t` are
+//!   illegal.
+//! - `read` → `ok v`: the register held `v`.
+//! - Any operation → any other completion: ignored.
 //!
 //! Errors about a busy or lost lock are ignored, because the lock can be lost at any time. An
 //! acquisition with an unknown token is ignored too: it could only forbid other operations, so

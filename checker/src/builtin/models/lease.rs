@@ -1,18 +1,19 @@
 //! A key that lives as long as the lease it is attached to.
 //!
-//! | operation | completion | meaning |
-//! | --- | --- | --- |
-//! | `grant ttl` | `ok [lease ttl]` | creates a lease with a new ID |
-//! | `grant ttl` | `info` | may create a lease at any later time, with any new ID: some systems let the client choose it |
-//! | `put [lease value]` | `ok` | the lease was live; the key holds the value until the lease ends |
-//! | `put [lease value]` | `info` | may take effect at any later time while the lease is live |
-//! | `keep-alive lease` | `ok` | the lease was live |
-//! | `keep-alive lease` | `info` | ignored |
-//! | `revoke lease` | `ok` | the lease was live, and ends |
-//! | `revoke lease` | `info` | may take effect at any later time |
-//! | `put`, `keep-alive`, `revoke` | `fail` with the error `lease-unknown` | the lease was not live |
-//! | `read` | `ok v` | the key held `v`; nil if it did not exist |
-//! | any | any other `fail` | no effect |
+//! The meaning of each operation and its completion:
+//!
+//! - `grant ttl` → `ok [lease ttl]`: creates a lease with a new ID.
+//! - `grant ttl` → `info`: may create a lease at any later time, with any new ID: some systems let
+//!   the client choose it.
+//! - `put [lease value]` → `ok`: the lease was live; the key holds the value until the lease ends.
+//! - `put [lease value]` → `info`: may take effect at any later time while the lease is live.
+//! - `keep-alive lease` → `ok`: the lease was live.
+//! - `keep-alive lease` → `info`: ignored.
+//! - `revoke lease` → `ok`: the lease was live, and ends.
+//! - `revoke lease` → `info`: may take effect at any later time.
+//! - `put`, `keep-alive`, `revoke` → `fail` with the error `lease-unknown`: the lease was not live.
+//! - `read` → `ok v`: the key held `v`; nil if it did not exist.
+//! - Any operation → any other `fail`: no effect.
 //!
 //! Values cannot be nil. Initially there are no leases, unless the initial state is unknown.
 //!
@@ -49,7 +50,8 @@ use crate::types::model::{Meaning, Model, ModelError};
 
 pub(crate) static LEASE: Declaration = Declaration {
     name: "lease",
-    description: "a key attached to a lease: grant, put, keep-alive, revoke, read; also checks TTLs",
+    description: "a key attached to a lease: grant, put, keep-alive, revoke, read; \
+                  also checks TTLs",
     functions: &[
         Function::call(&["grant"]),
         Function::update(&["put"]),
@@ -196,8 +198,10 @@ fn new_lease(operation: &Operation) -> Option<i64> {
 /// Refuses a history in which a key has the lease of another key, because keys are checked one by
 /// one.
 pub(super) fn refuse_shared_leases(operations: &[Operation]) -> Result<(), ModelError> {
-    let grants: BTreeSet<_> =
-        operations.iter().filter_map(|it| Some((new_lease(it)?, it.key()))).collect();
+    let grants: BTreeSet<_> = operations
+        .iter()
+        .filter_map(|operation| Some((new_lease(operation)?, operation.key())))
+        .collect();
     // A lease may date from before the history, or come from a grant that timed out.
     let mut keys: BTreeMap<i64, BTreeSet<_>> = BTreeMap::new();
     for operation in operations {

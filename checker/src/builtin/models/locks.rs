@@ -1,18 +1,22 @@
 //! Locks. They differ in their number of permits and in which client may release them.
 //!
-//! | model | capacity | `acquire` fails with | `release` fails with | `--initial` (default) |
-//! | --- | --- | --- | --- | --- |
-//! | `mutex` | 1; any process may release | `held` | `free` | `free` or `held` (`free`) |
-//! | `reentrant-mutex` | one client, up to a limit | `held` | `not-holder` | `{:limit N}` (no limit) |
-//! | `semaphore` | N permits; any process may release | `unavailable` | | N (1) |
-//! | `fenced-lock` | 1; only the holder may release | `held` | `not-holder` | an exclusive lower bound of the tokens (none) |
+//! - `mutex` has one permit, which any process may release. `acquire` fails with `held`, and
+//!   `release` with `free`. `--initial` is `free` (the default) or `held`.
+//! - `reentrant-mutex` admits one client, up to a limit. `acquire` fails with `held`, and `release`
+//!   with `not-holder`. `--initial` is `{:limit N}`; by default there is no limit.
+//! - `semaphore` has N permits, which any process may release. `acquire` fails with `unavailable`.
+//!   `--initial` is N, by default 1.
+//! - `fenced-lock` has one permit, which only the holder may release. `acquire` fails with `held`,
+//!   and `release` with `not-holder`. `--initial` is an exclusive lower bound of the tokens; by
+//!   default there is none.
 //!
-//! | completion | meaning |
-//! | --- | --- |
-//! | `ok` | the operation was legal and took effect |
-//! | `fail` with the error above | `acquire`: too few permits were free; `release`: the lock was free or held by another client |
-//! | any other `fail` | no effect |
-//! | `info` | may take effect at any later time |
+//! The meaning of each completion:
+//!
+//! - `ok`: the operation was legal and took effect.
+//! - `fail` with the error above: an `acquire` found too few free permits, or a `release` found the
+//!   lock free or held by another client.
+//! - Any other `fail`: no effect.
+//! - `info`: may take effect at any later time.
 //!
 //! The errors `already-held` and `not-held` of Jepsen's etcd test describe the client's own state
 //! and not the lock's, so they count as any other `fail`. The argument of a semaphore operation is
@@ -685,9 +689,8 @@ mod tests {
                     for token in last + 1..GREATEST {
                         // Prefer the next tokens.
                         let times = if token < last + 3 { 5 } else { 1 };
-                        answers.extend(
-                            (0..times).map(|_| (Answer::Ok(Value::Int(token)), with(token))),
-                        );
+                        let answer = (Answer::Ok(Value::Int(token)), with(token));
+                        answers.extend(std::iter::repeat_n(answer, times));
                     }
                     // The completion echoes the argument, so the token is unknown.
                     let unseen = |token| (Answer::Ok(call.argument.clone()), with(token));

@@ -1,15 +1,16 @@
 //! A log of records at the offsets 0, 1, 2, …, like a Kafka partition.
 //!
-//! | operation | completion | meaning |
-//! | --- | --- | --- |
-//! | `send v` | `ok o`, or `ok [o v]` | appends `v` at offset `o` |
-//! | `send v` | `ok nil`; `ok v` if `v` is not a number | appends `v` at an unknown offset |
-//! | `send v` | `fail` | no effect |
-//! | `send v` | `info` | may take effect at any later time |
-//! | `poll o`, `poll` | `ok [[o v] …]` | the records from offset `o` (or 0); more may follow |
-//! | `poll o`, `poll` | `ok [[o v position] …]` | the records from offset `o` (or 0) up to the end of the log |
-//! | `poll o`, `poll` | `ok []`, `ok nil` | the log had no record at `o` |
-//! | `poll` | `fail`, `info` | ignored |
+//! The meaning of each operation and its completion:
+//!
+//! - `send v` → `ok o`, or `ok [o v]`: appends `v` at offset `o`.
+//! - `send v` → `ok nil`; `ok v` if `v` is not a number: appends `v` at an unknown offset.
+//! - `send v` → `fail`: no effect.
+//! - `send v` → `info`: may take effect at any later time.
+//! - `poll o`, `poll` → `ok [[o v] …]`: the records from offset `o` (or 0); more may follow.
+//! - `poll o`, `poll` → `ok [[o v position] …]`: the records from offset `o` (or 0) up to the end
+//!   of the log.
+//! - `poll o`, `poll` → `ok []`, `ok nil`: the log had no record at `o`.
+//! - `poll` → `fail`, `info`: ignored.
 //!
 //! A numeric result of `send` is ambiguous: it may be an offset, or just echo the argument. If
 //! every such result equals its argument, the model treats them all as echoes, and the offsets as
@@ -22,11 +23,12 @@
 //! The log is empty by default. Use one key for each topic and partition. If the log begins above
 //! offset 0, a poll from an earlier offset starts at its beginning.
 //!
-//! | `--initial` | the log |
-//! | --- | --- |
-//! | `[v …]` | has these records, from offset 0 |
-//! | `o` | is empty, and begins at offset `o` |
-//! | `{:first o :next n :records [[o v] …]}` | has the offsets from `o` to below `n`. A poll may return only the listed records of those |
+//! The forms of `--initial`:
+//!
+//! - `[v …]`: the log has these records, from offset 0.
+//! - `o`: the log is empty, and begins at offset `o`.
+//! - `{:first o :next n :records [[o v] …]}`: the log has the offsets from `o` to below `n`. A poll
+//!   may return only the listed records of those.
 
 use std::collections::BTreeMap;
 
@@ -45,7 +47,8 @@ use crate::types::model::{Meaning, Model, ModelError};
 
 pub(crate) static LOG: Declaration = Declaration {
     name: NAME,
-    description: "records with offsets: send, poll; --initial RECORDS or FIRST-OFFSET (default: [])",
+    description: "records with offsets: send, poll; --initial RECORDS or FIRST-OFFSET \
+                  (default: [])",
     functions: &[Function::call(&["send"]), Function::call(&["poll"]).with_mode(Mode::Read)],
     fields: &[],
     keys: Keys::Independent,
@@ -138,14 +141,17 @@ impl Log {
         let next = self.next(log);
         let Some(&(last, _)) = polled.last() else { return from >= next };
         let is_in_order = (from..).zip(polled).all(|(expected, &(offset, _))| offset == expected);
-        is_in_order
-            && last < next
-            && (last + 1 == next || !reaches_end)
-            && polled
-                .iter()
-                .rev()
-                .zip(self.down_from(log, last))
-                .all(|((_, polled), stored)| Some(polled) == stored)
+        if !is_in_order || last >= next {
+            return false;
+        }
+        if reaches_end && last + 1 != next {
+            return false;
+        }
+        polled
+            .iter()
+            .rev()
+            .zip(self.down_from(log, last))
+            .all(|((_, polled), stored)| Some(polled) == stored)
     }
 }
 

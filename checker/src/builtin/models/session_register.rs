@@ -4,15 +4,16 @@
 //! A session is a process. The state is the sequence of all versions, and the latest version that
 //! each session has seen. A read may return that version or any later one.
 //!
-//! | operation | completion | meaning |
-//! | --- | --- | --- |
-//! | `read` | `ok v` | the session advances to a version with the value `v` |
-//! | `read` | `fail`, `info` | ignored |
-//! | `write v` | `ok` | adds the version `v`, and the session advances to it |
-//! | `cas [a b]` | `ok` | the current version was `a`; adds `b` like a write |
-//! | `cas [a b]` | `fail` with the error `precondition-failed` | the current version was not `a`, and the session advances to it |
-//! | `write`, `cas` | any other `fail` | no effect |
-//! | `write`, `cas` | `info` | may take effect at any later time |
+//! The meaning of each operation and its completion:
+//!
+//! - `read` → `ok v`: the session advances to a version with the value `v`.
+//! - `read` → `fail`, `info`: ignored.
+//! - `write v` → `ok`: adds the version `v`, and the session advances to it.
+//! - `cas [a b]` → `ok`: the current version was `a`; adds `b` like a write.
+//! - `cas [a b]` → `fail` with the error `precondition-failed`: the current version was not `a`,
+//!   and the session advances to it.
+//! - `write`, `cas` → any other `fail`: no effect.
+//! - `write`, `cas` → `info`: may take effect at any later time.
 //!
 //! `r` and `w` are aliases of `read` and `write`. The initial value defaults to nil.
 //!

@@ -1,19 +1,20 @@
 //! A set with `add`, `remove`, `contains` and `read`.
 //!
-//! | operation | completion | meaning |
-//! | --- | --- | --- |
-//! | `add v` | `ok` | inserts `v` if absent |
-//! | `add v` | `ok true` | inserts `v`, which was absent |
-//! | `add v` | `ok false`; `fail` with the error `present` or `precondition-failed` | `v` was present |
-//! | `remove v` | `ok` | removes `v` if present |
-//! | `remove v` | `ok true` | removes `v`, which was present |
-//! | `remove v` | `ok false`; `fail` with the error `absent` or `not-found` | `v` was absent |
-//! | `add v`, `remove v` | any other `fail` | no effect |
-//! | `add v`, `remove v` | `info` | may take effect at any later time |
-//! | `contains v` | `ok true`, `ok false`, `ok [v true]`, `ok [v false]` | whether `v` was present |
-//! | `read` | `ok` with a set, vector or list | all members; a duplicate is a violation |
-//! | `contains v`, `read` | `ok nil`, `not-found` | `v` was absent; for `read`, the set was empty |
-//! | `contains v`, `read` | `fail`, `info` | ignored |
+//! The meaning of each operation and its completion:
+//!
+//! - `add v` → `ok`: inserts `v` if absent.
+//! - `add v` → `ok true`: inserts `v`, which was absent.
+//! - `add v` → `ok false`; `fail` with the error `present` or `precondition-failed`: `v` was
+//!   present.
+//! - `remove v` → `ok`: removes `v` if present.
+//! - `remove v` → `ok true`: removes `v`, which was present.
+//! - `remove v` → `ok false`; `fail` with the error `absent` or `not-found`: `v` was absent.
+//! - `add v`, `remove v` → any other `fail`: no effect.
+//! - `add v`, `remove v` → `info`: may take effect at any later time.
+//! - `contains v` → `ok true`, `ok false`, `ok [v true]`, `ok [v false]`: whether `v` was present.
+//! - `read` → `ok` with a set, vector or list: all members; a duplicate is a violation.
+//! - `contains v`, `read` → `ok nil`, `not-found`: `v` was absent; for `read`, the set was empty.
+//! - `contains v`, `read` → `fail`, `info`: ignored.
 //!
 //! The initial value is a set, vector or list, and is empty by default.
 //!
@@ -185,11 +186,11 @@ impl Set {
     /// change: `present` for an `add`, and `absent` for a `remove`.
     fn update(&self, operation: &Operation, is_added: bool, unchanged: &str) -> Meaning<SetCall> {
         let member = self.member(operation.value());
+        let standard_error =
+            if is_added { super::register::PRECONDITION_FAILED } else { shape::NOT_FOUND };
         match operation.completion() {
             Completion::Fail { error, .. }
-                if shape::is_text(error, unchanged)
-                    || is_added && shape::is_text(error, super::register::PRECONDITION_FAILED)
-                    || !is_added && shape::is_text(error, shape::NOT_FOUND) =>
+                if shape::is_text(error, unchanged) || shape::is_text(error, standard_error) =>
             {
                 Meaning::Completed(SetCall::Contains(member, is_added))
             }

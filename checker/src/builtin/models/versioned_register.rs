@@ -4,12 +4,17 @@
 //! `cas [expected new]` and `delete`. A missing key reads as nil. Extra fields of an operation
 //! carry conditions and versions; their names are matched ignoring case, `-` and `_`.
 //!
-//! | scheme | condition of a write or delete | in a result | rule |
-//! | --- | --- | --- | --- |
-//! | counter | `version`, `if_version` | `version` of a read, `new_version` of a write | 0 while the key is missing; each write adds 1 |
-//! | opaque | `if_match`, `if_none_match` | `etag` | an ETag identifies one value of its key; `*` matches any value |
-//! | increasing | `if_revision` | `revision` | each change gets a greater revision; 0 stands for a missing key |
-//! | existence | `if_absent` or `nx`, `if_present` or `xx` | `delete` may return a boolean, 0 or 1 | |
+//! The schemes:
+//!
+//! - Counter: the version is 0 while the key is missing, and each write adds 1. The condition of a
+//!   write or delete is `version` or `if_version`. A read returns `version`, and a write
+//!   `new_version`.
+//! - Opaque: an ETag identifies one value of its key, and `*` matches any value. The condition is
+//!   `if_match` or `if_none_match`. Results have `etag`.
+//! - Increasing: each change gets a greater revision, and 0 stands for a missing key. The condition
+//!   is `if_revision`. Results have `revision`.
+//! - Existence: the condition is `if_absent` (`nx`) or `if_present` (`xx`). `delete` may return a
+//!   boolean, 0 or 1.
 //!
 //! A write whose condition did not hold ends as `fail` with the error `precondition-failed`, or
 //! returns `false` or 0. Such a rejection counts as an observation of the state, and so does the
@@ -295,7 +300,8 @@ impl VersionedRegister {
                 &version.into(),
             ));
         }
-        let mut facts: Vec<_> = version.or(if_version).map(Fact::Version).into_iter().collect();
+        let mut facts = Vec::new();
+        facts.extend(version.or(if_version).map(Fact::Version));
         facts.extend(given("if_revision")?.map(Fact::Revision));
         let matches =
             |etag| if is_any(etag) { Fact::Exists(true) } else { self.etag(operation, etag) };
@@ -317,8 +323,8 @@ impl VersionedRegister {
     /// Returns the facts in the fields of a result, other than `version`.
     fn returned(&self, operation: &Operation) -> Result<Vec<Fact>, ModelError> {
         let fields = operation.result_fields();
-        let mut facts: Vec<_> =
-            integer(operation, fields, "new_version")?.map(Fact::Version).into_iter().collect();
+        let mut facts = Vec::new();
+        facts.extend(integer(operation, fields, "new_version")?.map(Fact::Version));
         facts.extend(field_in(fields, "etag").map(|etag| self.etag(operation, etag)));
         facts.extend(integer(operation, fields, "revision")?.map(Fact::Revision));
         Ok(facts)
@@ -633,9 +639,10 @@ fn guesses(operations: &[Operation<'_>]) -> Candidates {
         let found = call.found()?;
         let may_be_source = |write: &(u64, u64, VersionedCall)| {
             let (began, _, other) = write;
-            !std::ptr::eq(write, timed)
-                && began <= ended
-                && (found == never_observed() || other.written.as_ref() == Some(&found))
+            if std::ptr::eq(write, timed) || began > ended {
+                return false;
+            }
+            found == never_observed() || other.written.as_ref() == Some(&found)
         };
         (!writes().any(may_be_source)).then_some(found)
     }))

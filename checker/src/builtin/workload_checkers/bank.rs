@@ -232,9 +232,10 @@ fn half_applied<'a, 'h>(
 ) -> Vec<&'a Operation<'h>> {
     let matches = |transfer: &&Operation<'_>| {
         let is_open = matches!(transfer.completion(), Completion::Info { .. });
+        let may_end_since = is_open || transfer.completed_at() >= Some(since);
         amount(transfer).abs() == difference.abs()
             && Some(transfer.invoked_at()) < read.completed_at()
-            && (is_open || transfer.completed_at() >= Some(since))
+            && may_end_since
     };
     transfers(operations).filter(matches).collect()
 }
@@ -294,7 +295,9 @@ fn check_final_read(
                 Completion::Ok { .. } if transfer.completed_at() < Some(read.invoked_at()) => {
                     (least, most) = (least + change, most + change)
                 }
-                _ => (least, most) = (least + change.min(0), most + change.max(0)),
+                Completion::Ok { .. } | Completion::Info { .. } => {
+                    (least, most) = (least + change.min(0), most + change.max(0))
+                }
             }
         }
         let balance =
@@ -311,7 +314,7 @@ fn check_final_read(
                 Completion::Fail { .. } => is_possible(-change(transfer, &name)),
                 Completion::Info { .. } => false,
             });
-            let (hint, context) = name_matching(&matching.into_iter().collect::<Vec<_>>());
+            let (hint, context) = name_matching(&matching.collect::<Vec<_>>());
             let message = format!(
                 "account {name} ended with {balance}, but the transfers leave it with \
                  {expected}{hint}"

@@ -1,10 +1,11 @@
 //! The `echo` checker, for the first of Maelstrom's workloads: each reply repeats its request.
 //!
-//! | operation | completion | meaning |
-//! | --- | --- | --- |
-//! | `echo v` | `ok {:echo w, …}` | a violation unless `w` is `v`. The other fields belong to Maelstrom's protocol |
-//! | `echo v` | `ok w` | likewise |
-//! | `echo v` | `fail`, `info` | ignored: there is no reply |
+//! The meaning of each operation and its completion:
+//!
+//! - `echo v` → `ok {:echo w, …}`: a violation unless `w` is `v`. The other fields belong to
+//!   Maelstrom's protocol.
+//! - `echo v` → `ok w`: likewise.
+//! - `echo v` → `fail`, `info`: ignored: there is no reply.
 //!
 //! O(n).
 

@@ -5,11 +5,14 @@
 //! with the field `final` are made after the replicas had time to converge, usually one for each
 //! replica.
 //!
-//! | anomaly | description |
-//! | --- | --- |
-//! | `unexpected` | a read is above the greatest, or below the least, total that the updates invoked by then can produce |
-//! | `lost` | a final read is not the sum of the acknowledged updates and any subset of the indeterminate ones |
-//! | `diverged` | the counter only grows, and a final read is below an earlier read that is not final |
+//! Anomalies:
+//!
+//! - `unexpected`: a read is above the greatest, or below the least, total that the updates invoked
+//!   by then can produce.
+//! - `lost`: a final read is not the sum of the acknowledged updates and any subset of the
+//!   indeterminate ones.
+//! - `diverged`: the counter only grows, and a final read is below an earlier read that is not
+//!   final.
 //!
 //! The verdict is unknown if final reads disagree in some other way. An indeterminate update may
 //! have taken effect between them, but the history does not show that the replicas converge.

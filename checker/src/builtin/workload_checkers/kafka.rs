@@ -1,29 +1,29 @@
 //! Jepsen's `kafka` checker: logs of records that clients send and poll. Offsets may have gaps, and
 //! a consumer resumes from its last position.
 //!
-//! | operation | completion | meaning |
-//! | --- | --- | --- |
-//! | `txn`, `send`, `poll` with steps | `ok` | the steps took effect, as a transaction |
-//! | step `[:send k v]` | `[:send k [o v]]` | `v` is in log `k` at offset `o`; values are unique |
-//! | step `[:poll]` | `[:poll {k [[o v] …]}]` | the next records of each log, with their offsets |
-//! | `produce v` | `ok o` | `v` is at offset `o` of the log that the operation's key names |
-//! | `fetch o` | `ok [[o v] …]` | consecutive records of that log, from offset `o` on |
-//! | `assign [k …]`, `subscribe [k …]` | `ok`, `info` | the process switches logs and may resume at any offset |
+//! The meaning of each operation and its completion:
+//!
+//! - `txn`, `send`, `poll` with steps → `ok`: the steps took effect, as a transaction.
+//! - Step `[:send k v]` → `[:send k [o v]]`: `v` is in log `k` at offset `o`; values are unique.
+//! - Step `[:poll]` → `[:poll {k [[o v] …]}]`: the next records of each log, with their offsets.
+//! - `produce v` → `ok o`: `v` is at offset `o` of the log that the operation's key names.
+//! - `fetch o` → `ok [[o v] …]`: consecutive records of that log, from offset `o` on.
+//! - `assign [k …]`, `subscribe [k …]` → `ok`, `info`: the process switches logs and may resume at
+//!   any offset.
 //!
 //! Anomalies:
 //!
-//! | name | description |
-//! | --- | --- |
-//! | `lost` | an acknowledged record was never polled in a finished test, although later records of its log were |
-//! | `duplicated` | a value is at several offsets |
-//! | `inconsistent-offset` | several values are at one offset |
-//! | `aborted-read` | a poll returned a record whose send failed |
-//! | `unexpected` | a poll returned a record whose send had not been invoked |
-//! | `precommitted-read` | a transaction polled its own uncommitted record |
-//! | `G1c` | a cycle of transactions, each of which polled a record of the previous one |
-//! | `skipped` | a consumer skipped a record |
-//! | `reordered` | a consumer went back to an earlier record |
-//! | `reordered-send` | a producer's record got a smaller offset than its previous one |
+//! - `lost`: an acknowledged record was never polled in a finished test, although later records of
+//!   its log were.
+//! - `duplicated`: a value is at several offsets.
+//! - `inconsistent-offset`: several values are at one offset.
+//! - `aborted-read`: a poll returned a record whose send failed.
+//! - `unexpected`: a poll returned a record whose send had not been invoked.
+//! - `precommitted-read`: a transaction polled its own uncommitted record.
+//! - `G1c`: a cycle of transactions, each of which polled a record of the previous one.
+//! - `skipped`: a consumer skipped a record.
+//! - `reordered`: a consumer went back to an earlier record.
+//! - `reordered-send`: a producer's record got a smaller offset than its previous one.
 //!
 //! After a `subscribe`, the system may rebalance logs between consumers at any time, so records
 //! need to be consecutive only within one poll. If an acknowledged record was never polled, and
@@ -471,10 +471,8 @@ impl<'h> Logs<'h> {
                 };
                 let is_assigned =
                     assigned.get(process).is_some_and(|assigned| *assigned > before.operation);
-                if access.poll.is_some()
-                    && access.poll != before.poll
-                    && (may_rebalance || is_assigned)
-                {
+                let is_another_poll = access.poll.is_some() && access.poll != before.poll;
+                if is_another_poll && (may_rebalance || is_assigned) {
                     continue;
                 }
                 let previous = &self.records[before.record];

@@ -128,15 +128,20 @@ fn end(operation: &Operation<'_>) -> Option<(u64, u64)> {
 /// Returns whether the operations test that a grow-only set converges, as Maelstrom's `broadcast`
 /// and `g-set` do.
 fn is_shown_by(operations: &[Operation<'_>]) -> bool {
-    let reads_elements = |read: &Operation<'_>| matches!(read.completion(), Completion::Ok { value, .. } if !value.is_nil() && elements(value).is_some());
+    let reads_elements = |read: &Operation<'_>| match read.completion() {
+        Completion::Ok { value, .. } => !value.is_nil() && elements(value).is_some(),
+        Completion::Fail { .. } | Completion::Info { .. } => false,
+    };
     let has = |f: &str| operations.iter().any(|operation| operation.f() == f);
     let has_final_read = || {
         operations
             .iter()
             .any(|read| read.f() == "read" && is_marked_final(read) && reads_elements(read))
     };
-    operations.iter().all(|operation| SET_FULL.function(operation.f()).is_some())
-        && (has("broadcast") || has("add") && has_final_read())
+    if operations.iter().any(|operation| SET_FULL.function(operation.f()).is_none()) {
+        return false;
+    }
+    has("broadcast") || (has("add") && has_final_read())
 }
 
 fn check(

@@ -157,7 +157,10 @@ impl Violations {
         let count = |kind: &Kind| format!("{} × {}", kind.count, kind.anomaly);
         let totals = match self.kinds.iter().map(|kind| kind.count).sum() {
             1 => String::new(),
-            _ => format!(" In total: {}.", Vec::from_iter(self.kinds.iter().map(count)).join(", ")),
+            _ => {
+                let counts: Vec<_> = self.kinds.iter().map(count).collect();
+                format!(" In total: {}.", counts.join(", "))
+            }
         };
         let first = self.kinds.iter().flat_map(|kind| &kind.examples).next();
         let (validity, reason) = match first {

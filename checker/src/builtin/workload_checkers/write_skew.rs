@@ -1,10 +1,11 @@
 //! The `write-skew` checker (Jepsen's `adya`). Two transactions each insert a row if the other's
 //! row is absent, so at most one may succeed. If both do, that is write skew on a predicate (G2).
 //!
-//! | operation | completion | meaning |
-//! | --- | --- | --- |
-//! | `insert [k [a b]]`, or `insert [a b]` with or without the key `k` | `ok` | `k` had no row, and one was inserted |
-//! | `insert` | `fail`, `info` | ignored |
+//! The meaning of each operation and its completion:
+//!
+//! - `insert [k [a b]]`, or `insert [a b]` with or without the key `k` → `ok`: `k` had no row, and
+//!   one was inserted.
+//! - `insert` → `fail`, `info`: ignored.
 
 use labrys_history::{Completion, Operation, Value};
 use rustc_hash::FxHashMap;

@@ -152,7 +152,10 @@ mod tests {
     use super::*;
 
     proptest! {
-        #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
+        #![proptest_config(ProptestConfig {
+            failure_persistence: None,
+            ..ProptestConfig::default()
+        })]
 
         #[test]
         fn range_maximum_matches_a_linear_scan(
@@ -187,7 +190,9 @@ mod tests {
             for removed in 0..=intervals.len() {
                 for rank in 0..=60 {
                     let remaining = &intervals[removed..];
-                    let is_gap = |at: &usize| !remaining.iter().any(|&(from, length)| (from..from + length).contains(at));
+                    let is_gap = |at: &usize| {
+                        !remaining.iter().any(|&(from, length)| (from..from + length).contains(at))
+                    };
                     let expected = (rank..=60).find(is_gap).unwrap();
                     prop_assert_eq!(tree.first_gap(rank as u32) as usize, expected);
                 }

@@ -205,11 +205,15 @@ impl<'s> Stretches<'s> {
         observations.iter().all(|observation| {
             let Some(stretch) = self.of_value[observation.value as usize] else { return true };
             let Span { from: invoked, by: completed } = observation.span;
-            stretch.begins_by >= invoked
-                || stretch.ends_from <= completed
-                    && (!stretch.is_last
-                        || self.spare.can_follow(observation.value, completed)
-                        || self.can_be_followed(stretch, completed))
+            if stretch.begins_by >= invoked {
+                return true;
+            }
+            if stretch.ends_from > completed {
+                return false;
+            }
+            !stretch.is_last
+                || self.spare.can_follow(observation.value, completed)
+                || self.can_be_followed(stretch, completed)
         })
     }
 

@@ -23,7 +23,9 @@ impl<'v> Values<'v> {
     /// Interns the initial value as [`INITIAL`].
     pub fn new(initial: &'v Value) -> Values<'v> {
         let facts = vec![Facts { is_written: true, ..Facts::default() }];
-        Values { numbers: FxHashMap::from_iter([(initial, INITIAL)]), facts }
+        let mut numbers = FxHashMap::default();
+        numbers.insert(initial, INITIAL);
+        Values { numbers, facts }
     }
 
     fn number(&mut self, value: &'v Value) -> u32 {

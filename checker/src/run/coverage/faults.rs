@@ -83,15 +83,16 @@ fn first_write<'a>(run: &'a Run<'_>) -> Option<(u64, &'a str)> {
     let first_success = |is_wanted: &dyn Fn(&Operation<'_>) -> bool| {
         run.operations
             .iter()
-            .filter(|it| is_ok(it) && is_wanted(it))
-            .map(|it| (span(it).1, it.f()))
+            .filter(|operation| is_ok(operation) && is_wanted(operation))
+            .map(|operation| (span(operation).1, operation.f()))
             .min()
     };
     first_success(&is_known_write).or_else(|| {
         let recovery_ns = run.recovery.map_or(u64::MAX, |recovery| recovery.time_ns);
-        let main_phase = run.operations.iter().filter(|it| span(it).0 < recovery_ns);
-        let functions: BTreeSet<&str> = main_phase.map(|it| it.f()).collect();
-        let firsts = functions.into_iter().filter_map(|f| first_success(&|it| it.f() == f));
+        let main_phase = run.operations.iter().filter(|operation| span(operation).0 < recovery_ns);
+        let functions: BTreeSet<&str> = main_phase.map(|operation| operation.f()).collect();
+        let firsts =
+            functions.into_iter().filter_map(|f| first_success(&|operation| operation.f() == f));
         // A read counts only if nothing else has succeeded.
         firsts.max_by_key(|(end_ns, f)| (!is_read(f), *end_ns))
     })

@@ -111,15 +111,19 @@ fn is_always_rejected(run: &Run<'_>, failed: &[&Operation<'_>]) -> bool {
     let last = failed[failed.len() - 1];
     let from_ns = first.invoke_time_ns();
     let to_ns = last.invoke_time_ns();
-    let answered = || run.operations.iter().filter(|it| is_answered(it));
-    let on_node = || answered().filter(|it| node_of(it) == node_of(first));
-    let served_ns =
-        || on_node().filter(|it| kind_of(it) == kind_of(first)).map(|it| it.invoke_time_ns());
+    let answered = || run.operations.iter().filter(|other| is_answered(other));
+    let on_node = || answered().filter(|other| node_of(other) == node_of(first));
+    let served_ns = || {
+        on_node()
+            .filter(|other| kind_of(other) == kind_of(first))
+            .map(|other| other.invoke_time_ns())
+    };
     run.faults.iter().all(|fault| fault.began_ns > to_ns)
-        && failed.iter().all(|it| it.completion().kind() == EventKind::Fail)
-        && !answered().any(|it| it.key() == first.key() && kind_of(it) == kind_of(first))
-        && on_node()
-            .any(|it| it.key() == first.key() && (from_ns..to_ns).contains(&it.invoke_time_ns()))
+        && failed.iter().all(|attempt| attempt.completion().kind() == EventKind::Fail)
+        && !answered().any(|other| other.key() == first.key() && kind_of(other) == kind_of(first))
+        && on_node().any(|other| {
+            other.key() == first.key() && (from_ns..to_ns).contains(&other.invoke_time_ns())
+        })
         && served_ns().any(|at_ns| at_ns < from_ns)
         && served_ns().any(|at_ns| at_ns > to_ns)
 }

@@ -51,11 +51,14 @@ pub fn of(history: &History) -> Option<Coverage> {
     let on_key = keys::gap(&run);
     // Retrying such a key in the final phase is no outage.
     let retries_ms = if on_key.as_ref().is_some_and(Gap::is_decisive) {
-        run.recovery.map(|it| it.time_ns / 1_000_000)
+        run.recovery.map(|recovery| recovery.time_ns / 1_000_000)
     } else {
         None
     };
-    let is_retrying = |gap: &Gap| matches!(gap, Gap::Down { from_ms, .. } if retries_ms.is_some_and(|ms| *from_ms >= ms));
+    let is_retrying = |gap: &Gap| {
+        let Gap::Down { from_ms, .. } = gap else { return false };
+        retries_ms.is_some_and(|ms| *from_ms >= ms)
+    };
     gaps.extend(on_key);
     let works_again = !gaps.iter().any(Gap::is_decisive);
     gaps.extend(outages::gaps(&run).into_iter().filter(|gap| !is_retrying(gap)));

@@ -116,10 +116,14 @@ fn mixed_transactions(run: &Run<'_>) -> Option<Gap> {
 /// A dequeue with an unknown outcome explains any missing element, so a queue that only answers
 /// when it is empty would pass.
 fn deliveries(run: &Run<'_>) -> Option<Gap> {
-    let finds_nothing =
-        |it: &Operation<'_>| matches!(it.completion(), Completion::Ok { value: Value::Nil, .. });
-    let others: Vec<_> =
-        run.operations.iter().filter(|it| kind_of(it) == "dequeue" && !finds_nothing(it)).collect();
+    let finds_nothing = |operation: &Operation<'_>| {
+        matches!(operation.completion(), Completion::Ok { value: Value::Nil, .. })
+    };
+    let others: Vec<_> = run
+        .operations
+        .iter()
+        .filter(|operation| kind_of(operation) == "dequeue" && !finds_nothing(operation))
+        .collect();
     (!others.is_empty() && !others.iter().any(|operation| is_ok(operation))).then(|| {
         Gap::NeverSucceeded {
             function: "dequeue of an element".to_owned(),

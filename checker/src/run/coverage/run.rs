@@ -75,8 +75,8 @@ impl<'h> Run<'h> {
     pub fn first_success_ns(&self) -> Option<u64> {
         self.operations
             .iter()
-            .filter(|it| is_ok(it))
-            .filter_map(|it| it.completion().time_ns())
+            .filter(|operation| is_ok(operation))
+            .filter_map(|operation| operation.completion().time_ns())
             .min()
     }
 

@@ -271,7 +271,8 @@ fn recoveries(history: &History, mut outages: Vec<Span>) -> Vec<Span> {
         (outages.last().copied(), observer::recovery(history))
     {
         let is_over = history.operations().iter().any(|operation| {
-            matches!(operation.completion(), Completion::Ok { time_ns, .. } if time_ns == last.to_ns)
+            let Completion::Ok { time_ns, .. } = operation.completion() else { return false };
+            time_ns == last.to_ns
         });
         // Without a final success, the outage continued while the harness waited.
         if !is_over {

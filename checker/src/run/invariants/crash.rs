@@ -242,7 +242,7 @@ fn is_indented(line: &str) -> bool {
 }
 
 fn has_word(line: &str, words: &[&str]) -> bool {
-    line.split(|it: char| !it.is_alphabetic())
+    line.split(|c: char| !c.is_alphabetic())
         .any(|word| words.iter().any(|known| word.eq_ignore_ascii_case(known)))
 }
 

@@ -137,8 +137,11 @@ mod tests {
     proptest! {
         /// `Some` inserts and `None` removes.
         #[test]
-        fn matches_a_btree_map_and_hashes_by_content(steps in proptest::collection::vec((0..4_u32, proptest::option::of(0..3_u32)), 0..40)) {
-            let (mut entries, mut expected) = (Entries::new(), BTreeMap::new());
+        fn matches_a_btree_map_and_hashes_by_content(
+            steps in proptest::collection::vec((0..4_u32, proptest::option::of(0..3_u32)), 0..40),
+        ) {
+            let mut entries = Entries::new();
+            let mut expected = BTreeMap::new();
             for (key, value) in steps {
                 match value {
                     Some(value) => {
@@ -150,7 +153,8 @@ mod tests {
                         expected.remove(&key);
                     }
                 }
-                let fresh: Entries<u32, u32> = expected.iter().rev().map(|(key, value)| (*key, *value)).collect();
+                let fresh: Entries<u32, u32> =
+                    expected.iter().rev().map(|(key, value)| (*key, *value)).collect();
                 prop_assert_eq!((&entries, entries.hash), (&fresh, fresh.hash));
                 prop_assert!(entries.iter().eq(expected.iter()));
                 prop_assert_eq!(entries.first(), expected.first_key_value());

@@ -121,8 +121,11 @@ mod tests {
     proptest! {
         /// `Some` enqueues and `None` dequeues.
         #[test]
-        fn matches_a_deque_and_hashes_by_content(steps in proptest::collection::vec(proptest::option::of(0..3_u32), 0..40)) {
-            let (mut fifo, mut expected) = (Fifo::new(), VecDeque::new());
+        fn matches_a_deque_and_hashes_by_content(
+            steps in proptest::collection::vec(proptest::option::of(0..3_u32), 0..40),
+        ) {
+            let mut fifo = Fifo::new();
+            let mut expected = VecDeque::new();
             for step in steps {
                 match step {
                     Some(value) => {
@@ -131,7 +134,8 @@ mod tests {
                     }
                     None => {
                         prop_assert_eq!(fifo.first(), expected.front());
-                        prop_assert_eq!(fifo.without_first().is_some(), expected.pop_front().is_some());
+                        let had_first = expected.pop_front().is_some();
+                        prop_assert_eq!(fifo.without_first().is_some(), had_first);
                         fifo = fifo.without_first().unwrap_or(fifo);
                     }
                 }

@@ -4,11 +4,14 @@
 //! maintain their hashes incrementally, so cloning is O(1) and a large state is still cheap to
 //! update and memoize.
 //!
-//! | type | used for | update | hash | equality |
-//! | --- | --- | --- | --- | --- |
-//! | [`Chain`] | lists, stacks, logs | O(1), at the end | O(1) | linear in the unshared suffix |
-//! | [`Fifo`] | queues | amortized O(1) if each version is updated at most once | O(1) | O(n) if the hashes match |
-//! | [`Entries`] | sets, bags, maps | O(log n) | O(1) | O(n) if the hashes match |
+//! All three hash in O(1).
+//!
+//! - [`Chain`], for lists, stacks and logs: an update at the end is O(1). Equality is linear in the
+//!   unshared suffix.
+//! - [`Fifo`], for queues: an update is amortized O(1) if each version is updated at most once.
+//!   Equality is O(n) if the hashes match.
+//! - [`Entries`], for sets, bags and maps: an update is O(log n). Equality is O(n) if the hashes
+//!   match.
 
 mod chain;
 mod entries;

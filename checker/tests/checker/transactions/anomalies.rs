@@ -200,7 +200,7 @@ fn a_cycle_is_explained_edge_by_edge() {
         .iter()
         .map(|edge| serde_json::json!([edge.key, edge.value, edge.from_step, edge.to_step]));
     assert_eq!(
-        serde_json::Value::from_iter(edges),
+        edges.collect::<serde_json::Value>(),
         serde_json::json!([[":x", 8, 0, 1], [":y", 3, 0, 0], [":x", 8, 1, 0]])
     );
     assert!(anomaly.is_shortest);

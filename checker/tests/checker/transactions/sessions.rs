@@ -444,7 +444,8 @@ fn random(rng: &mut Rng) -> Vec<Op> {
             other.key == ops[op].key && other.read == ops[op].written && other.written.is_none()
         };
         let is_last = ops[op + 1..].iter().all(|other| other.process != ops[op].process);
-        if (ops[op].read.is_none() || is_last) && ops.iter().any(shows) && rng.random_bool(0.3) {
+        let may_be_unknown = ops[op].read.is_none() || is_last;
+        if may_be_unknown && ops.iter().any(shows) && rng.random_bool(0.3) {
             ops[op].is_known = false;
         }
     }

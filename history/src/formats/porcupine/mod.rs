@@ -158,7 +158,10 @@ impl Operation {
     /// Translates the types of Porcupine's example for etcd, `{Op, Arg1, Arg2}` and
     /// `{Ok, Exists, Value, Unknown}`, to standard fields.
     fn as_cas_register(&self) -> Option<(Value, Value)> {
-        let has_length = |payload: &Value, length| matches!(payload, Value::Map(entries) if entries.len() == length);
+        let has_length = |payload: &Value, length| match payload {
+            Value::Map(entries) => entries.len() == length,
+            _ => false,
+        };
         let [op, first, second] =
             ["op", "arg1", "arg2"].map(|name| field(&self.input, name).cloned());
         let [ok, exists, value, unknown] =
@@ -236,17 +239,22 @@ impl Operation {
                 && *value == Value::Int(0)
                 && !(has_integers && path.eq_ignore_ascii_case("Output.Value"))
         };
-        fields.retain(|(path, value)| {
-            let is_irrelevant =
-                has_role(path, &["result"]) && is_update(f) && !is_count(path, value)
-                    || has_role(path, &["value"]) && (only_returns(f) || f == "delete")
-                    || has_role(path, &["expected", "new"]) && f != "cas"
-                    || path.starts_with("Output.")
-                        && has_role(path, &["version"])
-                        && is_update(f)
-                        && !options.literal;
-            !(is_irrelevant && is_zero(value))
-        });
+        let is_irrelevant = |path: &str, value: &Value| {
+            if has_role(path, &["result"]) && is_update(f) && !is_count(path, value) {
+                return true;
+            }
+            if has_role(path, &["value"]) && (only_returns(f) || f == "delete") {
+                return true;
+            }
+            if has_role(path, &["expected", "new"]) && f != "cas" {
+                return true;
+            }
+            path.starts_with("Output.")
+                && has_role(path, &["version"])
+                && is_update(f)
+                && !options.literal
+        };
+        fields.retain(|(path, value)| !(is_irrelevant(path, value) && is_zero(value)));
         fields.extend(self.others);
         fields
     }

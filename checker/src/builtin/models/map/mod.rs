@@ -1,17 +1,19 @@
 //! A key-value map with transactions. The models `kv` and `multi-register` differ only in name.
 //!
-//! | operation | completion | meaning |
-//! | --- | --- | --- |
-//! | `get k` | `ok v` | `k` held `v`; nil if it was absent |
-//! | `put k v` | `ok` | writes `v`; nil deletes `k` |
-//! | `append k v` | `ok` | appends to a string or a vector; an absent key becomes the string `v` or the vector `[v]` |
-//! | `cas k [a b]` | `ok` | replaces `a` with `b` |
-//! | `cas k [a b]` | `fail` with the error `precondition-failed` | `k` did not hold `a` |
-//! | `delete k` | `ok` | deletes `k` |
-//! | `get`, `cas`, `delete` | `fail` with the error `not-found` | `k` was absent |
-//! | `txn [[f k v] …]` | `ok [[f k v] …]` | atomically executes the steps; `f` is `read` (`r`), `write` (`w`) or `append` |
-//! | any | any other `fail` | no effect |
-//! | any | `info` | its writes may take effect at any later time; its reads are ignored |
+//! The meaning of each operation and its completion:
+//!
+//! - `get k` → `ok v`: `k` held `v`; nil if it was absent.
+//! - `put k v` → `ok`: writes `v`; nil deletes `k`.
+//! - `append k v` → `ok`: appends to a string or a vector; an absent key becomes the string `v` or
+//!   the vector `[v]`.
+//! - `cas k [a b]` → `ok`: replaces `a` with `b`.
+//! - `cas k [a b]` → `fail` with the error `precondition-failed`: `k` did not hold `a`.
+//! - `delete k` → `ok`: deletes `k`.
+//! - `get`, `cas`, `delete` → `fail` with the error `not-found`: `k` was absent.
+//! - `txn [[f k v] …]` → `ok [[f k v] …]`: atomically executes the steps; `f` is `read` (`r`),
+//!   `write` (`w`) or `append`.
+//! - Any operation → any other `fail`: no effect.
+//! - Any operation → `info`: its writes may take effect at any later time; its reads are ignored.
 //!
 //! `read`, `write` and `remove` are aliases of `get`, `put` and `delete`. If the initial value is a
 //! map, it gives the value of each key. Any other initial value is the value of every key. It

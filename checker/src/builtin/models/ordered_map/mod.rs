@@ -1,14 +1,15 @@
 //! The model `ordered-kv`: a key-value store with sorted keys, range and prefix operations, and
 //! atomic batches.
 //!
-//! | operation | result |
-//! | --- | --- |
-//! | `get` (or `read`) of a key | its value, or nil; or `fail` with the error `not-found` |
-//! | `get` of a range | `[[key value] …]` in order of key, or a map |
-//! | `list` of a range | the keys, in order |
-//! | `put` (or `write`) | |
-//! | `delete` of a key or range | optionally, the number of keys deleted, or whether there were any |
-//! | `batch [[f key value] …]`, where `f` is `put`, `delete` or `get` | the same steps, with the values that were read |
+//! The operations and their results:
+//!
+//! - `get` (or `read`) of a key: its value, or nil; or `fail` with the error `not-found`.
+//! - `get` of a range: `[[key value] …]` in order of key, or a map.
+//! - `list` of a range: the keys, in order.
+//! - `put` (or `write`): no result.
+//! - `delete` of a key or range: optionally, the number of keys deleted, or whether there were any.
+//! - `batch [[f key value] …]`, where `f` is `put`, `delete` or `get`: the same steps, with the
+//!   values that were read.
 //!
 //! The extra field `prefix: true` makes the key a prefix; `list` treats its key as a prefix even
 //! without that field. With `range_end`, the key is the start of a range and `range_end` is its

@@ -4,7 +4,8 @@
 //! For a longer run that prints how many histories of each kind were tested:
 //!
 //! ```sh
-//! LABRYS_CHECKER_HISTORIES=1000000 cargo test --release -p labrys-checker --lib models:: -- --nocapture
+//! LABRYS_CHECKER_HISTORIES=1000000 \
+//!     cargo test --release -p labrys-checker --lib models:: -- --nocapture
 //! ```
 
 mod object;
@@ -149,7 +150,7 @@ fn assert_counterexample<O: Object>(start: &O::State, part: &[Op], evidence: &No
         Op { completed: if shown.completion.is_some() { op.completed } else { u64::MAX }, ..op }
     });
     assert!(
-        minimal.start.is_some() || !is_linearizable::<O>(start, &Vec::from_iter(shown)),
+        minimal.start.is_some() || !is_linearizable::<O>(start, &shown.collect::<Vec<_>>()),
         "{}",
         context()
     );
