@@ -1,13 +1,14 @@
 //! [`Rows`]: the changes of one table in memory, on top of a checkpoint.
 
+use std::ops::Bound;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use imbl::{OrdMap, OrdSet};
+use rpds::{RedBlackTreeMapSync, RedBlackTreeSetSync};
 
 use super::Checkpoint;
 
-/// What a row takes in memory besides its bytes: two handles in a half-full node, and their
+/// What a row takes in memory besides its bytes: a node of the tree, two handles, and their
 /// allocations.
 const ROW_OVERHEAD_BYTES: usize = 192;
 
@@ -16,12 +17,12 @@ const ROW_OVERHEAD_BYTES: usize = 192;
 pub(crate) struct Rows {
     base: Option<Arc<Checkpoint>>,
     /// These take precedence over `removed` and `base`.
-    pub(super) inserted: OrdMap<Bytes, Bytes>,
+    pub(super) inserted: RedBlackTreeMapSync<Bytes, Bytes>,
     /// The start and end of each run of rows that is gone from `base`. With a tombstone for each
     /// row, every scan would step over them all.
-    pub(super) removed: OrdMap<Bytes, Bytes>,
+    pub(super) removed: RedBlackTreeMapSync<Bytes, Bytes>,
     /// While a checkpoint is being written, the keys whose changes it lacks.
-    changed: Option<OrdSet<Bytes>>,
+    changed: Option<RedBlackTreeSetSync<Bytes>>,
     unsaved_bytes: usize,
 }
 
@@ -32,6 +33,14 @@ pub(super) fn end_of_table(key: &[u8]) -> Bytes {
 
 fn memory_bytes(key: &[u8], value: &[u8]) -> usize {
     key.len() + value.len() + ROW_OVERHEAD_BYTES
+}
+
+/// Returns the last entry whose key is at most `key`.
+fn last_up_to<'a>(
+    map: &'a RedBlackTreeMapSync<Bytes, Bytes>,
+    key: &[u8],
+) -> Option<(&'a Bytes, &'a Bytes)> {
+    map.range::<[u8], _>((Bound::Unbounded, Bound::Included(key))).next_back()
 }
 
 impl Rows {
@@ -46,16 +55,17 @@ impl Rows {
     pub(super) fn insert(&mut self, key: Bytes, value: Bytes) {
         self.note_change(&key);
         self.unsaved_bytes += memory_bytes(&key, &value);
-        let without_value = memory_bytes(&key, &[]);
-        if let Some(old) = self.inserted.insert(key, value) {
-            self.unsaved_bytes -= without_value + old.len();
+        if let Some(old) = self.inserted.get(&key) {
+            self.unsaved_bytes -= memory_bytes(&key, old);
         }
+        self.inserted.insert_mut(key, value);
     }
 
     pub(super) fn remove(&mut self, key: Bytes) {
         self.note_change(&key);
-        if let Some(old) = self.inserted.remove(&key) {
-            self.unsaved_bytes -= memory_bytes(&key, &old);
+        if let Some(old) = self.inserted.get(&key) {
+            self.unsaved_bytes -= memory_bytes(&key, old);
+            self.inserted.remove_mut(&key);
         }
         let (Some(base), None) = (&self.base, self.removed_around(&key)) else { return };
         // Looking for a large value would read it. Only a backup scans them, so their runs need not
@@ -63,7 +73,7 @@ impl Rows {
         if key[0] == super::id::VALUES {
             let end = Bytes::from([&key[..], &[0]].concat());
             self.unsaved_bytes += memory_bytes(&key, &end);
-            self.removed.insert(key, end);
+            self.removed.insert_mut(key, end);
             return;
         }
         let end = end_of_table(&key);
@@ -74,22 +84,28 @@ impl Rows {
         // A run ends at the next stored row, so that it touches a run that starts there.
         let next = stored.next().map_or(end, |(next, _)| Bytes::copy_from_slice(next.value()));
         self.unsaved_bytes += memory_bytes(&key, &next);
-        let end = self.removed.remove(&next).unwrap_or(next);
-        let start = match self.removed.get_prev(&key) {
+        let end = match self.removed.get(&next).cloned() {
+            Some(end) => {
+                self.removed.remove_mut(&next);
+                end
+            }
+            None => next,
+        };
+        let start = match last_up_to(&self.removed, &key) {
             Some((start, end)) if *end == key => start.clone(),
             Some(_) | None => key,
         };
-        self.removed.insert(start, end);
+        self.removed.insert_mut(start, end);
     }
 
     fn note_change(&mut self, key: &Bytes) {
         if let Some(changed) = &mut self.changed {
-            changed.insert(key.clone());
+            changed.insert_mut(key.clone());
         }
     }
 
     fn removed_around(&self, key: &[u8]) -> Option<(&Bytes, &Bytes)> {
-        self.removed.get_prev(key).filter(|(_, end)| key < &end[..])
+        last_up_to(&self.removed, key).filter(|(_, end)| key < &end[..])
     }
 
     /// Iterates in order from `start` to before `end`.
@@ -130,7 +146,7 @@ impl Rows {
 
     /// Returns the last row from `start` to `last`, both included.
     pub(super) fn last_in(&self, start: &[u8], last: &[u8]) -> Option<(Bytes, Bytes)> {
-        let inserted = self.inserted.get_prev(last).filter(|(key, _)| &key[..] >= start);
+        let inserted = last_up_to(&self.inserted, last).filter(|(key, _)| &key[..] >= start);
         let inserted = inserted.map(|(key, value)| (key.clone(), value.clone()));
         let Some(base) = &self.base else { return inserted };
         let start =
@@ -168,16 +184,16 @@ impl Rows {
 
     /// Notes that the next checkpoint will have the rows as they are now.
     pub(crate) fn begin_checkpoint(&mut self) {
-        self.changed = Some(OrdSet::new());
+        self.changed = Some(RedBlackTreeSetSync::new_sync());
     }
 
     /// Moves to that checkpoint, and keeps only the later changes in memory.
     pub(crate) fn rebase(&mut self, base: &Arc<Checkpoint>) {
         let old = std::mem::replace(self, Rows { base: Some(Arc::clone(base)), ..Rows::default() });
-        for key in old.changed.into_iter().flatten() {
-            match old.inserted.get(&key) {
-                Some(value) => self.insert(key, value.clone()),
-                None => self.remove(key),
+        for key in old.changed.iter().flatten() {
+            match old.inserted.get(key) {
+                Some(value) => self.insert(key.clone(), value.clone()),
+                None => self.remove(key.clone()),
             }
         }
     }

@@ -6,7 +6,7 @@
 //! *sent* the request.
 
 use bytes::Bytes;
-use imbl::OrdSet;
+use rpds::RedBlackTreeSetSync;
 use serde::{Deserialize, Serialize};
 
 use super::{LeaseId, RECORD_BYTES};
@@ -39,7 +39,7 @@ impl Attached {
 pub(super) struct Leases {
     by_id: Table<{ id::LEASES }, LeaseId, Lease>,
     attached: Table<{ id::ATTACHED }, (LeaseId, Bytes), ()>,
-    by_expiry: OrdSet<(u64, LeaseId)>,
+    by_expiry: RedBlackTreeSetSync<(u64, LeaseId)>,
     /// The sum over all leases.
     pub(super) attached_bytes: usize,
     /// The id of the last granted lease.
@@ -48,7 +48,7 @@ pub(super) struct Leases {
 
 impl Leases {
     pub(super) fn len(&self) -> usize {
-        self.by_expiry.len()
+        self.by_expiry.size()
     }
 
     pub(super) fn get(&self, lease: LeaseId) -> Option<Lease> {
@@ -86,7 +86,7 @@ impl Leases {
 
     fn insert(&mut self, id: LeaseId, lease: Lease) {
         self.by_id.insert(&id, &lease);
-        self.by_expiry.insert((lease.expires_ms, id));
+        self.by_expiry.insert_mut((lease.expires_ms, id));
         self.attached_bytes += lease.attached_bytes;
     }
 
@@ -94,14 +94,14 @@ impl Leases {
     pub(super) fn remove(&mut self, id: LeaseId) -> Option<Lease> {
         let lease = self.get(id)?;
         self.by_id.remove(&id);
-        self.by_expiry.remove(&(lease.expires_ms, id));
+        self.by_expiry.remove_mut(&(lease.expires_ms, id));
         self.attached_bytes -= lease.attached_bytes;
         Some(lease)
     }
 
     /// Returns the earliest expiry time and its lease.
     pub(super) fn first_to_expire(&self) -> Option<(u64, LeaseId)> {
-        self.by_expiry.get_min().copied()
+        self.by_expiry.first().copied()
     }
 
     /// Returns the lease that expires first, if it has expired by `now_ms`.
@@ -154,7 +154,7 @@ impl Leases {
     /// Builds what is only in memory.
     pub(super) fn build_indexes(&mut self) {
         for (id, lease) in self.by_id.iter() {
-            self.by_expiry.insert((lease.expires_ms, id));
+            self.by_expiry.insert_mut((lease.expires_ms, id));
             self.attached_bytes += lease.attached_bytes;
         }
     }

@@ -43,8 +43,8 @@
 
 use std::cmp::Ordering;
 
-use imbl::{OrdMap, OrdSet};
 use labrys_raft::LogIndex;
+use rpds::{RedBlackTreeMapSync, RedBlackTreeSetSync};
 use serde::{Deserialize, Serialize};
 
 use super::{Outcome, SessionId, WriteId};
@@ -81,11 +81,11 @@ pub(super) struct Sessions {
     by_id: Table<{ id::SESSIONS }, SessionId, Session>,
     /// Ordered from least to most recently used. The key is the log index of the session's last
     /// use, which is unique. The value has the log time of that use.
-    by_use: OrdMap<LogIndex, (SessionId, u64)>,
+    by_use: RedBlackTreeMapSync<LogIndex, (SessionId, u64)>,
     /// The keys in `by_use` of the established sessions.
-    established: OrdSet<LogIndex>,
+    established: RedBlackTreeSetSync<LogIndex>,
     /// The sizes of the large replies, by the same keys, and their sum.
-    large: OrdMap<LogIndex, usize>,
+    large: RedBlackTreeMapSync<LogIndex, usize>,
     large_bytes: usize,
 }
 
@@ -129,7 +129,7 @@ impl Sessions {
     /// Forgets the oldest large replies, until the others have at most `max_bytes`.
     pub(super) fn bound_replies(&mut self, max_bytes: usize) {
         while self.large_bytes > max_bytes
-            && let Some(id) = self.large.get_min().map(|(used, _)| self.by_use[used].0)
+            && let Some(id) = self.large.first().map(|(used, _)| self.by_use[used].0)
             && let Some(session) = self.remove(id)
         {
             self.insert(id, Session { outcome: Outcome::Forgotten, ..session });
@@ -167,19 +167,22 @@ impl Sessions {
     }
 
     fn lru(&self) -> Option<(SessionId, u64)> {
-        self.by_use.get_min().map(|(_, last_use)| *last_use)
+        self.by_use.first().map(|(_, last_use)| *last_use)
     }
 
     fn lru_established(&self) -> Option<(SessionId, u64)> {
-        self.by_use.get(self.established.get_min()?).copied()
+        self.by_use.get(self.established.first()?).copied()
     }
 
     fn remove(&mut self, id: SessionId) -> Option<Session> {
         let session = self.by_id.get(&id)?;
         self.by_id.remove(&id);
-        self.by_use.remove(&session.used);
-        self.established.remove(&session.used);
-        self.large_bytes -= self.large.remove(&session.used).unwrap_or(0);
+        self.by_use.remove_mut(&session.used);
+        self.established.remove_mut(&session.used);
+        if let Some(&bytes) = self.large.get(&session.used) {
+            self.large.remove_mut(&session.used);
+            self.large_bytes -= bytes;
+        }
         Some(session)
     }
 
@@ -208,19 +211,19 @@ impl Sessions {
     }
 
     fn index(&mut self, id: SessionId, session: &Session) {
-        self.by_use.insert(session.used, (id, session.used_ms));
+        self.by_use.insert_mut(session.used, (id, session.used_ms));
         if session.established {
-            self.established.insert(session.used);
+            self.established.insert_mut(session.used);
         }
         let bytes = session.outcome.size_bytes();
         if bytes > SMALL_REPLY_BYTES {
-            self.large.insert(session.used, bytes);
+            self.large.insert_mut(session.used, bytes);
             self.large_bytes += bytes;
         }
     }
 
     pub(super) fn len(&self) -> usize {
-        self.by_use.len()
+        self.by_use.size()
     }
 }
 
