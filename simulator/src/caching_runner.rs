@@ -94,7 +94,7 @@ fn is_caching_bazel(words: &[&str]) -> bool {
 
 /// Also accepts a name with a version, such as `go-1.19`.
 fn is_name_of_go(program: &str) -> bool {
-    program.trim_end_matches(|it: char| !it.is_alphabetic()) == "go"
+    program.trim_end_matches(|c: char| !c.is_alphabetic()) == "go"
 }
 
 fn is_caching_go(arguments: &[&str]) -> bool {
@@ -145,7 +145,8 @@ fn turns_off_go_cache(flag: &str) -> bool {
 fn variable_of(pid: i32, name: &str) -> Option<String> {
     let environment = fs::read(format!("/proc/{pid}/environ")).ok()?;
     let environment = String::from_utf8_lossy(&environment);
-    let value = environment.split('\0').find_map(|it| it.strip_prefix(name)?.strip_prefix('='))?;
+    let value =
+        environment.split('\0').find_map(|entry| entry.strip_prefix(name)?.strip_prefix('='))?;
     (!value.is_empty()).then(|| value.to_owned())
 }
 
@@ -310,7 +311,8 @@ mod tests {
             ("go run . test", None),
             ("goose test", None),
         ] {
-            assert_eq!(CachingRunner::of(&Vec::from_iter(line.split(' '))), expected, "{line}");
+            let words: Vec<_> = line.split(' ').collect();
+            assert_eq!(CachingRunner::of(&words), expected, "{line}");
         }
     }
 }

@@ -66,7 +66,8 @@ async fn call(client: &'static Client, method: String, body: Value) -> Result<Va
             json!(client.counter_add(Cache, text(&body[0]), body[1].as_i64().unwrap()).await?)
         }
         "lock" => {
-            let (key, owner) = (text(&body[0]), text(&body[1]));
+            let key = text(&body[0]);
+            let owner = text(&body[1]);
             LOCKS.lock().unwrap().insert(owner.clone(), None);
             tokio::spawn(async move {
                 let result = client.lock(key).await;

@@ -1,13 +1,15 @@
 //! The tracer, which is PID 1 of the namespaces.
 //!
-//! | modules | role |
-//! | --- | --- |
-//! | `sys` | all `unsafe` code: ptrace, seccomp, the shared clock page |
-//! | `busy_loops`, `clock`, `devices`, `layout`, `memory`, `mirror`, `network`, `processor`, `race_points`, `random`, `sandbox`, `stacks`, `vdso` | independent of `world` |
-//! | `world`, `exec`, `instruction` | threads, processes and machines; the set-up of a new program; single steps |
-//! | `slow_points`, `watchdog`, `deadlock` | delay injection; spin loops; deadlock detection |
-//! | `calls` | the table of system calls, and their emulations |
-//! | `scheduler` | the main loop |
+//! Its modules:
+//!
+//! - `sys`: all `unsafe` code: ptrace, seccomp, the shared clock page.
+//! - `busy_loops`, `clock`, `devices`, `layout`, `memory`, `mirror`, `network`, `processor`,
+//!   `race_points`, `random`, `sandbox`, `stacks`, `vdso`: independent of `world`.
+//! - `world`, `exec`, `instruction`: threads, processes and machines; the set-up of a new program;
+//!   single steps.
+//! - `slow_points`, `watchdog`, `deadlock`: delay injection; spin loops; deadlock detection.
+//! - `calls`: the table of system calls, and their emulations.
+//! - `scheduler`: the main loop.
 
 mod busy_loops;
 mod calls;

@@ -16,9 +16,11 @@ const EXTENDED: u32 = 0x8000_0000;
 /// `/proc/cpuinfo` of each.
 #[rustfmt::skip]
 const FEATURES: [(u32, usize, &[(u32, &str)]); 5] = [
-    (1, 3, &[(0, "fpu"), (4, "tsc"), (8, "cx8"), (15, "cmov"), (19, "clflush"), (23, "mmx"), (24, "fxsr"), (25, "sse"), (26, "sse2")]),
-    (1, 2, &[(0, "pni"), (1, "pclmulqdq"), (9, "ssse3"), (12, "fma"), (13, "cx16"), (19, "sse4_1"), (20, "sse4_2"), (22, "movbe"),
-        (23, "popcnt"), (25, "aes"), (26, "xsave"), (27, "osxsave"), (28, "avx"), (29, "f16c")]),
+    (1, 3, &[(0, "fpu"), (4, "tsc"), (8, "cx8"), (15, "cmov"), (19, "clflush"),
+        (23, "mmx"), (24, "fxsr"), (25, "sse"), (26, "sse2")]),
+    (1, 2, &[(0, "pni"), (1, "pclmulqdq"), (9, "ssse3"), (12, "fma"), (13, "cx16"),
+        (19, "sse4_1"), (20, "sse4_2"), (22, "movbe"), (23, "popcnt"), (25, "aes"), (26, "xsave"),
+        (27, "osxsave"), (28, "avx"), (29, "f16c")]),
     (7, 1, &[(3, "bmi1"), (5, "avx2"), (8, "bmi2")]),
     (EXTENDED + 1, 2, &[(0, "lahf_lm"), (5, "abm")]),
     (EXTENDED + 1, 3, &[(11, "syscall"), (20, "nx"), (27, "rdtscp"), (29, "lm")]),

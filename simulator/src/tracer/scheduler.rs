@@ -231,7 +231,7 @@ impl Scheduler {
     fn choose(&mut self) -> Tid {
         let World { ready, urgent, threads, .. } = &mut self.world;
         let first = std::iter::from_fn(|| urgent.pop_front())
-            .find_map(|tid| ready.iter().position(|&it| it == tid));
+            .find_map(|tid| ready.iter().position(|&candidate| candidate == tid));
         let least = || (0..ready.len()).min_by_key(|&position| threads[&ready[position]].rank);
         ready.swap_remove(first.or_else(least).expect("a thread is ready"))
     }
@@ -276,13 +276,11 @@ impl Scheduler {
         }
         retry_on_intr(|| poll(&mut descriptors, Some(&Timespec::default())))
             .doing("polling descriptors")?;
-        let has_events = descriptors.iter().map(|descriptor| !descriptor.revents().is_empty());
-        woken.extend(
-            owners
-                .into_iter()
-                .zip(has_events)
-                .filter_map(|(tid, is_ready)| is_ready.then_some(tid)),
-        );
+        for (tid, descriptor) in owners.into_iter().zip(&descriptors) {
+            if !descriptor.revents().is_empty() {
+                woken.push(tid);
+            }
+        }
         woken.sort_unstable();
         woken.dedup();
         woken.into_iter().for_each(|tid| world.make_runnable(tid));

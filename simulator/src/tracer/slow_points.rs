@@ -310,14 +310,21 @@ impl SlowPoints {
         let shares_memory = || {
             tid != thread.process
                 || world.processes[&tid].is_fork
-                || world.threads.iter().any(|(&other, it)| it.process == tid && other != tid)
+                || world
+                    .threads
+                    .iter()
+                    .any(|(&other, thread)| thread.process == tid && other != tid)
         };
-        (self.has_breakpoints || world.is_standalone_command)
+        let is_enabled = self.has_breakpoints || world.is_standalone_command;
+        let is_old_enough = || {
+            world.is_standalone_command
+                || world.now_ns - world.started_ns[&thread.process] >= MIN_AGE_NS
+        };
+        is_enabled
             && self.recorded(world).is_none()
             && world.is_on_node(tid)
             && world.origin_ns.is_some()
-            && (world.is_standalone_command
-                || world.now_ns - world.started_ns[&thread.process] >= MIN_AGE_NS)
+            && is_old_enough()
             && shares_memory()
     }
 
@@ -346,7 +353,7 @@ impl SlowPoints {
         if !world
             .threads
             .values()
-            .any(|it| matches!(it.state, State::Vforked(child) if child == tid))
+            .any(|thread| matches!(thread.state, State::Vforked(child) if child == tid))
         {
             let seed = self.programs.seed.fork("race points");
             world.process_of(tid).breakpoint_source = BreakpointSource::find(
@@ -593,10 +600,9 @@ impl SlowPoints {
                 break;
             }
             let is_new_path = is_new && known_in_a_row >= 50;
-            if is_new && (follows_atomic || instruction == Instruction::Atomic)
-                || is_new_path
-                || known_in_a_row == limit
-            {
+            let is_new_near_atomic =
+                is_new && (follows_atomic || instruction == Instruction::Atomic);
+            if is_new_near_atomic || is_new_path || known_in_a_row == limit {
                 program.add_candidate(address);
             }
             if known_in_a_row == limit {

@@ -88,9 +88,10 @@ macro_rules! kernel_types {
 
 kernel_types! {
     readable: libc::msghdr, libc::sigevent;
-    plain: u16, i32, u32, i64, u64, Registers, libc::cmsghdr, libc::in_pktinfo, libc::inotify_event, libc::iocb, libc::iovec,
-        libc::itimerspec, libc::itimerval, libc::pollfd, libc::rusage, libc::sembuf, libc::sockaddr_in, libc::sockaddr_in6,
-        libc::stat, libc::statfs, libc::statx, libc::timespec, libc::timeval, libc::tms
+    plain: u16, i32, u32, i64, u64, Registers, libc::cmsghdr, libc::in_pktinfo, libc::inotify_event,
+        libc::iocb, libc::iovec, libc::itimerspec, libc::itimerval, libc::pollfd, libc::rusage,
+        libc::sembuf, libc::sockaddr_in, libc::sockaddr_in6, libc::stat, libc::statfs, libc::statx,
+        libc::timespec, libc::timeval, libc::tms
 }
 
 fn checked(result: c_long) -> Result<c_long> {

@@ -448,7 +448,7 @@ impl Stepper {
         }
         let pauses: Vec<_> = path
             .iter()
-            .filter(|(_, it)| *it == Instruction::Pause)
+            .filter(|(_, instruction)| *instruction == Instruction::Pause)
             .map(|((at, _), _)| *at)
             .collect();
         if let Some(&pause) = pauses.iter().min()
@@ -469,7 +469,8 @@ impl Stepper {
         // A loop may poll under a lock that another thread needs, as MongoDB does during shutdown.
         // The lock is free before one of the loop's atomic instructions, so try each in turn.
         path.sort_by_key(|(place, instruction)| (*instruction != Instruction::Atomic, *place));
-        let atomics = path.iter().filter(|(_, it)| *it == Instruction::Atomic).count();
+        let atomics =
+            path.iter().filter(|(_, instruction)| *instruction == Instruction::Atomic).count();
         let ((_, fixed), _) = path[world.thread(self.tid).watch.spins % atomics.max(1)];
         let is_fixed = |registers: &Registers| position_of(registers) == fixed;
         if !self.go_to(world, is_fixed)? {
@@ -479,7 +480,7 @@ impl Stepper {
         let is_same = self.go_to(world, is_fixed)? && state_of(self.tid, &self.registers) == state;
         let is_tight = atomics <= 1
             && path.len() <= MAX_TIGHT_CYCLE
-            && path.iter().all(|(_, it)| *it != Instruction::FarTransfer);
+            && path.iter().all(|(_, instruction)| *instruction != Instruction::FarTransfer);
         Ok(is_same.then_some(is_tight))
     }
 }

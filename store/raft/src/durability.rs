@@ -144,11 +144,14 @@ impl Node {
         if !hard_state_was_durable && self.durability.hard_state_is_durable() {
             self.effects
                 .extend(mem::take(&mut self.durability.withheld).into_iter().map(Effect::Send));
-            self.on_vote_granted(self.config.id); // A candidate's own vote counts only once it is durable.
+            // A candidate's own vote counts only once it is durable.
+            self.on_vote_granted(self.config.id);
         }
         match self.role_state {
             RoleState::Leader(_) => self.advance_commit(),
-            _ => self.acknowledge_durable(),
+            RoleState::Follower | RoleState::PreCandidate { .. } | RoleState::Candidate { .. } => {
+                self.acknowledge_durable()
+            }
         }
         Ok(())
     }

@@ -32,7 +32,8 @@ impl Node {
     pub(crate) fn on_tick(&mut self, now_ms: u64) {
         self.now_ms = self.now_ms.max(now_ms);
         if matches!(self.role_state, RoleState::Leader(_)) && self.leader.is_none() {
-            self.become_follower(self.hard_state.term, None); // Reached only with the defect `heartbeat-term-race`.
+            // Reached only with the defect `heartbeat-term-race`.
+            self.become_follower(self.hard_state.term, None);
         } else if matches!(self.role_state, RoleState::Leader(_)) {
             self.check_quorum();
         } else if self.now_ms >= self.election_deadline_ms {

@@ -66,9 +66,10 @@ impl Node {
     }
 
     pub(crate) fn recognise_leader(&mut self, from: NodeId) -> Result<(), Halted> {
-        if self.leader.is_some_and(|leader| leader != from) {
+        if let Some(known) = self.leader
+            && known != from
+        {
             let term = self.hard_state.term;
-            let known = self.leader.unwrap_or_default();
             self.invariant_violated(format!(
                 "term {term} has two leaders, node {known} and node {from}"
             ))?;
@@ -99,7 +100,7 @@ impl Node {
             return (previous, entries);
         }
         let covered = ((base.0 - previous.index.0) as usize).min(entries.len());
-        let term = self.log.term_at(base).unwrap_or_default();
+        let term = self.log.term_at(base).expect("the log keeps the term of its base");
         entries.drain(..covered);
         (Previous { index: base, term }, entries)
     }
@@ -142,7 +143,7 @@ impl Node {
     fn reject_append(&mut self, leader: NodeId, previous: Previous, round: u64) {
         let below = previous.index.min(self.log.last_index());
         let hint_index = self.log.last_at_or_below(below, previous.term);
-        let hint_term = self.log.term_at(hint_index).unwrap_or_default();
+        let hint_term = self.log.term_at(hint_index).expect("the hint is the base or an entry");
         let rejection = AppendRejection { rejected: previous.index, hint_index, hint_term };
         self.send(leader, MessageBody::AppendReply { round, outcome: Err(rejection) });
     }

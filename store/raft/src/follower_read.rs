@@ -101,7 +101,7 @@ impl Node {
             read.index.is_some_and(|index| skips_apply_wait || index <= applied)
         };
         while let Some(read) = pop_front_if(&mut self.follower_reads.waiting, is_ready) {
-            let index = read.index.unwrap_or_default();
+            let index = read.index.expect("a ready read has an index");
             self.effects.push(Effect::ReadReady { token: read.token, index, valid_until_ms: None });
         }
     }

@@ -82,7 +82,8 @@ impl Node {
         }
         let timeout_ms = self.config.election_timeout_ms;
         let until_ms = if self.config.defects.has(Defect::LeaseReadClockSkew) {
-            start_ms.saturating_add(4 * timeout_ms) // Defect: the lease outlasts the voters' promises.
+            // Defect: the lease outlasts the voters' promises.
+            start_ms.saturating_add(4 * timeout_ms)
         } else {
             start_ms
                 .saturating_add(

@@ -142,7 +142,8 @@ impl Node {
         };
         node.update_membership();
         if node.has_leases() && node.hard_state.term > Term(0) {
-            node.leader_contact_ms = Some(now_ms); // It may have granted a lease just before it crashed.
+            // It may have granted a lease just before it crashed.
+            node.leader_contact_ms = Some(now_ms);
         }
         node.draw_jitter();
         node.reset_election_deadline();

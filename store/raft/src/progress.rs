@@ -128,7 +128,9 @@ impl Progress {
     pub(crate) fn held_from(&self) -> Option<LogIndex> {
         match &self.state {
             State::Installing(transfer) => Some(transfer.snapshot.index()),
-            _ => self.is_catching_up.then_some(self.matched),
+            State::Probing { .. } | State::Streaming { .. } => {
+                self.is_catching_up.then_some(self.matched)
+            }
         }
     }
 

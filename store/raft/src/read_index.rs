@@ -82,15 +82,16 @@ impl Node {
     pub(crate) fn on_read(&mut self, token: Token, mode: ReadMode) {
         let is_leader = matches!(self.role_state, RoleState::Leader(_));
         let defects = self.config.defects;
-        let reads_at_once = mode == ReadMode::Local
-            || defects.has(Defect::FollowerRead)
-            || (defects.has(Defect::LocalLeaderRead) && is_leader);
+        let skips_confirmation = defects.has(Defect::LocalLeaderRead) && is_leader;
+        if defects.has(Defect::FollowerRead) || skips_confirmation {
+            return self.read_ready(token, self.applied, None);
+        }
         match mode {
-            _ if reads_at_once => self.read_ready(token, self.applied, None),
+            ReadMode::Local => self.read_ready(token, self.applied, None),
             ReadMode::Log => self.on_propose(token, Payload::Noop),
             ReadMode::Follower if !is_leader => self.on_follower_read(token),
             ReadMode::Lease => self.on_lease_read(token),
-            _ => self.confirm_then_read(token),
+            ReadMode::ReadIndex | ReadMode::Follower => self.confirm_then_read(token),
         }
     }
 

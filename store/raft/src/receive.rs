@@ -88,7 +88,10 @@ impl Node {
             MessageBody::SnapshotReply { round, index, wanted } => {
                 self.on_snapshot_reply(from, round, index, wanted);
             }
-            _ => {}
+            // These have been handled above. Only the term of a refused pre-vote matters.
+            MessageBody::Removed
+            | MessageBody::PreVote { .. }
+            | MessageBody::PreVoteReply { .. } => {}
         }
         Ok(())
     }
@@ -126,7 +129,15 @@ impl Node {
                 let wanted = Wanted::Nothing;
                 self.send(from, MessageBody::SnapshotReply { round: 0, index, wanted });
             }
-            _ => {}
+            MessageBody::PreVote { .. }
+            | MessageBody::PreVoteReply { .. }
+            | MessageBody::VoteReply { .. }
+            | MessageBody::Removed
+            | MessageBody::AppendReply { .. }
+            | MessageBody::SnapshotReply { .. }
+            | MessageBody::TimeoutNow
+            | MessageBody::ReadIndex { .. }
+            | MessageBody::ReadIndexReply { .. } => {}
         }
     }
 
@@ -163,7 +174,14 @@ impl Node {
                     && is_valid_configuration(&snapshot.point.membership)
             }
             MessageBody::ReadIndexReply { index, .. } => *index < INDEX_LIMIT,
-            _ => true,
+            MessageBody::PreVote { .. }
+            | MessageBody::PreVoteReply { .. }
+            | MessageBody::Vote { .. }
+            | MessageBody::VoteReply { .. }
+            | MessageBody::Removed
+            | MessageBody::SnapshotReply { .. }
+            | MessageBody::TimeoutNow
+            | MessageBody::ReadIndex { .. } => true,
         }
     }
 }

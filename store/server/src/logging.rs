@@ -1,34 +1,41 @@
 //! JSON logging to stderr. Each line has `timestamp` (RFC 3339, UTC), `level`, `target`, `message`
 //! and the event's fields. Tools may rely on the lines that have an `event` field:
 //!
-//! | `event` | extra fields | when |
-//! | --- | --- | --- |
-//! | `starting` | `node`, `version`, `data_dir`, `defects` (comma-separated) | the process has read its flags |
-//! | `listening` | `node`, `address`, `snapshot`, `entries`, `term`, `startup_ms` | the node is ready to serve requests |
-//! | `clock_faults` | `node`, `file` (with `--clock-file`) | clock fault injection is enabled |
-//! | `clock_order` | `file`, `error` | the clock file is invalid, or its acknowledgement cannot be written |
-//! | `failpoints` | `node` | failpoints are enabled |
-//! | `failpoint` | `point`, `action` | a failpoint fires |
-//! | `leader` | `node`, `term` | this node became the leader of `term` |
-//! | `role` | `node`, `term`, `role`, `leader` (absent if none is known) | role, term or leader changed; this node is not the leader |
-//! | `membership` | `node`, `configuration` | a new configuration is active |
-//! | `peers_give_addresses_only` | `node`, `configuration` | `--peers` differs from the initial members; the log's configuration is used |
-//! | `peer_refused` | `peer`, `error` | authentication with a peer failed on either side, or it belongs to another cluster |
-//! | `follower_lost_log` | `node`, `follower`, `acknowledged` | a follower lost entries that it had acknowledged |
-//! | `invariant_broken` | `node`, `what`, `fatal` | a Raft invariant was violated; fatal unless a defect is enabled |
-//! | `log_repaired` | `file`, `offset` | a torn write at the end of the log was truncated |
-//! | `snapshot_taken`, `snapshot_installed` | `node`, `index`, `bytes`; `ms` if it was taken | the node took a snapshot, or installed a received one |
-//! | `snapshot_refused` | `node`, `index` | a received snapshot failed verification and is requested again |
-//! | `fatal` | `node`, `error`, `exit_code` | the process exits because of an error |
-//! | `stopping`, `stopped` | `node` | SIGTERM or SIGINT arrived; shutdown is complete |
+//! - `starting`: the process has read its flags. Fields: `node`, `version`, `data_dir`, `defects`
+//!   (comma-separated).
+//! - `listening`: the node is ready to serve requests. Fields: `node`, `address`, `snapshot`,
+//!   `entries`, `term`, `startup_ms`.
+//! - `clock_faults`: clock fault injection is enabled. Fields: `node`, `file` (with
+//!   `--clock-file`).
+//! - `clock_order`: the clock file is invalid, or its acknowledgement cannot be written. Fields:
+//!   `file`, `error`.
+//! - `failpoints`: failpoints are enabled. Fields: `node`.
+//! - `failpoint`: a failpoint fires. Fields: `point`, `action`.
+//! - `leader`: this node became the leader of `term`. Fields: `node`, `term`.
+//! - `role`: role, term or leader changed; this node is not the leader. Fields: `node`, `term`,
+//!   `role`, `leader` (absent if none is known).
+//! - `membership`: a new configuration is active. Fields: `node`, `configuration`.
+//! - `peers_give_addresses_only`: `--peers` differs from the initial members; the log's
+//!   configuration is used. Fields: `node`, `configuration`.
+//! - `peer_refused`: authentication with a peer failed on either side, or it belongs to another
+//!   cluster. Fields: `peer`, `error`.
+//! - `follower_lost_log`: a follower lost entries that it had acknowledged. Fields: `node`,
+//!   `follower`, `acknowledged`.
+//! - `invariant_broken`: a Raft invariant was violated; fatal unless a defect is enabled. Fields:
+//!   `node`, `what`, `fatal`.
+//! - `log_repaired`: a torn write at the end of the log was truncated. Fields: `file`, `offset`.
+//! - `snapshot_taken`, `snapshot_installed`: the node took a snapshot, or installed a received one.
+//!   Fields: `node`, `index`, `bytes`; `ms` if it was taken.
+//! - `snapshot_refused`: a received snapshot failed verification and is requested again. Fields:
+//!   `node`, `index`.
+//! - `fatal`: the process exits because of an error. Fields: `node`, `error`, `exit_code`.
+//! - `stopping`, `stopped`: SIGTERM or SIGINT arrived; shutdown is complete. Fields: `node`.
 //!
 //! A gateway logs `listening` and `fatal` as node 0, and these:
 //!
-//! | `event` | further fields | when |
-//! | --- | --- | --- |
-//! | `lock_expired` | `txn`, `primary` (its state) | it resolves an expired lock |
-//! | `prewrite_refused`, `commit_refused` | | one of its transactions had been rolled back by another |
-//! | `collected` | `safe_point` | a round of garbage collection is complete |
+//! - `lock_expired`: it resolves an expired lock. Fields: `txn`, `primary` (its state).
+//! - `prewrite_refused`, `commit_refused`: one of its transactions had been rolled back by another.
+//! - `collected`: a round of garbage collection is complete. Fields: `safe_point`.
 
 use tracing_subscriber::filter::{LevelFilter, Targets};
 use tracing_subscriber::prelude::*;

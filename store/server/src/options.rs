@@ -70,7 +70,13 @@ pub struct GatewayFlags {
     pub oracle: Vec<String>,
     /// The nodes of all shards, each after the number of its shard. Shards are numbered from 1, in
     /// key order.
-    #[arg(long, value_name = "SHARD=HOST:PORT,…", value_delimiter = ',', required = true, value_parser = parse_member)]
+    #[arg(
+        long,
+        value_name = "SHARD=HOST:PORT,…",
+        value_delimiter = ',',
+        required = true,
+        value_parser = parse_member
+    )]
     pub shards: Vec<(u64, String)>,
     /// The first key of each shard but the first, in ascending order. Must be the same on all
     /// gateways, and never change.
@@ -83,7 +89,12 @@ pub struct GatewayFlags {
     #[arg(long, value_name = "MS", default_value_t = 60_000)]
     pub retention_ms: u64,
     /// How long to wait for one node before trying the next.
-    #[arg(long, value_name = "MS", default_value_t = 500, value_parser = clap::value_parser!(u64).range(1..))]
+    #[arg(
+        long,
+        value_name = "MS",
+        default_value_t = 500,
+        value_parser = clap::value_parser!(u64).range(1..)
+    )]
     pub attempt_timeout_ms: u64,
     /// TLS and token options, for both clients and nodes.
     #[command(flatten)]

@@ -143,7 +143,15 @@ async fn serve(options: &ServerOptions) -> Exit {
     let version = env!("CARGO_PKG_VERSION");
     let data_dir = options.data_dir.display().to_string();
     let defects: Vec<&str> = options.raft.defects.iter().map(|defect| defect.name()).collect();
-    info!(target: TARGET, event = "starting", node, version, data_dir, defects = defects.join(","), "starting");
+    info!(
+        target: TARGET,
+        event = "starting",
+        node,
+        version,
+        data_dir,
+        defects = defects.join(","),
+        "starting"
+    );
     let signals = (signal(SignalKind::terminate()), signal(SignalKind::interrupt()));
     let (Ok(mut terminate), Ok(mut interrupt)) = signals else {
         return fatal(node, Exit::System, "cannot listen for signals");

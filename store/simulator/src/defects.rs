@@ -59,7 +59,10 @@ pub struct DefectFile {
 impl DefectFile {
     fn read(defect: Defect) -> Result<DefectFile, ConfigError> {
         let name = format!("{}.toml", defect.name());
-        let text = FILES.get_file(&name).and_then(|file| file.contents_utf8()).unwrap_or_default();
+        let text = FILES
+            .get_file(&name)
+            .and_then(|file| file.contents_utf8())
+            .expect("each defect is generated from its file");
         let path = Path::new("store/defects").join(name);
         let contents = toml::from_str(text)
             .map_err(|source| ConfigError::Malformed { path, source: Box::new(source) })?;

@@ -137,7 +137,15 @@ impl SimulatedNode {
                 DiskFault::Full => self.disk.fail_appends(FailureKind::NoSpace),
                 DiskFault::WritesFail => self.disk.fail_appends(FailureKind::InputOutput),
                 DiskFault::SyncsFail => self.disk.fail_syncs(FailureKind::InputOutput),
-                _ => {}
+                DiskFault::SlowSyncMs(_)
+                | DiskFault::NextSyncFails
+                | DiskFault::NextReadFails
+                | DiskFault::NextWriteFails
+                | DiskFault::ReadsFail
+                | DiskFault::FlipBit
+                | DiskFault::Truncate
+                | DiskFault::StaleChunk
+                | DiskFault::SwapChunks => {}
             }
         }
     }

@@ -198,7 +198,9 @@ fn phases(
     let recovered = wait(world, timeout_ns, "the cluster does not recover", World::has_converged);
     let failed = recovered.as_ref().err().map(|ended| match ended {
         Ended::Unavailable { what } => what.clone(),
-        _ => "a property is violated".to_owned(),
+        Ended::Completed | Ended::Violated | Ended::Interrupted(_) => {
+            "a property is violated".to_owned()
+        }
     });
     world.record(Observation::recovery((world.now_ns - began_ns) / MILLISECOND, failed).draft());
     recovered?;

@@ -100,7 +100,9 @@ impl Checker for ProgramChecker {
         let operations = history.operations();
         let checked = match self.1 {
             Capability::Step => crate::model::check(&self.0, &operations, context),
-            _ => check_whole(&self.0, &operations, &context.budget),
+            Capability::Check | Capability::Generate => {
+                check_whole(&self.0, &operations, &context.budget)
+            }
         };
         match checked {
             Ok(verdict) => Ok(verdict),

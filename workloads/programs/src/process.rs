@@ -38,7 +38,10 @@ const MAX_QUOTED_CHARS: usize = 200;
 
 /// A program failed, or broke the protocol.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
-#[error("{program} failed{}: {problem}", operation.as_ref().map(|text| format!(" on {text}")).unwrap_or_default())]
+#[error(
+    "{program} failed{}: {problem}",
+    operation.as_ref().map(|text| format!(" on {text}")).unwrap_or_default()
+)]
 pub struct ProgramError {
     /// The program's path.
     pub program: String,

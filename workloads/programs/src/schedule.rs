@@ -188,7 +188,7 @@ mod tests {
                 let mut found: Vec<u32> =
                     schedule.window(place, 0).map(|rank| schedule.call(rank)).collect();
                 found.sort_unstable();
-                assert_eq!(found, Vec::from_iter(expected));
+                assert_eq!(found, expected.collect::<Vec<_>>());
                 let call = found.into_iter().choose(&mut rng).unwrap();
                 place = schedule.after(place, schedule.rank_of(call, place).unwrap());
                 spans.retain(|span| span.call != call);

@@ -142,7 +142,7 @@ fn object<'v>(out: &mut String, entries: impl Iterator<Item = (String, &'v Value
 }
 
 fn string(out: &mut String, text: &str) {
-    out.push_str(&serde_json::to_string(text).unwrap_or_default());
+    out.push_str(&serde_json::to_string(text).expect("every string can be written as JSON"));
 }
 
 /// Appends `items` between `brackets`, separated by commas.

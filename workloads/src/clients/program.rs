@@ -447,7 +447,10 @@ mod tests {
         let wait = directory.path().join("wait");
         std::fs::write(&wait, "").expect("written");
         // Holds its first reply until the file is removed.
-        let body = r#"while [ -e wait ]; do sleep 0.01; done; n=$((n+1)); echo "{\"type\":\"ok\",\"value\":$n}""#;
+        let body = concat!(
+            "while [ -e wait ]; do sleep 0.01; done; ",
+            r#"n=$((n+1)); echo "{\"type\":\"ok\",\"value\":$n}""#
+        );
         let programs = factory(directory.path(), body);
         let mut client = programs.open(0, 0).await.expect("sh starts");
         let late = client.invoke(&read(), Duration::from_millis(1)).await;

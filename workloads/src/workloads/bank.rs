@@ -5,10 +5,10 @@
 //! All accounts start with the same balance, which is large enough that no transfer can overdraw
 //! it.
 //!
-//! | f | invoked with | `ok` with |
-//! | --- | --- | --- |
-//! | `transfer` | `{"from" account "to" account "amount" number}` | the same |
-//! | `read` | the initial balances: `{account number …}` | the balances of all accounts at one moment |
+//! - `transfer` is invoked with `{"from" account "to" account "amount" number}`. It is `ok` with
+//!   the same.
+//! - `read` is invoked with the initial balances: `{account number …}`. It is `ok` with the
+//!   balances of all accounts at one moment.
 //!
 //! Checked by the `bank` checker. Snapshot isolation is sufficient to pass.
 

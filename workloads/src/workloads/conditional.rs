@@ -1,11 +1,12 @@
 //! The `conditional-write` workload: optimistic concurrency control with ETags, versions or
 //! revisions.
 //!
-//! | f | invoked with | `ok` with |
-//! | --- | --- | --- |
-//! | `get` | nil | the value and its field `etag`; nil for a missing key |
-//! | `create` | a unique value | the field `etag`, if the key was missing |
-//! | `put` | a unique value, and the field `if_match` | the field `etag`, if the key's ETag was `if_match` |
+//! - `get` is invoked with nil. It is `ok` with the value and its field `etag`; nil for a missing
+//!   key.
+//! - `create` is invoked with a unique value. It is `ok` with the field `etag`, if the key was
+//!   missing.
+//! - `put` is invoked with a unique value, and the field `if_match`. It is `ok` with the field
+//!   `etag`, if the key's ETag was `if_match`.
 //!
 //! A write whose condition does not hold is `fail` with `precondition-failed`. An ETag is any value
 //! that identifies one version of a key. The model is `versioned-register`.

@@ -113,7 +113,9 @@ impl Known {
                 self.seen.extend(elements.as_sequence().unwrap_or_default().iter().cloned())
             }
             (_, "enqueue", element) => {
-                self.queued.extend((!self.seen.contains(element)).then(|| element.clone()))
+                if !self.seen.contains(element) {
+                    self.queued.insert(element.clone());
+                }
             }
             (_, _, element) => {
                 self.queued.remove(element);

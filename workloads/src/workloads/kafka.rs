@@ -1,10 +1,9 @@
 //! The `kafka` workload: each key is a log, to which clients append records and from which they
 //! fetch them by offset.
 //!
-//! | f | invoked with | `ok` with |
-//! | --- | --- | --- |
-//! | `produce` | a unique string | its offset |
-//! | `fetch` | an offset | `[[offset value] …]`: any number of consecutive records from there on |
+//! - `produce` is invoked with a unique string. It is `ok` with its offset.
+//! - `fetch` is invoked with an offset. It is `ok` with `[[offset value] …]`: any number of
+//!   consecutive records from there on.
 //!
 //! Offsets may have gaps, and a fetch may be stale. At the end, one more record is produced to each
 //! log, and the log is fetched from its start up to that record. This exposes records that were

@@ -62,7 +62,8 @@ pub const WORKLOADS: &[WorkloadEntry] = &[
     },
     WorkloadEntry {
         name: transactions::LIST_APPEND,
-        summary: "transactions that append to lists and read them; must satisfy the isolation level",
+        summary: "transactions that append to lists and read them; must satisfy the isolation \
+                  level",
         checked_by: CheckedBy::Model(ModelId::ListAppend),
         clients: transactions::LIST_APPEND,
         // A list preserves a lost or duplicated write forever; in a register, the next write hides
@@ -94,7 +95,8 @@ pub const WORKLOADS: &[WorkloadEntry] = &[
     },
     WorkloadEntry {
         name: watch::NAME,
-        summary: "writes and resumed watches; every change must be delivered exactly once, in order",
+        summary: "writes and resumed watches; every change must be delivered exactly once, in \
+                  order",
         checked_by: CheckedBy::Model(ModelId::Log),
         clients: watch::NAME,
         weight: 2,

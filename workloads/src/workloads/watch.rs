@@ -8,10 +8,10 @@
 //!
 //! The history is that of a log:
 //!
-//! | f | invoked with | `ok` with |
-//! | --- | --- | --- |
-//! | `send` | the new value of the key, a string | the same |
-//! | `poll` | nil: from the first change on; or `[n position]`: from the `n`-th change on, counted from 0 | `[[n value position] …]`: all changes from there on, in order; `[]`: there are no others |
+//! - `send` is invoked with the new value of the key, a string. It is `ok` with the same.
+//! - `poll` is invoked with nil, to read from the first change on, or with `[n position]`, to read
+//!   from the `n`-th change on, counted from 0. It is `ok` with `[[n value position] …]`: all
+//!   changes from there on, in order. `[]` means that there are no others.
 //!
 //! A position is whatever the system needs to resume a watch after that change. The checker ignores
 //! it.

@@ -6,9 +6,8 @@
 //! prevent a second insertion, the system must therefore detect a phantom: a row that did not exist
 //! at the time of the read. Transactions on single keys, as in `list-append`, never exercise this.
 //!
-//! | f | invoked with | `ok` with |
-//! | --- | --- | --- |
-//! | `insert` | `[row nil]` or `[nil row]`, where `row` is a number from 1 to 4 that is unique under the key | the same |
+//! - `insert` is invoked with `[row nil]` or `[nil row]`, where `row` is a number from 1 to 4 that
+//!   is unique under the key. It is `ok` with the same.
 //!
 //! An insertion that found a row is `fail` with the error `:not-empty`. At the end, row 1 is
 //! inserted under every key once more: if the system has lost the key's row, that insertion is the

@@ -98,7 +98,8 @@ proptest! {
     #[test]
     fn extra_peeks_change_nothing(seed: u64, times in 1_usize..4) {
         let peeked_once = simulate(arbitrary(Seed(seed), 4), Seed(seed));
-        let repeated = simulate(RepeatedPeeks { inner: arbitrary(Seed(seed), 4), times }, Seed(seed));
+        let repeated =
+            simulate(RepeatedPeeks { inner: arbitrary(Seed(seed), 4), times }, Seed(seed));
         prop_assert_eq!(peeked_once, repeated);
     }
 
@@ -114,8 +115,11 @@ proptest! {
         // The competitor is always ready. Every number must still appear once, in order.
         let competitor = forever("noise").limit(300).boxed();
         let simulated = simulate(any(vec![competitor, numbered("count", count)]), Seed(seed));
-        let numbers: Vec<i64> =
-            simulated.invocations().filter(|e| *e.f == *"count").filter_map(|e| e.value.as_int()).collect();
+        let numbers: Vec<i64> = simulated
+            .invocations()
+            .filter(|event| *event.f == *"count")
+            .filter_map(|event| event.value.as_int())
+            .collect();
         prop_assert_eq!(numbers, (0..count).collect::<Vec<_>>());
     }
 }

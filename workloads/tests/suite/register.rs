@@ -53,7 +53,8 @@ fn unique_values_are_unique_on_their_key() {
     };
     for (key, events) in by_key(simulated.invocations()) {
         let values: Vec<i64> = events.iter().filter_map(written).collect();
-        assert_eq!(BTreeSet::from_iter(&values).len(), values.len(), "key {key}");
+        let distinct: BTreeSet<_> = values.iter().collect();
+        assert_eq!(distinct.len(), values.len(), "key {key}");
     }
 }
 

@@ -2,26 +2,49 @@
 //! [`Emulation`] converts the registers.
 
 use super::call::{Call, Outcome};
-use crate::tracer::memory::Pointer;
+use crate::tracer::memory::{Address, Buffer, Pointer};
+
+/// The positions of the registers that hold the arguments of a system call.
+const POSITIONS: &[usize] = &[0, 1, 2, 3, 4, 5];
 
 /// A descriptor of the calling process.
 pub type Fd = i32;
 
+/// One argument of a system call, or consecutive ones that belong together.
 pub trait Argument {
-    fn from_register(register: u64) -> Self;
+    /// The number of registers that it occupies.
+    const REGISTERS: usize = 1;
+
+    fn from_registers(registers: &[u64]) -> Self;
 }
 
 impl<T> Argument for Pointer<T> {
-    fn from_register(register: u64) -> Self {
-        Pointer::new(register)
+    fn from_registers(registers: &[u64]) -> Self {
+        Pointer::new(registers[0])
+    }
+}
+
+impl Argument for Buffer {
+    const REGISTERS: usize = 2;
+
+    fn from_registers(registers: &[u64]) -> Self {
+        Buffer { address: registers[0], length: registers[1] }
+    }
+}
+
+impl<const COUNT: usize> Argument for [Address; COUNT] {
+    const REGISTERS: usize = COUNT;
+
+    fn from_registers(registers: &[u64]) -> Self {
+        std::array::from_fn(|position| registers[position])
     }
 }
 
 macro_rules! integers {
     ($($integer:ty),+) => {$(
         impl Argument for $integer {
-            fn from_register(register: u64) -> Self {
-                register as $integer
+            fn from_registers(registers: &[u64]) -> Self {
+                registers[0] as $integer
             }
         }
     )+};
@@ -35,16 +58,23 @@ pub trait Emulation<Arguments> {
     fn run(self, call: &mut Call<'_>) -> Outcome;
 }
 
+/// Converts the first of `registers`, and leaves the rest.
+fn take<A: Argument>(registers: &mut &[u64]) -> A {
+    let (own, rest) = registers.split_at(A::REGISTERS);
+    *registers = rest;
+    A::from_registers(own)
+}
+
 macro_rules! emulations {
-    ($(($($argument:ident $position:literal),*))+) => {$(
+    ($(($($argument:ident),*))+) => {$(
         impl<Function, $($argument: Argument),*> Emulation<($($argument,)*)> for Function
         where
             Function: FnOnce(&mut Call<'_>, $($argument),*) -> Outcome,
         {
             fn run(self, call: &mut Call<'_>) -> Outcome {
-                let _registers = call.registers();
-                call.hash_arguments(&[$($position),*]);
-                self(call, $($argument::from_register(_registers[$position])),*)
+                let mut _registers = &call.registers()[..];
+                call.hash_arguments(const { POSITIONS.split_at(0 $(+ $argument::REGISTERS)*).0 });
+                self(call, $(take::<$argument>(&mut _registers)),*)
             }
         }
     )+};
@@ -52,10 +82,9 @@ macro_rules! emulations {
 
 emulations! {
     ()
-    (A 0)
-    (A 0, B 1)
-    (A 0, B 1, C 2)
-    (A 0, B 1, C 2, D 3)
-    (A 0, B 1, C 2, D 3, E 4)
-    (A 0, B 1, C 2, D 3, E 4, F 5)
+    (A)
+    (A, B)
+    (A, B, C)
+    (A, B, C, D)
+    (A, B, C, D, E)
 }

@@ -3,10 +3,11 @@
 use libc::{FUTEX_OWNER_DIED, FUTEX_TID_MASK, FUTEX_WAITERS, timespec};
 use rustix::io::Errno;
 
+use super::arguments::Argument;
 use super::call::{Call, Disposition, Failure, Outcome};
 use crate::error::Doing;
 use crate::tracer::clock::{ClockKind, Deadline};
-use crate::tracer::memory::{Address, Pointer};
+use crate::tracer::memory::Pointer;
 use crate::tracer::sys::Tid;
 use crate::tracer::world::{FutexKey, Queued, World};
 
@@ -21,16 +22,34 @@ struct Futex {
     is_private: bool,
 }
 
-/// For the operations that requeue, `timeout` is a second count.
+/// The last four arguments, whose meaning depends on the operation.
+pub struct Operands {
+    value: u32,
+    /// For the operations that requeue, a second count.
+    timeout: Pointer<timespec>,
+    third: u32,
+}
+
+impl Argument for Operands {
+    const REGISTERS: usize = 4;
+
+    fn from_registers(registers: &[u64]) -> Self {
+        // The address of the second futex, in `registers[2]`, is never needed.
+        Operands {
+            value: registers[0] as u32,
+            timeout: Pointer::new(registers[1]),
+            third: registers[3] as u32,
+        }
+    }
+}
+
 pub fn futex(
     call: &mut Call<'_>,
     word: Pointer<u32>,
     operation: i32,
-    value: u32,
-    timeout: Pointer<timespec>,
-    _: Address,
-    third: u32,
+    operands: Operands,
 ) -> Outcome {
+    let Operands { value, timeout, third } = operands;
     if !word.0.is_multiple_of(4) {
         return Err(Errno::INVAL.into());
     }

@@ -133,9 +133,10 @@ pub fn answer(call: &mut Call<'_>, socket: BorrowedFd<'_>) -> Result<(), Failure
     let family = request.get(HEADER_BYTES).map_or(libc::AF_UNSPEC, |&family| family.into());
     let all = interfaces(call.machine);
     let mut reply: Vec<u8> = match u16::from_le_bytes([header[4], header[5]]) {
-        libc::RTM_GETLINK if is_dump => {
-            all.iter().flat_map(|it| message(libc::RTM_NEWLINK, it.link_message())).collect()
-        }
+        libc::RTM_GETLINK if is_dump => all
+            .iter()
+            .flat_map(|interface| message(libc::RTM_NEWLINK, interface.link_message()))
+            .collect(),
         libc::RTM_GETADDR if is_dump => {
             let mut addresses = Vec::new();
             if family != libc::AF_INET6 {
@@ -160,11 +161,14 @@ pub fn ioctl(call: &mut Call<'_>, request: u64, at: Address) -> Outcome {
     }
     let asked: [u8; REQUEST_BYTES] = call.memory.array(at)?;
     if request == libc::SIOCGIFNAME {
-        let found = all.iter().find(|it| asked[NAME_BYTES..].starts_with(&it.index.to_le_bytes()));
+        let found = all
+            .iter()
+            .find(|interface| asked[NAME_BYTES..].starts_with(&interface.index.to_le_bytes()));
         call.memory.write(at, &found.ok_or(Errno::NODEV)?.padded_name())?;
         return Ok(Disposition::Return(0));
     }
-    let found = all.iter().find(|it| asked.starts_with(format!("{}\0", it.name).as_bytes()));
+    let found =
+        all.iter().find(|interface| asked.starts_with(format!("{}\0", interface.name).as_bytes()));
     let found = found.ok_or(Errno::NODEV)?;
     let value = match request {
         libc::SIOCGIFFLAGS => (found.flags as u16).to_le_bytes().to_vec(),
@@ -187,8 +191,9 @@ fn list(call: &Call<'_>, at: Address, all: &[Interface]) -> Outcome {
     let room = call.memory.half_word(at)? as usize;
     let buffer_at = call.memory.word(at + 8)?;
     let count = if buffer_at == 0 { all.len() } else { room / REQUEST_BYTES };
-    let entry =
-        |it: &Interface| [it.padded_name(), internet_address((it.address, 0)), vec![0; 8]].concat();
+    let entry = |interface: &Interface| {
+        [interface.padded_name(), internet_address((interface.address, 0)), vec![0; 8]].concat()
+    };
     let bytes: Vec<u8> = all.iter().take(count).flat_map(entry).collect();
     call.memory.write_optional(buffer_at, &bytes)?;
     call.memory.write(at, &(bytes.len() as u32).to_le_bytes())?;

@@ -15,7 +15,7 @@ use rustix::io::Errno;
 use rustix::net::sockopt::{Timeout, socket_send_buffer_size, socket_timeout};
 use rustix::net::{SendFlags, send};
 
-use super::arguments::Fd;
+use super::arguments::{Argument, Fd};
 use super::call::{Call, Descriptor, Disposition, Failure, Outcome, is_error};
 use super::options::UDP_SEGMENT;
 use super::sockets::{self, take_error};
@@ -61,17 +61,28 @@ pub fn preadv(
     read_into(call, fd, &call.memory.buffers(buffers, count)?, Some(offset))
 }
 
+/// The offset of preadv2(2) and pwritev2(2), or `None` for the position of the file.
+pub struct Offset(Option<u64>);
+
+impl Argument for Offset {
+    /// The second register has the high half, on 32-bit processors only.
+    const REGISTERS: usize = 2;
+
+    fn from_registers(registers: &[u64]) -> Self {
+        Offset(registers[0].cast_signed().try_into().ok())
+    }
+}
+
 pub fn preadv2(
     call: &mut Call<'_>,
     fd: Fd,
     buffers: Pointer<iovec>,
     count: u64,
-    offset: i64,
-    _: u64,
+    Offset(offset): Offset,
     flags: i32,
 ) -> Outcome {
     check_not_waiting(flags)?;
-    read_into(call, fd, &call.memory.buffers(buffers, count)?, offset.try_into().ok())
+    read_into(call, fd, &call.memory.buffers(buffers, count)?, offset)
 }
 
 /// Rejects `RWF_NOWAIT`, as many file systems do. Its result would depend on the host's page cache.
@@ -230,8 +241,7 @@ pub fn pwritev2(
     fd: Fd,
     buffers: Pointer<iovec>,
     count: u64,
-    _: i64,
-    _: u64,
+    _: Offset,
     flags: i32,
 ) -> Outcome {
     check_not_waiting(flags)?;
@@ -241,18 +251,13 @@ pub fn pwritev2(
 pub fn sendto(
     call: &mut Call<'_>,
     fd: Fd,
-    address: Address,
-    length: u64,
+    buffer: Buffer,
     flags: i32,
     name: Address,
     name_length: u32,
 ) -> Outcome {
     let name = (name != 0).then_some(Buffer { address: name, length: name_length.into() });
-    write_from(
-        call,
-        fd,
-        &Output { buffers: vec![Buffer { address, length }], flags, name, has_control: false },
-    )
+    write_from(call, fd, &Output { buffers: vec![buffer], flags, name, has_control: false })
 }
 
 pub fn sendmsg(call: &mut Call<'_>, fd: Fd, message: Pointer<msghdr>, flags: i32) -> Outcome {

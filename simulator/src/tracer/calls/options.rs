@@ -38,8 +38,9 @@ fn handling(level: i32, name: i32) -> Handling {
     use Handling::{Emulated, Harmless, Missing, Native};
     use libc::*;
     match (level, name) {
-        (SOL_SOCKET, SO_TYPE | SO_ACCEPTCONN | SO_LINGER | SO_RCVTIMEO | SO_SNDTIMEO | SO_TIMESTAMP | SO_TIMESTAMPNS
-            | SO_SNDBUF | SO_RCVBUF | SO_SNDBUFFORCE | SO_RCVBUFFORCE | SO_SNDLOWAT | SO_PEERCRED) => Native,
+        (SOL_SOCKET, SO_TYPE | SO_ACCEPTCONN | SO_LINGER | SO_RCVTIMEO | SO_SNDTIMEO
+            | SO_TIMESTAMP | SO_TIMESTAMPNS | SO_SNDBUF | SO_RCVBUF | SO_SNDBUFFORCE
+            | SO_RCVBUFFORCE | SO_SNDLOWAT | SO_PEERCRED) => Native,
         (SOL_SOCKET, SO_REUSEADDR | SO_REUSEPORT | SO_KEEPALIVE) => Emulated(0),
         (IPPROTO_TCP, TCP_KEEPIDLE) => Emulated(7_200),
         (IPPROTO_TCP, TCP_KEEPINTVL) => Emulated(75),
@@ -60,7 +61,9 @@ fn handling(level: i32, name: i32) -> Handling {
         // are used.
         (SOL_SOCKET, SO_OOBINLINE | SO_BROADCAST) => Harmless(0),
         (IPPROTO_IP, IP_MULTICAST_TTL | IP_MULTICAST_LOOP | IP_MULTICAST_ALL)
-        | (IPPROTO_IPV6, IPV6_MULTICAST_HOPS | IPV6_MULTICAST_LOOP | IPV6_MULTICAST_ALL) => Harmless(1),
+        | (IPPROTO_IPV6, IPV6_MULTICAST_HOPS | IPV6_MULTICAST_LOOP | IPV6_MULTICAST_ALL) => {
+            Harmless(1)
+        }
         // These ask for more detailed errors.
         (SOL_NETLINK, NETLINK_EXT_ACK | NETLINK_GET_STRICT_CHK) => Harmless(0),
         // `setsockopt` reports any other value.

@@ -188,7 +188,7 @@ pub fn openat(call: &mut Call<'_>, directory: Fd, path: Address, flags: i32, mod
     };
     let is_copied = || {
         flags & libc::O_ACCMODE == libc::O_RDONLY
-            && file.path().is_some_and(|it| crate::places::original(&it).is_some())
+            && file.path().is_some_and(|path| crate::places::original(&path).is_some())
     };
     match file.kind {
         FileType::RegularFile if is_read_only(&file.file) || is_copied() => {
@@ -196,7 +196,7 @@ pub fn openat(call: &mut Call<'_>, directory: Fd, path: Address, flags: i32, mod
         }
         FileType::RegularFile if flags & libc::O_TRUNC != 0 => call.note_write(&file),
         FileType::Fifo
-            if blocks_on_fifo(flags) && file.path().is_some_and(|it| it.is_absolute()) =>
+            if blocks_on_fifo(flags) && file.path().is_some_and(|path| path.is_absolute()) =>
         {
             return open_fifo(call, &file.link(), named, flags, mode);
         }

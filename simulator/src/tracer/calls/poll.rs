@@ -192,7 +192,7 @@ pub fn ppoll(
     wait_and_update_timeout(call, &polled(call, list, count)?, timeout, mask)
 }
 
-/// Reads the three `fd_set`s.
+/// Reads the three `fd_set`s: for input, for output, and for urgent data.
 fn selected(
     call: &Call<'_>,
     count: i32,
@@ -213,31 +213,22 @@ fn selected(
 pub fn select(
     call: &mut Call<'_>,
     count: i32,
-    input: Address,
-    output: Address,
-    urgent: Address,
+    sets: [Address; 3],
     timeout: Pointer<timeval>,
 ) -> Outcome {
-    wait_and_update_timeout(
-        call,
-        &selected(call, count, [input, output, urgent])?,
-        timeout,
-        Mask::new(0),
-    )
+    wait_and_update_timeout(call, &selected(call, count, sets)?, timeout, Mask::new(0))
 }
 
 /// `mask_at` points to the address of the mask.
 pub fn pselect(
     call: &mut Call<'_>,
     count: i32,
-    input: Address,
-    output: Address,
-    urgent: Address,
+    sets: [Address; 3],
     timeout: Pointer<timespec>,
     mask_at: Pointer<Address>,
 ) -> Outcome {
     let mask = Mask::new(if mask_at.is_null() { 0 } else { call.memory.get(mask_at)? });
-    wait_and_update_timeout(call, &selected(call, count, [input, output, urgent])?, timeout, mask)
+    wait_and_update_timeout(call, &selected(call, count, sets)?, timeout, mask)
 }
 
 /// Emulates a call that takes its timeout from memory, and writes the remaining time back.

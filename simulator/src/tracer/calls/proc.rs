@@ -243,7 +243,7 @@ fn hexadecimal(address: SocketAddr) -> String {
         SocketAddr::V6(address) => address.ip().octets().to_vec(),
     };
     let words = bytes.as_chunks().0.iter().map(|word| format!("{:08X}", u32::from_le_bytes(*word)));
-    format!("{}:{:04X}", String::from_iter(words), address.port())
+    format!("{}:{:04X}", words.collect::<String>(), address.port())
 }
 
 fn of_process(

@@ -119,11 +119,12 @@ pub fn waitid(
 fn take_stopped_child(call: &mut Call<'_>, wanted: i32) -> Option<i32> {
     let own_group = Stat::read(call.tid)?.group;
     let is_wanted = |pid: i32| {
-        Stat::read(pid).is_some_and(|it| {
-            it.parent == call.process
-                && ([-1, pid, -it.group].contains(&wanted)
-                    || (wanted == 0 && it.group == own_group))
-        })
+        let Some(stat) = Stat::read(pid) else { return false };
+        if stat.parent != call.process {
+            return false;
+        }
+        let is_wanted_as_own_group = wanted == 0 && stat.group == own_group;
+        [-1, pid, -stat.group].contains(&wanted) || is_wanted_as_own_group
     };
     let child = call.world.unreported_stops.iter().copied().find(|&pid| is_wanted(pid))?;
     call.world.unreported_stops.take(&child)

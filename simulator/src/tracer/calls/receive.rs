@@ -28,20 +28,13 @@ type Name = Option<(Address, Pointer<u32>)>;
 pub fn recvfrom(
     call: &mut Call<'_>,
     fd: Fd,
-    buffer: Address,
-    length: u64,
+    buffer: Buffer,
     flags: i32,
     name: Address,
     name_length: Pointer<u32>,
 ) -> Outcome {
     let descriptor = call.descriptor(fd)?;
-    receive(
-        call,
-        descriptor,
-        flags,
-        &[Buffer { address: buffer, length }],
-        (name != 0).then_some((name, name_length)),
-    )
+    receive(call, descriptor, flags, &[buffer], (name != 0).then_some((name, name_length)))
 }
 
 pub fn recvmsg(call: &mut Call<'_>, fd: Fd, pointer: Pointer<msghdr>, flags: i32) -> Outcome {
@@ -138,6 +131,29 @@ fn sender(call: &Call<'_>, descriptor: &Descriptor) -> Result<Option<Vec<u8>>, E
     })
 }
 
+/// Returns whether a blocking call with `MSG_WAITALL` has only a part of the bytes that it wants.
+fn must_wait_for_rest(
+    call: &Call<'_>,
+    descriptor: &Descriptor,
+    flags: i32,
+    buffers: &[Buffer],
+) -> Result<bool, Failure> {
+    let waits_for_all = flags & (libc::MSG_WAITALL | libc::MSG_DONTWAIT) == libc::MSG_WAITALL
+        && socket_type(&descriptor.file)? == SocketType::STREAM
+        && descriptor.is_blocking()?;
+    if !waits_for_all {
+        return Ok(false);
+    }
+    let has_part = !call.pending.bytes.is_empty()
+        || (1..total_length(buffers)).contains(&ioctl_fionread(&descriptor.file)?);
+    if !has_part {
+        return Ok(false);
+    }
+    // Nothing more will arrive once the peer has shut down its side.
+    let peeks_at_end = flags & libc::MSG_PEEK != 0 && descriptor.is_ready(PollFlags::RDHUP)?;
+    Ok(!peeks_at_end)
+}
+
 fn receive(
     call: &mut Call<'_>,
     descriptor: Descriptor,
@@ -152,13 +168,7 @@ fn receive(
     if flags & libc::MSG_OOB != 0 {
         return Err(Errno::INVAL.into());
     }
-    if flags & (libc::MSG_WAITALL | libc::MSG_DONTWAIT) == libc::MSG_WAITALL
-        && socket_type(&descriptor.file)? == SocketType::STREAM
-        && descriptor.is_blocking()?
-        && (!call.pending.bytes.is_empty()
-            || (1..total_length(buffers)).contains(&ioctl_fionread(&descriptor.file)?))
-        && !(flags & libc::MSG_PEEK != 0 && descriptor.is_ready(PollFlags::RDHUP)?)
-    {
+    if must_wait_for_rest(call, &descriptor, flags, buffers)? {
         if flags & libc::MSG_PEEK != 0 {
             return call.retry();
         }

@@ -49,7 +49,7 @@ fn carry_out(call: &mut Call<'_>, request: Request) -> Result<Value, Errno> {
             return Ok(world
                 .machines
                 .iter()
-                .map(|(address, it)| (address.to_string(), it.changes))
+                .map(|(address, machine)| (address.to_string(), machine.changes))
                 .collect());
         }
         Request::BytesTo(address) => {
@@ -98,7 +98,7 @@ fn carry_out(call: &mut Call<'_>, request: Request) -> Result<Value, Errno> {
                 .missing
                 .iter()
                 .take(MAX_MISSING)
-                .map(|it| format!("{it:.100}"))
+                .map(|feature| format!("{feature:.100}"))
                 .collect());
         }
         Request::ExitOf(process) => {

@@ -89,7 +89,8 @@ fn take_signal(call: &mut Call<'_>, mask: u64) -> Result<Vec<u8>, Failure> {
 /// Updates the readiness of the signalfds of each process whose pending signals have changed.
 pub fn announce_signals(world: &mut World) {
     while let Some(process) = world.newly_signalled.pop_first() {
-        let Some(files) = world.processes.get(&process).map(|it| it.signal_files.clone()) else {
+        let Some(files) = world.processes.get(&process).map(|owner| owner.signal_files.clone())
+        else {
             continue;
         };
         for (descriptor, mask) in files {

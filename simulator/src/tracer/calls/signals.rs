@@ -17,7 +17,7 @@ use crate::tracer::world::Stat;
 pub fn kill(call: &mut Call<'_>, pid: Tid, signal: i32) -> Outcome {
     let all = call.world.processes.keys().copied();
     let in_group = |group| {
-        all.clone().filter(|&pid| Stat::read(pid).is_some_and(|it| it.group == group)).collect()
+        all.clone().filter(|&pid| Stat::read(pid).is_some_and(|stat| stat.group == group)).collect()
     };
     let processes: Vec<Tid> = match pid {
         -1 => all.clone().filter(|&pid| pid != call.process).collect(),

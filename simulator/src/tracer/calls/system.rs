@@ -80,7 +80,7 @@ pub fn prlimit(
         call.world
             .threads
             .values()
-            .any(|it| matches!(it.state, State::Vforked(child) if child == call.tid))
+            .any(|thread| matches!(thread.state, State::Vforked(child) if child == call.tid))
     };
     if !limits_itself || !layout.is_gap_mapped || has_memory_of_parent() {
         return Ok(Disposition::Pass);
@@ -195,13 +195,13 @@ pub fn semtimedop(
         return Err(Errno::TOOBIG.into());
     }
     let original = call.memory.get_all(operations, count)?;
-    let not_waiting = original
-        .iter()
-        .map(|it| sembuf { sem_flg: it.sem_flg | NO_WAIT, ..*it }.as_bytes().to_vec());
+    let not_waiting = original.iter().map(|operation| {
+        sembuf { sem_flg: operation.sem_flg | NO_WAIT, ..*operation }.as_bytes().to_vec()
+    });
     call.memory.write(call.scratch(), &not_waiting.flatten().collect::<Vec<_>>())?;
     let result = call.execute_as(libc::SYS_semop, &[id as u64, call.scratch(), count.into()])?;
     if !is_error(result, Errno::AGAIN)
-        || original.iter().any(|it| it.sem_flg & NO_WAIT != 0)
+        || original.iter().any(|operation| operation.sem_flg & NO_WAIT != 0)
         || call.has_timed_out()
     {
         return Ok(Disposition::Return(result));

@@ -36,8 +36,9 @@ pub fn treatment(call: Sysno) -> Treatment {
     use Treatment::{Deterministic, Emulated, Fails};
     match call {
         // Memory.
-        brk | mmap | munmap | mprotect | mremap | madvise | msync | mlock | mlock2 | munlock | mlockall | munlockall
-        | memfd_create | membarrier | shmget | shmat | shmdt | semget => Deterministic,
+        brk | mmap | munmap | mprotect | mremap | madvise | msync | mlock | mlock2 | munlock
+        | mlockall | munlockall | memfd_create | membarrier | shmget | shmat | shmdt
+        | semget => Deterministic,
         shmctl => emulated!(system::shmctl),
         semctl => emulated!(system::semctl),
         semop => emulated!(system::semop),
@@ -45,11 +46,11 @@ pub fn treatment(call: Sysno) -> Treatment {
         mincore => emulated!(system::mincore),
 
         // Files.
-        close | close_range | dup | dup2 | dup3 | lseek | access | faccessat | faccessat2 | getcwd | chdir
-        | fchdir | lchown | umask | fadvise64 | readahead | sync_file_range | getxattr | lgetxattr | fgetxattr
-        | lsetxattr | listxattr | llistxattr | flistxattr | lremovexattr | pipe | pipe2 | eventfd | eventfd2
-        | inotify_init | inotify_init1 | inotify_add_watch | inotify_rm_watch | epoll_create | epoll_create1
-        | epoll_ctl => Deterministic,
+        close | close_range | dup | dup2 | dup3 | lseek | access | faccessat | faccessat2 | getcwd
+        | chdir | fchdir | lchown | umask | fadvise64 | readahead | sync_file_range | getxattr
+        | lgetxattr | fgetxattr | lsetxattr | listxattr | llistxattr | flistxattr | lremovexattr
+        | pipe | pipe2 | eventfd | eventfd2 | inotify_init | inotify_init1 | inotify_add_watch
+        | inotify_rm_watch | epoll_create | epoll_create1 | epoll_ctl => Deterministic,
         // `openat2` is not intercepted. A file that it creates gets its timestamp when first seen,
         // and blocking on a FIFO ends the run.
         openat2 => Deterministic,
@@ -155,7 +156,8 @@ pub fn treatment(call: Sysno) -> Treatment {
 
         // Signals.
         rt_sigaction => emulated!(signals::sigaction),
-        rt_sigprocmask | rt_sigreturn | rt_sigpending | sigaltstack | restart_syscall => Deterministic,
+        rt_sigprocmask | rt_sigreturn | rt_sigpending | sigaltstack
+        | restart_syscall => Deterministic,
         kill | rt_sigqueueinfo => emulated!(signals::kill),
         tkill => emulated!(signals::tkill),
         tgkill | rt_tgsigqueueinfo => emulated!(signals::tgkill),
@@ -167,10 +169,11 @@ pub fn treatment(call: Sysno) -> Treatment {
         rt_sigtimedwait => emulated!(signals::sigtimedwait),
 
         // Processes. The tracer sees new threads and programs as ptrace events.
-        fork | vfork | execve | execveat | set_tid_address | set_robust_list | get_robust_list | arch_prctl
-        | getpid | getppid | gettid | getpgid | getpgrp | setpgid | pidfd_open | getuid | geteuid
-        | getgid | getegid | getresuid | getresgid | getgroups | setuid | setgid | setreuid | setregid | setresuid
-        | setresgid | setfsuid | setfsgid | setgroups | capget | capset | getrlimit | sethostname | mount | umount2 | chroot | pivot_root => Deterministic,
+        fork | vfork | execve | execveat | set_tid_address | set_robust_list | get_robust_list
+        | arch_prctl | getpid | getppid | gettid | getpgid | getpgrp | setpgid | pidfd_open | getuid
+        | geteuid | getgid | getegid | getresuid | getresgid | getgroups | setuid | setgid
+        | setreuid | setregid | setresuid | setresgid | setfsuid | setfsgid | setgroups | capget
+        | capset | getrlimit | sethostname | mount | umount2 | chroot | pivot_root => Deterministic,
         clone | unshare => emulated!(processes::clone),
         setrlimit => emulated!(system::setrlimit),
         prlimit64 => emulated!(system::prlimit),
@@ -195,12 +198,13 @@ pub fn treatment(call: Sysno) -> Treatment {
         sched_get_priority_max | sched_get_priority_min => Deterministic,
 
         // Harmless: they only make some orders of threads more likely than others.
-        sched_setaffinity | sched_setparam | sched_setscheduler | sched_getscheduler | setpriority | ioprio_set
-        | ioprio_get => Emulated(|_| Ok(Disposition::Return(0))),
+        sched_setaffinity | sched_setparam | sched_setscheduler | sched_getscheduler | setpriority
+        | ioprio_set | ioprio_get => Emulated(|_| Ok(Disposition::Return(0))),
         // Harmless: libraries ask whether these exist, and get the same effect from an older call,
         // or lose only speed.
-        clone3 | rseq | fchmodat2 | get_mempolicy | set_mempolicy | mbind | sched_getattr | sched_setattr | pkey_alloc
-        | map_shadow_stack | mseal => Emulated(|_| Err(Errno::NOSYS.into())),
+        clone3 | rseq | fchmodat2 | get_mempolicy | set_mempolicy | mbind | sched_getattr
+        | sched_setattr | pkey_alloc | map_shadow_stack
+        | mseal => Emulated(|_| Err(Errno::NOSYS.into())),
 
         _ => Fails(Errno::NOSYS),
     }

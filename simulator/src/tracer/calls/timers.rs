@@ -278,7 +278,10 @@ fn find_timerfd(
         let entries =
             std::fs::read_dir(format!("/proc/{process}/fd")).into_iter().flatten().flatten();
         let is_timer = |entry: &std::fs::DirEntry| {
-            entry.path().read_link().is_ok_and(|it| it.as_os_str() == "anon_inode:[timerfd]")
+            entry
+                .path()
+                .read_link()
+                .is_ok_and(|target| target.as_os_str() == "anon_inode:[timerfd]")
         };
         entries
             .filter(is_timer)

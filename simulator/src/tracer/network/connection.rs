@@ -358,7 +358,8 @@ impl Connection {
             end.outgoing.push_front((now_ns + RETRY_NS, rest));
         }
         // A full receiver still acknowledges, but only progress resets `TCP_USER_TIMEOUT`.
-        if is_answered && !end.is_connecting() && (is_delivered || end.timeouts.user_ns.is_none()) {
+        let resets_timeout = is_delivered || end.timeouts.user_ns.is_none();
+        if is_answered && !end.is_connecting() && resets_timeout {
             end.timeouts.note_answer(now_ns, !end.outgoing.is_empty());
         }
         is_delivered

@@ -233,11 +233,12 @@ impl Network {
         let reuses_address = is_shared || socket.has(libc::SOL_SOCKET, libc::SO_REUSEADDR);
         let holds_port = |entry: &Entry| {
             let end = &entry.connection.ends[SERVER];
-            entry.machines[SERVER] == machine
-                && end.address.port() == address.port()
-                && (ip.is_unspecified() || *end.address.ip() == ip)
-                && end.holds_port(now_ns)
-                && !(reuses_address && end.reuses_address)
+            if entry.machines[SERVER] != machine || end.address.port() != address.port() {
+                return false;
+            }
+            let addresses_overlap = ip.is_unspecified() || *end.address.ip() == ip;
+            let both_reuse = reuses_address && end.reuses_address;
+            addresses_overlap && end.holds_port(now_ns) && !both_reuse
         };
         if socket.protocol == Protocol::Tcp
             && address.port() != 0

@@ -174,15 +174,17 @@ impl Module {
             Some(table) => of_go(table.data().ok()?, start_of_go(&file))?,
             None => file.symbols().filter_map(|symbol| of_symbol(&symbol)).collect(),
         };
-        functions.retain(|it| text.contains(&it.address) && it.bytes <= text.end - it.address);
-        functions.sort_by_key(|it| it.address);
+        functions.retain(|function| {
+            text.contains(&function.address) && function.bytes <= text.end - function.address
+        });
+        functions.sort_by_key(|function| function.address);
         functions.dedup_by(|later, earlier| later.address < earlier.address + earlier.bytes);
-        functions.iter_mut().for_each(|it| it.address -= text.start);
+        functions.iter_mut().for_each(|function| function.address -= text.start);
         let coverage = if file.symbol_by_name("Builtins_JSEntry").is_some() {
             Coverage::Nothing
         } else if file
             .symbol_by_name("_PyEval_EvalFrameDefault")
-            .is_some_and(|it| it.is_definition())
+            .is_some_and(|symbol| symbol.is_definition())
         {
             Coverage::OnlyLibraries
         } else {
@@ -207,7 +209,9 @@ impl Module {
             return false;
         }
         code.functions.extend(
-            self.functions.iter().map(|it| Function { address: start + it.address, ..*it }),
+            self.functions
+                .iter()
+                .map(|function| Function { address: start + function.address, ..*function }),
         );
         code.excerpts.push((start + self.bytes / 2, self.excerpt.clone()));
         true

@@ -13,21 +13,24 @@ pub fn that_may_race(code: &[u8], start: Address) -> Vec<Address> {
     let all: Vec<_> = Decoder::with_ip(64, code, start, DecoderOptions::NONE).into_iter().collect();
     let inside = start + 1..start + code.len() as u64;
     let is_suspect = |instruction: &Instruction| {
+        let addresses_own_code = instruction.is_ip_rel_memory_operand()
+            && inside.contains(&instruction.ip_rel_memory_address());
         let target = instruction.near_branch_target();
-        instruction.is_invalid()
-            || instruction.is_ip_rel_memory_operand()
-                && inside.contains(&instruction.ip_rel_memory_address())
-            || inside.contains(&target)
-                && all.binary_search_by_key(&target, Instruction::ip).is_err()
+        let jumps_into_instruction =
+            inside.contains(&target) && all.binary_search_by_key(&target, Instruction::ip).is_err();
+        instruction.is_invalid() || addresses_own_code || jumps_into_instruction
     };
     if all.iter().any(is_suspect) {
         return Vec::new();
     }
-    let has_frame_pointer = all.iter().any(|it| {
-        (it.mnemonic(), it.op0_register(), it.op1_register())
+    let has_frame_pointer = all.iter().any(|instruction| {
+        (instruction.mnemonic(), instruction.op0_register(), instruction.op1_register())
             == (Mnemonic::Mov, Register::RBP, Register::RSP)
     });
-    all.iter().filter(|it| may_race(it, has_frame_pointer)).map(Instruction::ip).collect()
+    all.iter()
+        .filter(|instruction| may_race(instruction, has_frame_pointer))
+        .map(Instruction::ip)
+        .collect()
 }
 
 /// Returns whether `code` begins with an atomic store, or a store to a global variable. Such
@@ -84,9 +87,9 @@ pub fn is_prologue(start: &[u8]) -> bool {
 
 fn may_race(instruction: &Instruction, has_frame_pointer: bool) -> bool {
     let base = instruction.memory_base();
-    let is_private = base == Register::RSP
-        || base == Register::RBP && has_frame_pointer
-        || instruction.segment_prefix() == Register::FS;
+    let is_on_stack = base == Register::RSP || (base == Register::RBP && has_frame_pointer);
+    let is_thread_local = instruction.segment_prefix() == Register::FS;
+    let is_private = is_on_stack || is_thread_local;
     let accesses_memory = instruction.op_kinds().any(|kind| kind == OpKind::Memory)
         && !matches!(instruction.mnemonic(), Mnemonic::Lea | Mnemonic::Nop);
     // Calls and returns surround locking, `close`, thread creation and exits.

@@ -138,7 +138,10 @@ impl RacePoints {
     pub fn may_be_copy(tid: Tid, address: Address) -> bool {
         let has_address = |line: &str| {
             let mut bounds = line.split(['-', ' ']).map(|digits| u64::from_str_radix(digits, 16));
-            matches!((bounds.next(), bounds.next()), (Some(Ok(start)), Some(Ok(end))) if (start..end).contains(&address))
+            let (Some(Ok(start)), Some(Ok(end))) = (bounds.next(), bounds.next()) else {
+                return false;
+            };
+            (start..end).contains(&address)
         };
         let maps = std::fs::read_to_string(format!("/proc/{tid}/maps")).unwrap_or_default();
         maps.lines()

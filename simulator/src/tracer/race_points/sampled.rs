@@ -127,7 +127,8 @@ impl SampledPoints {
     /// Records a hit, and returns whether the thread may stall. The first hit in a function only
     /// marks it as reached.
     pub fn hit(&mut self, address: Address) -> bool {
-        let function = self.code.functions.partition_point(|it| it.address <= address) - 1;
+        let function =
+            self.code.functions.partition_point(|function| function.address <= address) - 1;
         let is_new = self.reached.insert(function);
         if is_new {
             let start = self.ends.last().map_or(0, |(end, _)| *end);

@@ -52,8 +52,8 @@ mod tests {
                 is_binary,
             });
         }
-        let lengths =
-            [1, 2, MAX_EFFECTS + 1].map(|position| effects.get_mut(position).map(|it| it.length));
+        let lengths = [1, 2, MAX_EFFECTS + 1]
+            .map(|position| effects.get_mut(position).map(|effect| effect.length));
         assert_eq!(lengths, [None, Some(2), Some(MAX_EFFECTS + 1)]);
     }
 }

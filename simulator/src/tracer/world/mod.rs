@@ -510,8 +510,8 @@ impl World {
 
     /// Lets the parent of a child of vfork(2) go on.
     pub fn release_parent(&mut self, child: Tid) {
-        let waits = |(_, thread): &(&Tid, &Thread)| matches!(thread.state, State::Vforked(tid) if tid == child);
-        if let Some((&parent, _)) = self.threads.iter().find(waits) {
+        let waits = |thread: &Thread| matches!(thread.state, State::Vforked(tid) if tid == child);
+        if let Some((&parent, _)) = self.threads.iter().find(|(_, thread)| waits(thread)) {
             self.make_runnable(parent);
         }
     }

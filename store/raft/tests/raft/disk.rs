@@ -84,8 +84,9 @@ impl Disk {
 
     /// Returns whether a chunk of `snapshot` is still queued.
     pub fn is_receiving(&self, snapshot: &Snapshot) -> bool {
-        let is_part = |job: &SnapshotJob| matches!(job, SnapshotJob::Write { snapshot: of, .. } if of == snapshot);
-        self.jobs.iter().any(is_part)
+        self.jobs
+            .iter()
+            .any(|job| matches!(job, SnapshotJob::Write { snapshot: of, .. } if of == snapshot))
     }
 
     /// Syncs the oldest `count` batches, and returns the sequence number of the last one.

@@ -501,11 +501,15 @@ fn any_input() -> impl Strategy<Value = Input> {
         },
     );
     prop_oneof![
-        1 => prop_oneof![6 => 300..500_u64, 3 => 0..1000_u64, 1 => number()].prop_map(|now_ms| Input::Tick { now_ms }),
+        1 => prop_oneof![6 => 300..500_u64, 3 => 0..1000_u64, 1 => number()]
+            .prop_map(|now_ms| Input::Tick { now_ms }),
         6 => receive,
-        1 => any::<u64>().prop_map(|token| Input::Propose { token: Token(token), command: Bytes::new() }),
-        1 => (any::<u64>(), prop::sample::select(ReadMode::ALL)).prop_map(|(token, mode)| Input::Read { token: Token(token), mode }),
-        1 => (any::<u64>(), change()).prop_map(|(token, change)| Input::ChangeMembership { token: Token(token), change }),
+        1 => any::<u64>()
+            .prop_map(|token| Input::Propose { token: Token(token), command: Bytes::new() }),
+        1 => (any::<u64>(), prop::sample::select(ReadMode::ALL))
+            .prop_map(|(token, mode)| Input::Read { token: Token(token), mode }),
+        1 => (any::<u64>(), change())
+            .prop_map(|(token, change)| Input::ChangeMembership { token: Token(token), change }),
         1 => (any::<u64>(), proptest::option::of(0..5_u64)).prop_map(|(token, target)| {
             Input::TransferLeadership { token: Token(token), target: target.map(NodeId) }
         }),

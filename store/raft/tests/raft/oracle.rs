@@ -1,21 +1,30 @@
 //! The properties checked after every step of every node.
 //!
-//! | property | source | check |
-//! | --- | --- | --- |
-//! | election safety | paper, Figure 3, 5.2 | at most one node per term has the leader role or sends appends |
-//! | leader append-only | Figure 3, 5.3 | a leader writes no truncation |
-//! | log matching | Figure 3, 5.3 | in all logs ever written, entries with the same index and term have the same payload and preceding term |
-//! | leader completeness | Figure 3, 5.4 | a new leader has every entry committed in an earlier term |
-//! | state machine safety | Figure 3, 5.4.3 | all nodes commit the same entry at each index |
-//! | applied once, in order | Figure 2 | the entries delivered are consecutive |
-//! | commit never regresses | Figure 2 | the commit index never decreases until the node restarts |
-//! | committed by a quorum | 4.1, 4.3 of the thesis | a committed entry is durable on a quorum of the configuration that committed it |
-//! | durable before promised | Figure 2, 5.2 | votes, acknowledgements and terms sent are on the sender's disk |
-//! | restarts from its disk | thesis 5 | the log and the snapshots fit together after any compaction |
-//! | snapshots are kept | this crate | no needed snapshot is dropped, and compaction never passes the snapshot |
-//! | reads are current | thesis 6.4 | a read sees everything acknowledged or read before it began |
-//! | tokens end once, definite means never | this crate | each request completes once, and a definitely refused proposal is never committed |
-//! | nothing acknowledged is lost | — | after healing, every member's state machine has every acknowledged proposal |
+//! - **Election safety** (paper, Figure 3, 5.2): at most one node per term has the leader role or
+//!   sends appends.
+//! - **Leader append-only** (Figure 3, 5.3): a leader writes no truncation.
+//! - **Log matching** (Figure 3, 5.3): in all logs ever written, entries with the same index and
+//!   term have the same payload and preceding term.
+//! - **Leader completeness** (Figure 3, 5.4): a new leader has every entry committed in an earlier
+//!   term.
+//! - **State machine safety** (Figure 3, 5.4.3): all nodes commit the same entry at each index.
+//! - **Applied once, in order** (Figure 2): the entries delivered are consecutive.
+//! - **Commit never regresses** (Figure 2): the commit index never decreases until the node
+//!   restarts.
+//! - **Committed by a quorum** (4.1, 4.3 of the thesis): a committed entry is durable on a quorum
+//!   of the configuration that committed it.
+//! - **Durable before promised** (Figure 2, 5.2): votes, acknowledgements and terms sent are on the
+//!   sender's disk.
+//! - **Restarts from its disk** (thesis 5): the log and the snapshots fit together after any
+//!   compaction.
+//! - **Snapshots are kept** (this crate): no needed snapshot is dropped, and compaction never
+//!   passes the snapshot.
+//! - **Reads are current** (thesis 6.4): a read sees everything acknowledged or read before it
+//!   began.
+//! - **Tokens end once, definite means never** (this crate): each request completes once, and a
+//!   definitely refused proposal is never committed.
+//! - **Nothing acknowledged is lost**: after healing, every member's state machine has every
+//!   acknowledged proposal.
 //!
 //! An unknown outcome, after a crash or a loss of leadership, is never treated as a definite
 //! failure.
@@ -299,7 +308,8 @@ impl Oracle {
                 violated(Property::StateMachineSafety, what)?;
             }
             None => {
-                if matches!(&entry.payload, Payload::Membership(membership) if membership.is_joint())
+                if let Payload::Membership(membership) = &entry.payload
+                    && membership.is_joint()
                 {
                     self.count("joint configurations");
                 }

@@ -5,27 +5,35 @@
 //! diff before committing. An oracle violation fails the test, unless a defect is enabled, in which
 //! case it is part of the output.
 //!
-//! | verb | what it does |
-//! | --- | --- |
-//! | `cluster nodes=N` | creates a cluster of N nodes and starts them; its options are listed below |
-//! | `automatic` | turns automatic syncing (`disk=yes` or `disk=no`) and applying (`apply=…`) on or off |
-//! | `timeout node=N` | advances N's clock by two election timeouts |
-//! | `tick by=MS` | advances the clock of `node=`, or of all nodes |
-//! | `deliver`, `drop`, `duplicate` | acts on the first `count=` in-flight messages that match `from=`, `to=` and `kind=`; `latest` starts with the newest |
-//! | `settle` | delivers, syncs and applies until the cluster is quiescent; `quiet` leaves messages and writes out of the output |
-//! | `sync`, `apply` | syncs `count=` batches, or applies `count=` entries, on `node=` or on all nodes |
-//! | `change node=N` | an operator requests `add=ID`, `promote=ID`, `remove=ID`; `joint` takes lists: `promote=(…) remove=(…) demote=(…)` |
-//! | `snapshot` | `node=` takes a snapshot of what it has applied |
-//! | `work` | runs `count=` of the snapshot jobs queued at `node=` (storing a snapshot, reading or writing a chunk) |
-//! | `damage` | the next snapshot that `node=` receives arrives with a flipped bit |
-//! | `propose node=N command=TEXT`, `read node=N` | sends a client request to N |
-//! | `transfer node=N to=M` | transfers leadership to M |
-//! | `crash`, `start` | `node=` crashes and loses unsynced data, or starts from its disk with `applied=` entries already applied |
-//! | `wipe` | the disk of `node=`, which is down, is emptied |
-//! | `pause`, `resume` | pauses `node=`, or resumes it with its clock advanced by `by=` ms |
-//! | `partition a=(1,2) b=(3)` | drops all messages between the two sides; with `one-way`, only those from a to b |
-//! | `reconnect` | heals all partitions |
-//! | `status`, `logs`, `disks`, `members`, `network` | prints the state of `node=` or of all nodes |
+//! The verbs:
+//!
+//! - `cluster nodes=N`: creates a cluster of N nodes and starts them; its options are listed below.
+//! - `automatic`: turns automatic syncing (`disk=yes` or `disk=no`) and applying (`apply=…`) on or
+//!   off.
+//! - `timeout node=N`: advances N's clock by two election timeouts.
+//! - `tick by=MS`: advances the clock of `node=`, or of all nodes.
+//! - `deliver`, `drop`, `duplicate`: acts on the first `count=` in-flight messages that match
+//!   `from=`, `to=` and `kind=`; `latest` starts with the newest.
+//! - `settle`: delivers, syncs and applies until the cluster is quiescent; `quiet` leaves messages
+//!   and writes out of the output.
+//! - `sync`, `apply`: syncs `count=` batches, or applies `count=` entries, on `node=` or on all
+//!   nodes.
+//! - `change node=N`: an operator requests `add=ID`, `promote=ID`, `remove=ID`; `joint` takes
+//!   lists: `promote=(…) remove=(…) demote=(…)`.
+//! - `snapshot`: `node=` takes a snapshot of what it has applied.
+//! - `work`: runs `count=` of the snapshot jobs queued at `node=` (storing a snapshot, reading or
+//!   writing a chunk).
+//! - `damage`: the next snapshot that `node=` receives arrives with a flipped bit.
+//! - `propose node=N command=TEXT`, `read node=N`: sends a client request to N.
+//! - `transfer node=N to=M`: transfers leadership to M.
+//! - `crash`, `start`: `node=` crashes and loses unsynced data, or starts from its disk with
+//!   `applied=` entries already applied.
+//! - `wipe`: the disk of `node=`, which is down, is emptied.
+//! - `pause`, `resume`: pauses `node=`, or resumes it with its clock advanced by `by=` ms.
+//! - `partition a=(1,2) b=(3)`: drops all messages between the two sides; with `one-way`, only
+//!   those from a to b.
+//! - `reconnect`: heals all partitions.
+//! - `status`, `logs`, `disks`, `members`, `network`: prints the state of `node=` or of all nodes.
 //!
 //! `read` uses ReadIndex unless `mode=` is `log`, `follower`, `lease` or `local`. A read at a
 //! paused node models a node that is paused within a step, between its tick and the read.

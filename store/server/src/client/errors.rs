@@ -47,15 +47,19 @@ table! {
     Overloaded "overloaded" true "the node refuses before it appends anything"
     Superseded "superseded" true "another entry is committed at its index"
     LeadershipLost "leadership-lost" false "its entry may be committed by the next leader"
-    DeadlineExpired "deadline-expired" true "the node checks the deadline before it appends anything"
-    SessionExpired "session-expired" true "the state machine refuses an established write of a session it does not know"
-    SequencePassed "sequence-passed" true "the state machine refuses a write older than the session's latest"
+    DeadlineExpired "deadline-expired" true
+        "the node checks the deadline before it appends anything"
+    SessionExpired "session-expired" true
+        "the state machine refuses an established write of a session it does not know"
+    SequencePassed "sequence-passed" true
+        "the state machine refuses a write older than the session's latest"
     ShuttingDown "shutting-down" true "the node refuses before it appends anything"
     ShutDownWhileWaiting "shut-down-while-waiting" false "its entry is in the node's log"
     TooLarge "too-large" true "the node refuses before it appends anything"
     Malformed "malformed" true "an invalid request is never executed"
     Transferring "transferring" true "the node refuses before it appends anything"
-    NotYet "not-yet" true "the node refuses a membership change before it appends anything; a retry may succeed"
+    NotYet "not-yet" true
+        "the node refuses a membership change before it appends anything; a retry may succeed"
     LeaseOver "lease-over" true "the lease expired, which affects only reads"
     UnknownRefusal "unknown-refusal" false "a refusal that says nothing about the operation"
     CannotConnect "cannot-connect" true "nothing is sent without a connection"
@@ -65,7 +69,8 @@ table! {
     Status "status" false "a gRPC error says nothing about the operation"
     MismatchedReply "foreign-reply" false "the reply does not match the request"
     NotSent "not-sent" true "the deadline passed before anything was sent"
-    ReplyForgotten "reply-forgotten" false "the write was executed, but its result is no longer known"
+    ReplyForgotten "reply-forgotten" false
+        "the write was executed, but its result is no longer known"
     NoSpace "no-space" true "the leader refuses before it appends anything"
 }
 
@@ -78,7 +83,10 @@ impl fmt::Display for AttemptError {
 /// The failure of an operation.
 #[allow(missing_docs, reason = "the other fields are self-explanatory")]
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
-#[error("{error}: {detail} ({}, {attempts} attempts)", if *definite { "did not happen" } else { "may have happened" })]
+#[error(
+    "{error}: {detail} ({}, {attempts} attempts)",
+    if *definite { "did not happen" } else { "may have happened" }
+)]
 pub struct ClientError {
     /// True if the operation will never take effect; false if its outcome is unknown.
     pub definite: bool,

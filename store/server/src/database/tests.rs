@@ -28,7 +28,9 @@ proptest! {
         let disk: SharedDisk = Arc::new(Mutex::new(Box::new(SimulatedDisk::new())));
         let database = Database::create(&disk, "state", Defects::NONE).unwrap();
         let mut last = Writer::new(database).unwrap().commit(point(1), Ok).unwrap();
-        let (mut table, mut model, mut saving) = (Table::<1, _, u8>::default(), BTreeMap::new(), None);
+        let mut table = Table::<1, _, u8>::default();
+        let mut model = BTreeMap::new();
+        let mut saving = None;
         for (choice, key, start, end) in steps {
             if choice < 5 {
                 table.insert(&key, &choice);
@@ -47,7 +49,8 @@ proptest! {
             }
             let all = || model.clone().into_iter();
             prop_assert!(table.iter().eq(all()));
-            prop_assert!(table.range(&start, Some(&end)).eq(all().filter(|(key, _)| (&start..&end).contains(&key))));
+            let in_range = all().filter(|(key, _)| (&start..&end).contains(&key));
+            prop_assert!(table.range(&start, Some(&end)).eq(in_range));
             prop_assert_eq!(table.get(&start), model.get(&start).copied());
             let before = all().rfind(|(key, _)| key.0 == end.0 && key.1 <= end.1);
             prop_assert_eq!(table.last_up_to(&end), before.map(|(key, value)| (key.1, value)));

@@ -283,8 +283,8 @@ impl Keys {
             let previous = self.version(&key);
             reattach(
                 &key,
-                previous.as_ref().and_then(|it| it.record.lease),
-                value.as_ref().and_then(|it| it.lease),
+                previous.as_ref().and_then(|version| version.record.lease),
+                value.as_ref().and_then(|value| value.lease),
             );
             match value {
                 Some(value) => {
@@ -428,19 +428,22 @@ impl Keys {
     /// Asserts that the counters match the tables, and that no value is left over.
     pub(super) fn recount(&self) {
         let current: u64 =
-            self.current.iter().map(|(key, it)| version_bytes(&key, Some(&it))).sum();
+            self.current.iter().map(|(key, version)| version_bytes(&key, Some(&version))).sum();
         let past: u64 =
-            self.past.iter().map(|((key, _), it)| version_bytes(&key, it.as_ref())).sum();
+            self.past.iter().map(|((key, _), version)| version_bytes(&key, version.as_ref())).sum();
         let changes: u64 = self.changes.iter().map(|(_, keys)| changed_bytes(&keys)).sum();
         assert_eq!(
             (self.at.count, self.at.current_bytes, self.at.history_bytes),
             (self.current.iter().count(), current, past + changes)
         );
-        let versions =
-            self.current.iter().map(|(_, it)| it).chain(self.past.iter().filter_map(|(_, it)| it));
+        let versions = self
+            .current
+            .iter()
+            .map(|(_, version)| version)
+            .chain(self.past.iter().filter_map(|(_, version)| version));
         assert_eq!(
             self.values.iter().count(),
-            versions.filter(|it| it.value_bytes > MAX_INLINE_BYTES).count()
+            versions.filter(|version| version.value_bytes > MAX_INLINE_BYTES).count()
         );
     }
 }

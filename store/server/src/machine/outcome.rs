@@ -200,7 +200,13 @@ impl StepResult {
                 range.items.iter().map(|(key, record)| key.len() + record.size_bytes()).sum()
             }
             StepResult::NotSwapped { actual } => actual.as_ref().map_or(8, Bytes::len),
-            _ => 16,
+            StepResult::Put
+            | StepResult::Swapped
+            | StepResult::Deleted { .. }
+            | StepResult::Appended { .. }
+            | StepResult::Incremented { .. }
+            | StepResult::Problem(_)
+            | StepResult::DeletedRange { .. } => 16,
         }
     }
 }

@@ -239,7 +239,12 @@ impl<C: Cluster> Coordinator<'_, C> {
         };
         let Reply::Status(status) = reply else { return Err(error_of(reply)) };
         if is_expired {
-            info!(event = "lock_expired", txn = txn.0, primary = ?status, "resolving an expired lock");
+            info!(
+                event = "lock_expired",
+                txn = txn.0,
+                primary = ?status,
+                "resolving an expired lock"
+            );
         }
         let shard = self.settings.shard_of(&key);
         let is_primary = key == primary;

@@ -135,7 +135,7 @@ async fn run(
 
 /// Returns a random duration between half of `backoff` and all of it.
 fn with_jitter(backoff: Duration, random: u64) -> Duration {
-    let parts = u32::try_from(random % 1024).unwrap_or_default();
+    let parts = (random % 1024) as u32;
     backoff / 2 + backoff / 2 * parts / 1023
 }
 

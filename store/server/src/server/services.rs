@@ -117,10 +117,14 @@ impl Services {
                 next = feed.next() => match next? {
                     (_, Ok(batch)) if batch.revisions.is_empty() && reported.is_some() => continue,
                     (_, Ok(batch)) => batch,
-                    (_, Err(first)) => return sender.send(Ok(WatchReply::Compacted { first })).await.ok(),
+                    (_, Err(first)) => {
+                        return sender.send(Ok(WatchReply::Compacted { first })).await.ok();
+                    }
                 },
                 () = tokio::time::sleep(PROGRESS_INTERVAL) => match feed.through() {
-                    Some(through) if Some(through) > reported => ChangeBatch { revisions: Vec::new(), through },
+                    Some(through) if Some(through) > reported => {
+                        ChangeBatch { revisions: Vec::new(), through }
+                    }
                     Some(_) | None => continue,
                 },
                 () = sender.closed() => return None,

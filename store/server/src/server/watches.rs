@@ -153,7 +153,8 @@ mod tests {
             bounds in prop::collection::vec(("[ab]{0,3}", prop::option::of("[\0ab]{0,4}")), 0..20),
             key in "[ab]{0,4}",
         ) {
-            let (mut index, mut expected) = (Index::default(), BTreeSet::new());
+            let mut index = Index::default();
+            let mut expected = BTreeSet::new();
             let (alarm, mut alarms) = mpsc::unbounded_channel();
             for (id, (start, end)) in (0..).zip(bounds) {
                 let range = RangeQuery { start: start.into(), end: end.map(Bytes::from), limit: 0 };
@@ -164,7 +165,8 @@ mod tests {
             }
             index.wake(&BTreeSet::from([Bytes::from(key.clone())]), Revision(7));
             index.wake(&BTreeSet::from([Bytes::from(key.clone())]), Revision(8));
-            prop_assert_eq!(BTreeSet::from_iter(std::iter::from_fn(|| alarms.try_recv().ok())), expected);
+            let woken: BTreeSet<_> = std::iter::from_fn(|| alarms.try_recv().ok()).collect();
+            prop_assert_eq!(woken, expected);
         }
     }
 }

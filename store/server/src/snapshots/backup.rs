@@ -1,7 +1,7 @@
 //! The format of a backup, which `etcdctl snapshot save` fetches and `labrys-store restore` reads.
 //!
 //! ```text
-//! magic │ applied index u64 │ length u64 │ the stream of all rows │ zeros │ CRC32C of all before u32
+//! magic │ applied index u64 │ length u64 │ stream of all rows │ zeros │ CRC32C of all before u32
 //! ```
 //!
 //! Numbers are little-endian. The zeros make the size 32 more than a multiple of 512, without which

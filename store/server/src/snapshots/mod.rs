@@ -132,10 +132,12 @@ impl SnapshotStore {
                 end: 0,
             });
         }
-        let Some(mut receiving) =
-            self.receiving.take_if(|it| it.snapshot == *snapshot && it.end == offset)
+        let Some(mut receiving) = self
+            .receiving
+            .take_if(|partial| partial.snapshot == *snapshot && partial.end == offset)
         else {
-            return Ok(Received::Damaged); // Unreachable with a correct core. Triggers a full resend.
+            // Unreachable with a correct core. Triggers a full resend.
+            return Ok(Received::Damaged);
         };
         receiving.writer.import(data)?;
         receiving.end += data.len() as u64;

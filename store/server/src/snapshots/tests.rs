@@ -36,9 +36,10 @@ struct Node {
 impl Node {
     fn on(disk: &SimulatedDisk, defects: Defects) -> Result<Node, StorageError> {
         let store = open(disk, defects)?;
-        let machine = store
-            .newest()?
-            .map_or_else(|| Machine::new(MachineOptions::default(), defects), |(_, it)| it);
+        let machine = store.newest()?.map_or_else(
+            || Machine::new(MachineOptions::default(), defects),
+            |(_, machine)| machine,
+        );
         Ok(Node { disk: disk.clone(), store, machine })
     }
 

@@ -1,7 +1,7 @@
 //! One frame: a 20-byte header, then the payload in postcard.
 //!
 //! ```text
-//! magic u32 │ payload length u32 │ frame number u64 │ CRC32C u32 of the rest of the frame │ payload
+//! magic u32 │ payload length u32 │ frame number u64 │ CRC32C u32 of all other fields │ payload
 //! ```
 //!
 //! Numbers are little-endian. Frames are numbered consecutively from 1, across segments.

@@ -428,13 +428,18 @@ proptest! {
             let mut choice = choices.iter().cycle();
             disk.start_process();
             if loses_power {
-                disk.lose_power(&mut |limit| choice.next().map_or(0, |number| number % (limit + 1)));
+                disk.lose_power(&mut |limit| {
+                    choice.next().map_or(0, |number| number % (limit + 1))
+                });
             }
             opened = open(&disk);
             let found = (&opened.recovered.entries, opened.recovered.hard_state);
             let before = (&state.entries, state.hard_state);
             let after = (&with_unfinished.entries, with_unfinished.hard_state);
-            prop_assert!(found == before || found == after, "found {found:?}\nbefore {before:?}\nafter {after:?}");
+            prop_assert!(
+                found == before || found == after,
+                "found {found:?}\nbefore {before:?}\nafter {after:?}"
+            );
             state = opened.recovered.clone();
         }
     }

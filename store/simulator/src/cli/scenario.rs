@@ -43,8 +43,10 @@ fn list(json: bool) -> Outcome {
     let scenarios: Vec<Scenario> =
         SCENARIOS.iter().map(|(name, _)| Scenario::named(name)).collect::<Result<_, _>>()?;
     if json {
-        let listed =
-            |it: &Scenario| json!({ "name": it.name, "title": it.title, "defects": it.defect });
+        let listed = |scenario: &Scenario| {
+            let Scenario { name, title, defect, .. } = scenario;
+            json!({ "name": name, "title": title, "defects": defect })
+        };
         print_json(&scenarios.iter().map(listed).collect::<Vec<_>>())?;
         return Ok(0);
     }

@@ -185,9 +185,12 @@ fn run_series(options: &Options, first: Seed, arguments: &Arguments) -> Outcome 
         let checksums = checksums.into_inner().expect("nothing panics under the lock");
         let checksums = runs.iter().filter_map(|run| checksums.get(&run.seed));
         let checksum = checksums.fold(0, |all, one| crc32c::crc32c_append(all, &one.to_le_bytes()));
-        print_json(
-            &json!({ "validity": validity, "runs": runs.len(), "runs_not_valid": not_valid, "histories_crc32c": checksum }),
-        )?;
+        print_json(&json!({
+            "validity": validity,
+            "runs": runs.len(),
+            "runs_not_valid": not_valid,
+            "histories_crc32c": checksum,
+        }))?;
     }
     Ok(exit_code(validity))
 }

@@ -1,18 +1,19 @@
 //! Oracles: safety invariants that are checked after every step of every node.
 //!
-//! | property | file | example of a defect that violates it |
-//! | --- | --- | --- |
-//! | election safety | `elections` | `unclean-election` |
-//! | a lease excludes later leaders | `elections` | `leadership-transfer-keeps-serving` |
-//! | log matching | `logs` | `unclean-election` |
-//! | leader completeness | `leaders` | `election-no-log-check` |
-//! | state-machine safety | `states` | `nondeterministic-apply` |
-//! | the commit index never falls | `commits` | none (unit test only) |
-//! | a leader commits only current-term entries by counting replicas | `commits` | `commit-prior-term-by-count` |
-//! | state is durable before it is revealed | `durability` | `follower-acks-before-fsync` |
-//! | durable state survives a restart | `durability` | `hard-state-and-entries-not-atomic` |
-//! | no acknowledged write is lost | `acknowledgements` | `async-replication-ack` |
-//! | membership changes are safe | `members` | `membership-two-at-once` |
+//! Each property, with its file and an example of a defect that violates it:
+//!
+//! - Election safety (`elections`): `unclean-election`.
+//! - A lease excludes later leaders (`elections`): `leadership-transfer-keeps-serving`.
+//! - Log matching (`logs`): `unclean-election`.
+//! - Leader completeness (`leaders`): `election-no-log-check`.
+//! - State-machine safety (`states`): `nondeterministic-apply`.
+//! - The commit index never falls (`commits`): none (unit test only).
+//! - A leader commits only current-term entries by counting replicas (`commits`):
+//!   `commit-prior-term-by-count`.
+//! - State is durable before it is revealed (`durability`): `follower-acks-before-fsync`.
+//! - Durable state survives a restart (`durability`): `hard-state-and-entries-not-atomic`.
+//! - No acknowledged write is lost (`acknowledgements`): `async-replication-ack`.
+//! - Membership changes are safe (`members`): `membership-two-at-once`.
 //!
 //! Oracles see the nodes' internal state, which a real run cannot. A violation makes the run
 //! invalid immediately, even if no client has noticed. `checks = "black-box"` in a campaign turns

@@ -223,7 +223,7 @@ impl ScriptRunner {
             let what = match event.kind {
                 EventKind::Ok => format!("ok, {}", event.value),
                 EventKind::Fail => format!("refused{error}"),
-                _ => format!("unknown outcome{error}"),
+                EventKind::Info | EventKind::Invoke => format!("unknown outcome{error}"),
             };
             self.outcomes.insert(client, what);
         }
@@ -275,7 +275,7 @@ impl ScriptRunner {
         let until_ns = self.world.now_ns + OPERATION_WAIT_MS * MILLISECOND;
         let is_complete = move |runner: &ScriptRunner| runner.outcomes.contains_key(&client);
         if self.advance_until(until_ns, is_complete) {
-            return Ok(self.outcomes.get(&client).cloned().unwrap_or_default());
+            return Ok(self.outcomes[&client].clone());
         }
         Err(format!("c{} has no operation to wait for", client + 1))
     }

@@ -1,25 +1,28 @@
 //! The steps of a scenario script, and their parser.
 //!
-//! | step | effect |
-//! | --- | --- |
-//! | `start all` | starts every process |
-//! | `elect n2` | advances n2's clock past its election timeout, and waits for the result |
-//! | `timeout n2` | like `elect`, but does not wait for the result |
-//! | `client c1 at n1: write x 1` | c1, bound to n1, starts an operation (also `read x`, `cas x 1 2`) |
-//! | `wait for c1` | waits until c1's operation completes |
-//! | `cut n1 -> n2`, `cut off n1`, `cut n1 n2 \| n3` | drops messages on a link, from and to a node, or between two groups |
-//! | `heal` | ends all cuts, holds and slow disks, and cancels any pending `lose the reply` |
-//! | `hold n1 -> n2`, `deliver n1 -> n2` | holds back the messages on a link; releases them |
-//! | `pause n1`, `resume n1`, `kill n1`, `power-cut n1`, `restart n1` | process faults; a power cut loses unsynced writes |
-//! | `pause n1 in its next step` | pauses n1 after it next handles its inputs, but before it sends or writes anything as a result |
-//! | `slow-disk n1 500ms` | adds this latency to every sync |
-//! | `lose the reply to c1` | drops the next reply to c1 |
-//! | `clock n1 +5s`, `drift n1 -20%` | advances the clock; changes its rate |
-//! | `transfer n1 -> n2` | asks the leader n1 to transfer leadership to n2 |
-//! | `remove n5 at n1` | asks the leader n1 to remove n5 from the cluster |
-//! | `expect n1 to lead` | makes the run *unavailable* unless n1 is the leader |
-//! | `advance 100ms` | advances time |
-//! | `settle` | ends all faults, and waits until all nodes follow one leader and have applied its commits |
+//! - `start all`: starts every process.
+//! - `elect n2`: advances n2's clock past its election timeout, and waits for the result.
+//! - `timeout n2`: like `elect`, but does not wait for the result.
+//! - `client c1 at n1: write x 1`: c1, bound to n1, starts an operation (also `read x`,
+//!   `cas x 1 2`).
+//! - `wait for c1`: waits until c1's operation completes.
+//! - `cut n1 -> n2`, `cut off n1`, `cut n1 n2 | n3`: drops messages on a link, from and to a node,
+//!   or between two groups.
+//! - `heal`: ends all cuts, holds and slow disks, and cancels any pending `lose the reply`.
+//! - `hold n1 -> n2`, `deliver n1 -> n2`: holds back the messages on a link; releases them.
+//! - `pause n1`, `resume n1`, `kill n1`, `power-cut n1`, `restart n1`: process faults; a power cut
+//!   loses unsynced writes.
+//! - `pause n1 in its next step`: pauses n1 after it next handles its inputs, but before it sends
+//!   or writes anything as a result.
+//! - `slow-disk n1 500ms`: adds this latency to every sync.
+//! - `lose the reply to c1`: drops the next reply to c1.
+//! - `clock n1 +5s`, `drift n1 -20%`: advances the clock; changes its rate.
+//! - `transfer n1 -> n2`: asks the leader n1 to transfer leadership to n2.
+//! - `remove n5 at n1`: asks the leader n1 to remove n5 from the cluster.
+//! - `expect n1 to lead`: makes the run *unavailable* unless n1 is the leader.
+//! - `advance 100ms`: advances time.
+//! - `settle`: ends all faults, and waits until all nodes follow one leader and have applied its
+//!   commits.
 //!
 //! Nodes and clients are numbered from 1 in scripts, and from 0 in the code.
 

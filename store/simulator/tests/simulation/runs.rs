@@ -11,7 +11,9 @@ use labrys_store_simulator::{Ended, Simulated, run};
 
 use crate::{bytes, config};
 
-const ALL_FAULTS: &str = r#"nemesis = ["partition", "pause", "kill", "power-cut", "network", "clock", "disk", "membership"]"#;
+const ALL_FAULTS: &str = r#"nemesis = [
+    "partition", "pause", "kill", "power-cut", "network", "clock", "disk", "membership",
+]"#;
 
 /// Returns the number of seeds to run: `LABRYS_SIMULATION_SEEDS`, or `default`.
 fn seeds(default: u64) -> u64 {
@@ -107,12 +109,34 @@ fn with_a_short_log_partitioned_nodes_receive_snapshots() {
 #[test]
 fn faults_wait_for_their_triggers_and_skipped_faults_are_reported() {
     let plan = r#"
-        faults = [
-          { at-ms = 1000, duration-ms = 3000, kind = "partition", shape = "leader" },
-          { at-ms = 1000, duration-ms = 500, after = "new leader elected", kind = "pause", target = "leader" },
-          { at-ms = 0, duration-ms = 300, after = "fault 1 undone", kind = "kill", target = "one of followers" },
-          { at-ms = 0, duration-ms = 300, after = "1000000 operations completed", kind = "clock", target = "all", change = "freeze" },
-        ]"#;
+        [[faults]]
+        at-ms = 1000
+        duration-ms = 3000
+        kind = "partition"
+        shape = "leader"
+
+        [[faults]]
+        at-ms = 1000
+        duration-ms = 500
+        after = "new leader elected"
+        kind = "pause"
+        target = "leader"
+
+        [[faults]]
+        at-ms = 0
+        duration-ms = 300
+        after = "fault 1 undone"
+        kind = "kill"
+        target = "one of followers"
+
+        [[faults]]
+        at-ms = 0
+        duration-ms = 300
+        after = "1000000 operations completed"
+        kind = "clock"
+        target = "all"
+        change = "freeze"
+    "#;
     for seed in 0..5 {
         let simulated = simulate(plan, seed);
         let applied = |family: Family| {

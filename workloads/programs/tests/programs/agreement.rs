@@ -25,7 +25,12 @@ fn register(state: &mut Json, rng: &mut Rng) -> Json {
         0 => json!({"f": "write", "value": new}),
         1 if *state == old => json!({"f": "cas", "value": [old, new]}),
         1 => {
-            return json!({"f": "cas", "value": [old, new], "outcome": "fail", "error": "precondition-failed"});
+            return json!({
+                "f": "cas",
+                "value": [old, new],
+                "outcome": "fail",
+                "error": "precondition-failed",
+            });
         }
         _ => return json!({"f": "read", "result": state}),
     };

@@ -91,7 +91,10 @@ fn lists_and_objects_can_be_states_and_compare_by_content() {
         REGISTER.replace("op.result == state", "op.result == state == {'a': [1, [2]], 'b': 2**70}");
     let big = json!({"$integer": "1180591620717411303424"});
     let write = json!({"f": "write", "value": {"a": [1, [2]], "b": big}});
-    let read = json!({"f": "read", "result": {"$map": [["b", big], [{"$keyword": "a"}, {"$list": [1, [2]]}]]}});
+    let read = json!({
+        "f": "read",
+        "result": {"$map": [["b", big], [{"$keyword": "a"}, {"$list": [1, [2]]}]]},
+    });
     assert_eq!(python(&source, &history(&[write, read])).unwrap().validity, Validity::Valid);
 }
 

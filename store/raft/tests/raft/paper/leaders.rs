@@ -47,7 +47,10 @@ fn stale_rejection_changes_nothing() {
         solo.receive(2, 2, MessageBody::AppendReply { round: 1, outcome: Err(rejection) });
     assert_eq!(effects, []);
     let effects = solo.propose(1);
-    let streams = |body: &&MessageBody| matches!(body, MessageBody::Append { entries, .. } if entries.len() == 1);
+    let streams = |body: &&MessageBody| match body {
+        MessageBody::Append { entries, .. } => entries.len() == 1,
+        _ => false,
+    };
     assert_eq!(
         sent(&effects).into_iter().filter(streams).count(),
         1,

@@ -331,14 +331,17 @@ proptest! {
     /// one backoff. A write fails definitely only if every attempt failed definitely. Request ids
     /// are never reused.
     #[test]
-    fn every_operation_ends_once_and_in_time(replies in prop::collection::vec((0..26usize, 0..1500u64), 1..40)) {
+    fn every_operation_ends_once_and_in_time(
+        replies in prop::collection::vec((0..26usize, 0..1500u64), 1..40),
+    ) {
         let mut driver = Driver::new();
         let mut replies = replies.into_iter().cycle();
         let mut ids = std::collections::BTreeSet::new();
         for round in 0..5u64 {
             let begun_ms = driver.now_ms;
             let deadline_ms = begun_ms + 3000;
-            driver.logic.begin(begun_ms, if round % 2 == 0 { put() } else { get() }, deadline_ms, &mut driver.actions);
+            let request = if round % 2 == 0 { put() } else { get() };
+            driver.logic.begin(begun_ms, request, deadline_ms, &mut driver.actions);
             let mut in_doubt = false;
             let mut retried_writes = driver.logic.retried_writes();
             let result = 'operation: loop {
@@ -368,7 +371,9 @@ proptest! {
                         in_doubt |= !error.is_definite();
                         Reply::Failed { error: *error, detail: String::new() }
                     }
-                    None if kind % 3 == 0 => Reply::NotLeader { leader: None, address: Some(NODES[kind % 2].to_owned()) },
+                    None if kind % 3 == 0 => {
+                        Reply::NotLeader { leader: None, address: Some(NODES[kind % 2].to_owned()) }
+                    }
                     None => Reply::NotLeader { leader: None, address: None },
                 };
                 driver.deliver_reply(&attempt, reply);

@@ -106,7 +106,8 @@ pub(crate) fn operation() -> impl Strategy<Value = Operation> {
         4 => commit().prop_map(Operation::Commit),
         3 => (0..20u64).prop_map(|revision| Operation::Compact { revision: Revision(revision) }),
         2 => (1..50u64).prop_map(|ttl_ms| Operation::GrantLease { ttl_ms }),
-        1 => (lease(), 1..50u64).prop_map(|(lease, ttl_ms)| Operation::GrantLeaseAs { lease, ttl_ms }),
+        1 => (lease(), 1..50u64)
+            .prop_map(|(lease, ttl_ms)| Operation::GrantLeaseAs { lease, ttl_ms }),
         1 => lease().prop_map(|lease| Operation::RenewLease { lease }),
         1 => lease().prop_map(|lease| Operation::RevokeLease { lease }),
         2 => (key(), lease()).prop_map(|(name, lease)| Operation::AcquireLock { name, lease }),
@@ -261,7 +262,10 @@ proptest! {
     /// match the reference.
     #[test]
     fn machine_matches_the_reference_model(
-        events in prop::collection::vec((event(), 0..25u64, query(), 0..3usize, 1..300usize), 0..60),
+        events in prop::collection::vec(
+            (event(), 0..25u64, query(), 0..3usize, 1..300usize),
+            0..60,
+        ),
         watched in query(),
     ) {
         let mut driver = Driver::new(8, Defects::NONE);
@@ -274,8 +278,11 @@ proptest! {
             match (event, outcome) {
                 (Event::Operation(operation), Some(outcome)) => {
                     let expected = reference.apply(operation);
-                    let Outcome::Done(Written { revision, done, .. }) = &outcome else { panic!("{outcome:?}") };
-                    prop_assert!(is_same(done, &expected, &reference), "{:?}, not {:?}", done, expected);
+                    let Outcome::Done(Written { revision, done, .. }) = &outcome else {
+                        panic!("{outcome:?}")
+                    };
+                    let agrees = is_same(done, &expected, &reference);
+                    prop_assert!(agrees, "{:?}, not {:?}", done, expected);
                     prop_assert_eq!(revision.0, reference.revision());
                     last = Some(outcome);
                 }

@@ -101,22 +101,32 @@ proptest! {
         moves in moves(),
         count in 1..4usize,
     ) {
-        let mut driver =
-            with_sessions(|limits| *limits = SessionLimits { count, ttl_ms: 60, first_write_ms: 40 });
+        let mut driver = with_sessions(|limits| {
+            *limits = SessionLimits { count, ttl_ms: 60, first_write_ms: 40 };
+        });
         // Session, sequence, established, time of the first attempt, and whether the write was
         // executed.
-        let mut clients: Vec<(u128, u64, bool, u64, bool)> = (0..5).map(|id| (id, 0, false, 0, false)).collect();
-        let (mut next_session, mut expected) = (5, 0_i64);
+        let mut clients: Vec<(u128, u64, bool, u64, bool)> =
+            (0..5).map(|id| (id, 0, false, 0, false)).collect();
+        let mut next_session = 5;
+        let mut expected = 0_i64;
         for (client, action, receives_reply, elapsed_ms) in moves {
             driver.time_ms += elapsed_ms;
             let (session, sequence, established, sent_ms, is_counted) = &mut clients[client];
             match action {
                 Move::Renew => {
-                    (*session, *sequence, *established, *is_counted) = (next_session, 0, false, true);
+                    *session = next_session;
+                    *sequence = 0;
+                    *established = false;
+                    *is_counted = true;
                     next_session += 1;
                     continue;
                 }
-                Move::Next => (*sequence, *sent_ms, *is_counted) = (*sequence + 1, driver.time_ms, false),
+                Move::Next => {
+                    *sequence += 1;
+                    *sent_ms = driver.time_ms;
+                    *is_counted = false;
+                }
                 Move::Retry if *sequence == 0 || driver.time_ms - *sent_ms >= 40 => continue,
                 Move::Retry => {}
             }
@@ -133,7 +143,9 @@ proptest! {
                 Outcome::SessionExpired => prop_assert!(was_established),
                 other => prop_assert!(false, "{:?}", other),
             }
-            let value = driver.value("n").map_or(0, |value| std::str::from_utf8(&value).unwrap().parse().unwrap());
+            let value = driver
+                .value("n")
+                .map_or(0, |value| std::str::from_utf8(&value).unwrap().parse().unwrap());
             prop_assert_eq!(value, expected);
             prop_assert!(driver.machine.state.sessions.len() <= count);
         }

@@ -88,14 +88,20 @@ fn ranges_in_a_transaction_stop_at_the_result_limit() {
 proptest! {
     /// The incrementally tracked size equals the recomputed one, for any events and limit.
     #[test]
-    fn tracked_history_size_matches_a_recount(events in events(), max_history_bytes in 0..3_000u64) {
+    fn tracked_history_size_matches_a_recount(
+        events in events(),
+        max_history_bytes in 0..3_000u64,
+    ) {
         let mut driver = with(|options| options.max_history_bytes = max_history_bytes);
         for event in events {
             driver.event(event);
             driver.machine.state.keys.recount();
             // As in etcd, the latest revision can always be watched.
             let keys = &driver.machine.state.keys;
-            prop_assert!(keys.history_bytes() <= max_history_bytes || keys.changed_from(Revision(0)).count() == 1);
+            prop_assert!(
+                keys.history_bytes() <= max_history_bytes
+                    || keys.changed_from(Revision(0)).count() == 1
+            );
         }
     }
 }

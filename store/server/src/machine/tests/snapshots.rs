@@ -44,17 +44,30 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(100))]
 
     #[test]
-    fn a_restarted_machine_is_indistinguishable_from_one_without_a_disk(before in events(), after in events()) {
-        let (mut original, mut copy) = (Driver::new(8, Defects::NONE), Driver::new(8, Defects::NONE));
+    fn a_restarted_machine_is_indistinguishable_from_one_without_a_disk(
+        before in events(),
+        after in events(),
+    ) {
+        let mut original = Driver::new(8, Defects::NONE);
+        let mut copy = Driver::new(8, Defects::NONE);
         for events in [before, after] {
-            let (frozen, bytes) = (copy.machine.clone(), stream(&copy.machine));
+            let frozen = copy.machine.clone();
+            let bytes = stream(&copy.machine);
             for event in events {
-                let expected = if matches!(event, Event::Checkpoint) { None } else { original.event(event.clone()) };
+                let expected = if matches!(event, Event::Checkpoint) {
+                    None
+                } else {
+                    original.event(event.clone())
+                };
                 prop_assert_eq!(copy.event(event), expected);
             }
             copy.restart();
             prop_assert_eq!(&copy.machine.state, &original.machine.state);
-            prop_assert_eq!(stream(&copy.machine), stream(&original.machine), "equal digests and rows");
+            prop_assert_eq!(
+                stream(&copy.machine),
+                stream(&original.machine),
+                "equal digests and rows"
+            );
             prop_assert_eq!(stream(&frozen), bytes, "a copy is immutable");
         }
     }

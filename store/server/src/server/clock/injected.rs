@@ -302,7 +302,10 @@ mod tests {
 
         #[test]
         fn clock_never_runs_backwards(
-            steps in prop::collection::vec((0_u64..50, 0_u64..200_000, 0_u64..4, any::<u64>()), 1..24)
+            steps in prop::collection::vec(
+                (0_u64..50, 0_u64..200_000, 0_u64..4, any::<u64>()),
+                1..24,
+            )
         ) {
             let mut fixture = Fixture::new();
             let (mut machine_ms, mut last) = (0, Duration::ZERO);

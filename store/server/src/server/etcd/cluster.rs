@@ -46,7 +46,7 @@ impl Cluster for Etcd {
                 .of(id)
                 .and_then(|address| self.node.security.endpoint(&address).ok());
             let urls: Vec<_> = endpoint
-                .map(|it| it.uri().to_string().trim_end_matches('/').to_owned())
+                .map(|endpoint| endpoint.uri().to_string().trim_end_matches('/').to_owned())
                 .into_iter()
                 .collect();
             Member {

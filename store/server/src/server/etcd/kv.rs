@@ -131,7 +131,7 @@ impl Etcd {
         let operations = if succeeded { &request.success } else { &request.failure };
         let responses = operations
             .iter()
-            .map(|it| response_to(it, &mut results, header.clone()))
+            .map(|operation| response_to(operation, &mut results, header.clone()))
             .collect::<Result<_, _>>()?;
         Ok(TxnResponse { header: Some(header), succeeded, responses })
     }

@@ -70,10 +70,8 @@ impl Selection<'_> {
             && request.sort_target() == SortTarget::Key
             && request.sort_order() != SortOrder::Descend;
         let is_full = keeps_first && response.kvs.len() as i64 >= request.limit;
-        if is_full
-            || request.count_only
-            || (request.keys_only && request.sort_target() != SortTarget::Value)
-        {
+        let ignores_values = request.keys_only && request.sort_target() != SortTarget::Value;
+        if is_full || request.count_only || ignores_values {
             return Query::Keys { range, revision };
         }
         if keeps_first && response.count == 0 {

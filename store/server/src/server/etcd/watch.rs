@@ -75,7 +75,9 @@ impl Stream {
             tokio::select! {
                 request = requests.message(), if has_requests => match request? {
                     Some(WatchRequest { create: Some(watch), .. }) => self.create(watch).await?,
-                    Some(WatchRequest { cancel: Some(watch), .. }) => self.cancel(watch.watch_id, 0).await?,
+                    Some(WatchRequest { cancel: Some(watch), .. }) => {
+                        self.cancel(watch.watch_id, 0).await?
+                    }
                     Some(WatchRequest { progress: Some(_), .. }) => wants_progress = true,
                     Some(_) => return Err(errors::unsupported("this kind of request in a watch")),
                     None => has_requests = false,

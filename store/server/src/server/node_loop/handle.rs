@@ -115,9 +115,10 @@ impl NodeHandle {
     /// Waits until the node has known no leader for this long, or has stopped.
     pub async fn leaderless_for(&self, time: Duration) {
         let mut leadership = self.leadership.clone();
-        while leadership.wait_for(|it| it.leader.is_none()).await.is_ok() {
+        while leadership.wait_for(|state| state.leader.is_none()).await.is_ok() {
             if !matches!(
-                tokio::time::timeout(time, leadership.wait_for(|it| it.leader.is_some())).await,
+                tokio::time::timeout(time, leadership.wait_for(|state| state.leader.is_some()))
+                    .await,
                 Ok(Ok(_))
             ) {
                 return;

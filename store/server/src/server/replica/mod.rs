@@ -233,11 +233,11 @@ impl Replica {
     fn refuse_if_full(&self, operation: &Operation) -> Option<Reply> {
         let size = self.progress.data_bytes;
         let limit = self.max_data_bytes;
+        let exceeds_limit = size >= limit && operation.may_add_data();
+        let exceeds_twice_the_limit = size / 2 >= limit && operation.may_add_records();
         let reply = if self.backlog.is_full() {
             Reply::failed(AttemptError::Overloaded, "too many entries are waiting to be applied")
-        } else if (size >= limit && operation.may_add_data())
-            || (size / 2 >= limit && operation.may_add_records())
-        {
+        } else if exceeds_limit || exceeds_twice_the_limit {
             Reply::failed(
                 AttemptError::NoSpace,
                 format!(

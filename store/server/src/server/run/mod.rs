@@ -176,7 +176,16 @@ impl Server {
         };
         let serving = tokio::spawn(serving);
         let startup_ms = clock.elapsed().as_secs_f64() * 1000.0;
-        info!(event = "listening", node = id.0, address = %address, snapshot, entries, term, startup_ms, "serving");
+        info!(
+            event = "listening",
+            node = id.0,
+            address = %address,
+            snapshot,
+            entries,
+            term,
+            startup_ms,
+            "serving"
+        );
         let shutdown = Some(shutdown);
         Ok(Server {
             handle,

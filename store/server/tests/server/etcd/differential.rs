@@ -115,9 +115,9 @@ impl Transcript {
                 let request = self.draw(Requests::txn);
                 let mut reply = self.kv.txn(request).await?.into_inner();
                 for ResponseOp { range, put, delete_range } in &mut reply.responses {
-                    range.iter_mut().for_each(|it| it.header = None);
-                    put.iter_mut().for_each(|it| it.header = None);
-                    delete_range.iter_mut().for_each(|it| it.header = None);
+                    range.iter_mut().for_each(|response| response.header = None);
+                    put.iter_mut().for_each(|response| response.header = None);
+                    delete_range.iter_mut().for_each(|response| response.header = None);
                 }
                 self.note_reply(reply.header.take(), reply);
             }

@@ -187,7 +187,10 @@ fn get() -> ClientRequest {
 
 /// Returns whether `reply` reports a single-step write whose result is `expected`.
 fn has_result(reply: &Reply, expected: &StepResult) -> bool {
-    matches!(reply, Reply::Ok(Success::Written(Written { done: Done::Step(result), .. })) if result == expected)
+    matches!(
+        reply,
+        Reply::Ok(Success::Written(Written { done: Done::Step(result), .. })) if result == expected
+    )
 }
 
 fn value_of(reply: Reply) -> Option<Bytes> {

@@ -86,7 +86,8 @@ proptest! {
                 Event::Write => drop(cluster.write(Operation::put("x", "1"))),
             }
             if cluster.now_ms < requested_ms + TTL_MS {
-                prop_assert_eq!(cluster.holders(lease), 3, "at {} ms of {}", cluster.now_ms - requested_ms, TTL_MS);
+                let elapsed_ms = cluster.now_ms - requested_ms;
+                prop_assert_eq!(cluster.holders(lease), 3, "at {} ms of {}", elapsed_ms, TTL_MS);
             }
         }
         cluster.cut.clear();
