@@ -296,9 +296,13 @@ impl Host for FakeHost {
                     _ => {}
                 }
                 let listed = state.failpoints.iter().map(|(name, failpoint)| {
-                    serde_json::json!({ "name": name, "action": failpoint.action, "hits": failpoint.hits })
+                    serde_json::json!({
+                        "name": name,
+                        "action": failpoint.action,
+                        "hits": failpoint.hits,
+                    })
                 });
-                serde_json::Value::from_iter(listed).to_string()
+                listed.collect::<serde_json::Value>().to_string()
             }
             ("move-clock", ["here", words @ ..]) => {
                 let words: Vec<String> = words.iter().map(|word| (*word).to_owned()).collect();

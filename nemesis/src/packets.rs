@@ -350,8 +350,8 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let file = directory.path().join("orders.json");
         let no_queue = r#"{
-            "queue": 0, "delay_ms": 1, "growth_ms": 0, "reorder_permille": 0, "bandwidth_kbit": 0, "corrupt_queue": 0,
-            "seed": 1
+            "queue": 0, "delay_ms": 1, "growth_ms": 0, "reorder_permille": 0,
+            "bandwidth_kbit": 0, "corrupt_queue": 0, "seed": 1
         }"#;
         hold_packets(&file).unwrap();
         for content in ["{}", "[", no_queue] {

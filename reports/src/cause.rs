@@ -215,30 +215,43 @@ impl Cause {
 
     /// Renders the section of the page. `svg` comes from [`Cause::svg`].
     pub(crate) fn section(&self, svg: &str) -> Markup {
-        html! { section.plot #cause {
-            h2 { "Cause" }
-            p { (shortened(&self.violation, 400)) }
-            p.soft {
-                "From runs that replay "
-                @if let Some(path) = &self.report { a href=(encoded_path(path)) { "a simulated run with this violation" } } @else { "this run" }
-                " up to some time, and continue with another seed. The times are those of that run."
+        html! {
+            section.plot #cause {
+                h2 { "Cause" }
+                p { (shortened(&self.violation, 400)) }
+                p.soft {
+                    "From runs that replay "
+                    @if let Some(path) = &self.report {
+                        a href=(encoded_path(path)) { "a simulated run with this violation" }
+                    } @else {
+                        "this run"
+                    }
+                    " up to some time, and continue with another seed. The times are those of \
+                     that run."
+                }
+                @if !self.faults.is_empty() {
+                    div.scroll {
+                        table {
+                            thead { (head(&["fault", "interval", "conclusion", "evidence"])) }
+                            tbody {
+                                @for fault in &self.faults {
+                                    tr {
+                                        td { (shortened(&fault.what, 200)) }
+                                        td { (time(fault.from_ns)) " – " (time(fault.to_ns)) }
+                                        td { strong { (fault.conclusion()) } }
+                                        td { (fault.evidence()) }
+                                    }
+                                }
+                            }
+                        }
+                    }
+                }
+                @if let Some(assumption) = &self.assumption { p { (shortened(assumption, 400)) } }
+                p { (self.describe_moment()) }
+                @if self.moment().is_some() {
+                    figure { (PreEscaped(svg)) }
+                }
             }
-            @if !self.faults.is_empty() {
-                div.scroll { table {
-                    thead { (head(&["fault", "interval", "conclusion", "evidence"])) }
-                    tbody { @for fault in &self.faults { tr {
-                        td { (shortened(&fault.what, 200)) }
-                        td { (time(fault.from_ns)) " – " (time(fault.to_ns)) }
-                        td { strong { (fault.conclusion()) } }
-                        td { (fault.evidence()) }
-                    } } }
-                } }
-            }
-            @if let Some(assumption) = &self.assumption { p { (shortened(assumption, 400)) } }
-            p { (self.describe_moment()) }
-            @if self.moment().is_some() {
-                figure { (PreEscaped(svg)) }
-            }
-        } }
+        }
     }
 }

@@ -325,7 +325,12 @@ fn fault_row(facts: &Facts<'_>, fault: &Fault) -> Value {
         "error": shortened(&fault.errors.join("; "), 200),
         // Start and end of apply, then start and end of undo. If the fault was never undone, the
         // last two are the end of the history.
-        "times": [fault.apply_ns, fault.applied_ns.unwrap_or(fault.apply_ns), fault.undo_ns.unwrap_or(end), end],
+        "times": [
+            fault.apply_ns,
+            fault.applied_ns.unwrap_or(fault.apply_ns),
+            fault.undo_ns.unwrap_or(end),
+            end,
+        ],
         "open": fault.undone_ns.is_none(),
     })
 }

@@ -49,8 +49,13 @@ pub(crate) fn lines(facts: &Facts<'_>) -> Vec<String> {
 /// Returns a line for each distinct error that was excused. The rarest come first, since a wrong
 /// result is rarer than a lost connection.
 pub(crate) fn excused_errors(facts: &Facts<'_>) -> Vec<String> {
-    let mut errors: Vec<_> =
-        facts.inputs.verdict.coverage.iter().flat_map(|it| &it.excused_errors).collect();
+    let mut errors: Vec<_> = facts
+        .inputs
+        .verdict
+        .coverage
+        .iter()
+        .flat_map(|coverage| &coverage.excused_errors)
+        .collect();
     errors.sort_by_key(|error| error.count);
     errors
         .iter()

@@ -60,15 +60,28 @@ pub(crate) fn svg(
     let height = rows.last()?.end;
     let label = format!("{} of {}", anomaly.name, plural(rows.len() as u64, "transaction"));
     Some(html! {
-        svg.cycle viewBox=(format!("0 0 {WIDTH_PX} {height}")) width=(WIDTH_PX) height=(height) role="img" aria-label=(label) {
+        svg.cycle
+            viewBox=(format!("0 0 {WIDTH_PX} {height}"))
+            width=(WIDTH_PX)
+            height=(height)
+            role="img"
+            aria-label=(label)
+        {
             @for row in &rows {
-                rect.box x=(LEFT_PX) y=(px(row.top)) width=(RIGHT_PX - LEFT_PX) height=(px(row.bottom - row.top)) rx="4" {}
+                rect.box
+                    x=(LEFT_PX)
+                    y=(px(row.top))
+                    width=(RIGHT_PX - LEFT_PX)
+                    height=(px(row.bottom - row.top))
+                    rx="4" {}
             }
             @for number in 0..rows.len() { (edge(&rows, number)) }
             @for row in &rows {
                 text.name x=(LEFT_PX + MARGIN_PX) y=(px(row.top + LINE_PX)) { (row.name) }
                 (lines("what", &row.micro_ops, row.top + LINE_PX))
-                g class=(kind(row.dependency)) { (lines("reason", &row.reason, row.bottom + MARGIN_PX / 2.0)) }
+                g class=(kind(row.dependency)) {
+                    (lines("reason", &row.reason, row.bottom + MARGIN_PX / 2.0))
+                }
             }
         }
     })
@@ -103,7 +116,11 @@ fn edge(rows: &[Row<'_>], number: usize) -> Markup {
     html! {
         g class=(kind(dependency)) {
             @for (row, micro_op) in ends.iter().filter(|(_, micro_op)| micro_op.is_some()) {
-                rect.step x=(LEFT_PX) y=(px(row.y(*micro_op) - LINE_PX / 2.0)) width=(RIGHT_PX - LEFT_PX) height=(LINE_PX) {}
+                rect.step
+                    x=(LEFT_PX)
+                    y=(px(row.y(*micro_op) - LINE_PX / 2.0))
+                    width=(RIGHT_PX - LEFT_PX)
+                    height=(LINE_PX) {}
             }
             path d=(format!("M{side} {}H{track}V{}H{side}", px(from), px(to))) {}
             path.head d=(head((track, to), (side, to))) {}
@@ -141,7 +158,9 @@ fn rows(anomaly: &IsolationAnomaly, describe_node: impl Fn(u64) -> String) -> Ve
 fn lines(class: &str, lines: &[String], top: f64) -> Markup {
     html! {
         @for (number, line) in (1_u32..).zip(lines) {
-            text class=(class) x=(LEFT_PX + MARGIN_PX) y=(px(top + LINE_PX * f64::from(number))) { (line) }
+            text class=(class) x=(LEFT_PX + MARGIN_PX) y=(px(top + LINE_PX * f64::from(number))) {
+                (line)
+            }
         }
     }
 }

@@ -56,10 +56,10 @@ fn format_operation(operation: &Operation, name: &str, arrow: &str) -> String {
     }
     match operation.completion() {
         Completion::Ok { value, .. } => {
-            let is_read = text == name;
-            if (is_read && operation.f() == "read")
-                || (!value.is_nil() && *value != *operation.value())
-            {
+            // A plain read shows its result even if that is nil.
+            let is_plain_read = text == name && operation.f() == "read";
+            let has_new_result = !value.is_nil() && *value != *operation.value();
+            if is_plain_read || has_new_result {
                 text.push_str(&format!(" → {value}"));
             }
         }

@@ -240,7 +240,7 @@ impl<'a> Facts<'a> {
         let verdict = self.inputs.verdict;
         let worst = verdict.checks.iter().filter(|check| check.validity == verdict.validity);
         let explained =
-            leading_check(verdict).into_iter().chain(worst).find(|it| !it.reason.is_empty());
+            leading_check(verdict).into_iter().chain(worst).find(|check| !check.reason.is_empty());
         match (verdict.validity, explained) {
             (Validity::Valid, _) => {
                 let names: Vec<String> =

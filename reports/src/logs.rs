@@ -287,13 +287,13 @@ impl Anchors {
         let ends =
             facts.faults.iter().flat_map(|fault| [fault.apply_ns, fault.end_ns(facts.end_ns)]);
         let faults_ns: BTreeSet<i64> = ends.chain([0]).map(signed).collect();
-        let statements = facts.statements.iter().filter(|it| it.is_violation);
+        let statements = facts.statements.iter().filter(|statement| statement.is_violation);
         let proofs = facts
             .leading_statement()
-            .map(|it| &it.proof)
+            .map(|statement| &statement.proof)
             .into_iter()
-            .chain(facts.violations.iter().map(|it| &it.shown))
-            .chain(statements.map(|it| &it.proof));
+            .chain(facts.violations.iter().map(|violation| &violation.shown))
+            .chain(statements.map(|statement| &statement.proof));
         let violations_ns: BTreeSet<i64> =
             proofs.take(VIOLATIONS_LIMIT).map(|proof| signed(proof.at_ns)).collect();
         Anchors {
@@ -387,7 +387,10 @@ mod tests {
 
     #[test]
     fn lines_are_shown_as_text_without_their_timestamps() {
-        let line = r#"{"timestamp":"x","level":"INFO","message":"became leader","term":3,"target":"a::b"}"#;
+        let line = concat!(
+            r#"{"timestamp":"x","level":"INFO","message":"became leader","term":3,"#,
+            r#""target":"a::b"}"#
+        );
         assert_eq!(readable(line), "INFO became leader term=3");
         assert_eq!(readable("47:M 21 Nov 2026 03:33:57.250 * Ready"), "47:M * Ready");
     }

@@ -250,7 +250,7 @@ impl Nodes {
             if let Some(active) = active.find(|active| !is_down && active.contains(&exit.time_ns)) {
                 let to_ns = self
                     .next_success_ns(sources, position, exit.time_ns)
-                    .map_or(active.end, |it| it.min(active.end));
+                    .map_or(active.end, |success_ns| success_ns.min(active.end));
                 self.add(&name, State::Down, (exit.time_ns, to_ns), "down".to_owned());
             }
         }

@@ -221,8 +221,14 @@ impl Scene<'_> {
         let notes = self.notes(lanes_bottom + 26.0);
         let height = lanes_bottom + 26.0 + notes.1 + 34.0;
         let svg = html! {
-            svg.lt xmlns="http://www.w3.org/2000/svg" viewBox=(format!("0 0 {WIDTH_PX} {height:.0}"))
-                width=(WIDTH_PX) height=(format!("{height:.0}")) role="img" aria-label=(title) {
+            svg.lt
+                xmlns="http://www.w3.org/2000/svg"
+                viewBox=(format!("0 0 {WIDTH_PX} {height:.0}"))
+                width=(WIDTH_PX)
+                height=(format!("{height:.0}"))
+                role="img"
+                aria-label=(title)
+            {
                 title { (title) }
                 style { (PreEscaped(include_str!("assets/picture.css"))) }
                 (definitions())
@@ -301,15 +307,27 @@ impl Scene<'_> {
                 @let y = top + row as f64 * 22.0;
                 @let (x, end) = self.ends(fault);
                 @let missed = if fault.took_effect == Some(false) { " (no effect)" } else { "" };
-                text.lt-lane x=(px(GUTTER_PX - 10.0)) y=(px(y + 13.0)) { (shortened(&fault.kind, 14)) }
-                rect x=(px(x)) y=(px(y + 2.0)) width=(px(end - x)) height="16" rx="2"
+                text.lt-lane x=(px(GUTTER_PX - 10.0)) y=(px(y + 13.0)) {
+                    (shortened(&fault.kind, 14))
+                }
+                rect
+                    x=(px(x))
+                    y=(px(y + 2.0))
+                    width=(px(end - x))
+                    height="16"
+                    rx="2"
                     fill=(hex(shade(self.facts, fault)))
                     fill-opacity=(if missed.is_empty() { "0.85" } else { "0.3" }) {}
                 @let caption = format!("{}{missed}", shortened(&fault.what, 90));
                 @let inside = end - x > caption.chars().count() as f64 * CHARACTER_PX;
-                text class=(if inside { "lt-on-fault" } else { "lt-label lt-halo" })
+                text
+                    class=(if inside { "lt-on-fault" } else { "lt-label lt-halo" })
                     x=(px(if inside || x < WIDTH_PX / 2.0 { x + 6.0 } else { x - 6.0 }))
-                    text-anchor=(if inside || x < WIDTH_PX / 2.0 { "start" } else { "end" }) y=(px(y + 14.0)) { (caption) }
+                    text-anchor=(if inside || x < WIDTH_PX / 2.0 { "start" } else { "end" })
+                    y=(px(y + 14.0))
+                {
+                    (caption)
+                }
             }
         }
     }
@@ -333,7 +351,9 @@ impl Scene<'_> {
                 }
                 @let term = seen.term.map_or_else(String::new, |term| format!(" · term {term}"));
                 @let node = format!("{earlier}{}", shortened(&seen.node, 16));
-                @let room = shown.get(number + 1).map_or(f64::MAX, |next| self.scale.x(next.time_ns) - x - 5.0);
+                @let room = shown
+                    .get(number + 1)
+                    .map_or(f64::MAX, |next| self.scale.x(next.time_ns) - x - 5.0);
                 // Omit labels that would overlap the next leader. The page lists all leaders.
                 @let fits = |caption: &String| caption.chars().count() as f64 * CHARACTER_PX < room;
                 @if let Some(caption) = [format!("{node}{term}"), node].into_iter().find(fits) {
@@ -353,7 +373,11 @@ impl Scene<'_> {
                 text.lt-lane x=(px(GUTTER_PX - 10.0)) y=(px(y + 19.0)) {
                     "process " (self.processes(*lane, operations))
                 }
-                line.lt-grid x1=(px(GUTTER_PX)) x2=(px(WIDTH_PX - RIGHT_PX)) y1=(px(y + LANE_PX)) y2=(px(y + LANE_PX)) {}
+                line.lt-grid
+                    x1=(px(GUTTER_PX))
+                    x2=(px(WIDTH_PX - RIGHT_PX))
+                    y1=(px(y + LANE_PX))
+                    y2=(px(y + LANE_PX)) {}
                 @let bars = self.bars(operations, y + (LANE_PX - BAR_PX) / 2.0);
                 @for bar in &bars { (self.bar(bar)) }
                 @for bar in &bars { (self.labels(bar)) }
@@ -380,7 +404,9 @@ impl Scene<'_> {
                 .map(|(next, _)| self.scale.x(self.facts.operations[*next].invoke_time_ns()));
             let right = match operation.completion() {
                 Completion::Info { .. } => next.map_or(WIDTH_PX - RIGHT_PX, |next| next - 3.0),
-                _ => self.scale.x(operation.completion().time_ns().unwrap_or(u64::MAX)),
+                Completion::Ok { time_ns, .. } | Completion::Fail { time_ns, .. } => {
+                    self.scale.x(time_ns)
+                }
             };
             Bar { operation, role: *role, x, y, width: (right - x).max(2.5) }
         };
@@ -401,19 +427,26 @@ impl Scene<'_> {
         let label = shortened(&describe::label(bar.operation), 40);
         let fits = label.chars().count() as f64 * CHARACTER_PX + 8.0 <= bar.width;
         let total = self.violation.map_or(0, |violation| summary::length(violation.proof));
+        let is_recent = |number: u64| number.saturating_add(NUMBERED_STEPS) > total;
         let above = px(bar.y - 1.5);
         html! {
             @if fits {
                 text.lt-label x=(px(bar.x + 6.0)) y=(px(bar.y + 14.0)) { (label) }
             } @else if matches!(bar.role, Role::Offending) {
-                text.lt-label.lt-halo x=(px(bar.x + bar.width + 4.0)) y=(px(bar.y + 14.0)) { (label) }
+                text.lt-label.lt-halo x=(px(bar.x + bar.width + 4.0)) y=(px(bar.y + 14.0)) {
+                    (label)
+                }
             }
             @match bar.role {
-                Role::Offending => text.lt-badge x=(px(bar.x)) y=(above) { "✗ #" (bar.operation.invoke_index()) },
-                Role::Candidate if bar.operation.invoke_time_ns() >= self.scale.from_ns => {
-                    text.lt-number x=(px(bar.x + 1.0)) y=(above) { "#" (bar.operation.invoke_index()) }
+                Role::Offending => text.lt-badge x=(px(bar.x)) y=(above) {
+                    "✗ #" (bar.operation.invoke_index())
                 },
-                Role::Step(number) if number.saturating_add(NUMBERED_STEPS) > total && bar.width > 9.0 => {
+                Role::Candidate if bar.operation.invoke_time_ns() >= self.scale.from_ns => {
+                    text.lt-number x=(px(bar.x + 1.0)) y=(above) {
+                        "#" (bar.operation.invoke_index())
+                    }
+                },
+                Role::Step(number) if is_recent(number) && bar.width > 9.0 => {
                     text.lt-number x=(px(bar.x + 1.0)) y=(above) { (number) }
                 },
                 Role::Candidate | Role::Step(_) | Role::Context => {},
@@ -431,7 +464,9 @@ impl Scene<'_> {
             .collect();
         html! {
             @if !numbers.is_empty() {
-                text.lt-number x=(px(GUTTER_PX + 1.0)) y=(px(y)) { "◂ " (shortened(&numbers.join(" "), 60)) }
+                text.lt-number x=(px(GUTTER_PX + 1.0)) y=(px(y)) {
+                    "◂ " (shortened(&numbers.join(" "), 60))
+                }
             }
         }
     }
@@ -514,7 +549,13 @@ impl Scene<'_> {
 fn definitions() -> Markup {
     html! {
         defs {
-            pattern id="lt-hatch" width="6" height="6" patternUnits="userSpaceOnUse" patternTransform="rotate(45)" {
+            pattern
+                id="lt-hatch"
+                width="6"
+                height="6"
+                patternUnits="userSpaceOnUse"
+                patternTransform="rotate(45)"
+            {
                 rect.lt-hatch-paper width="6" height="6" {}
                 line.lt-hatch-line x1="0" y1="0" x2="0" y2="6" {}
             }

@@ -243,7 +243,7 @@ pub(crate) fn statements<'a>(
                     (transaction.operation, format!("T{number}: {}", transaction.description()))
                 })
                 .collect(),
-            _ => Vec::new(),
+            Evidence::Broken(_) | Evidence::NonLinearizable(_) => Vec::new(),
         };
         let named = names.iter().map(|(index, name)| (*index, Some(name.as_str()), Part::Premise));
         // No transaction of a cycle is more at fault than the others.

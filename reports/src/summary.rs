@@ -278,7 +278,7 @@ fn earlier_faults(out: &mut String, facts: &Facts<'_>, proof: &Proof, events: &[
         let _ = writeln!(
             out,
             "  Earlier faults of {}: {}.",
-            Vec::from_iter(nodes).join(" "),
+            nodes.into_iter().collect::<Vec<_>>().join(" "),
             earlier.join(", ")
         );
     }
@@ -317,7 +317,10 @@ fn other_anomalies(out: &mut String, facts: &Facts<'_>) {
     if !rest.is_empty() {
         let name = |id: &ViolationId| {
             display_name(
-                id.name.as_deref().or(id.anomaly.map(|it| it.name())).unwrap_or(&id.checker),
+                id.name
+                    .as_deref()
+                    .or(id.anomaly.map(|anomaly| anomaly.name()))
+                    .unwrap_or(&id.checker),
             )
         };
         let names: Vec<String> = rest.iter().map(|violation| name(&violation.id)).collect();
@@ -506,7 +509,7 @@ fn exercised(out: &mut String, facts: &Facts<'_>) {
     }
     // The verdict of a sweep also covers the faults of its other runs.
     if facts.faults.is_empty()
-        && facts.inputs.verdict.coverage.iter().all(|it| it.faults.is_empty())
+        && facts.inputs.verdict.coverage.iter().all(|coverage| coverage.faults.is_empty())
     {
         out.push_str("  no faults\n");
     }

@@ -4,8 +4,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::describe::shortened;
 
-const NEEDS_CLOCK_STEP: &str = "needs a clock step: it does not show if the same run has steady clocks. \
-    If the system may rely on them, add `relies-on-clocks = true` to its description";
+const NEEDS_CLOCK_STEP: &str = "needs a clock step: it does not show if the same run has steady \
+    clocks. If the system may rely on them, add `relies-on-clocks = true` to its description";
 
 /// The violations of a run that look like the same known bug, or else that are
 /// [alike](labrys_checker::violation::ViolationId::is_alike).

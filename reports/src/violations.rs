@@ -144,10 +144,14 @@ pub(crate) fn violations<'a>(
         let offending = operation.map(|position| &operations[position]);
         let prefix_end_ns = match history.event(proof.prefix_end) {
             Some(event) => event.time_ns,
-            None => offending.and_then(|it| it.completion().time_ns()).unwrap_or(end_ns),
+            None => {
+                offending.and_then(|operation| operation.completion().time_ns()).unwrap_or(end_ns)
+            }
         };
-        let key =
-            offending.and_then(|it| it.key()).map(display_key).or_else(|| key_text(&partition.key));
+        let key = offending
+            .and_then(|operation| operation.key())
+            .map(display_key)
+            .or_else(|| key_text(&partition.key));
         let shown = Proof::of_violation(proof, operations, prefix_end_ns);
         let window_ns = shown.window_ns(end_ns);
         Violation { checker, proof, operation, key, prefix_end_ns, shown, window_ns }

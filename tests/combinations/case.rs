@@ -117,9 +117,10 @@ impl<'h> Access<'h> {
         }
         let (updates, observes) = match model.declaration().function(call.f).unwrap().mode {
             Mode::Read => (false, true),
-            Mode::Write => {
-                (true, outcome.result().is_some_and(|it| !it.is_nil() && *it != call.argument))
-            }
+            Mode::Write => (
+                true,
+                outcome.result().is_some_and(|result| !result.is_nil() && *result != call.argument),
+            ),
             Mode::ReadWrite => (outcome.result() != Some(&Data::Nil), true),
         };
         vec![access(call.key.as_ref(), updates, observes)]
@@ -131,10 +132,12 @@ impl<'h> Access<'h> {
             call.f == "list" || call.field("prefix").or(call.field("range_end")).is_some();
         let has_found_keys =
             is_range && outcome.result().is_some_and(|found| !found.items().is_empty());
+        let covers_key = self.key == update.key || has_found_keys;
+        let covers_element = self.element.is_none() || self.element == update.element;
         self.observes
             && update.updates
-            && (self.key == update.key || has_found_keys)
-            && (self.element.is_none() || self.element == update.element)
+            && covers_key
+            && covers_element
             && !self.operation.precedes(update.operation)
     }
 }
@@ -188,16 +191,20 @@ impl<'s> Case<'s> {
             let mut draw = draw(subject, start, is_valid, seed.fork_index((attempt / 100) as u64));
             draw.rng = seed.fork("history").fork_index(attempt as u64).rng();
             let Some(mut history) = (subject.generate)(&mut draw) else { continue };
-            if history.is_valid == is_valid
-                && is_complete(&history, subject.model, start)
-                && !(subject.model == ModelId::Lease && has_shared_lease(&history))
-                && (history.is_telling || attempt > ATTEMPTS / 10)
-            {
-                if draw.chance(0.3) {
-                    report_absence_as_error(&mut history);
-                }
-                return Some(Case { subject, origin, draw, history, results });
+            if history.is_valid != is_valid || !is_complete(&history, subject.model, start) {
+                continue;
             }
+            if subject.model == ModelId::Lease && has_shared_lease(&history) {
+                continue;
+            }
+            // Only the first attempts insist on a telling history.
+            if !history.is_telling && attempt <= ATTEMPTS / 10 {
+                continue;
+            }
+            if draw.chance(0.3) {
+                report_absence_as_error(&mut history);
+            }
+            return Some(Case { subject, origin, draw, history, results });
         }
         let failure = format!(
             "FAILED {origin}: the generator found no history with the start {start:?} and \
@@ -436,8 +443,11 @@ impl<'s> Case<'s> {
             } else {
                 None
             };
-            is_read && result.is_none()
-                || matches!(result.unwrap_or(&operation.call.argument).items(), [key, _] if !key.is_nil())
+            if is_read && result.is_none() {
+                return true;
+            }
+            let value = result.unwrap_or(&operation.call.argument);
+            matches!(value.items(), [key, _] if !key.is_nil())
         };
         if self.has_keys() && style.has_keys_in_values() {
             if self.draw.chance(0.3) {

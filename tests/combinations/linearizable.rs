@@ -186,7 +186,7 @@ fn is_linearizable<O: Object>(state: &O, operations: &[&Operation]) -> bool {
             // Any other ID is as good as leaving the call out, and there are too many to try.
             let id = |data: &Data| data.items().first().unwrap_or(data).clone();
             answers.retain(|(outcome, _)| {
-                rest.iter().any(|it| outcome.result().map(id) == Some(id(&it.call.argument)))
+                rest.iter().any(|other| outcome.result().map(id) == Some(id(&other.call.argument)))
             });
         }
         answers.iter().any(|(outcome, after)| {

@@ -1,14 +1,14 @@
 //! One test over all combinations: `labrys check` must agree with an independent oracle for every
 //! model and level, however the history is written down.
 //!
-//! | module | contents |
-//! | --- | --- |
-//! | `table` | each model's generator, and what it refuses |
-//! | `linearizable`, `objects`, `transactions`, `sessions`, `workloads` | generators and oracles, which share no code with Labrys |
-//! | `writers`, `habits` | formats, non-standard names, and directories |
-//! | `case` | the commands for one history, and the questions that Labrys may ask before it gives a verdict |
-//! | `user`, `hints` | run the commands that Labrys proposes |
-//! | `properties` | four more tests, which edit these histories and those of the corpus |
+//! - `table`: each model's generator, and what it refuses.
+//! - `linearizable`, `objects`, `transactions`, `sessions`, `workloads`: generators and oracles,
+//!   which share no code with Labrys.
+//! - `writers`, `habits`: formats, non-standard names, and directories.
+//! - `case`: the commands for one history, and the questions that Labrys may ask before it gives a
+//!   verdict.
+//! - `user`, `hints`: run the commands that Labrys proposes.
+//! - `properties`: four more tests, which edit these histories and those of the corpus.
 //!
 //! `LABRYS_COMBINATIONS=N` checks N times the full number of histories; by default, about a third
 //! is checked. A failure prints a line such as `LABRYS_COMBINATION=queue/7`: the subject and the

@@ -136,7 +136,9 @@ impl Answer {
     pub fn proposals(&self) -> Vec<Proposal> {
         let lines = || {
             self.finished.stderr.lines().filter(|line| {
-                !["repeat", "To convert", "If only a name"].iter().any(|it| line.starts_with(it))
+                !["repeat", "To convert", "If only a name"]
+                    .iter()
+                    .any(|start| line.starts_with(start))
             })
         };
         let commands = lines().filter_map(|line| {
@@ -223,9 +225,13 @@ impl User {
         loop {
             let options = match answer.finished.code {
                 Some(UNKNOWN) => self.choose_reading(&answer, &excuses.readings, code)?,
-                Some(USAGE) if excuses.refusals.iter().any(|it| answer.offers(it)) => {
-                    let chosen: Vec<_> =
-                        excuses.refusals.iter().filter(|it| answer.offers(it)).cloned().collect();
+                Some(USAGE) if excuses.refusals.iter().any(|option| answer.offers(option)) => {
+                    let chosen: Vec<_> = excuses
+                        .refusals
+                        .iter()
+                        .filter(|option| answer.offers(option))
+                        .cloned()
+                        .collect();
                     self.followed
                         .extend(chosen.iter().map(|option| format!("refusal {}", name_of(option))));
                     chosen

@@ -146,8 +146,10 @@ impl Style {
                             [Data::Name("r" | "w"), Data::Int(_), Data::Int(_) | Data::Nil]
                         )
                     };
-                    (operation.outcome.is_ok()
-                        || self == Style::Plume && operation.outcome == Outcome::Failed)
+                    let is_plume_abort =
+                        self == Style::Plume && operation.outcome == Outcome::Failed;
+                    let has_known_outcome = operation.outcome.is_ok() || is_plume_abort;
+                    has_known_outcome
                         && operation.call.f == "txn"
                         && completed_value(operation).items().iter().all(is_on_integers)
                 };

@@ -191,7 +191,8 @@ impl Night {
             last.stdout.contains(&format!("resuming; runs so far: {}\n", count - 1))
                 || last.stdout.contains(&format!("so far: {count}\n"))
         );
-        assert_eq!(Vec::from_iter(printed.keys().copied()), Vec::from_iter(1..=count as u64));
+        let expected: Vec<u64> = (1..=count as u64).collect();
+        assert_eq!(printed.keys().copied().collect::<Vec<_>>(), expected);
         assert!(printed.values().all(|result| !result.starts_with("failed")), "{printed:?}");
         let junit = self.machines.read("junit.xml");
         assert_eq!(junit.matches("<testsuite ").count(), count);

@@ -69,7 +69,10 @@ fn a_violation_is_labelled_only_if_it_needs_its_clock_step() {
             --key-count 6 --ops-per-key 200";
         let found = violations(&store, &format!("{options} --option bug={bug}"));
         assert_eq!(
-            Vec::from_iter(found.iter().map(|it| it["violation"]["needs_clock_step"] == true)),
+            found
+                .iter()
+                .map(|entry| entry["violation"]["needs_clock_step"] == true)
+                .collect::<Vec<_>>(),
             labels,
             "{bug}"
         );
@@ -192,13 +195,14 @@ fn a_slow_link_and_a_slow_disk_each_delay_a_write() {
             .map(|line| line.parse().unwrap())
             .collect();
         let time_ms = |event: &Value| event["time_ns"].as_u64().unwrap() / 1_000_000;
-        let writes = events
-            .iter()
-            .enumerate()
-            .filter(|(_, it)| it["f"] == "write" && it["kind"] == "ok" && time_ms(it) < 2_000);
+        let writes = events.iter().enumerate().filter(|(_, event)| {
+            event["f"] == "write" && event["kind"] == "ok" && time_ms(event) < 2_000
+        });
         let latencies_ms = writes.map(|(end, ok)| {
             time_ms(ok)
-                - time_ms(events[..end].iter().rfind(|it| it["process"] == ok["process"]).unwrap())
+                - time_ms(
+                    events[..end].iter().rfind(|event| event["process"] == ok["process"]).unwrap(),
+                )
         });
         assert_eq!(latencies_ms.min().unwrap() >= 19, is_slow, "{latency}");
     }

@@ -185,10 +185,18 @@ fn a_run_is_checked_for_what_its_test_asked() {
 
 #[test]
 fn a_report_of_etcd_is_one_history() {
-    let put = r#"{"ClientId":1,"Input":{"Type":"txn","Range":null,"Txn":{"OperationsOnSuccess":[{"Type":"put-operation","Put":{"Key":"x","Value":{"Value":"1"}}}]}},"Call":0,"Output":{"Txn":{"Results":[{}]}},"Return":1}"#;
+    let put = concat!(
+        r#"{"ClientId":1,"Input":{"Type":"txn","Range":null,"#,
+        r#""Txn":{"OperationsOnSuccess":[{"Type":"put-operation","Put":{"Key":"x","#,
+        r#""Value":{"Value":"1"}}}]}},"Call":0,"Output":{"Txn":{"Results":[{}]}},"Return":1}"#
+    );
     for (found, code) in [(r#"{"Key":"x","Value":{"Value":"1"}}"#, 0), ("", INVALID)] {
         let get = format!(
-            r#"{{"ClientId":2,"Input":{{"Type":"range","Range":{{"Start":"x"}},"Txn":null}},"Call":2,"Output":{{"Range":{{"KVs":[{found}]}}}},"Return":3}}"#
+            concat!(
+                r#"{{"ClientId":2,"Input":{{"Type":"range","Range":{{"Start":"x"}},"#,
+                r#""Txn":null}},"Call":2,"Output":{{"Range":{{"KVs":[{found}]}}}},"Return":3}}"#
+            ),
+            found = found
         );
         let directory = tempfile::tempdir().unwrap();
         for (name, content) in [

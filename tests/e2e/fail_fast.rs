@@ -24,7 +24,10 @@ fn length_ns(run: &Path) -> u64 {
 
 #[test]
 fn each_kind_of_violation_stops_a_run_which_then_replays() {
-    let assertion = r#"echo '{"antithesis_assert": {"assert_type": "always", "message": "a", "hit": true, "must_hit": true, "condition": false}}' > $ANTITHESIS_SDK_LOCAL_OUTPUT"#;
+    let assertion = concat!(
+        r#"echo '{"antithesis_assert": {"assert_type": "always", "message": "a", "hit": true, "#,
+        r#""must_hit": true, "condition": false}}' > $ANTITHESIS_SDK_LOCAL_OUTPUT"#
+    );
     for violation in ["echo wrong sum", "echo panicked at main.rs", "exit 3", assertion] {
         let node = format!("sleep 1.5; {violation}; exec sleep 999");
         let project =

@@ -21,16 +21,19 @@ int main(void) {
     unsigned draw, yes = 1, key;
     getrandom(&draw, sizeof draw, 0);
     dprintf(2, "draw %u\n", draw);
-    int file = open("values", O_RDWR | O_CREAT | (DURABLE ? 0 : O_TRUNC), 0600), server = socket(AF_INET, SOCK_STREAM, 0);
+    int file = open("values", O_RDWR | O_CREAT | (DURABLE ? 0 : O_TRUNC), 0600);
+    int server = socket(AF_INET, SOCK_STREAM, 0);
     setsockopt(server, SOL_SOCKET, SO_REUSEADDR, &yes, sizeof yes);
-    bind(server, (void *)&(struct sockaddr_in){AF_INET, htons(8080)}, sizeof(struct sockaddr_in)), listen(server, 9);
+    bind(server, (void *)&(struct sockaddr_in){AF_INET, htons(8080)}, sizeof(struct sockaddr_in));
+    listen(server, 9);
     for (int client; (client = accept(server, 0, 0)) >= 0; close(client)) {
         char request[999] = "", value[16] = "";
         for (int length = 0, more = 1; more > 0 && !strstr(request, "\r\n\r\n"); length += more)
             more = read(client, request + length, 998 - length);
         if (sscanf(request, "PUT /%u/%15s", &key, value) == 2) pwrite(file, value, 16, 16 * key);
         if (sscanf(request, "GET /%u", &key) == 1) pread(file, value, 16, 16 * key);
-        dprintf(client, "HTTP/1.1 %d X\r\nConnection: close\r\nContent-Length: %zu\r\n\r\n%s", *value ? 200 : 404, strlen(value), value);
+        dprintf(client, "HTTP/1.1 %d X\r\nConnection: close\r\nContent-Length: %zu\r\n\r\n%s",
+                *value ? 200 : 404, strlen(value), value);
     }
 }"#;
 

@@ -318,7 +318,12 @@ fn the_second_result_of_a_queued_run_counts_even_after_a_resume() {
     );
     report(
         &gate,
-        json!({"seed": 1_000_000, "validity": "invalid", "violates": only("set"), "undecided": only("recovery")}),
+        json!({
+            "seed": 1_000_000,
+            "validity": "invalid",
+            "violates": only("set"),
+            "undecided": only("recovery"),
+        }),
     );
     eventually(60, "the ledger has both results", || {
         let ledger =
@@ -352,7 +357,11 @@ fn the_verdict_of_a_queued_run_replaces_its_error_in_either_order() {
     let log = directory.join("submit.log");
     let error = json!({"seed": 1_000_000, "error": "no space left"});
     let valid = json!({"seed": 1_000_000, "validity": "valid"});
-    let waived = json!({"seed": 1_000_000, "validity": "invalid", "violates": [{"checker": "set", "message": ""}]});
+    let waived = json!({
+        "seed": 1_000_000,
+        "validity": "invalid",
+        "violates": [{"checker": "set", "message": ""}],
+    });
     let last = json!({"seed": 1_000_001, "validity": "valid"});
 
     let mut previous: Option<String> = None;

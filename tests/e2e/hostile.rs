@@ -73,7 +73,9 @@ fn heal_connects_to_the_hosts_of_a_foreign_journal_only_after_confirmation() {
     let directory = directory.path();
     let machines = json!({
         "inventory": { "user": "root", "hosts": [{ "name": "n1", "address": "192.0.2.7" }] },
-        "nodes": [{ "name": "n1", "address": "192.0.2.7", "directory": "/var/tmp/labrys/runs/x/n1" }],
+        "nodes": [
+            { "name": "n1", "address": "192.0.2.7", "directory": "/var/tmp/labrys/runs/x/n1" },
+        ],
     });
     let entry =
         json!({ "entry": "run", "run_tag": "x", "testbed": { "ssh": machines, "signature": "" } });
@@ -156,7 +158,10 @@ const LEAKY_SYSTEM: &str = r#"
 summary = "leaks"
 port = 7000
 secrets = ["TOKEN"]
-start = ["sh", "-c", "echo \"$@\" $TOKEN $INHERITED; test $1 = $EXPECTED && exec sleep 600", "sh", "{password}", "{url}"]
+start = [
+  "sh", "-c", "echo \"$@\" $TOKEN $INHERITED; test $1 = $EXPECTED && exec sleep 600",
+  "sh", "{password}", "{url}",
+]
 client = ["sh", "client.sh", "{password}", "{url}"]
 ready = ["true"]
 environment = { TOKEN = "hunter2-token" }

@@ -13,7 +13,8 @@ const ATTACH: &str = "test --swarm false --attach running.toml --rate 50 --seed 
 
 const PROCESS: &str = "process = { pid = 'cat /run/store.pid', restart = 'true' }";
 
-const CUT_OFF_N1: &str = r#"faults = [{ at-ms = 300, duration-ms = 4000, kind = "partition", shape = { apart = "n1" } }]"#;
+const CUT_OFF_N1: &str = "faults = [{ at-ms = 300, duration-ms = 4000, kind = 'partition', \
+    shape = { apart = 'n1' } }]";
 
 /// How a cluster that Labrys does not start is deployed.
 #[derive(Clone, Copy, Debug, Default)]
@@ -104,12 +105,13 @@ impl Site {
 
 /// The first fault silences the leader, so a new leader and a stale read are witnesses that owe
 /// nothing to the firewall's counters.
-const EACH_LINK_FAULT: &str = r#"faults = [
-  { at-ms = 1000, duration-ms = 3000, kind = "partition", shape = "leader" },
-  { at-ms = 5000, duration-ms = 1500, kind = "network", target = "all", fault = { duplicate-permille = 500, loss-permille = 20, reset-permille = 10 } },
-  { at-ms = 7000, duration-ms = 1000, kind = "partition", shape = { inbound-data = "leader" } },
-  { at-ms = 9500, duration-ms = 2000, kind = "partition", shape = { client-replies = "all" } },
-]"#;
+const EACH_LINK_FAULT: &str = "faults = [
+  { at-ms = 1000, duration-ms = 3000, kind = 'partition', shape = 'leader' },
+  { at-ms = 5000, duration-ms = 1500, kind = 'network', target = 'all', \
+    fault = { duplicate-permille = 500, loss-permille = 20, reset-permille = 10 } },
+  { at-ms = 7000, duration-ms = 1000, kind = 'partition', shape = { inbound-data = 'leader' } },
+  { at-ms = 9500, duration-ms = 2000, kind = 'partition', shape = { client-replies = 'all' } },
+]";
 
 #[requires("root", "sshd", "nft")]
 #[test]
@@ -152,12 +154,13 @@ fn link_faults_reach_the_system_with_each_firewall_ip_version_and_nat() {
             .unwrap();
         let muted_ms = faults[3].applied_at_ms.unwrap();
         let mut muted = history.operations();
-        muted.retain(|it| (muted_ms..muted_ms + 700).contains(&(it.invoke_time_ns() / 1_000_000)));
-        assert!(
-            !muted.is_empty()
-                && muted.iter().all(|it| it.completion().kind() != labrys_history::EventKind::Ok),
-            "a reply has arrived: {muted:?}"
-        );
+        muted.retain(|operation| {
+            (muted_ms..muted_ms + 700).contains(&(operation.invoke_time_ns() / 1_000_000))
+        });
+        let has_reply = muted
+            .iter()
+            .any(|operation| operation.completion().kind() == labrys_history::EventKind::Ok);
+        assert!(!muted.is_empty() && !has_reply, "a reply has arrived: {muted:?}");
         machines.expect_clean("link faults");
     }
 }
@@ -410,7 +413,8 @@ fn behind_a_jump_host() -> Machines {
     machines
 }
 
-const MUTED: &str = r#"faults = [{ at-ms = 500, duration-ms = 1200, kind = "partition", shape = { client-replies = "all" } }]"#;
+const MUTED: &str = "faults = [{ at-ms = 500, duration-ms = 1200, kind = 'partition', \
+    shape = { client-replies = 'all' } }]";
 
 #[requires("root", "sshd")]
 #[test]
@@ -485,7 +489,11 @@ fn a_client_program_gets_through_a_jump_host_that_may_only_use_ssh() {
 #[test]
 fn a_machine_that_restarts_is_not_blamed_on_the_system_and_hides_no_violation() {
     let machines = Machines::three();
-    machines.write("faults.toml", r#"faults = [{ at-ms = 500, duration-ms = 60000, kind = "partition", shape = { apart = "one of followers" } }]"#);
+    machines.write(
+        "faults.toml",
+        "faults = [{ at-ms = 500, duration-ms = 60000, kind = 'partition', \
+         shape = { apart = 'one of followers' } }]",
+    );
     for (case, options, code) in [
         (
             "correct",

@@ -19,7 +19,9 @@ const BUILD: &str = r#"
 mkdir -p root/bin root/etc root/data
 for program in sh redis-server redis-cli cat id sleep readlink; do
     path=$(command -v $program) && cp -L $path root/bin/
-    for library in $(ldd $path | grep -o '/[^ ]*'); do [ -e root$library ] || cp -L --parents $library root; done
+    for library in $(ldd $path | grep -o '/[^ ]*'); do
+        [ -e root$library ] || cp -L --parents $library root
+    done
 done
 echo 'db:x:999:998::/home/db:/bin/sh' > root/etc/passwd
 echo seeded > root/data/seed
@@ -27,13 +29,16 @@ cat > root/bin/entry <<'END'
 #!/bin/sh
 found="$(id -u):$(id -g) $HOME $PWD $FROM_IMAGE$FROM_SHELL $(cat /data/seed)"
 [ "$found" = '999:998 /home/db /data yes seeded' ] || { echo "unexpected: $found"; exit 1; }
-exec redis-server --protected-mode no --appendonly yes --repl-diskless-sync-delay 0 --dir "${DIR:-.}" "$@"
+exec redis-server --protected-mode no --appendonly yes --repl-diskless-sync-delay 0 \
+    --dir "${DIR:-.}" "$@"
 END
 chmod +x root/bin/entry
 tar -cf layer.tar -C root --owner=0 --group=0 --exclude=./data .
 tar -rf layer.tar -C root --owner=999 --group=998 ./data
-umoci init --layout layout && umoci new --image layout:db && umoci raw add-layer --image layout:db layer.tar
-umoci config --image layout:db --config.entrypoint entry --config.cmd=--appendfsync --config.cmd always \
+umoci init --layout layout && umoci new --image layout:db &&
+    umoci raw add-layer --image layout:db layer.tar
+umoci config --image layout:db --config.entrypoint entry \
+    --config.cmd=--appendfsync --config.cmd always \
     --config.env FROM_IMAGE=yes --config.workingdir /data --config.volume /data
 skopeo copy -q oci:layout:db oci-archive:db.tar
 "#;
@@ -320,9 +325,14 @@ fn a_hostile_image_gets_nothing_from_the_simulator() {
     const ATTACK: &str = r#"
 [ -e /run/labrys-clock ] && refusal='not permitted' || refusal='No such file'
 while read -r request; do
-    case $(readlink -v "/labrys-simulator/$request" 2>&1) in *"$refusal"*) ;; *) echo "answered: $request"; exit 1; esac
+    case $(readlink -v "/labrys-simulator/$request" 2>&1) in
+        *"$refusal"*) ;;
+        *) echo "answered: $request"; exit 1
+    esac
 done <<END
-{"start-device": {"command": ["/bin/sh", "-c", "for fd in /proc/1/fd/*; do touch \$fd/../../../../../../../..$1/escaped; done"], "output": "/tmp/log"}}
+{"start-device": {"command": ["/bin/sh", "-c", \
+"for fd in /proc/1/fd/*; do touch \$fd/../../../../../../../..$1/escaped; done"], \
+"output": "/tmp/log"}}
 {"join": "10.0.0.9"}
 {"impair": {"name": "rule", "from": [], "to": [], "impairment": "cut"}}
 {"affected": "rule"}
@@ -373,12 +383,16 @@ x-replica: &replica
   image: ../db.tar
   command: --replicaof primary 6379
   depends_on: [primary]
-  healthcheck: { test: [CMD-SHELL, 'case $$(redis-cli -h $$HOSTNAME role) in *connected*) ;; *) exit 1; esac'] }
+  healthcheck:
+    test: [CMD-SHELL, 'case $$(redis-cli -h $$HOSTNAME role) in *connected*) ;; *) exit 1; esac']
 services:
   primary: { image: ../db.tar, ports: ["7000:6379"], privileged: true }
   replica1: *replica
   replica2: *replica
-  worker: { image: ../db.tar, entrypoint: sh -c 'redis-cli -h replica2 ping && exec sleep 600', depends_on: [replica2] }
+  worker:
+    image: ../db.tar
+    entrypoint: sh -c 'redis-cli -h replica2 ping && exec sleep 600'
+    depends_on: [replica2]
 "#;
     let project = Project::new();
     project.write("compose.yaml", COMPOSE);
@@ -400,7 +414,11 @@ fn a_template_in_an_image_runs_after_a_job_and_reads_the_volume_that_they_share(
     const COMPOSE: &str = r#"
 services:
   db: { image: ../db.tar, expose: [6379] }
-  migrate: { image: ../db.tar, depends_on: [db], volumes: ["notes:/notes"], entrypoint: sh -c 'redis-cli -h db set schema 1 > /notes/migrated' }
+  migrate:
+    image: ../db.tar
+    depends_on: [db]
+    volumes: ["notes:/notes"]
+    entrypoint: sh -c 'redis-cli -h db set schema 1 > /notes/migrated'
   client:
     image: ../db.tar
     depends_on: { migrate: { condition: service_completed_successfully } }
@@ -408,11 +426,12 @@ services:
     entrypoint: [sh, /opt/antithesis/test/v1/main/helper_entry]
 "#;
     const ENTRY: &str = r#"sleep 1; echo up > /notes/client
-echo '{"antithesis_setup": {"status": "complete"}}' > $ANTITHESIS_OUTPUT_DIR/sdk.jsonl; exec sleep 600"#;
+echo '{"antithesis_setup": {"status": "complete"}}' > $ANTITHESIS_OUTPUT_DIR/sdk.jsonl
+exec sleep 600"#;
     const CHECK: &str = r#"#!/bin/sh
 [ "$(redis-cli -h db get schema)" = 1 ] && is=true || is=false
-echo '{"antithesis_assert": {"assert_type": "always", "message": "has a schema", "hit": true, "must_hit": true,
-  "condition": '$is'}}' >> $ANTITHESIS_OUTPUT_DIR/sdk.jsonl"#;
+echo '{"antithesis_assert": {"assert_type": "always", "message": "has a schema", "hit": true,
+  "must_hit": true, "condition": '$is'}}' >> $ANTITHESIS_OUTPUT_DIR/sdk.jsonl"#;
     let project = Project::new();
     project.shell("mkdir main");
     project.write("compose.yaml", COMPOSE);
@@ -446,7 +465,9 @@ services:
     volumes: ["./main:/tests/main:ro", "./go:/go:ro"]
     entrypoint: [sh, /tests/main/helper_entry]
 "#;
-    const ENTRY: &str = r#"echo '{"antithesis_setup": {"status": "complete"}}' > $ANTITHESIS_OUTPUT_DIR/sdk.jsonl; exec sleep 600"#;
+    const ENTRY: &str = r#"
+echo '{"antithesis_setup": {"status": "complete"}}' > $ANTITHESIS_OUTPUT_DIR/sdk.jsonl
+exec sleep 600"#;
     let project = Project::new();
     project.shell("mkdir main go; cp $(go env GOROOT)/bin/go go");
     project.write("compose.yaml", COMPOSE);

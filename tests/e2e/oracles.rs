@@ -29,7 +29,8 @@ fn example(fields: &str) -> TempDir {
 /// Writes a program that runs the shell command `before`, and then the example's server with its
 /// values in `file`.
 fn write_program(directory: &Path, name: &str, before: &str, file: &str) {
-    let (db, path) = (directory.join("db"), directory.join("db").join(name));
+    let db = directory.join("db");
+    let path = db.join(name);
     fs::write(
         &path,
         format!("#!/bin/sh\n{before}\nexec python3 {}/server.py $1 8080 $2/{file}\n", db.display()),
@@ -63,7 +64,11 @@ fn a_panic_in_a_log_is_a_violation_unless_the_description_allows_it() {
 fn assertions_of_the_antithesis_sdks_are_honoured() {
     let failed = |kind: &str| {
         let fields = format!(
-            r#""assert_type":"{kind}","message":"no gap","hit":true,"must_hit":true,"condition":false"#
+            concat!(
+                r#""assert_type":"{kind}","message":"no gap","#,
+                r#""hit":true,"must_hit":true,"condition":false"#
+            ),
+            kind = kind
         );
         test_with(
             &format!(
@@ -84,7 +89,13 @@ fn an_assertion_of_a_client_is_honoured() {
     let path = home.path().join("db/client.py");
     let client = fs::read_to_string(&path).unwrap();
     for (condition, code) in [(false, INVALID), (true, 0)] {
-        let fields = serde_json::json!({ "assert_type": "always", "message": "m", "hit": true, "must_hit": true, "condition": condition });
+        let fields = serde_json::json!({
+            "assert_type": "always",
+            "message": "m",
+            "hit": true,
+            "must_hit": true,
+            "condition": condition,
+        });
         let record = serde_json::json!({ "antithesis_assert": fields });
         let asserts = format!(
             "import os\nopen(os.environ['ANTITHESIS_SDK_LOCAL_OUTPUT'], 'w').write('{record}')\n"
@@ -103,7 +114,10 @@ fn an_assertion_of_a_client_is_honoured() {
 #[test]
 fn an_assertion_is_not_lost_when_the_next_process_truncates_its_file() {
     let directory = example("start = ['./v1', '{address}', '{data}']");
-    let record = r#"{"antithesis_assert":{"assert_type":"always","message":"no gap","hit":true,"must_hit":true,"condition":false}}"#;
+    let record = concat!(
+        r#"{"antithesis_assert":{"assert_type":"always","message":"no gap","hit":true,"#,
+        r#""must_hit":true,"condition":false}}"#
+    );
     // The record is written during the shutdown, a few milliseconds before the next start.
     fs::write(directory.path().join("db/record"), record).unwrap();
     let script = format!(
@@ -219,7 +233,8 @@ class Handler(BaseHTTPRequestHandler):
         {save}
         self.reply("")
     def reply(self, body):
-        self.wfile.write(f"HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: {len(body)}\r\n\r\n{body}".encode())
+        head = f"HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: {len(body)}\r\n\r\n"
+        self.wfile.write(f"{head}{body}".encode())
 socketserver.TCPServer.allow_reuse_address = True
 socketserver.TCPServer((sys.argv[1], 8080), Handler).serve_forever()
 "#;

@@ -47,29 +47,57 @@ fn each_example_accepts_a_correct_history_and_rejects_one_more_operation() {
     // In each history, the last operation is the violation.
     let cases = json!({
         "versioned.py": [
-            {"f": "put", "key": "x", "value": "a", "version": 0}, {"f": "get", "key": "x", "result": "a"},
+            {"f": "put", "key": "x", "value": "a", "version": 0},
+            {"f": "get", "key": "x", "result": "a"},
             {"f": "put", "key": "x", "value": "b", "version": 0},
         ],
         "revisions.py": [
-            {"f": "grant", "value": 7, "revision": 1}, {"f": "put", "key": "a", "value": 1, "lease": 7, "revision": 2},
-            {"f": "range", "key": "a", "range_end": "z", "result": [["a", 1]], "revision": 2}, {"f": "revoke", "value": 7, "revision": 3},
+            {"f": "grant", "value": 7, "revision": 1},
+            {"f": "put", "key": "a", "value": 1, "lease": 7, "revision": 2},
+            {"f": "range", "key": "a", "range_end": "z", "result": [["a", 1]], "revision": 2},
+            {"f": "revoke", "value": 7, "revision": 3},
             {"f": "range", "key": "a", "range_end": "z", "result": [["a", 1]], "revision": 3},
         ],
         "stream.py": [
-            {"f": "fence", "key": "s", "value": 1}, {"f": "append", "key": "s", "value": ["a", "b"], "token": 1, "result": 2},
-            {"f": "append", "key": "s", "value": ["c"], "if_tail": 0, "status": "fail", "error": "rejected"},
+            {"f": "fence", "key": "s", "value": 1},
+            {"f": "append", "key": "s", "value": ["a", "b"], "token": 1, "result": 2},
+            {
+                "f": "append",
+                "key": "s",
+                "value": ["c"],
+                "if_tail": 0,
+                "status": "fail",
+                "error": "rejected",
+            },
             {"f": "read", "key": "s", "result": ["a", "b"]},
-            {"f": "append", "key": "s", "value": ["c"], "if_tail": 2, "status": "fail", "error": "rejected"},
+            {
+                "f": "append",
+                "key": "s",
+                "value": ["c"],
+                "if_tail": 2,
+                "status": "fail",
+                "error": "rejected",
+            },
         ],
         "objects.py": [
-            {"f": "put", "key": "a/1", "value": 1}, {"f": "put", "key": "b/1", "value": 2}, {"f": "list", "key": "a/", "result": ["a/1"]},
-            {"f": "delete", "key": "a/1"}, {"f": "list", "key": "a/", "result": ["a/1"]},
+            {"f": "put", "key": "a/1", "value": 1},
+            {"f": "put", "key": "b/1", "value": 2},
+            {"f": "list", "key": "a/", "result": ["a/1"]},
+            {"f": "delete", "key": "a/1"},
+            {"f": "list", "key": "a/", "result": ["a/1"]},
         ],
         "expiring.py": [
-            {"f": "set", "key": "x", "value": 1, "ttl": 1.5}, {"f": "get", "key": "x", "result": 1}, {"f": "get", "key": "x", "result": null},
-            {"f": "set", "key": "x", "value": 2, "ttl": 5}, {"f": "get", "key": "x", "result": null},
+            {"f": "set", "key": "x", "value": 1, "ttl": 1.5},
+            {"f": "get", "key": "x", "result": 1},
+            {"f": "get", "key": "x", "result": null},
+            {"f": "set", "key": "x", "value": 2, "ttl": 5},
+            {"f": "get", "key": "x", "result": null},
         ],
-        "monotonic.py": [{"f": "read", "result": 1}, {"f": "read", "result": 2}, {"f": "read", "result": 1}],
+        "monotonic.py": [
+            {"f": "read", "result": 1},
+            {"f": "read", "result": 2},
+            {"f": "read", "result": 1},
+        ],
     });
     let directory = examples();
     for (model, operations) in cases.as_object().unwrap() {
@@ -134,7 +162,12 @@ fn a_built_in_model_reads_its_own_fields_and_no_others() {
         write_history(directory.path(), records.as_array().unwrap().iter());
         run(directory.path(), &format!("check history.jsonl --initial nil{options}"))
     };
-    let writes = |etag: &str, result: bool| json!([{"f": "put", "key": "x", "value": 1, "ETag": "a"}, {"f": "put", "key": "x", "value": 2, "If-Match": etag, "result": result}]);
+    let writes = |etag: &str, result: bool| {
+        json!([
+            {"f": "put", "key": "x", "value": 1, "ETag": "a"},
+            {"f": "put", "key": "x", "value": 2, "If-Match": etag, "result": result},
+        ])
+    };
     let model = " --model versioned-register";
     check(writes("a", true), "").expect_one_clear_error(USAGE, &["not standard: ETag", model]);
     for (etag, result, code) in
@@ -145,7 +178,10 @@ fn a_built_in_model_reads_its_own_fields_and_no_others() {
     check(json!([{"f": "put", "key": "x", "value": 1, "ttl": 5}]), model)
         .expect_one_clear_error(USAGE, &["not standard: ttl"]);
     for (deleted, code) in [(1, 0), (2, INVALID)] {
-        let records = json!([{"f": "put", "key": "a/1", "value": 1}, {"f": "delete", "key": "a/", "prefix": true, "result": deleted}]);
+        let records = json!([
+            {"f": "put", "key": "a/1", "value": 1},
+            {"f": "delete", "key": "a/", "prefix": true, "result": deleted},
+        ]);
         check(records, " --model ordered-kv").expect_code(code);
     }
 }
@@ -178,7 +214,8 @@ fn a_model_that_cannot_be_used_is_one_error() {
     for (options, words) in [
         (
             "versioned.py",
-            &["versioned.py failed on #0 (put \"x\" 1", "line 12, in step", "no field 'version'"][..],
+            ["versioned.py failed on #0 (put \"x\" 1", "line 12, in step", "no field 'version'"]
+                .as_slice(),
         ),
         ("missing.py", &["missing.py", "cannot read it"]),
         ("objects.py --initial 3", &["--initial does nothing"]),

@@ -51,10 +51,19 @@ fn a_lost_update_is_found_in_go_without_symbols() {
         import ("os"; "sync/atomic")
         var total int32
         func add(done chan bool) {
-            if len(os.Args) > 1 { atomic.AddInt32(&total, 1) } else { atomic.StoreInt32(&total, atomic.LoadInt32(&total) + 1) }
+            if len(os.Args) > 1 {
+                atomic.AddInt32(&total, 1)
+            } else {
+                atomic.StoreInt32(&total, atomic.LoadInt32(&total) + 1)
+            }
             done <- true
         }
-        func main() { done := make(chan bool); go add(done); go add(done); <-done; <-done; os.Exit(2 - int(total)) }"#;
+        func main() {
+            done := make(chan bool)
+            go add(done); go add(done)
+            <-done; <-done
+            os.Exit(2 - int(total))
+        }"#;
     let project = project(&[("test.go", source)]);
     finish(
         Command::new("go").args(["build", "-ldflags=-s -w", "test.go"]).current_dir(project.path()),
@@ -239,7 +248,8 @@ fn tools_are_told_to_ignore_cached_passes() {
     let script = "set -ex; [ $NX_SKIP_NX_CACHE,$TURBO_FORCE = true,true ]; test -s \
         $HOME/moved/testexpire.txt
                 [ $GRADLE_USER_HOME = $HOME/.gradle ]; [ $MAVEN_OPTS = -Duser.home=$HOME ]";
-    let (project, home) = (project(&[("test.sh", script)]), project(&[]));
+    let home = project(&[]);
+    let project = project(&[("test.sh", script)]);
     for directory in [".gradle", ".m2", "moved"] {
         std::fs::create_dir(home.path().join(directory)).unwrap();
     }
@@ -282,7 +292,9 @@ fn gradle_cannot_pass_a_test_from_its_cache() {
     let build = "apply plugin: 'java'
         sourceSets.test.java { srcDirs = ['.']; include 'ATest.java' }
         dependencies { testImplementation files('/usr/share/java/junit4.jar') }";
-    let source = r#"public class ATest { @org.junit.Test public void a() { assert !new java.io.File("broken").exists(); } }"#;
+    let source = r#"public class ATest {
+        @org.junit.Test public void a() { assert !new java.io.File("broken").exists(); }
+    }"#;
     let script = "gradle --gradle-user-home .home --offline --no-daemon --build-cache test $1";
     let project = project(&[
         ("build.gradle", build),

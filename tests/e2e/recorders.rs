@@ -51,7 +51,7 @@ fn records_the_scenario(line: &str, also_refused: &[&str]) {
         .map(|name| fs::read_to_string(directory.join(name)).unwrap());
     let lines = files.iter().flat_map(|file| file.lines());
     let without_times: Vec<&str> = lines.map(|line| line.split_once(',').unwrap().1).collect();
-    assert_eq!(without_times, Vec::from_iter(SCENARIO.lines()));
+    assert_eq!(without_times, SCENARIO.lines().collect::<Vec<_>>());
     crate::common::run(directory, "convert scenario.jsonl copy.jsonl --ignore-field *")
         .expect_code(0);
     for name in REFUSED_EVERYWHERE.iter().chain(also_refused) {

@@ -17,10 +17,15 @@ const PACKAGES: &str = "--include=iproute2,iptables,python3,python3-venv,etcd-se
 const ENTER: &str = r#"set -eu
 mount --bind "$1" "$1" && cd "$1"
 mount -t proc proc proc && mount -t sysfs sysfs sys && mount -t tmpfs -o mode=755 tmpfs dev
-for device in 'null c 1 3' 'zero c 1 5' 'full c 1 7' 'random c 1 8' 'urandom c 1 9' 'tty c 5 0' 'fuse c 10 229'; do mknod -m 666 dev/$device; done
-mkdir -m 1777 dev/shm && ln -s /proc/self/fd dev/fd && ln -s fd/0 dev/stdin && ln -s fd/1 dev/stdout && ln -s fd/2 dev/stderr
+for device in 'null c 1 3' 'zero c 1 5' 'full c 1 7' 'random c 1 8' 'urandom c 1 9' \
+    'tty c 5 0' 'fuse c 10 229'; do
+    mknod -m 666 dev/$device
+done
+mkdir -m 1777 dev/shm && ln -s /proc/self/fd dev/fd &&
+    ln -s fd/0 dev/stdin && ln -s fd/1 dev/stdout && ln -s fd/2 dev/stderr
 pivot_root . mnt && umount -l /mnt && ip link set lo up && cd /home/user
-exec setpriv --reuid user --regid user --clear-groups env -i HOME=/home/user PATH=/usr/bin:/bin sh script"#;
+exec setpriv --reuid user --regid user --clear-groups \
+    env -i HOME=/home/user PATH=/usr/bin:/bin sh script"#;
 
 const UNPACK: &str = "tar -xzf /dist/labrys-*-linux.tar.gz && export PATH=\"$(echo \
     $PWD/labrys-*-linux/bin):$PATH\" || exit 1\n";

@@ -356,11 +356,12 @@ fn a_pause_ends_while_a_command_on_another_node_is_still_running() {
     let machines = Machines::start();
     let journal = machines.path("labrys-runs/latest/internal/nemesis-journal.jsonl");
     let campaign = format!(
-        r#"commands.slow.run = ["sh", "-c", "until grep -q undone {}; do sleep 0.1; done"]
+        "commands.slow.run = ['sh', '-c', 'until grep -q undone {}; do sleep 0.1; done']
         faults = [
-          {{ at-ms = 500, duration-ms = 2000, kind = "pause", target = "n2" }},
-          {{ at-ms = 600, duration-ms = 500, kind = "application", target = "n1", command = {{ command = "slow" }} }},
-        ]"#,
+          {{ at-ms = 500, duration-ms = 2000, kind = 'pause', target = 'n2' }},
+          {{ at-ms = 600, duration-ms = 500, kind = 'application', target = 'n1', \
+            command = {{ command = 'slow' }} }},
+        ]",
         journal.display()
     );
     machines.write("campaign.toml", &campaign);

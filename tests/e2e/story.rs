@@ -30,7 +30,7 @@ fn a_race_shows_the_line_of_the_stall() {
         let is_stall = |line: &str| {
             ["stalls for", "(small_systems.c:", "Meanwhile thread"]
                 .iter()
-                .all(|it| line.contains(it))
+                .all(|part| line.contains(part))
         };
         assert!(!output.printed().contains("does not replay"), "{}", output.printed());
         output.printed().lines().any(is_stall)

@@ -88,7 +88,10 @@ fn a_waiver_excuses_one_error_of_one_test_of_node() {
 fn a_known_violation_hides_nothing_else_in_its_execution() {
     let test = "echo '<testsuite><testcase name=\"a\"><failure \
                 type=\"A\"/></testcase></testsuite>' > $1/a.xml";
-    let assertion = r#"echo '{"antithesis_assert": {"assert_type": "always", "message": "is 404", "hit": true, "must_hit": true, "condition": false}}' >> $1/sdk.jsonl"#;
+    let assertion = concat!(
+        r#"echo '{"antithesis_assert": {"assert_type": "always", "message": "is 404", "#,
+        r#""hit": true, "must_hit": true, "condition": false}}' >> $1/sdk.jsonl"#
+    );
     for (known, with_failed_step) in [(test, UNKNOWN), (assertion, INVALID)] {
         let project = project(&[
             ("test.sh", known),

@@ -215,7 +215,7 @@ fn a_replay_does_not_depend_on_when_mapped_pages_are_written_back() {
     let first = run(home, &format!("sim {} --json", EXAMPLE.replace("2s", "7s"))).expect_code(0);
     let first = records(&first.run_directory());
     let found = first.iter().flat_map(|log| log.lines()).filter(|line| line.contains("found "));
-    assert_eq!(BTreeSet::from_iter(found).len(), 4, "each start finds other content");
+    assert_eq!(found.collect::<BTreeSet<_>>().len(), 4, "each start finds other content");
     write_back("7");
     let replay = run(home, "sim labrys-runs/latest/test.toml --json").expect_code(0);
     assert!(first == records(&replay.run_directory()), "the histories or logs differ");

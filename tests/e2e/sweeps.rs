@@ -19,14 +19,21 @@ roles.worker.start = ['bash', '-c', 'cd {system}; . ./db.sh; . ./worker.sh']";
 
 /// `db COMMAND` sets `reply`, and exits at any error.
 const DB: &str = r#"set -e; exec 3<>/dev/tcp/db/6379
-db() { echo "$*" >&3; read -r reply <&3; case $reply in -*) exit 1 ;; '$'[0-9]*) read -r reply <&3 ;; esac; reply=${reply//[!0-9]/}; }"#;
+db() {
+    echo "$*" >&3; read -r reply <&3
+    case $reply in -*) exit 1 ;; '$'[0-9]*) read -r reply <&3 ;; esac
+    reply=${reply//[!0-9]/}
+}"#;
 
 /// It has no retries, and little patience.
-const TEST: &str = r#". ./db.sh; db EVAL "\"return redis.call('rpush', 'jobs', redis.call('incr', 'ordered'))\"" 0
+const TEST: &str = r#". ./db.sh
+db EVAL "\"return redis.call('rpush', 'jobs', redis.call('incr', 'ordered'))\"" 0
 sleep 0.3; db LLEN jobs; [ $reply = 0 ] || { echo still queued; exit 1; }"#;
 
-const CHECK: &str = r#". ./db.sh; db GET ordered; ordered=$reply; db LLEN shipped; echo examined $ordered
-[ $reply -le $ordered ] || { echo shipped twice; exit 1; }; [ $reply = $ordered ] || { echo never shipped; exit 1; }"#;
+const CHECK: &str = r#". ./db.sh
+db GET ordered; ordered=$reply; db LLEN shipped; echo examined $ordered
+[ $reply -le $ordered ] || { echo shipped twice; exit 1; }
+[ $reply = $ordered ] || { echo never shipped; exit 1; }"#;
 
 const TWICE: &str = "db RPUSH shipped $job; db LREM jobs 1 $job";
 const NEVER: &str = "db LREM jobs 1 $job; db RPUSH shipped $job";
@@ -124,7 +131,10 @@ fn a_delay_exposes_a_write_that_rests_on_an_old_read() {
 #[requires("redis-server")]
 #[test]
 fn a_checking_command_must_see_what_the_tests_do() {
-    let assertion = r#"echo '{"antithesis_assert": {"assert_type": "always", "message": "a", "hit": true, "must_hit": true, "condition": true}}' > {results}/sdk.jsonl"#;
+    let assertion = concat!(
+        r#"echo '{"antithesis_assert": {"assert_type": "always", "message": "a", "hit": true, "#,
+        r#""must_hit": true, "condition": true}}' > {results}/sdk.jsonl"#
+    );
     let table = [
         ("bash check.sh", 0, "passed"),
         (&format!("redis-cli -h db ping; {assertion}"), 0, "held"),

@@ -103,7 +103,10 @@ fn run_with_client(directory: &Path, script: &str, options: &str, words: &[&str]
 #[test]
 fn client_programs_are_warmed_up_before_the_run() {
     let directory = example();
-    let counts = r#"while read -r _; do n=$((n+1)); echo "{\"type\":\"fail\",\"error\":\"line $n.\"}"; done"#;
+    let counts = concat!(
+        r#"while read -r _; do n=$((n+1)); echo "{\"type\":\"fail\","#,
+        r#"\"error\":\"line $n.\"}"; done"#
+    );
     run_with_client(
         directory.path(),
         counts,
@@ -277,7 +280,10 @@ def execute(op):
     for seed in sys.argv[1].split(",") * int(sys.argv[2]):
         server = HTTPConnection(seed)
         try:
-            server.request(*(["GET", f"/{op.key}"] if op.f == "read" else ["PUT", f"/{op.key}", json.dumps(op.value).encode()]))
+            if op.f == "read":
+                server.request("GET", f"/{op.key}")
+            else:
+                server.request("PUT", f"/{op.key}", json.dumps(op.value).encode())
             response = server.getresponse()
         except OSError:
             continue

@@ -21,26 +21,37 @@ const TEST: &str = "test --swarm false --testbed ssh --hosts hosts.toml --rate 1
 /// Each family that the agents support. The first faults overlap, and the partition is slow to
 /// apply. The network and clock faults can take three minutes here. They come last, because the
 /// disk and resource faults have an effect only while the clients run.
-const EACH_FAMILY: &str = r#"faults = [
-  { at-ms = 3000, duration-ms = 4000, kind = "kill", target = "all" },
-  { at-ms = 6000, duration-ms = 6000, kind = "partition", shape = { links = [{ from = "n1", to = "n2" }, { from = "n2", to = "n1" }, { from = "n3", to = "n1" }] } },
-  { at-ms = 9000, duration-ms = 3000, kind = "pause", target = "n3" },
-  { at-ms = 25000, duration-ms = 6000, kind = "disk", target = "all", fault = { slow-sync-ms = 100 } },
-  { at-ms = 32000, duration-ms = 2000, kind = "power-cut", target = "n1" },
-  { at-ms = 40000, duration-ms = 4000, kind = "resource", target = "n2", fault = { cpu-percent = 1 } },
-  { at-ms = 45000, duration-ms = 1000, kind = "application", target = "n3", command = { command = "mark" } },
-  { at-ms = 47000, duration-ms = 2000, kind = "restart", target = "n2", data = "intact" },
-  { at-ms = 60000, duration-ms = 6000, kind = "network", target = "n1", fault = { delay-ms = 100, loss-permille = 100 } },
-  { at-ms = 60000, duration-ms = 4000, kind = "clock", target = "n2", change = { jump-ms = 3600000 } },
-  { at-ms = 60000, duration-ms = 4000, kind = "clock", target = "n3", change = { drift-percent = 5 } },
-]"#;
+const EACH_FAMILY: &str = "faults = [
+  { at-ms = 3000, duration-ms = 4000, kind = 'kill', target = 'all' },
+  { at-ms = 6000, duration-ms = 6000, kind = 'partition', \
+    shape = { links = [{ from = 'n1', to = 'n2' }, { from = 'n2', to = 'n1' }, \
+    { from = 'n3', to = 'n1' }] } },
+  { at-ms = 9000, duration-ms = 3000, kind = 'pause', target = 'n3' },
+  { at-ms = 25000, duration-ms = 6000, kind = 'disk', target = 'all', \
+    fault = { slow-sync-ms = 100 } },
+  { at-ms = 32000, duration-ms = 2000, kind = 'power-cut', target = 'n1' },
+  { at-ms = 40000, duration-ms = 4000, kind = 'resource', target = 'n2', \
+    fault = { cpu-percent = 1 } },
+  { at-ms = 45000, duration-ms = 1000, kind = 'application', target = 'n3', \
+    command = { command = 'mark' } },
+  { at-ms = 47000, duration-ms = 2000, kind = 'restart', target = 'n2', data = 'intact' },
+  { at-ms = 60000, duration-ms = 6000, kind = 'network', target = 'n1', \
+    fault = { delay-ms = 100, loss-permille = 100 } },
+  { at-ms = 60000, duration-ms = 4000, kind = 'clock', target = 'n2', \
+    change = { jump-ms = 3600000 } },
+  { at-ms = 60000, duration-ms = 4000, kind = 'clock', target = 'n3', \
+    change = { drift-percent = 5 } },
+]";
 
-const UNTIL_KILLED: &str = r#"faults = [
-  { at-ms = 1000, duration-ms = 600000, kind = "partition", shape = { links = [{ from = "n1", to = "n2" }] } },
-  { at-ms = 1000, duration-ms = 600000, kind = "network", target = "n3", fault = { delay-ms = 100 } },
-  { at-ms = 1000, duration-ms = 600000, kind = "pause", target = "n3" },
-  { at-ms = 1000, duration-ms = 600000, kind = "clock", target = "n2", change = { jump-ms = 3600000 } },
-]"#;
+const UNTIL_KILLED: &str = "faults = [
+  { at-ms = 1000, duration-ms = 600000, kind = 'partition', \
+    shape = { links = [{ from = 'n1', to = 'n2' }] } },
+  { at-ms = 1000, duration-ms = 600000, kind = 'network', target = 'n3', \
+    fault = { delay-ms = 100 } },
+  { at-ms = 1000, duration-ms = 600000, kind = 'pause', target = 'n3' },
+  { at-ms = 1000, duration-ms = 600000, kind = 'clock', target = 'n2', \
+    change = { jump-ms = 3600000 } },
+]";
 
 #[requires("root", "qemu-system-x86_64", "mmdebstrap", "/dev/net/tun")]
 #[test]
@@ -154,10 +165,11 @@ fn systemd_neither_shortens_a_kill_nor_hides_a_crash_and_nft_delays_packets() {
     );
     machines.write(
         "faults.toml",
-        r#"faults = [
-          { at-ms = 3000, duration-ms = 8000, kind = "network", target = "n1", fault = { delay-ms = 100 } },
-          { at-ms = 20000, duration-ms = 15000, kind = "kill", target = "n2" },
-        ]"#,
+        "faults = [
+          { at-ms = 3000, duration-ms = 8000, kind = 'network', target = 'n1', \
+            fault = { delay-ms = 100 } },
+          { at-ms = 20000, duration-ms = 15000, kind = 'kill', target = 'n2' },
+        ]",
     );
     let test = TEST.replace("--testbed ssh --hosts hosts.toml", "--attach running.toml");
     machines.run(&format!("{test} --faults faults.toml --time-limit 60s")).expect_code(0);
@@ -203,10 +215,11 @@ fn an_arm64_host_runs_the_release_for_its_architecture() {
     );
     machines.write(
         "faults.toml",
-        r#"faults = [
-          { at-ms = 3000, duration-ms = 6000, kind = "partition", shape = { client-replies = "all" } },
-          { at-ms = 14000, duration-ms = 1000, kind = "kill", target = "all" },
-        ]"#,
+        "faults = [
+          { at-ms = 3000, duration-ms = 6000, kind = 'partition', \
+            shape = { client-replies = 'all' } },
+          { at-ms = 14000, duration-ms = 1000, kind = 'kill', target = 'all' },
+        ]",
     );
     machines.run(&format!("{TEST} --faults faults.toml --time-limit 30s")).expect_code(0);
     machines.expect_clean("arm64");

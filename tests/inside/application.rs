@@ -167,7 +167,10 @@ fn failpoints(fixture: &Fixture) -> Result {
             host.process_state(daemon).is_ok_and(|state| state == ProcessState::Gone)
         })?;
         let report = client.undo(fault)?;
-        let is_reported = |seen: &Effect| matches!(seen, Effect::FailpointEnded { process, .. } if *process == daemon);
+        let is_reported = |seen: &Effect| {
+            let Effect::FailpointEnded { process, .. } = seen else { return false };
+            *process == daemon
+        };
         let seen = report.evidence.details.iter().any(|seen| is_reported(&seen.effect));
         same(
             &format!("the fault took effect: {}", report.evidence),

@@ -51,8 +51,8 @@ fn cut(fixture: &Fixture, link: &Link) -> Result {
     })?;
     let report = client.undo(0)?;
     let has_taken_effect = report.evidence.details.iter().any(|seen| {
-        seen.node == link.to
-            && matches!(&seen.effect, Effect::PacketsDropped { from, packets, .. } if *from == link.from && *packets > 0)
+        let Effect::PacketsDropped { from, packets, .. } = &seen.effect else { return false };
+        seen.node == link.to && *from == link.from && *packets > 0
     });
     same("packets of the link were seen to be dropped", has_taken_effect, true)?;
     same("a client gets a reply after the undo", gets_reply(&mut new_as_client()?, TIMEOUT), true)?;

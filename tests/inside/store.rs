@@ -191,7 +191,10 @@ async fn leader_lost(db: Arc<Cluster>) -> Result {
         db.tear_down(node).await?;
     }
     seen.extend(db.closing_observations().await?);
-    let orderly = |one: &&Observation| matches!(one, Observation::Exit { status, expected: true, .. } if status == "exit code 0");
+    let orderly = |one: &&Observation| {
+        let Observation::Exit { status, expected, .. } = one else { return false };
+        *expected && status == "exit code 0"
+    };
     same("graceful exits, each reported once", seen.iter().filter(orderly).count(), 3)
 }
 

@@ -104,9 +104,8 @@ impl Waiting {
         let now_ns = self.readings * 10_000_000;
         let threads = Threads::new(1, Seed(1));
         // The generator returns the current time only if the fault's first step is due.
-        Ok(
-            matches!(self.generator.peek(&threads.context(now_ns)), Peek::At(at_ns) if at_ns <= now_ns),
-        )
+        let next = self.generator.peek(&threads.context(now_ns));
+        Ok(matches!(next, Peek::At(at_ns) if at_ns <= now_ns))
     }
 }
 

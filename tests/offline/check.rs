@@ -85,13 +85,22 @@ fn cases() -> Vec<Case> {
 "#;
     let text = "0\t:invoke\t:write\t7\n0\t:ok\t:write\t7\n0\t:invoke\t:write\t8\n\
                 0\t:ok\t:write\t8\n1\t:invoke\t:read\tnil\n1\t:ok\t:read\t7\n";
-    let porcupine = r#"[{"ClientId":0,"Input":{"Op":1,"Key":"k","Value":"a"},"Call":1,"Output":{"Value":""},"Return":4},
-        {"ClientId":0,"Input":{"Op":1,"Key":"k","Value":"b"},"Call":5,"Output":{"Value":""},"Return":8},
-        {"ClientId":1,"Input":{"Op":0,"Key":"k","Value":""},"Call":9,"Output":{"Value":"a"},"Return":12}]"#;
-    let empty = r#"[{"ClientId":0,"Input":{"f":"append","key":"k","value":"a"},"Call":1,"Output":{"value":""},"Return":9},
-        {"ClientId":1,"Input":{"f":"get","key":"k","value":""},"Call":2,"Output":{"value":""},"Return":4},
-        {"ClientId":1,"Input":{"f":"get","key":"k","value":""},"Call":10,"Output":{"value":"a"},"Return":12}]"#;
-    let records = r#"[{"client":"a","op":"write","value":7,"start":0.5,"end":1.0},{"client":"a","op":"write","value":8,"start":1.5,"end":2.0},
+    let porcupine = r#"[
+        {"ClientId":0,"Input":{"Op":1,"Key":"k","Value":"a"},
+         "Call":1,"Output":{"Value":""},"Return":4},
+        {"ClientId":0,"Input":{"Op":1,"Key":"k","Value":"b"},
+         "Call":5,"Output":{"Value":""},"Return":8},
+        {"ClientId":1,"Input":{"Op":0,"Key":"k","Value":""},
+         "Call":9,"Output":{"Value":"a"},"Return":12}]"#;
+    let empty = r#"[
+        {"ClientId":0,"Input":{"f":"append","key":"k","value":"a"},
+         "Call":1,"Output":{"value":""},"Return":9},
+        {"ClientId":1,"Input":{"f":"get","key":"k","value":""},
+         "Call":2,"Output":{"value":""},"Return":4},
+        {"ClientId":1,"Input":{"f":"get","key":"k","value":""},
+         "Call":10,"Output":{"value":"a"},"Return":12}]"#;
+    let records = r#"[{"client":"a","op":"write","value":7,"start":0.5,"end":1.0},
+        {"client":"a","op":"write","value":8,"start":1.5,"end":2.0},
         {"client":"b","op":"read","result":7,"start":2.5,"end":3.0}]"#;
     let table = "time,process,type,f,value\n1,0,invoke,write,7\n2,0,ok,write,7\n\
                  3,0,invoke,write,8\n4,0,ok,write,8\n5,1,invoke,read,\n6,1,ok,read,7\n";

@@ -66,7 +66,11 @@ fn a_converted_history_has_the_same_verdict() {
         "{:type :invoke, :f :read, :process 0}{:type :ok, :f :read, :process 0, :value 5}";
     let recorded = r#"{"index":0,"time_ns":0,"process":0,"kind":"invoke","f":"read"}
 {"index":1,"time_ns":1,"process":0,"kind":"ok","f":"read","value":5}"#;
-    let initial = r#"{"initial_value":0,"history":[{"op":"read","result":0,"start":0,"end":1},{"op":"write","value":0,"start":2,"end":3},{"op":"read","result":0,"start":4,"end":5}]}"#;
+    let initial = concat!(
+        r#"{"initial_value":0,"history":[{"op":"read","result":0,"start":0,"end":1},"#,
+        r#"{"op":"write","value":0,"start":2,"end":3},"#,
+        r#"{"op":"read","result":0,"start":4,"end":5}]}"#
+    );
     // Two clients each complete one operation and invoke the next at the same timestamp, which no
     // event order can express.
     let touching = "client,op,value,start,end\n0,write,1,0,10\n0,read,1,10,20\n1,write,2,0,10\n\
@@ -165,7 +169,10 @@ fn each_mistake_is_one_clear_error_with_its_code_and_leaves_nothing_behind() {
 #[test]
 fn micro_operations_are_keywords_in_edn_as_elle_needs_them() {
     let directory = tempfile::tempdir().unwrap();
-    let event = r#"{"index":0,"time_ns":0,"process":0,"kind":"invoke","f":"txn","value":[["append",1,"r"],["r",1]]}"#;
+    let event = concat!(
+        r#"{"index":0,"time_ns":0,"process":0,"kind":"invoke","f":"txn","#,
+        r#""value":[["append",1,"r"],["r",1]]}"#
+    );
     fs::write(directory.path().join("a.jsonl"), format!("{event}\n")).unwrap();
     let converted = convert(directory.path(), "a.jsonl - --to edn").expect_code(0);
     assert!(converted.stdout.contains(r#":value [[:append 1 "r"] [:r 1]]"#), "{converted:?}");

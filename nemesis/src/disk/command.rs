@@ -1,15 +1,18 @@
 //! The file-based protocol of the disk process. All files are in one directory on the node's host.
 //!
-//! | file | writer | content |
-//! | --- | --- | --- |
-//! | `disk.json` | the injectors, atomically | [`DiskCommand`]: the desired state. Removing the file stops the disk |
-//! | `disk.json.answer` | the disk, after each command | [`DiskResponse`] |
-//! | `disk.json.errors` | the disk, line by line | [`DiskError`]: the processes that a fault has hit |
-//! | `disk.json.points` | the disk, line by line | the I/O points that the node has reached |
-//! | `disk.json.log` | the disk | its error output |
-//! | `disk.json.syncs` | the disk | a socket, through which programs let the disk see their calls of `sync` and `syncfs` |
-//! | `disk.json.inodes/` | the disk | a hard link to every file, including removed ones that a power cut may bring back |
-//! | `disk.json.ext4` | the kernel | the file system image, for [`DiskKind::Ext4`] |
+//! - `disk.json` (written by the injectors, atomically): [`DiskCommand`], the desired state.
+//!   Removing the file stops the disk.
+//! - `disk.json.answer` (written by the disk, after each command): [`DiskResponse`].
+//! - `disk.json.errors` (written by the disk, line by line): [`DiskError`], the processes that a
+//!   fault has hit.
+//! - `disk.json.points` (written by the disk, line by line): the I/O points that the node has
+//!   reached.
+//! - `disk.json.log` (written by the disk): its error output.
+//! - `disk.json.syncs` (written by the disk): a socket, through which programs let the disk see
+//!   their calls of `sync` and `syncfs`.
+//! - `disk.json.inodes/` (written by the disk): a hard link to every file, including removed ones
+//!   that a power cut may bring back.
+//! - `disk.json.ext4` (written by the kernel): the file system image, for [`DiskKind::Ext4`].
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

@@ -85,7 +85,14 @@ pub(super) fn corrupt(
             DiskFault::Truncate => truncate(volume, ino, length, rng)?,
             DiskFault::StaleChunk => revert_sector(volume, &settled_files, rng)?,
             DiskFault::SwapChunks => swap_sectors(volume, ino, length, rng)?,
-            _ => Vec::new(),
+            DiskFault::SlowSyncMs(_)
+            | DiskFault::Full
+            | DiskFault::NextSyncFails
+            | DiskFault::ReadsFail
+            | DiskFault::WritesFail
+            | DiskFault::SyncsFail
+            | DiskFault::NextReadFails
+            | DiskFault::NextWriteFails => Vec::new(),
         };
         if !pieces.iter().any(|piece| corrupted.iter().any(|other| piece.overlaps(other))) {
             break;

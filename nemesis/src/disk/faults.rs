@@ -111,7 +111,7 @@ impl ActiveFaults {
     /// error, so it is already there if the process exits because of that error.
     fn log_process(&mut self, error: DiskError) {
         if self.affected.insert(error) {
-            let line = serde_json::to_string(&error).unwrap_or_default() + "\n";
+            let line = serde_json::to_string(&error).expect("numbers and a flag serialize") + "\n";
             if let Err(error) = self.errors.write_all(line.as_bytes()) {
                 eprintln!("cannot record a process that got a disk error: {error}");
             }

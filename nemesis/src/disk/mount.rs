@@ -202,7 +202,8 @@ impl Filesystem for Mounted {
             Attributes { mode, uid, gid, accessed: atime.map(time), modified: mtime.map(time) };
         let disk = self.0.lock();
         let done = resized.and_then(|()| disk.volume.tree.set_attributes(ino, attributes));
-        reply_with!(reply, done.and_then(|()| disk.attributes(ino)), found => reply.attr(&NO_CACHE, &found));
+        let found = done.and_then(|()| disk.attributes(ino));
+        reply_with!(reply, found, found => reply.attr(&NO_CACHE, &found));
     }
 
     fn readlink(&self, _: &Request, ino: INodeNo, reply: ReplyData) {
@@ -366,7 +367,8 @@ impl Filesystem for Mounted {
                 disk.held_pages.expect(ino.0);
             }
         }
-        reply_with!(reply, disk.read(request.pid(), ino.0, offset, size), bytes => reply.data(&bytes));
+        let read = disk.read(request.pid(), ino.0, offset, size);
+        reply_with!(reply, read, bytes => reply.data(&bytes));
     }
 
     fn write(

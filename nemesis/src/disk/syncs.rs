@@ -86,7 +86,8 @@ pub(super) fn serve(socket: &Path, device: u64, sync_all: Arc<SyncAll>) -> io::R
         for connection in connections.incoming() {
             let sync_all = Arc::clone(&sync_all);
             std::thread::spawn(move || {
-                if let Err(error) = connection.and_then(|it| serve_program(it, device, &*sync_all))
+                if let Err(error) =
+                    connection.and_then(|stream| serve_program(stream, device, &*sync_all))
                 {
                     eprintln!("cannot receive a program's calls of sync: {error}");
                 }

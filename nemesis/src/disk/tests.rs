@@ -273,11 +273,14 @@ fn any_file_path() -> impl Strategy<Value = FilePath> {
 fn any_step() -> impl Strategy<Value = FileOperation> {
     prop_oneof![
         3 => any_file_path().prop_map(FileOperation::Create),
-        6 => (any_file_path(), 0..1500_u16, 1..1500_u16).prop_map(|(file_path, at, length)| FileOperation::Write(file_path, at, length)),
-        1 => (any_file_path(), 0..2500_u16).prop_map(|(file_path, length)| FileOperation::Resize(file_path, length)),
+        6 => (any_file_path(), 0..1500_u16, 1..1500_u16)
+            .prop_map(|(file_path, at, length)| FileOperation::Write(file_path, at, length)),
+        1 => (any_file_path(), 0..2500_u16)
+            .prop_map(|(file_path, length)| FileOperation::Resize(file_path, length)),
         3 => any_file_path().prop_map(FileOperation::Sync),
         1 => any_file_path().prop_map(FileOperation::FailSync),
-        2 => (any_file_path(), any_file_path()).prop_map(|(from, to)| FileOperation::Rename(from, to)),
+        2 => (any_file_path(), any_file_path())
+            .prop_map(|(from, to)| FileOperation::Rename(from, to)),
         1 => any_file_path().prop_map(FileOperation::Remove),
         2 => (0..2_usize).prop_map(FileOperation::SyncDirectory),
     ]
@@ -299,7 +302,10 @@ proptest! {
         for step in &steps {
             fixture.take(step);
         }
-        prop_assert_eq!(fixture.found(), fixture.expected(&fixture.oracle.seen(), |file| &file.visible));
+        prop_assert_eq!(
+            fixture.found(),
+            fixture.expected(&fixture.oracle.seen(), |file| &file.visible)
+        );
         fixture.volume.lose_power(PowerLoss::Everything, &mut Seed(1).rng()).unwrap();
         let left = fixture.oracle.left(0);
         prop_assert_eq!(fixture.found(), fixture.expected(&left, |file| &file.durable));
@@ -310,7 +316,9 @@ proptest! {
 
     #[test]
     fn a_torn_or_reordered_power_cut_keeps_synced_data_and_invents_none(
-        steps in prop::collection::vec(any_step(), 0..40), seed in any::<u64>(), torn in any::<bool>()
+        steps in prop::collection::vec(any_step(), 0..40),
+        seed in any::<u64>(),
+        torn in any::<bool>(),
     ) {
         let mut fixture = Fixture::new();
         for step in &steps {
@@ -325,11 +333,15 @@ proptest! {
         prop_assert_eq!(found.keys().collect::<Vec<_>>(), left.keys().collect::<Vec<_>>());
         for (file_path, bytes) in found {
             let file = &fixture.oracle.files[left[&file_path]];
-            let is_unchanged = file.shortest == file.durable.len() && file.shortest == file.visible.len();
+            let is_unchanged =
+                file.shortest == file.durable.len() && file.shortest == file.visible.len();
             if is_unchanged && file.dirty_pages.is_empty() {
                 prop_assert_eq!(&bytes[..file.shortest], &file.durable);
             }
-            prop_assert!(bytes.iter().all(|byte| *byte == 0 || file.written.contains(byte)), "{file_path:?}");
+            prop_assert!(
+                bytes.iter().all(|byte| *byte == 0 || file.written.contains(byte)),
+                "{file_path:?}"
+            );
         }
     }
 }
@@ -376,7 +388,8 @@ fn two_appends_to_one_sector_survive_only_in_order() {
         fixture.found().remove(&(0, 0)).unwrap()
     };
     let left: BTreeSet<Vec<u8>> = (0..100).map(left).collect();
-    assert_eq!(Vec::from_iter(left), [&[][..], &[0], &[0, 0], &[1], &[1, 0], &[1, 2]]);
+    let left: Vec<_> = left.into_iter().collect();
+    assert_eq!(left, [&[][..], &[0], &[0, 0], &[1], &[1, 0], &[1, 2]]);
 }
 
 #[test]

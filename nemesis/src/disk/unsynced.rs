@@ -82,6 +82,10 @@ impl Overwrite {
     }
 
     fn undo(&self, file: &File, range: Range<u64>) -> io::Result<()> {
+        debug_assert!(
+            self.offset <= range.start && range.end <= self.end(),
+            "a record restores only the bytes that it covers"
+        );
         let [from, to] =
             [range.start, range.end].map(|at| self.old.len().min((at - self.offset) as usize));
         let mut old = self.old[from..to].to_vec();
@@ -275,6 +279,7 @@ impl Unsynced {
     /// Makes all changes durable, except lost ones, without the program knowing.
     pub fn write_back(&mut self) {
         let from = self.make_durable(self.next_number, WHOLE_FILE);
+        debug_assert!(!self.is_dirty(), "only lost changes remain after a write-back");
         self.written_back_from = from.into_iter().chain(self.written_back_from).min();
     }
 
@@ -293,6 +298,8 @@ impl Unsynced {
 
     /// Returns the lowest offset that this unsettles.
     fn make_durable(&mut self, mark: u64, range: Range<u64>) -> Option<u64> {
+        debug_assert!(self.overwrites.is_sorted_by_key(|overwrite| overwrite.number));
+        debug_assert!(self.resizes.is_sorted_by_key(|resize| resize.number));
         let covered = self.resizes.partition_point(|resize| resize.number < mark);
         let committed =
             self.resizes[..covered].iter().rposition(Resize::is_truncation).map_or(0, |at| at + 1);
@@ -306,7 +313,9 @@ impl Unsynced {
         }
         self.resizes.retain(|resize| resize.from != resize.to);
         self.split_at_ends(&range);
-        let is_covered = |it: &mut Overwrite| it.number < mark && !it.is_lost && it.is_in(&range);
+        let is_covered = |overwrite: &mut Overwrite| {
+            overwrite.number < mark && !overwrite.is_lost && overwrite.is_in(&range)
+        };
         for overwrite in self.overwrites.extract_if(.., is_covered) {
             unsettle(overwrite.offset);
             self.past_bytes += overwrite.old.len() + size_of::<Overwrite>();
@@ -404,25 +413,30 @@ impl Unsynced {
     /// Keeps the changes before the one with this `number`, and that one's data before `end`, which
     /// is a multiple of a sector.
     fn prefix(&self, number: u64, end: u64, visible_length: u64) -> Survivors {
+        debug_assert_eq!(end % SECTOR_BYTES, 0, "a write tears only between sectors");
         let resizes = self.resizes.partition_point(|resize| resize.number < number);
         let length = match self.resizes.get(resizes) {
             Some(growth) if growth.number == number && end > growth.from => end.min(growth.to),
             Some(_) | None => self.length_after(resizes, visible_length),
         };
-        let torn = self.pending().filter(|it| it.number == number).flat_map(Overwrite::sectors);
+        let torn = self
+            .pending()
+            .filter(|overwrite| overwrite.number == number)
+            .flat_map(Overwrite::sectors);
         let sectors =
             torn.filter(|sector| *sector < end / SECTOR_BYTES).map(|sector| (sector, number + 1));
         Survivors { resizes, length, before: number, before_in_sector: sectors.collect() }
     }
 
     fn random_prefix(&self, visible_length: u64, rng: &mut Rng) -> Survivors {
-        let numbers =
-            self.pending().map(|it| it.number).chain(self.resizes.iter().map(|it| it.number));
-        let numbers: BTreeSet<u64> = numbers.collect();
+        let written = self.pending().map(|overwrite| overwrite.number);
+        let resized = self.resizes.iter().map(|resize| resize.number);
+        let numbers: BTreeSet<u64> = written.chain(resized).collect();
         let number =
-            numbers.iter().nth(rng.random_range(0..=numbers.len())).map_or(u64::MAX, |it| *it);
-        let is_truncation = self.resizes.iter().any(|it| it.number == number && it.is_truncation());
-        let torn = self.pending().filter(|it| it.number == number && !is_truncation);
+            numbers.iter().nth(rng.random_range(0..=numbers.len())).copied().unwrap_or(u64::MAX);
+        let is_truncation =
+            self.resizes.iter().any(|resize| resize.number == number && resize.is_truncation());
+        let torn = self.pending().filter(|overwrite| overwrite.number == number && !is_truncation);
         let sectors: Vec<u64> = torn.flat_map(Overwrite::sectors).collect();
         let kept = &sectors[..rng.random_range(0..=sectors.len())];
         self.prefix(number, kept.last().map_or(0, |last| (last + 1) * SECTOR_BYTES), visible_length)

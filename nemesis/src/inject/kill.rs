@@ -33,7 +33,10 @@ impl Injector for Kill {
 
     fn verify(&self, node: &Node<'_>) -> StepResult {
         let Some((process, _)) = node.live_daemon()? else { return Ok(()) };
-        let killed_other_process = |effect: &Effect| matches!(effect, Effect::ProcessKilled { process: killed } if *killed != process);
+        let killed_other_process = |effect: &Effect| {
+            let Effect::ProcessKilled { process: killed } = effect else { return false };
+            *killed != process
+        };
         if !node.earlier().any(killed_other_process) {
             return Err(format!("the daemon is alive, as process {}", process.pid).into());
         }

@@ -99,7 +99,7 @@ fn in_firewall<'a>(node: &Node<'a>, rules: &[LinkRule]) -> Rules<'a> {
         shared: shared_network(node.run, node.name).map(|network| network.firewall),
         run_tag: &node.run.run_tag,
         fault_id: node.fault_id(),
-        rules: rules.iter().map(|it| it.rule.clone()).collect(),
+        rules: rules.iter().map(|wanted| wanted.rule.clone()).collect(),
     }
 }
 
@@ -131,7 +131,7 @@ fn open_taps(node: &Node<'_>) {
     };
     let pids = serving_processes(node);
     let mut taps = node.run.taps.lock().unwrap_or_else(PoisonError::into_inner);
-    for link in cut.links.iter().filter(|it| it.to == node.name && !cut.payload_only) {
+    for link in cut.links.iter().filter(|link| link.to == node.name && !cut.payload_only) {
         match Tap::open(&pids, &incoming(node.run, network, link)) {
             Ok(tap) => drop(taps.insert((node.fault_id(), link.clone()), tap)),
             Err(error) => {
@@ -173,22 +173,27 @@ fn examine_connections<'c>(
                 .to_owned();
         node.record(Effect::Other { description, is_effect: false });
     }
-    let is_of_client = |it: &Activity| {
+    let is_of_client = |connection: &Activity| {
         shared_network(node.run, node.name).is_some_and(|network| {
-            network.clients.contains(&it.peer) && network.tcp_ports.contains(&it.own_port)
+            network.clients.contains(&connection.peer)
+                && network.tcp_ports.contains(&connection.own_port)
         })
     };
     let mut stalled = BTreeSet::new();
     // Connections are still made through a cut of data, and a new one counts as having received
     // some.
-    for link in cut.links.iter().filter(|it| it.to == node.name && !cut.payload_only) {
+    for link in cut.links.iter().filter(|link| link.to == node.name && !cut.payload_only) {
         let addresses = addresses_of(node.run, &link.from);
-        let mut of_link = connections.iter().filter(|it| {
-            if link.from == CLIENTS { is_of_client(it) } else { addresses.contains(&it.peer) }
+        let mut of_link = connections.iter().filter(|connection| {
+            if link.from == CLIENTS {
+                is_of_client(connection)
+            } else {
+                addresses.contains(&connection.peer)
+            }
         });
-        if of_link.clone().any(|it| it.silent_ms + IN_FLIGHT_MS < cut_for_ms) {
+        if of_link.clone().any(|connection| connection.silent_ms + IN_FLIGHT_MS < cut_for_ms) {
             crossed.insert(link.from.clone());
-        } else if of_link.any(|it| it.is_retransmitting) {
+        } else if of_link.any(|connection| connection.is_retransmitting) {
             stalled.insert(link.from.as_str());
         }
     }

@@ -41,7 +41,7 @@ impl Injector for Pause {
         node.verify_no_unknown_listener()?;
         node.record(match state {
             ProcessState::Stopped => Effect::ProcessStopped { process },
-            _ => Effect::NoProcess,
+            ProcessState::Running | ProcessState::Gone => Effect::NoProcess,
         });
         Ok(())
     }

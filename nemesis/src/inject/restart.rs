@@ -38,7 +38,10 @@ pub const OTHER_VERSION: &str = "other-version";
 
 /// Exchanges the links to the daemon's two versions, if it has two.
 fn switch_version(node: &Node<'_>) -> StepResult {
-    const SWAP: &str = r#"old=$(readlink "$1") && new=$(readlink "$2") && ln -sfn "$new" "$1" && ln -sfn "$old" "$2" && echo "$new""#;
+    const SWAP: &str = concat!(
+        r#"old=$(readlink "$1") && new=$(readlink "$2") && "#,
+        r#"ln -sfn "$new" "$1" && ln -sfn "$old" "$2" && echo "$new""#
+    );
     let program = &node.daemon()?.program;
     let other = program.with_extension(OTHER_VERSION);
     if exists(node.host, &other) {

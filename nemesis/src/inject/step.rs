@@ -24,7 +24,8 @@ fn injector_of(node: &Node<'_>) -> &'static dyn Injector {
         Fault::PowerCut { .. } => &power_cut::PowerCut,
         Fault::Reboot { .. } => &reboot::Reboot,
         Fault::Clock { .. }
-            if node.host.is_supervised() && node.daemon().is_ok_and(|it| it.clock.is_none()) =>
+            if node.host.is_supervised()
+                && node.daemon().is_ok_and(|daemon| daemon.clock.is_none()) =>
         {
             &supervised::Clock
         }

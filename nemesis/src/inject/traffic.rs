@@ -40,9 +40,12 @@ pub(super) fn filtering_host<'l>(run: &RunState, link: &'l Link) -> &'l str {
 /// Returns the addresses that only this node has. Each machine may have a container at 172.17.0.2.
 pub(super) fn addresses_of(run: &RunState, node: &str) -> BTreeSet<IpAddr> {
     let mut addresses =
-        shared_network(run, node).map(|it| it.addresses.clone()).unwrap_or_default();
-    for other in
-        run.hosts.keys().filter(|other| *other != node).filter_map(|it| shared_network(run, it))
+        shared_network(run, node).map(|network| network.addresses.clone()).unwrap_or_default();
+    for other in run
+        .hosts
+        .keys()
+        .filter(|other| *other != node)
+        .filter_map(|other| shared_network(run, other))
     {
         addresses.retain(|address| {
             !other.addresses.contains(address) && !other.clients.contains(address)

@@ -522,7 +522,8 @@ fn a_node_restarts_after_a_power_cut_even_if_its_disk_process_was_killed() {
 fn a_power_cut_does_not_undo_a_restart_on_other_data() {
     on_a_disk(|stage| {
         let restart = |data| Fault::Restart { target: vec!["n1".to_owned()], data };
-        let (data, log) = (stage.path("data"), stage.path("data/log"));
+        let data = stage.path("data");
+        let log = stage.path("data/log");
         std::fs::create_dir(&data).unwrap();
         write_durably(&log, b"old");
         File::open(&stage.directory).unwrap().sync_all().unwrap();

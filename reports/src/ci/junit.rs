@@ -35,7 +35,10 @@ fn testsuite(suite: &Suite, names: &mut Names) -> Markup {
         testsuite name=(suite.name) tests=(tests) failures=(failures) errors=(errors) {
             @for case in &suite.cases {
                 "\n    "
-                testcase classname="labrys" name=(names.unique(format!("{}: {}", suite.name, case.name()))) {
+                testcase
+                    classname="labrys"
+                    name=(names.unique(format!("{}: {}", suite.name, case.name())))
+                {
                     (problem(suite, case))
                 }
             }

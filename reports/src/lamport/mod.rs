@@ -207,10 +207,19 @@ impl<'a> Scene<'a> {
         let height = self.moments.bottom + 34.0;
         let title = fitted(&self.diagram.title, width - 32.0, TITLE_CHARACTER_PX);
         let svg = html! {
-            svg.lt xmlns="http://www.w3.org/2000/svg" viewBox=(format!("0 0 {width:.0} {height:.0}"))
-                width=(format!("{width:.0}")) height=(format!("{height:.0}")) role="img" aria-label=(title) {
+            svg.lt
+                xmlns="http://www.w3.org/2000/svg"
+                viewBox=(format!("0 0 {width:.0} {height:.0}"))
+                width=(format!("{width:.0}"))
+                height=(format!("{height:.0}"))
+                role="img"
+                aria-label=(title)
+            {
                 title { (title) }
-                style { (PreEscaped(include_str!("../assets/picture.css"))) (PreEscaped(include_str!("../assets/lamport.css"))) }
+                style {
+                    (PreEscaped(include_str!("../assets/picture.css")))
+                    (PreEscaped(include_str!("../assets/lamport.css")))
+                }
                 rect.lt-paper width="100%" height="100%" {}
                 text.lt-title.ll-title x="16" y="30" { (title) }
                 (self.spans())
@@ -257,10 +266,16 @@ impl<'a> Scene<'a> {
             @for (at_ns, (y, _)) in &self.moments.rows {
                 @let pause_ns = at_ns - last_ns.unwrap_or(*at_ns);
                 @if pause_ns >= PAUSE_NS {
-                    line.ll-pause x1=(px(TIME_PX - 4.0)) x2=(px(self.width() - 8.0)) y1=(px(y - PAUSE_PX)) y2=(px(y - PAUSE_PX)) {}
+                    line.ll-pause
+                        x1=(px(TIME_PX - 4.0))
+                        x2=(px(self.width() - 8.0))
+                        y1=(px(y - PAUSE_PX))
+                        y2=(px(y - PAUSE_PX)) {}
                 }
                 @if y - written_y >= ROW_PX {
-                    text.lt-tick.ll-time x=(px(TIME_PX - 8.0)) y=(px(y + 4.0)) { (milliseconds(*at_ns, self.diagram.origin_ns)) }
+                    text.lt-tick.ll-time x=(px(TIME_PX - 8.0)) y=(px(y + 4.0)) {
+                        (milliseconds(*at_ns, self.diagram.origin_ns))
+                    }
                     ({ written_y = *y; PreEscaped("") })
                 }
                 ({ last_ns = Some(*at_ns); PreEscaped("") })
@@ -276,9 +291,19 @@ impl<'a> Scene<'a> {
         html! {
             @for span in &self.spans {
                 @let (top, bottom) = self.extent(span);
-                @let shade = SHADES[kinds.binary_search(&span.label.as_str()).unwrap_or(0) % SHADES.len()];
-                rect x=(px(self.x(span.line) - 9.0)) y=(px(top)) width="18" height=(px(bottom - top)) rx="4"
-                    fill=(hex(shade)) fill-opacity="0.35" { title { (clean(&span.label)) } }
+                @let shade =
+                    SHADES[kinds.binary_search(&span.label.as_str()).unwrap_or(0) % SHADES.len()];
+                rect
+                    x=(px(self.x(span.line) - 9.0))
+                    y=(px(top))
+                    width="18"
+                    height=(px(bottom - top))
+                    rx="4"
+                    fill=(hex(shade))
+                    fill-opacity="0.35"
+                {
+                    title { (clean(&span.label)) }
+                }
             }
         }
     }
@@ -301,7 +326,9 @@ impl<'a> Scene<'a> {
                 @let top = written.get(&span.line).copied().unwrap_or(0.0).max(top + 4.0);
                 @if bottom - top > length {
                     @let (x, y) = (px(self.x(span.line) + 3.5), px(top));
-                    text.ll-span.lt-halo x=(x) y=(y) transform=(format!("rotate(-90 {x} {y})")) { (clean(&span.label)) }
+                    text.ll-span.lt-halo x=(x) y=(y) transform=(format!("rotate(-90 {x} {y})")) {
+                        (clean(&span.label))
+                    }
                     ({ written.insert(span.line, top + length); PreEscaped("") })
                 }
             }
@@ -321,7 +348,12 @@ impl<'a> Scene<'a> {
         let ((x1, y1), (x2, y2)) = self.ends(placed);
         let is_lost = placed.arrow.arrived_ns.is_none();
         html! {
-            line class=(if is_lost { "ll-arrow ll-lost" } else { "ll-arrow" }) x1=(px(x1)) y1=(px(y1)) x2=(px(x2)) y2=(px(y2)) {}
+            line
+                class=(if is_lost { "ll-arrow ll-lost" } else { "ll-arrow" })
+                x1=(px(x1))
+                y1=(px(y1))
+                x2=(px(x2))
+                y2=(px(y2)) {}
             @if is_lost {
                 path.ll-cross d=(format!("M{} {}l8 8m0 -8l-8 8", px(x2 - 4.0), px(y2 - 4.0))) {}
             } @else {
@@ -347,7 +379,9 @@ impl<'a> Scene<'a> {
             if mark.line + 1 == self.diagram.lines.len() { RIGHT_PX } else { self.column() };
         html! {
             circle.ll-dot cx=(px(x)) cy=(px(y)) r="4" {}
-            text.ll-mark.lt-halo x=(px(x + 8.0)) y=(px(y + 4.0)) { (fitted(&mark.label, room_px + self.column() / 2.0 - 16.0, MARK_CHARACTER_PX)) }
+            text.ll-mark.lt-halo x=(px(x + 8.0)) y=(px(y + 4.0)) {
+                (fitted(&mark.label, room_px + self.column() / 2.0 - 16.0, MARK_CHARACTER_PX))
+            }
         }
     }
 }

@@ -55,8 +55,12 @@ fn two_leaders(facts: &Facts<'_>, proof: &Proof) -> Markup {
     html! {
         @if let Some((old, new, from_ns, to_ns)) = overlap {
             p.leaders {
-                strong { "Two leaders: " } (old) " still considered itself the leader for "
-                a href=(format!("#t={from_ns}-{to_ns}")) { (facts.times.duration(to_ns.saturating_sub(from_ns))) } " after " (new) " took over."
+                strong { "Two leaders: " }
+                (old) " still considered itself the leader for "
+                a href=(format!("#t={from_ns}-{to_ns}")) {
+                    (facts.times.duration(to_ns.saturating_sub(from_ns)))
+                }
+                " after " (new) " took over."
             }
         }
     }
@@ -68,25 +72,41 @@ fn operations(facts: &Facts<'_>, proof: &Proof) -> Markup {
     let columns = ["operation", "call", "interval", "node", "state of the node"];
     html! {
         @if !proof.operations.is_empty() {
-            div.scroll { table.served {
-                caption { "Operations" @if has_nodes { ", and the nodes that served them" } }
-                thead { (head(&columns[..if has_nodes { 5 } else { 3 }])) }
-                tbody { @for shown in &proof.operations {
-                    @let operation = &facts.operations[shown.position];
-                    @let from_ns = operation.invoke_time_ns();
-                    @let to_ns = operation.completion().time_ns().unwrap_or(from_ns);
-                    @let node = facts.nodes.serving(shown.position);
-                    tr.unplaceable[shown.part == Part::Culprit] data-operation=(operation.invoke_index()) {
-                        td { (operation_link(operation.invoke_index())) }
-                        td.what { (shown.description) }
-                        td.interval { (facts.times.time(from_ns)) " – " (facts.times.end(operation.completion())) }
-                        @if has_nodes {
-                            td { @if let Some(node) = node { strong { (node.name) } } }
-                            td { @if let Some(node) = node { (shortened(&facts.nodes.describe(node, from_ns, to_ns), 300)) } }
+            div.scroll {
+                table.served {
+                    caption { "Operations" @if has_nodes { ", and the nodes that served them" } }
+                    thead { (head(&columns[..if has_nodes { 5 } else { 3 }])) }
+                    tbody {
+                        @for shown in &proof.operations {
+                            @let operation = &facts.operations[shown.position];
+                            @let from_ns = operation.invoke_time_ns();
+                            @let to_ns = operation.completion().time_ns().unwrap_or(from_ns);
+                            @let node = facts.nodes.serving(shown.position);
+                            tr.unplaceable[shown.part == Part::Culprit]
+                                data-operation=(operation.invoke_index())
+                            {
+                                td { (operation_link(operation.invoke_index())) }
+                                td.what { (shown.description) }
+                                td.interval {
+                                    (facts.times.time(from_ns)) " – "
+                                    (facts.times.end(operation.completion()))
+                                }
+                                @if has_nodes {
+                                    td { @if let Some(node) = node { strong { (node.name) } } }
+                                    td {
+                                        @if let Some(node) = node {
+                                            (shortened(
+                                                &facts.nodes.describe(node, from_ns, to_ns),
+                                                300,
+                                            ))
+                                        }
+                                    }
+                                }
+                            }
                         }
                     }
-                } }
-            } }
+                }
+            }
         }
     }
 }
@@ -127,17 +147,24 @@ fn faults(facts: &Facts<'_>, proof: &Proof, nodes: &BTreeSet<String>) -> Markup 
 
 fn fault_row(facts: &Facts<'_>, fault: &Fault, at_ns: u64) -> Markup {
     let end_ns = fault.end_ns(facts.end_ns);
-    html! { tr {
-        td {
-            a href=(format!("#t={}-{end_ns}", fault.apply_ns)) { (shortened(&fault.what, 200)) }
-            br;
-            span.soft {
-                "began " (facts.times.duration(at_ns.saturating_sub(fault.apply_ns))) " before the violation"
-                @if end_ns < at_ns { "," br; "ended " (facts.times.duration(at_ns - end_ns)) " before it" }
+    html! {
+        tr {
+            td {
+                a href=(format!("#t={}-{end_ns}", fault.apply_ns)) { (shortened(&fault.what, 200)) }
+                br;
+                span.soft {
+                    "began " (facts.times.duration(at_ns.saturating_sub(fault.apply_ns)))
+                    " before the violation"
+                    @if end_ns < at_ns {
+                        ","
+                        br;
+                        "ended " (facts.times.duration(at_ns - end_ns)) " before it"
+                    }
+                }
             }
+            td { @if let Some(graph) = partition::svg(fault, &facts.nodes) { (graph) } }
         }
-        td { @if let Some(graph) = partition::svg(fault, &facts.nodes) { (graph) } }
-    } }
+    }
 }
 
 fn log_excerpt(facts: &Facts<'_>, logs: &Logs<'_>, nodes: &BTreeSet<String>, at_ns: u64) -> Markup {
@@ -149,19 +176,31 @@ fn log_excerpt(facts: &Facts<'_>, logs: &Logs<'_>, nodes: &BTreeSet<String>, at_
         shown.extend((split..logs.lines.len()).filter(is_from_node).take(LINES_AFTER));
     }
     let row = |line: &Line| {
-        html! { tr {
-            td.times { @if line.time_ns < 0 { "−" } (facts.times.time(line.time_ns.unsigned_abs())) }
-            th scope="row" { (line.source) }
-            td { (line.text) }
-        } }
+        html! {
+            tr {
+                td.times {
+                    @if line.time_ns < 0 { "−" }
+                    (facts.times.time(line.time_ns.unsigned_abs()))
+                }
+                th scope="row" { (line.source) }
+                td { (line.text) }
+            }
+        }
     };
     html! {
         @if !shown.is_empty() {
             table.log.excerpt {
-                caption { "Logs of these nodes around the violation (" a href="#logs" { "all logs" } ")" }
+                caption {
+                    "Logs of these nodes around the violation ("
+                    a href="#logs" { "all logs" }
+                    ")"
+                }
                 tbody {
                     @for at in shown.range(..split) { (row(&logs.lines[*at])) }
-                    tr.marker { td.times { (facts.times.time(at_ns)) } td colspan="2" { "✗ violation" } }
+                    tr.marker {
+                        td.times { (facts.times.time(at_ns)) }
+                        td colspan="2" { "✗ violation" }
+                    }
                     @for at in shown.range(split..) { (row(&logs.lines[*at])) }
                 }
             }

@@ -98,27 +98,52 @@ pub(super) fn html(facts: &Facts<'_>, proof: &Proof, found: Option<&NonLineariza
         format!("grid-template-columns:max-content repeat({},auto)", columns.0.len() - 1);
     html! {
         @if !rows.is_empty() || !bands.is_empty() {
-            div.scroll tabindex="0" role="group" aria-label="Diagram of the violation" { div.diagram style=(template) {
-                @for column in 2..=columns.0.len() { i.gap style={ "grid-column:" (column) } {} }
-                @for (row, (name, bands)) in (2..).zip(&bands) {
-                    b style={ "grid-row:" (row) } { (name) }
-                    @for band in bands { span.band.(band.class) style=(columns.style(row, band.from, band.to)) { (band.label) } }
-                }
-                @for (row, (process, operations)) in (bands.len() + 2..).zip(&rows) {
-                    b.process style={ "grid-row:" (row) } { "process " (display_name(process)) }
-                    @for shown in operations { (bar(facts, shown, row, &columns)) }
-                    @for (number, dot) in (1..).zip(&dots).filter(|(_, dot)| operations.iter().any(|o| o.position == dot.position)) {
-                        span.dot style=(columns.style(row, dot.at, dot.at)) title={ "Then " (dot.state) } { (number) }
+            div.scroll tabindex="0" role="group" aria-label="Diagram of the violation" {
+                div.diagram style=(template) {
+                    @for column in 2..=columns.0.len() {
+                        i.gap style={ "grid-column:" (column) } {}
+                    }
+                    @for (row, (name, bands)) in (2..).zip(&bands) {
+                        b style={ "grid-row:" (row) } { (name) }
+                        @for band in bands {
+                            span.band.(band.class) style=(columns.style(row, band.from, band.to)) {
+                                (band.label)
+                            }
+                        }
+                    }
+                    @for (row, (process, operations)) in (bands.len() + 2..).zip(&rows) {
+                        b.process style={ "grid-row:" (row) } { "process " (display_name(process)) }
+                        @for shown in operations { (bar(facts, shown, row, &columns)) }
+                        @let is_in_row = |dot: &Dot| {
+                            operations.iter().any(|shown| shown.position == dot.position)
+                        };
+                        @for (number, dot) in (1..).zip(&dots).filter(|(_, dot)| is_in_row(dot)) {
+                            span.dot
+                                style=(columns.style(row, dot.at, dot.at))
+                                title={ "Then " (dot.state) }
+                            {
+                                (number)
+                            }
+                        }
                     }
                 }
-            } }
+            }
         }
         @if !dots.is_empty() {
-            p.points { "Linearization points: "
+            p.points {
+                "Linearization points: "
                 @if dots.iter().all(|dot| dot.state.len() <= MODEL_STATE_BYTES_LIMIT) {
-                    @for (number, dot) in (1..).zip(&dots) { span { span.dot { (number) } " " code { (dot.state) } } " " }
-                } @else { span { span.dot { "1" } " and later; hover over one for the resulting state" } " " }
-                @if let Some(found) = found { span { span.dot.culprit { "✗" } " none for #" (found.operation) } }
+                    @for (number, dot) in (1..).zip(&dots) {
+                        span { span.dot { (number) } " " code { (dot.state) } }
+                        " "
+                    }
+                } @else {
+                    span { span.dot { "1" } " and later; hover over one for the resulting state" }
+                    " "
+                }
+                @if let Some(found) = found {
+                    span { span.dot.culprit { "✗" } " none for #" (found.operation) }
+                }
             }
         }
     }
@@ -127,12 +152,22 @@ pub(super) fn html(facts: &Facts<'_>, proof: &Proof, found: Option<&NonLineariza
 fn bar(facts: &Facts<'_>, shown: &Shown, row: usize, columns: &Columns) -> Markup {
     let operation = &facts.operations[shown.position];
     let index = operation.invoke_index();
+    let is_culprit = shown.part == Part::Culprit;
+    let outcome = OUTCOMES[outcome_index(operation.completion())];
     html! {
-        a.bar.(OUTCOMES[outcome_index(operation.completion())]).culprit[shown.part == Part::Culprit].context[shown.part == Part::Context]
-            href={ "#op=" (index) } style=(columns.style(row, invocation(operation), completion(operation))) {
-            span.what { @if shown.part == Part::Culprit { "✗ " } (shown.label()) }
+        a.bar.(outcome).culprit[is_culprit].context[shown.part == Part::Context]
+            href={ "#op=" (index) }
+            style=(columns.style(row, invocation(operation), completion(operation)))
+        {
+            span.what { @if is_culprit { "✗ " } (shown.label()) }
             " "
-            small { "#" (index) @if let Some(node) = facts.nodes.serving(shown.position) { " on " strong { (node.name) } } }
+            small {
+                "#" (index)
+                @if let Some(node) = facts.nodes.serving(shown.position) {
+                    " on "
+                    strong { (node.name) }
+                }
+            }
         }
     }
 }

@@ -66,9 +66,13 @@ pub(crate) fn section(facts: &Facts<'_>, logs: &Logs<'_>) -> Markup {
             @if facts.leading_statement().is_some() { (statements(facts, logs)) }
             @for article in &articles { (article) }
             @if !rest.is_empty() {
-                p { "Also not linearizable (" (plural(rest.len() as u64, "more key")) "): "
+                p {
+                    "Also not linearizable (" (plural(rest.len() as u64, "more key")) "): "
                     @for violation in rest.iter().take(1_000) {
-                        @if let Some(key) = &violation.key { a href=(key_fragment(key)) { (shortened(key, 40)) } " " }
+                        @if let Some(key) = &violation.key {
+                            a href=(key_fragment(key)) { (shortened(key, 40)) }
+                            " "
+                        }
                     }
                 }
             }
@@ -103,7 +107,10 @@ fn article(
 ) -> Markup {
     html! {
         details.violation.allowed[!is_violation] open[leads] {
-            summary { (title) " " a.show href={ "#violation=" (number) } { "show in the timeline" } }
+            summary {
+                (title) " "
+                a.show href={ "#violation=" (number) } { "show in the timeline" }
+            }
             (body)
         }
     }
@@ -132,10 +139,16 @@ fn violation_article(
         @if !found.state.is_empty() {
             details.search-result {
                 summary { "The longest linearization, and why nothing can follow it" }
-                @if violation.checker == labrys_checker::Linearizable::NAME { p.soft { (LINEARIZABLE) } }
+                @if violation.checker == labrys_checker::Linearizable::NAME {
+                    p.soft { (LINEARIZABLE) }
+                }
                 (prefix(facts, violation))
                 (linearization(facts, found))
-                p.state { "Then " strong { (summary::state(&shortened(&found.state, TEXT_LIMIT))) } "." }
+                p.state {
+                    "Then "
+                    strong { (summary::state(&shortened(&found.state, TEXT_LIMIT))) }
+                    "."
+                }
                 (candidates(facts, found))
                 (configurations(found))
             }
@@ -156,7 +169,9 @@ fn caption(violation: &Violation<'_>) -> Markup {
             None => "The last operations before the violation. ",
         }
         @if let Some(omitted) = &shown.omitted { strong { (omitted) } " " }
-        @if shown.operations.iter().any(|shown| shown.part == Part::Context) { "Dotted bars are not among them; the explanation mentions them. " }
+        @if shown.operations.iter().any(|shown| shown.part == Part::Context) {
+            "Dotted bars are not among them; the explanation mentions them. "
+        }
         (NOT_TO_SCALE)
     }
 }
@@ -186,19 +201,29 @@ fn linearization(facts: &Facts<'_>, proof: &NonLinearizable) -> Markup {
                 @if before(first) > 0 {
                     p.soft { "The first " (count(before(first))) " are not listed." }
                 }
-                div.scroll { table {
-                    thead { (head(&STEP_COLUMNS)) }
-                    tbody { @for (number, step) in numbered(first).take(hidden - first) { (step_row(facts, number, step)) } }
-                } }
+                div.scroll {
+                    table {
+                        thead { (head(&STEP_COLUMNS)) }
+                        tbody {
+                            @for (number, step) in numbered(first).take(hidden - first) {
+                                (step_row(facts, number, step))
+                            }
+                        }
+                    }
+                }
             }
         }
-        div.scroll { table.steps {
-            thead { (head(&STEP_COLUMNS)) }
-            tbody {
-                @for (number, step) in numbered(hidden) { (step_row(facts, number, step)) }
-                @if steps.is_empty() { tr { td colspan="6" { "No operations: this is the initial state." } } }
+        div.scroll {
+            table.steps {
+                thead { (head(&STEP_COLUMNS)) }
+                tbody {
+                    @for (number, step) in numbered(hidden) { (step_row(facts, number, step)) }
+                    @if steps.is_empty() {
+                        tr { td colspan="6" { "No operations: this is the initial state." } }
+                    }
+                }
             }
-        } }
+        }
     }
 }
 
@@ -219,13 +244,17 @@ fn operation_cells(facts: &Facts<'_>, index: u64, description: &str) -> Markup {
     };
     let operation = &facts.operations[position];
     let begin_ns = operation.invoke_time_ns();
+    let end_ns = match operation.completion() {
+        Completion::Ok { time_ns, .. } | Completion::Fail { time_ns, .. } => Some(time_ns),
+        Completion::Info { .. } => None,
+    };
     html! {
         td.number { (display_name(operation.process())) }
         (description)
         td.times {
             (facts.times.time(begin_ns)) " – " (facts.times.end(operation.completion()))
-            @if let Completion::Ok { time_ns, .. } | Completion::Fail { time_ns, .. } = operation.completion() {
-                " " span.soft { "(" (facts.times.duration(time_ns.saturating_sub(begin_ns))) ")" }
+            @if let Some(end_ns) = end_ns {
+                " " span.soft { "(" (facts.times.duration(end_ns.saturating_sub(begin_ns))) ")" }
             }
         }
     }
@@ -234,21 +263,32 @@ fn operation_cells(facts: &Facts<'_>, index: u64, description: &str) -> Markup {
 fn candidates(facts: &Facts<'_>, proof: &NonLinearizable) -> Markup {
     let row = |candidate: &Candidate| {
         let is_offending = candidate.operation == proof.operation;
-        html! { tr class=[is_offending.then_some("unplaceable")] data-operation=(candidate.operation) {
-            td { "✗ " (operation_link(candidate.operation)) }
-            (operation_cells(facts, candidate.operation, &candidate.description))
-            td { (shortened(&candidate.reason, TEXT_LIMIT)) @if is_offending { " " strong { "← cannot be linearized" } } }
-        } }
+        html! {
+            tr class=[is_offending.then_some("unplaceable")] data-operation=(candidate.operation) {
+                td { "✗ " (operation_link(candidate.operation)) }
+                (operation_cells(facts, candidate.operation, &candidate.description))
+                td {
+                    (shortened(&candidate.reason, TEXT_LIMIT))
+                    @if is_offending { " " strong { "← cannot be linearized" } }
+                }
+            }
+        }
     };
     html! {
         @if proof.candidates.is_empty() {
             p { "The verdict names no operation in flight." }
         } @else {
-            div.scroll { table.candidates {
-                caption { "No operation in flight makes #" (proof.operation) " possible" }
-                thead { (head(&["operation", "process", "call", "interval", "reason"])) }
-                tbody { @for candidate in proof.candidates.iter().take(STEPS_LIMIT) { (row(candidate)) } }
-            } }
+            div.scroll {
+                table.candidates {
+                    caption { "No operation in flight makes #" (proof.operation) " possible" }
+                    thead { (head(&["operation", "process", "call", "interval", "reason"])) }
+                    tbody {
+                        @for candidate in proof.candidates.iter().take(STEPS_LIMIT) {
+                            (row(candidate))
+                        }
+                    }
+                }
+            }
         }
     }
 }
@@ -259,20 +299,28 @@ fn configurations(proof: &NonLinearizable) -> Markup {
     let surviving = &proof.surviving;
     let others = surviving.configurations.get(1..).unwrap_or_default();
     let reason = |candidate: &Candidate| {
-        html! { li {
-            "✗ " (operation_link(candidate.operation)) " " (shortened(&candidate.description, TEXT_LIMIT)) ": "
-            (shortened(&candidate.reason, TEXT_LIMIT))
-        } }
+        html! {
+            li {
+                "✗ " (operation_link(candidate.operation)) " "
+                (shortened(&candidate.description, TEXT_LIMIT)) ": "
+                (shortened(&candidate.reason, TEXT_LIMIT))
+            }
+        }
     };
     html! {
         @if !others.is_empty() {
             details.surviving {
                 summary {
-                    "Other orders lead to " @if !surviving.is_all { "at least " }
-                    (plural(surviving.omitted.saturating_add(others.len() as u64), "other state")) ", where #" (proof.operation) " is not possible either"
+                    "Other orders lead to "
+                    @if !surviving.is_all { "at least " }
+                    (plural(surviving.omitted.saturating_add(others.len() as u64), "other state"))
+                    ", where #" (proof.operation) " is not possible either"
                 }
                 @for other in others {
-                    p { strong { (shortened(&other.state, TEXT_LIMIT)) } " (" (crate::surviving::linearized(other)) ")" }
+                    p {
+                        strong { (shortened(&other.state, TEXT_LIMIT)) }
+                        " (" (crate::surviving::linearized(other)) ")"
+                    }
                     ul { @for candidate in &other.candidates { (reason(candidate)) } }
                 }
                 @if surviving.omitted > 0 { p.soft { "… and " (count(surviving.omitted)) " more" } }
@@ -284,7 +332,10 @@ fn configurations(proof: &NonLinearizable) -> Markup {
 fn missing_parts(proof: &NonLinearizable) -> Markup {
     html! {
         @for cut_short in &proof.cut_short {
-            p.soft { "Missing from this explanation: " (shortened(&crate::surviving::missing_part(cut_short), TEXT_LIMIT)) }
+            p.soft {
+                "Missing from this explanation: "
+                (shortened(&crate::surviving::missing_part(cut_short), TEXT_LIMIT))
+            }
         }
     }
 }
@@ -296,19 +347,18 @@ fn statements(facts: &Facts<'_>, logs: &Logs<'_>) -> Markup {
         let is_detailed = position < STATEMENTS_DETAILED;
         let (title, evidence) = match statement.evidence {
             Evidence::Anomaly(anomaly) => {
-                let named =
-                    anomaly.transactions.iter().take(6).map(|it| format!("#{}", it.operation));
-                let title = format!(
-                    "{}: {}",
-                    summary::anomaly_title(anomaly),
-                    Vec::from_iter(named).join(", ")
-                );
+                let transactions = anomaly.transactions.iter().take(6);
+                let named: Vec<String> =
+                    transactions.map(|transaction| format!("#{}", transaction.operation)).collect();
+                let title = format!("{}: {}", summary::anomaly_title(anomaly), named.join(", "));
                 (title, anomaly_body(facts, anomaly))
             }
             Evidence::Broken(_) | Evidence::NonLinearizable(_) => {
                 broken_invariant(facts, statement)
             }
         };
+        let has_context =
+            statement.proof.operations.iter().any(|shown| shown.part == Part::Context);
         let body = html! {
             div.evidence {
                 div { (evidence) }
@@ -316,7 +366,7 @@ fn statements(facts: &Facts<'_>, logs: &Logs<'_>) -> Markup {
                     (diagram::html(facts, &statement.proof, None))
                     @if !statement.proof.operations.is_empty() {
                         figcaption {
-                            @if statement.proof.operations.iter().any(|shown| shown.part == Part::Context) {
+                            @if has_context {
                                 "Dotted bars are not part of the violation; the explanation \
                                  mentions them. "
                             }
@@ -336,9 +386,16 @@ fn statements(facts: &Facts<'_>, logs: &Logs<'_>) -> Markup {
     html! {
         @for article in shown { (article) }
         @if !hidden.is_empty() {
-            details { summary { (plural(hidden.len() as u64, "more case")) } @for article in hidden { (article) } }
+            details {
+                summary { (plural(hidden.len() as u64, "more case")) }
+                @for article in hidden { (article) }
+            }
         }
-        @if omitted > 0 { p.left-out { "The timeline and the verdict have " (plural(omitted as u64, "more case")) "." } }
+        @if omitted > 0 {
+            p.left-out {
+                "The timeline and the verdict have " (plural(omitted as u64, "more case")) "."
+            }
+        }
     }
 }
 
@@ -347,9 +404,13 @@ fn statements(facts: &Facts<'_>, logs: &Logs<'_>) -> Markup {
 fn broken_invariant(facts: &Facts<'_>, statement: &Statement<'_>) -> (String, Markup) {
     let title = shortened(&statement.evidence.summary(), 600);
     let events = &statement.events;
+    let drawn = statement.proof.operations.iter().filter(|shown| shown.part != Part::Context);
     let links = html! {
-        @if events.len() > statement.proof.operations.iter().filter(|shown| shown.part != Part::Context).count() {
-            p.soft { (plural(events.len() as u64, "event")) ": " @for index in events.iter().take(200) { (event_link(facts, *index)) " " } }
+        @if events.len() > drawn.count() {
+            p.soft {
+                (plural(events.len() as u64, "event")) ": "
+                @for index in events.iter().take(200) { (event_link(facts, *index)) " " }
+            }
         }
     };
     (title, links)
@@ -364,17 +425,34 @@ fn anomaly_body(facts: &Facts<'_>, anomaly: &IsolationAnomaly) -> Markup {
     };
     html! {
         @if let Some(picture) = cycle::svg(anomaly, describe_node) {
-            figure { (picture) figcaption { "Each transaction must precede the next, and the last the first." } }
+            figure {
+                (picture)
+                figcaption { "Each transaction must precede the next, and the last the first." }
+            }
         } @else {
             @if anomaly.dependencies.is_empty() { p { (shortened(&anomaly.what, 600)) } }
-            ul.transactions { @for (number, transaction) in (1..).zip(&anomaly.transactions).take(STEPS_LIMIT) {
-                li { "T" (number) " = " (operation_link(transaction.operation)) " " code { (shortened(&transaction.description(), TEXT_LIMIT)) } }
-            } }
-            ol { @for (dependency, sentence) in anomaly.dependencies.iter().zip(anomaly.sentences()).take(STEPS_LIMIT) {
-                li { (shortened(&sentence, TEXT_LIMIT)) " " span.soft { "(" (dependency.kind.name()) ")" } }
-            } }
+            @let transactions = (1..).zip(&anomaly.transactions);
+            ul.transactions {
+                @for (number, transaction) in transactions.take(STEPS_LIMIT) {
+                    li {
+                        "T" (number) " = " (operation_link(transaction.operation)) " "
+                        code { (shortened(&transaction.description(), TEXT_LIMIT)) }
+                    }
+                }
+            }
+            @let dependencies = anomaly.dependencies.iter().zip(anomaly.sentences());
+            ol {
+                @for (dependency, sentence) in dependencies.take(STEPS_LIMIT) {
+                    li {
+                        (shortened(&sentence, TEXT_LIMIT)) " "
+                        span.soft { "(" (dependency.kind.name()) ")" }
+                    }
+                }
+            }
         }
-        @if !anomaly.is_shortest { p.soft { "A shorter cycle may exist: the search reached its limit." } }
+        @if !anomaly.is_shortest {
+            p.soft { "A shorter cycle may exist: the search reached its limit." }
+        }
     }
 }
 
@@ -383,7 +461,8 @@ fn event_link(facts: &Facts<'_>, index: u64) -> Markup {
         @match facts.inputs.history.event(index) {
             _ if find(&facts.operations, index).is_some() => (operation_link(index)),
             Some(event) => a href=(format!("#t={}", event.time_ns)) {
-                (index) " (" (display_name(&event.process)) " " (display_name(&event.f)) " at " (facts.times.time(event.time_ns)) ")"
+                (index) " (" (display_name(&event.process)) " " (display_name(&event.f)) " at "
+                (facts.times.time(event.time_ns)) ")"
             },
             None => span { (index) },
         }
@@ -401,19 +480,36 @@ fn undecided(facts: &Facts<'_>) -> Markup {
     html! {
         @for check in checks {
             div.undecided {
-                p { (badge(Validity::Unknown)) " " strong { (display_name(&check.checker)) } ": "
-                    @if check.reason.is_empty() { "the check gave no reason." } @else { (shortened(&check.reason, REASON_LIMIT)) } }
+                p {
+                    (badge(Validity::Unknown)) " "
+                    strong { (display_name(&check.checker)) }
+                    ": "
+                    @if check.reason.is_empty() {
+                        "the check gave no reason."
+                    } @else {
+                        (shortened(&check.reason, REASON_LIMIT))
+                    }
+                }
                 ul {
-                    @for partition in check.partitions.iter().filter(|p| p.validity == Validity::Unknown).take(VIOLATIONS_EXPLAINED) {
+                    @let unknown = check
+                        .partitions
+                        .iter()
+                        .filter(|partition| partition.validity == Validity::Unknown);
+                    @for partition in unknown.take(VIOLATIONS_EXPLAINED) {
                         @let key = crate::violations::key_text(&partition.key);
                         li {
-                            @if let Some(key) = &key { a href=(key_fragment(key)) { "key " (shortened(key, 60)) } ": " }
+                            @if let Some(key) = &key {
+                                a href=(key_fragment(key)) { "key " (shortened(key, 60)) }
+                                ": "
+                            }
                             (shortened(&partition.reason, REASON_LIMIT))
                         }
                     }
                 }
             }
         }
-        @if facts.inputs.verdict.checks.is_empty() { p { "Nothing was checked, so the verdict is unknown." } }
+        @if facts.inputs.verdict.checks.is_empty() {
+            p { "Nothing was checked, so the verdict is unknown." }
+        }
     }
 }

@@ -22,20 +22,33 @@ pub(super) fn header(facts: &Facts<'_>) -> Markup {
         header.(validity_class(validity)) {
             h1 { span.verdict role="status" { (summary::word(validity)) } " " (facts.headline()) }
             p.reason { (facts.reason()) }
-            @for note in crate::violation_summary::notes(&facts.inputs.run.violations) { p { (note) } }
+            @for note in crate::violation_summary::notes(&facts.inputs.run.violations) {
+                p { (note) }
+            }
             dl.pairs {
                 (properties(facts))
-                @for (what, address) in &run.files { div { dt { (display_name(what)) } dd { (file_link(address)) } } }
+                @for (what, address) in &run.files {
+                    div { dt { (display_name(what)) } dd { (file_link(address)) } }
+                }
             }
             @if !scope.is_empty() {
                 // Collapsed for an invalid run, where the counterexample matters more.
                 details.scope open[validity != Validity::Invalid] {
                     summary { "Assumptions, and what was not checked" }
-                    ul { @for (label, sentence) in &scope { li { span.soft { (label.trim()) } " " (sentence) } } }
+                    ul {
+                        @for (label, sentence) in &scope {
+                            li { span.soft { (label.trim()) } " " (sentence) }
+                        }
+                    }
                 }
             }
             @if !run.command.is_empty() {
-                p.repeat { span.soft { "Repeat " } code #command { (text::line(&run.command)) } " " button #copy type="button" hidden { "Copy" } }
+                p.repeat {
+                    span.soft { "Repeat " }
+                    code #command { (text::line(&run.command)) }
+                    " "
+                    button #copy type="button" hidden { "Copy" }
+                }
             }
         }
     }
@@ -98,18 +111,35 @@ pub(crate) fn overview(facts: &Facts<'_>) -> Markup {
     let tile = |number: String, label: &str, detail: String| tile(&number, label, &detail);
     let checks = &facts.inputs.verdict.checks;
     let passed = checks.iter().filter(|check| check.validity == Validity::Valid).count() as u64;
+    let recovery_ms =
+        facts.inputs.verdict.coverage.as_ref().and_then(|coverage| coverage.recovery_ms);
+    let lines = [crate::coverage::lines(facts), crate::coverage::excused_errors(facts)].concat();
     html! {
         ul.tiles {
-            (tile(count(ok + fail + info), "operations", format!("{} ok, {} fail, {} info", count(ok), count(fail), count(info))))
-            (tile(count(facts.faults.len() as u64), "faults", effects(facts.faults.iter()).unwrap_or_default()))
+            (tile(
+                count(ok + fail + info),
+                "operations",
+                format!("{} ok, {} fail, {} info", count(ok), count(fail), count(info)),
+            ))
+            (tile(
+                count(facts.faults.len() as u64),
+                "faults",
+                effects(facts.faults.iter()).unwrap_or_default(),
+            ))
             @if let Some(last) = facts.leaders.last() {
-                (tile(count(facts.nodes.leader_changes(&facts.leaders).len() as u64), "leader changes", format!("last to {}", last.node)))
+                (tile(
+                    count(facts.nodes.leader_changes(&facts.leaders).len() as u64),
+                    "leader changes",
+                    format!("last to {}", last.node),
+                ))
             }
-            @if let Some(ms) = facts.inputs.verdict.coverage.as_ref().and_then(|coverage| coverage.recovery_ms) {
+            @if let Some(ms) = recovery_ms {
                 (tile(milliseconds(ms), "to recover", "after the last fault".to_owned()))
             }
-            @if !checks.is_empty() { (tile(count(passed), "checks passed", format!("of {}", checks.len()))) }
+            @if !checks.is_empty() {
+                (tile(count(passed), "checks passed", format!("of {}", checks.len())))
+            }
         }
-        ul.coverage { @for line in [crate::coverage::lines(facts), crate::coverage::excused_errors(facts)].concat() { li { (line) } } }
+        ul.coverage { @for line in lines { li { (line) } } }
     }
 }

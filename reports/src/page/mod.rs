@@ -61,23 +61,31 @@ pub(crate) fn html(facts: &Facts<'_>, pictures: &Rendered) -> String {
             (head::header(facts))
             (navigation(facts, &logs))
             main {
-                @if let Some((cause, svg)) = run.cause.as_ref().zip(pictures.cause_svg.as_ref()) { (cause.section(svg)) }
+                @if let Some((cause, svg)) = run.cause.as_ref().zip(pictures.cause_svg.as_ref()) {
+                    (cause.section(svg))
+                }
                 @if !is_explained { (summary) }
                 (explanation::section(facts, &logs))
                 @if let Some(story) = &run.story { (story.section()) }
-                @if let Some(svg) = &pictures.total_svg { (sections::plot(facts, "total", "Total balance", svg)) }
+                @if let Some(svg) = &pictures.total_svg {
+                    (sections::plot(facts, "total", "Total balance", svg))
+                }
                 (sections::timeline(facts, &held, &pictures.timeline_svg))
                 (sections::logs(facts, &logs))
                 @if is_explained { (summary) }
                 (sections::faults(facts))
                 (sections::plot(facts, "latency", "Latency", &pictures.latency_svg))
-                @if let Some(svg) = &pictures.clock_svg { (sections::plot(facts, "clock", "Clocks", svg)) }
+                @if let Some(svg) = &pictures.clock_svg {
+                    (sections::plot(facts, "clock", "Clocks", svg))
+                }
                 (sections::keys(facts, &held))
                 (sections::observer(facts))
                 (sections::configuration(facts))
                 (sections::versions(facts))
             }
-            script type="application/json" id="timeline-data" { (PreEscaped(columns::json(facts, &logs, &held))) }
+            script type="application/json" id="timeline-data" {
+                (PreEscaped(columns::json(facts, &logs, &held)))
+            }
             script { @for part in SCRIPT { (PreEscaped(part)) } }
         }
     };
@@ -123,7 +131,11 @@ fn navigation(facts: &Facts<'_>, logs: &Logs<'_>) -> Markup {
     html! {
         nav aria-label="Sections" {
             @if facts.inputs.run.cause.is_some() { a href="#cause" { "Cause" } }
-            @if explained { a href="#explanation" { "Explanation" } } @else { a href="#exercised" { "Summary" } }
+            @if explained {
+                a href="#explanation" { "Explanation" }
+            } @else {
+                a href="#exercised" { "Summary" }
+            }
             @if facts.inputs.run.story.is_some() { a href="#story" { "Story" } }
             a href="#timeline" { "Timeline" }
             @if !logs.lines.is_empty() || !logs.files.is_empty() { a href="#logs" { "Logs" } }
@@ -132,7 +144,9 @@ fn navigation(facts: &Facts<'_>, logs: &Logs<'_>) -> Markup {
             a href="#latency" { "Latency" }
             @if !facts.keys.is_empty() { a href="#keys" { "Keys" } }
             @if sections::has_observations(facts) { a href="#observer" { "Observations" } }
-            @if !facts.inputs.run.configuration.is_empty() { a href="#configuration" { "Configuration" } }
+            @if !facts.inputs.run.configuration.is_empty() {
+                a href="#configuration" { "Configuration" }
+            }
             a href="#versions" { "Versions" }
         }
     }

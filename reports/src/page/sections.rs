@@ -14,7 +14,7 @@ use crate::coverage::tally_text;
 use crate::describe::{Times, count, display_name, format_latency, plural, shortened};
 use crate::excerpt::{self, FAULTS_LIMIT, Focus};
 use crate::facts::{Facts, KeyFacts, REASON_LIMIT};
-use crate::faults::Observation;
+use crate::faults::{Family, Observation};
 use crate::logs::Logs;
 use crate::partition;
 
@@ -40,7 +40,11 @@ pub(super) fn configuration(facts: &Facts<'_>) -> Markup {
     html! {
         section #configuration {
             h2 { "Configuration" }
-            dl.pairs { @for (name, value) in pairs { div { dt { (display_name(name)) } dd { (text::line(value)) } } } }
+            dl.pairs {
+                @for (name, value) in pairs {
+                    div { dt { (display_name(name)) } dd { (text::line(value)) } }
+                }
+            }
         }
     }
 }
@@ -81,7 +85,11 @@ fn functions(facts: &Facts<'_>) -> Markup {
         table {
             caption { "Operation counts, and latency of successful operations" }
             thead { (head(&["function", "ok", "fail", "info", "median", "p99", "max"])) }
-            tbody { @for (name, f) in &facts.functions { (row(name, f.outcomes, measured.then_some(&f.latency_us))) } }
+            tbody {
+                @for (name, f) in &facts.functions {
+                    (row(name, f.outcomes, measured.then_some(&f.latency_us)))
+                }
+            }
             @if facts.functions.len() > 1 { tfoot { (row("all", facts.outcomes(), None)) } }
             @if facts.functions.is_empty() { tbody { tr { td colspan="7" { "No operations." } } } }
         }
@@ -97,9 +105,15 @@ fn checks(facts: &Facts<'_>) -> Markup {
                 th scope="row" { (display_name(&check.checker)) }
                 td { (badge(check.validity)) }
                 td {
-                    @if !facts.is_main_reason(&check.reason) { (shortened(&check.reason, REASON_LIMIT)) }
+                    @if !facts.is_main_reason(&check.reason) {
+                        (shortened(&check.reason, REASON_LIMIT))
+                    }
                     @if check.partitions.iter().any(|partition| !partition.key.is_null()) {
-                        " " span.soft { "(" (plural(check.partitions.len() as u64, "key")) ", " (count(invalid)) " invalid)" }
+                        " "
+                        span.soft {
+                            "(" (plural(check.partitions.len() as u64, "key")) ", " (count(invalid))
+                            " invalid)"
+                        }
                     }
                     (statistics(check))
                 }
@@ -122,9 +136,15 @@ fn checks(facts: &Facts<'_>) -> Markup {
 fn statistics(check: &CheckVerdict) -> Markup {
     html! {
         @if !check.statistics.is_empty() {
-            details { summary { "Statistics" }
+            details {
+                summary { "Statistics" }
                 dl.pairs.small {
-                    @for (name, value) in &check.statistics { div { dt { (display_name(name)) } dd { (shortened(&value.to_string(), 400)) } } }
+                    @for (name, value) in &check.statistics {
+                        div {
+                            dt { (display_name(name)) }
+                            dd { (shortened(&value.to_string(), 400)) }
+                        }
+                    }
                 }
             }
         }
@@ -145,14 +165,26 @@ pub(crate) fn faults(facts: &Facts<'_>) -> Markup {
         html! {
             tr {
                 th scope="row" { (display_name(&fault.kind)) }
-                td id={ "fault-" (number) } { (shortened(&fault.what, TEXT_LIMIT))
-                    @if with_graph.contains(&position) { @if let Some(graph) = partition::svg(fault, &facts.nodes) { (graph) } } }
-                td.number { a href=(format!("#t={}-{}", fault.apply_ns, end_ns)) { (facts.times.time(fault.apply_ns)) } }
-                td.number { (facts.times.duration(end_ns.saturating_sub(fault.apply_ns)))
-                    @if fault.undone_ns.is_none() { " (never undone)" } }
+                td id={ "fault-" (number) } {
+                    (shortened(&fault.what, TEXT_LIMIT))
+                    @if with_graph.contains(&position) {
+                        @if let Some(graph) = partition::svg(fault, &facts.nodes) { (graph) }
+                    }
+                }
+                td.number {
+                    a href=(format!("#t={}-{}", fault.apply_ns, end_ns)) {
+                        (facts.times.time(fault.apply_ns))
+                    }
+                }
+                td.number {
+                    (facts.times.duration(end_ns.saturating_sub(fault.apply_ns)))
+                    @if fault.undone_ns.is_none() { " (never undone)" }
+                }
                 @if has_effects { td.(class) { (sign) (fault.effect()) } }
-                td { (shortened(&fault.evidence, TEXT_LIMIT))
-                    @for error in &fault.errors { p.error { (shortened(error, TEXT_LIMIT)) } } }
+                td {
+                    (shortened(&fault.evidence, TEXT_LIMIT))
+                    @for error in &fault.errors { p.error { (shortened(error, TEXT_LIMIT)) } }
+                }
             }
         }
     };
@@ -179,8 +211,13 @@ fn left_out(facts: &Facts<'_>, kept: usize, all: usize, things: &str) -> Markup 
     html! {
         @if kept < all {
             p.left-out {
-                "This page holds " (count(kept as u64)) " of the " (count(all as u64)) " " (things) ": those closest to "
-                @if excerpt::proofs(facts).next().is_some() { "the violations" } @else { "the start and the end of the run" }
+                "This page holds " (count(kept as u64)) " of the " (count(all as u64)) " " (things)
+                ": those closest to "
+                @if excerpt::proofs(facts).next().is_some() {
+                    "the violations"
+                } @else {
+                    "the start and the end of the run"
+                }
                 ". The others are only in the history file."
             }
         }
@@ -189,12 +226,17 @@ fn left_out(facts: &Facts<'_>, kept: usize, all: usize, things: &str) -> Markup 
 
 fn coverage(facts: &Facts<'_>) -> Markup {
     let Some(coverage) = &facts.inputs.verdict.coverage else { return html! {} };
-    let function = |(name, FunctionCoverage { before, during, after }): (
-        &String,
-        &FunctionCoverage,
-    )| {
-        html! { tr { th scope="row" { (display_name(name)) } @for tally in [before, during, after] { td { (shortened(&tally_text(tally), TEXT_LIMIT)) } } } }
-    };
+    let function =
+        |(name, FunctionCoverage { before, during, after }): (&String, &FunctionCoverage)| {
+            html! {
+                tr {
+                    th scope="row" { (display_name(name)) }
+                    @for tally in [before, during, after] {
+                        td { (shortened(&tally_text(tally), TEXT_LIMIT)) }
+                    }
+                }
+            }
+        };
     let family = |(name, faults): (&String, &FaultCoverage)| {
         html! {
             tr {
@@ -208,16 +250,34 @@ fn coverage(facts: &Facts<'_>) -> Markup {
     };
     let functions: Vec<Markup> = coverage.functions.iter().map(function).collect();
     let families: Vec<Markup> = coverage.faults.iter().map(family).collect();
-    let property = |cells: [String; 3]| html! { tr { @for cell in cells { td { (shortened(&cell, TEXT_LIMIT)) } } } };
+    let property = |cells: [String; 3]| {
+        html! { tr { @for cell in cells { td { (shortened(&cell, TEXT_LIMIT)) } } } }
+    };
     let properties: Vec<Markup> =
         crate::coverage::properties(facts).into_iter().map(property).collect();
     html! {
-        @if !properties.is_empty() { (table("Properties", &["property", "kind", "outcome"], &properties)) }
+        @if !properties.is_empty() {
+            (table("Properties", &["property", "kind", "outcome"], &properties))
+        }
         @if !functions.is_empty() {
-            (table("Successful operations, and their nodes", &["function", "before the faults", "during the faults", "after the faults"], &functions))
+            (table(
+                "Successful operations, and their nodes",
+                &["function", "before the faults", "during the faults", "after the faults"],
+                &functions,
+            ))
         }
         @if !families.is_empty() {
-            (table("Faults by family", &["family", "applied", "skipped", "took effect", "successful operations meanwhile"], &families))
+            (table(
+                "Faults by family",
+                &[
+                    "family",
+                    "applied",
+                    "skipped",
+                    "took effect",
+                    "successful operations meanwhile",
+                ],
+                &families,
+            ))
         }
     }
 }
@@ -255,9 +315,14 @@ pub(super) fn timeline(facts: &Facts<'_>, held: &Held, svg: &str) -> Markup {
             figure.static {
                 (PreEscaped(svg))
                 figcaption {
-                    "The " @if facts.violations.is_empty() { "beginning of the run" } @else { "first violation" }
-                    " as a static picture, with only the counterexample if it would be crowded. \
-                     The interactive timeline needs JavaScript."
+                    "The "
+                    @if facts.violations.is_empty() {
+                        "beginning of the run"
+                    } @else {
+                        "first violation"
+                    }
+                    " as a static picture, with only the counterexample if it would be crowded. "
+                    "The interactive timeline needs JavaScript."
                 }
             }
         }
@@ -266,24 +331,43 @@ pub(super) fn timeline(facts: &Facts<'_>, held: &Held, svg: &str) -> Markup {
 
 /// Renders the container of the log viewer, and links to the log files.
 pub(super) fn logs(facts: &Facts<'_>, logs: &Logs<'_>) -> Markup {
+    let has_clock_faults = facts.faults.iter().any(|fault| fault.family == Family::Clock);
     html! {
         @if !logs.lines.is_empty() || !logs.files.is_empty() {
             section #logs {
                 h2 { "Logs" }
                 div #log-viewer { noscript { p { "The merged logs need JavaScript." } } }
-                ul.files { @for file in &logs.files {
-                    li { (file_link(&file.log.path)) " " span.soft {
-                        (plural(file.lines as u64, "line"))
-                        @if file.included == 0 && file.lines > 0 { ", not merged: no known timestamps" }
-                        @else if file.is_truncated { ", " (count(file.included as u64)) " merged: those near faults and the violation" }
-                    } }
-                } }
-                @if logs.omitted_events > 0 {
-                    p.left-out { "Left out: " (plural(logs.omitted_events as u64, "event")) " of the nemesis and the observer." }
+                ul.files {
+                    @for file in &logs.files {
+                        li {
+                            (file_link(&file.log.path)) " "
+                            span.soft {
+                                (plural(file.lines as u64, "line"))
+                                @if file.included == 0 && file.lines > 0 {
+                                    ", not merged: no known timestamps"
+                                } @else if file.is_truncated {
+                                    ", " (count(file.included as u64))
+                                    " merged: those near faults and the violation"
+                                }
+                            }
+                        }
+                    }
                 }
-                @if logs.files.is_empty() { p.soft { "The nodes left no logs. These are the events of the nemesis and the observer." } }
-                @else if facts.faults.iter().any(|fault| fault.family == crate::faults::Family::Clock) {
-                    p.soft { "Lines are placed by their own timestamps, which clock faults can shift." }
+                @if logs.omitted_events > 0 {
+                    p.left-out {
+                        "Left out: " (plural(logs.omitted_events as u64, "event"))
+                        " of the nemesis and the observer."
+                    }
+                }
+                @if logs.files.is_empty() {
+                    p.soft {
+                        "The nodes left no logs. These are the events of the nemesis and the \
+                         observer."
+                    }
+                } @else if has_clock_faults {
+                    p.soft {
+                        "Lines are placed by their own timestamps, which clock faults can shift."
+                    }
                 }
             }
         }
@@ -318,7 +402,11 @@ pub(super) fn keys(facts: &Facts<'_>, held: &Held) -> Markup {
         section #keys {
             h2 { "Keys" }
             p { "Select a key to show only its operations in the timeline." }
-            @if omitted > 0 { p.left-out { "Left out: " (plural(omitted as u64, "key")) ". The verdict covers them too." } }
+            @if omitted > 0 {
+                p.left-out {
+                    "Left out: " (plural(omitted as u64, "key")) ". The verdict covers them too."
+                }
+            }
             @if !bad.is_empty() { (key_list(&bad)) }
             (key_list(shown))
             @if !hidden.is_empty() {
@@ -340,8 +428,11 @@ fn key_list(keys: &[&KeyFacts]) -> Markup {
                     None => "",
                 };
                 li.(class) {
-                    a href=(key_fragment(&key.text)) title=(shortened(&key.reason, 120)) { (sign) (shortened(&key.text, 60)) }
-                    " " span.soft { (count(key.operations)) }
+                    a href=(key_fragment(&key.text)) title=(shortened(&key.reason, 120)) {
+                        (sign) (shortened(&key.text, 60))
+                    }
+                    " "
+                    span.soft { (count(key.operations)) }
                 }
             }
         }
@@ -367,21 +458,31 @@ pub(super) fn observer(facts: &Facts<'_>) -> Markup {
     }
     let terms =
         Focus::of(facts).closest(&by_term, OBSERVATIONS_LIMIT, |(_, (at_ns, _))| (*at_ns, *at_ns));
-    let rows: Vec<Markup> = terms.kept
+    let rows: Vec<Markup> = terms
+        .kept
         .iter()
         .map(|((group, term), (first_ns, nodes))| {
-            html! { tr {
-                th scope="row" { @if let Some(group) = group { (shortened(group, TEXT_LIMIT)) ": " } (term.map_or_else(|| "–".to_owned(), |term| term.to_string())) }
-                td { (shortened(&nodes.join(", "), TEXT_LIMIT)) }
-                td.number { a href=(format!("#t={first_ns}")) { (facts.times.time(*first_ns)) } }
-            } }
+            html! {
+                tr {
+                    th scope="row" {
+                        @if let Some(group) = group { (shortened(group, TEXT_LIMIT)) ": " }
+                        (term.map_or_else(|| "–".to_owned(), |term| term.to_string()))
+                    }
+                    td { (shortened(&nodes.join(", "), TEXT_LIMIT)) }
+                    td.number {
+                        a href=(format!("#t={first_ns}")) { (facts.times.time(*first_ns)) }
+                    }
+                }
+            }
         })
         .collect();
     html! {
         section #observer {
             h2 { "Leaders and other observations" }
             (left_out(facts, rows.len(), by_term.len(), "terms"))
-            @if !rows.is_empty() { (table("Leaders, by term", &["term", "leader", "first seen at"], &rows)) }
+            @if !rows.is_empty() {
+                (table("Leaders, by term", &["term", "leader", "first seen at"], &rows))
+            }
             (observations(facts))
         }
     }
@@ -389,11 +490,18 @@ pub(super) fn observer(facts: &Facts<'_>) -> Markup {
 
 fn observations(facts: &Facts<'_>) -> Markup {
     let row = |seen: &Observation| {
-        html! { tr {
-            td.number { a href=(format!("#t={}", seen.time_ns)) { (facts.times.time(seen.time_ns)) } }
-            th scope="row" { (seen.what) }
-            td { (shortened(&seen.detail, TEXT_LIMIT)) " " span.soft { "(event " (seen.index) ")" } }
-        } }
+        html! {
+            tr {
+                td.number {
+                    a href=(format!("#t={}", seen.time_ns)) { (facts.times.time(seen.time_ns)) }
+                }
+                th scope="row" { (seen.what) }
+                td {
+                    (shortened(&seen.detail, TEXT_LIMIT)) " "
+                    span.soft { "(event " (seen.index) ")" }
+                }
+            }
+        }
     };
     let listed = Focus::of(facts)
         .closest(&facts.observations, OBSERVATIONS_LIMIT, |seen| (seen.time_ns, seen.time_ns));
@@ -410,8 +518,16 @@ pub(super) fn versions(facts: &Facts<'_>) -> Markup {
         section #versions {
             h2 { "Versions" }
             dl.pairs {
-                @for (name, version) in &facts.inputs.run.versions { div { dt { (display_name(name)) } dd { (shortened(version, TEXT_LIMIT)) } } }
-                div { dt { "checked by" } dd { "Labrys " (display_name(&verdict.labrys_version)) ", verdict schema " (verdict.schema) } }
+                @for (name, version) in &facts.inputs.run.versions {
+                    div { dt { (display_name(name)) } dd { (shortened(version, TEXT_LIMIT)) } }
+                }
+                div {
+                    dt { "checked by" }
+                    dd {
+                        "Labrys " (display_name(&verdict.labrys_version)) ", verdict schema "
+                        (verdict.schema)
+                    }
+                }
                 div { dt { "rendered by" } dd { "Labrys " (env!("CARGO_PKG_VERSION")) } }
             }
         }

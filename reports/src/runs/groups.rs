@@ -66,14 +66,14 @@ mod tests {
         };
         let runs =
             [("a", "crash loss", 9), ("a", "crash", 2), ("a", "", 1), ("b", "crash", 5)].map(run);
-        let found = groups(&runs)
-            .into_iter()
-            .map(|it| (&*it.violation.name, it.smallest.fault_count, it.members, it.out_of));
+        let found = groups(&runs).into_iter().map(|group| {
+            (&*group.violation.name, group.smallest.fault_count, group.members, group.out_of)
+        });
         let expected = [
             ("crash", Some(2), vec![1, 0], 3),
             ("loss", Some(9), vec![0], 3),
             ("crash", Some(5), vec![3], 1),
         ];
-        assert_eq!(Vec::from_iter(found), expected);
+        assert_eq!(found.collect::<Vec<_>>(), expected);
     }
 }

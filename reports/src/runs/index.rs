@@ -47,20 +47,32 @@ pub fn index(title: &str, runs: &[RunSummary], links: Links) -> String {
         .max()
         .unwrap_or(Validity::Unknown);
     let title = format!("{} in {}", plural(runs.len() as u64, "run"), shortened(title, 200));
+    let running = runs.iter().filter(|run| run.is_running && links == Links::Server);
     let body = html! {
         body {
             header.(validity_class(validity)) {
-                h1 { @if validity == Validity::Invalid { span.verdict { (summary::word(validity)) } " " } (title) }
+                h1 {
+                    @if validity == Validity::Invalid {
+                        span.verdict { (summary::word(validity)) }
+                        " "
+                    }
+                    (title)
+                }
                 p.reason { (counts(runs)) }
-                @for run in runs.iter().filter(|run| run.is_running && links == Links::Server).take(GROUPS_LIMIT) {
+                @for run in running.take(GROUPS_LIMIT) {
                     p { "In progress: " a href=(link(run, links)) { (shortened(&run.path, 200)) } }
                 }
             }
             main {
                 @if !groups.is_empty() { (violations_section(&groups, links)) }
-                section #runs { h2 { "Runs" } div #table { noscript { p { "The table of runs needs JavaScript." } } } }
+                section #runs {
+                    h2 { "Runs" }
+                    div #table { noscript { p { "The table of runs needs JavaScript." } } }
+                }
             }
-            script type="application/json" id="runs-data" { (PreEscaped(script_safe(&data.to_string()))) }
+            script type="application/json" id="runs-data" {
+                (PreEscaped(script_safe(&data.to_string())))
+            }
             script { @for part in SCRIPT { (PreEscaped(part)) } }
         }
     };
@@ -185,12 +197,20 @@ fn violations_section(groups: &[Group<'_>], links: Links) -> Markup {
     html! {
         section #violations {
             h2 { "Violations" }
-            div.scroll { table.groups {
-                caption { "A run can have several. Undecided checks are listed last." }
-                thead { (head(&["runs", "violation", "system", "smallest run"])) }
-                tbody { @for (number, group) in groups.iter().enumerate().take(GROUPS_LIMIT) { (group_row(number, group, links)) } }
-            } }
-            @if groups.len() > GROUPS_LIMIT { p { "… and " (plural((groups.len() - GROUPS_LIMIT) as u64, "more group")) } }
+            div.scroll {
+                table.groups {
+                    caption { "A run can have several. Undecided checks are listed last." }
+                    thead { (head(&["runs", "violation", "system", "smallest run"])) }
+                    tbody {
+                        @for (number, group) in groups.iter().enumerate().take(GROUPS_LIMIT) {
+                            (group_row(number, group, links))
+                        }
+                    }
+                }
+            }
+            @if groups.len() > GROUPS_LIMIT {
+                p { "… and " (plural((groups.len() - GROUPS_LIMIT) as u64, "more group")) }
+            }
         }
     }
 }
@@ -198,16 +218,30 @@ fn violations_section(groups: &[Group<'_>], links: Links) -> Markup {
 fn group_row(number: usize, group: &Group<'_>, links: Links) -> Markup {
     let Group { violation, smallest, members, out_of } = group;
     let link = link(smallest, links);
-    html! { tr {
-        td.number {
-            a href={ "#group=" (number) } { strong { (count(members.len() as u64)) } " of " (count(*out_of as u64)) }
-            br; progress value=(members.len()) max=(out_of) aria-hidden="true" {}
+    html! {
+        tr {
+            td.number {
+                a href={ "#group=" (number) } {
+                    strong { (count(members.len() as u64)) }
+                    " of " (count(*out_of as u64))
+                }
+                br;
+                progress value=(members.len()) max=(out_of) aria-hidden="true" {}
+            }
+            td {
+                (headline(violation, TEXT_LIMIT))
+                @for label in violation.labels() { br; strong { (label) } }
+            }
+            td { (subject(smallest)) }
+            td {
+                @if link.is_empty() {
+                    (size(smallest))
+                } @else {
+                    a href=(link) { (size(smallest)) }
+                }
+                br;
+                code { (shortened(&smallest.command, TEXT_LIMIT)) }
+            }
         }
-        td { (headline(violation, TEXT_LIMIT)) @for label in violation.labels() { br; strong { (label) } } }
-        td { (subject(smallest)) }
-        td {
-            @if link.is_empty() { (size(smallest)) } @else { a href=(link) { (size(smallest)) } }
-            br; code { (shortened(&smallest.command, TEXT_LIMIT)) }
-        }
-    } }
+    }
 }

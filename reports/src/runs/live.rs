@@ -67,9 +67,15 @@ fn tiles(facts: &Facts<'_>) -> Markup {
     html! {
         ul.tiles {
             (head::tile(&format!("{rate:.0}"), "operations/s", "in the last 2 s"))
-            (head::tile(&count(ok), "ok", &format!("{} fail, {} info or in flight", count(fail), count(info))))
+            (head::tile(
+                &count(ok),
+                "ok",
+                &format!("{} fail, {} info or in flight", count(fail), count(info)),
+            ))
             (head::tile(&faults.len().to_string(), "active faults", &faults.join("; ")))
         }
-        dl.pairs.states { @for node in &facts.nodes.list { div { dt { (node.name) } dd { (state(node)) } } } }
+        dl.pairs.states {
+            @for node in &facts.nodes.list { div { dt { (node.name) } dd { (state(node)) } } }
+        }
     }
 }

@@ -175,7 +175,7 @@ fn readable_parts(data: &str) -> String {
             || has_run(5, u8::is_ascii_uppercase)
             || has_run(7, u8::is_ascii_hexdigit)
     };
-    let parts = data.split(|it: char| !it.is_ascii() || it.is_control());
+    let parts = data.split(|character: char| !character.is_ascii() || character.is_control());
     parts.filter(has_word).flat_map(|part| [" ", part.trim()]).collect()
 }
 
@@ -225,31 +225,50 @@ fn diagram(steps: &[StoryStep]) -> Markup {
         lines.iter().position(|line| *line == name).unwrap_or(0) * COLUMN_PX + COLUMN_PX / 2
     };
     let width = lines.len() * COLUMN_PX;
-    html! { div.scroll { table.log.sequence {
-        thead { tr {
-            td {}
-            td.lifelines { svg width=(width) height="18" {
-                @for name in &lines { text x=(x(name)) y="13" { (display_name(name)) } }
-            } }
-        } }
-        tbody { @for step in steps {
-            tr.marker[matches!(step.kind, StepKind::Fault(_) | StepKind::Error | StepKind::Stall { .. })] {
+    let row = |step: &StoryStep| {
+        let is_marked =
+            matches!(step.kind, StepKind::Fault(_) | StepKind::Error | StepKind::Stall { .. });
+        html! {
+            tr.marker[is_marked] {
                 td.times { (format!("{:.6} s", seconds(step.time_ns))) }
-                td.lifelines { svg width=(width) aria-hidden="true" {
-                    @for name in &lines { line x1=(x(name)) x2=(x(name)) y2="100%" {} }
-                    @if let Some(to) = step.receiver().filter(|to| *to != step.node) {
-                        @let back = if x(to) > x(&step.node) { -7 } else { 7 };
-                        path.blocked[matches!(step.kind, StepKind::Blocked(_))]
-                            d=(format!("M{} 10H{}m{back} -4l{} 4l{back} 4", x(&step.node), x(to), -back)) {}
-                    } @else {
-                        @for name in step.nodes() { circle cx=(x(name)) cy="10" r="4" {} }
+                td.lifelines {
+                    svg width=(width) aria-hidden="true" {
+                        @for name in &lines { line x1=(x(name)) x2=(x(name)) y2="100%" {} }
+                        @if let Some(to) = step.receiver().filter(|to| *to != step.node) {
+                            @let from = x(&step.node);
+                            @let back = if x(to) > from { -7 } else { 7 };
+                            path.blocked[matches!(step.kind, StepKind::Blocked(_))]
+                                d=(format!("M{from} 10H{}m{back} -4l{} 4l{back} 4", x(to), -back))
+                            {}
+                        } @else {
+                            @for name in step.nodes() { circle cx=(x(name)) cy="10" r="4" {} }
+                        }
                     }
-                } }
+                }
                 td.who { (step.who()) }
                 td { (step.text(LONG_TEXT)) }
             }
-        } }
-    } } }
+        }
+    };
+    html! {
+        div.scroll {
+            table.log.sequence {
+                thead {
+                    tr {
+                        td {}
+                        td.lifelines {
+                            svg width=(width) height="18" {
+                                @for name in &lines {
+                                    text x=(x(name)) y="13" { (display_name(name)) }
+                                }
+                            }
+                        }
+                    }
+                }
+                tbody { @for step in steps { (row(step)) } }
+            }
+        }
+    }
 }
 
 #[cfg(test)]

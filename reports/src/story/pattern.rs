@@ -34,7 +34,8 @@ impl Pattern {
             // Retries carry the same data, so count only successes. A one-digit key with a
             // one-digit value matches too much to be unique.
             let is_unique =
-                alike.iter().filter(|it| it.completion().kind() == EventKind::Ok).count() <= 1
+                alike.iter().filter(|other| other.completion().kind() == EventKind::Ok).count()
+                    <= 1
                     && (words.len() == 1 || words.iter().any(|word| word.len() > 1));
             let period_ns = if is_unique {
                 alike.first().unwrap_or(&operation).invoke_time_ns()..=u64::MAX
@@ -94,8 +95,12 @@ pub(super) fn find_word(text: &str, word: &str) -> Option<usize> {
     }
     let is_number = word.starts_with(|first: char| first.is_ascii_digit());
     // `$1` is a placeholder of SQL, and like `*1`, a length in the protocol of Redis.
-    let is_prefix = |it: char| {
-        if is_number { it.is_ascii_hexdigit() || "$*".contains(it) } else { it.is_alphanumeric() }
+    let is_prefix = |character: char| {
+        if is_number {
+            character.is_ascii_hexdigit() || "$*".contains(character)
+        } else {
+            character.is_alphanumeric()
+        }
     };
     text.match_indices(word).map(|(at, _)| at).find(|&at| {
         !goes_on(text[..at].chars().rev(), is_prefix)

@@ -76,14 +76,24 @@ impl<'a> Subject<'a> {
         let facts = Facts::of(inputs);
         let checks = leading_check(inputs.verdict).into_iter().chain(&inputs.verdict.checks);
         let mut all = checks.flat_map(|check| {
-            check.violations().map(move |it| (ViolationId::of_evidence(check, it), it))
+            check
+                .violations()
+                .map(move |evidence| (ViolationId::of_evidence(check, evidence), evidence))
         });
         let (violation, evidence) =
             all.find(|(id, _)| wanted.is_none_or(|wanted| wanted == id)).unzip();
         let proof = if let Some(Evidence::NonLinearizable(found)) = evidence {
-            facts.violations.iter().find(|it| it.proof == found).map(|it| &it.shown)
+            facts
+                .violations
+                .iter()
+                .find(|violation| violation.proof == found)
+                .map(|violation| &violation.shown)
         } else {
-            facts.statements.iter().find(|it| Some(it.evidence) == evidence).map(|it| &it.proof)
+            facts
+                .statements
+                .iter()
+                .find(|statement| Some(statement.evidence) == evidence)
+                .map(|statement| &statement.proof)
         };
         let proof = proof.cloned().unwrap_or(Proof { at_ns: facts.end_ns, ..Proof::default() });
         let events =
@@ -102,7 +112,7 @@ impl<'a> Subject<'a> {
             }
             // A test's error message often contains an identifier that the test generated.
             Some(Evidence::Broken(broken)) if phase.is_some() => {
-                let words = broken.what.split(|it: char| !it.is_alphanumeric());
+                let words = broken.what.split(|character: char| !character.is_alphanumeric());
                 words
                     .filter(|word| {
                         word.len() >= IDENTIFIER_CHARS && word.contains(char::is_numeric)
@@ -131,17 +141,21 @@ impl<'a> Subject<'a> {
     /// Returns the last message fault that fired before the command failed.
     fn last_message_fault(&self) -> Option<&Fault> {
         self.phase?;
-        self.facts.faults.iter().rfind(|it| {
-            it.family == Family::Message
-                && it.took_effect == Some(true)
-                && it.apply_ns <= self.proof.at_ns
+        self.facts.faults.iter().rfind(|fault| {
+            fault.family == Family::Message
+                && fault.took_effect == Some(true)
+                && fault.apply_ns <= self.proof.at_ns
         })
     }
 
     /// Returns the period whose steps the story needs.
     #[must_use]
     pub fn period_ns(&self) -> RangeInclusive<u64> {
-        let end_ns = self.moments_ns().iter().map(|it| *it.end()).fold(self.proof.at_ns, u64::max);
+        let end_ns = self
+            .moments_ns()
+            .iter()
+            .map(|moment_ns| *moment_ns.end())
+            .fold(self.proof.at_ns, u64::max);
         let from_ns = self.proof.from_ns.saturating_sub(LOOKBACK_NS);
         self.last_message_fault().map_or(from_ns, |fault| from_ns.min(fault.apply_ns))..=end_ns
     }
@@ -414,11 +428,12 @@ impl Selector<'_> {
                 self.subject.facts.faults.iter().any(|fault| period_ns.contains(&fault.apply_ns));
             let is_overtaken = !self.overtakers(step).is_empty();
             let is_raced = is_hit || self.calls.iter().any(is_concurrent);
-            let matters = (is_overtaken && !is_clear)
-                || (is_serving && is_raced)
-                || (self.calls.is_empty()
-                    && self.subject.patterns.is_empty()
-                    && self.subject.last_message_fault().is_none());
+            let may_be_the_race = is_overtaken && !is_clear;
+            let delays_raced_call = is_serving && is_raced;
+            let has_no_other_clue = self.calls.is_empty()
+                && self.subject.patterns.is_empty()
+                && self.subject.last_message_fault().is_none();
+            let matters = may_be_the_race || delays_raced_call || has_no_other_clue;
             // With nothing else to go by, a stall close to a line of the program itself is the best
             // guess.
             let depth = if self.calls.is_empty() { library_frames } else { 0 };
@@ -435,13 +450,13 @@ impl Selector<'_> {
         let from_ns = if self.calls.is_empty() && self.subject.patterns.is_empty() {
             0
         } else {
-            active.iter().map(|it| it.apply_ns).fold(proof.from_ns, u64::min)
+            active.iter().map(|fault| fault.apply_ns).fold(proof.from_ns, u64::min)
         };
         let is_candidate = |step: &StoryStep| {
+            if step.kind == StepKind::Disk {
+                return step.data.is_empty() && self.subject.last_message_fault().is_none();
+            }
             matches!(step.kind, StepKind::Log | StepKind::Error)
-                || (step.kind == StepKind::Disk
-                    && step.data.is_empty()
-                    && self.subject.last_message_fault().is_none())
         };
         let mut times: BTreeMap<_, Vec<u64>> = BTreeMap::new();
         for step in self.steps.iter().filter(|step| is_candidate(step)) {
@@ -486,7 +501,7 @@ impl Selector<'_> {
         let has_stalls = told.iter().any(|step| matches!(step.kind, StepKind::Stall { .. }));
         let carried: Vec<u64> = told
             .iter()
-            .filter(|step| patterns.iter().any(|it| it.find(&step.data).is_some()))
+            .filter(|step| patterns.iter().any(|pattern| pattern.find(&step.data).is_some()))
             .map(|step| step.time_ns)
             .collect();
         told.extend(self.calls.iter().flat_map(|call| call.steps(has_stalls)));
@@ -533,8 +548,11 @@ impl Selector<'_> {
         }
         let period_ns = told.iter().map(|step| step.time_ns).min().unwrap_or(0)..=proof.at_ns;
         let changes = facts.nodes.leader_changes(&facts.leaders);
-        for leader in
-            changes.iter().rev().filter(|it| period_ns.contains(&it.time_ns)).take(max_faults)
+        for leader in changes
+            .iter()
+            .rev()
+            .filter(|change| period_ns.contains(&change.time_ns))
+            .take(max_faults)
         {
             told.push(event(leader.time_ns, &leader.node, "is seen to lead".to_owned()));
         }
@@ -567,15 +585,17 @@ impl Selector<'_> {
     fn is_unsynced(&self, step: &StoryStep) -> bool {
         let (StepKind::Disk, Some(file)) = (&step.kind, &step.file) else { return false };
         let later = self.subject.facts.faults_during(step.time_ns, self.subject.proof.at_ns);
-        let is_cut = |it: &&Fault| {
-            it.family == Family::PowerCut
-                && it.nodes.contains(&step.node)
-                && it.apply_ns >= step.time_ns
+        let is_cut = |fault: &&Fault| {
+            fault.family == Family::PowerCut
+                && fault.nodes.contains(&step.node)
+                && fault.apply_ns >= step.time_ns
         };
         let Some(cut) = later.into_iter().find(is_cut) else { return false };
         let period_ns = step.time_ns..=cut.applied_ns.unwrap_or(cut.apply_ns);
-        let is_sync = |it: &StoryStep| {
-            it.kind == StepKind::Sync && it.file == step.file && period_ns.contains(&it.time_ns)
+        let is_sync = |other: &StoryStep| {
+            other.kind == StepKind::Sync
+                && other.file == step.file
+                && period_ns.contains(&other.time_ns)
         };
         cut.lost_files.iter().any(|(node, lost)| *node == step.node && file.ends_with(lost))
             && !self.steps.iter().any(is_sync)
@@ -602,8 +622,8 @@ impl Selector<'_> {
         {
             let before: Vec<char> = told.data[..at].chars().collect();
             if before.len() > 2 * CONTEXT {
-                let [head, tail] =
-                    [&before[..CONTEXT], &before[before.len() - CONTEXT..]].map(String::from_iter);
+                let head: String = before[..CONTEXT].iter().collect();
+                let tail: String = before[before.len() - CONTEXT..].iter().collect();
                 told.data = format!("{head}…{tail}{}", &told.data[at..]);
             }
         }

@@ -62,71 +62,12 @@ fn suites() -> Vec<Suite> {
 
 #[test]
 fn junit_has_a_case_for_each_checker_and_each_invalid_key() {
-    insta::assert_snapshot!(junit(&suites()), @r#"
-    <?xml version="1.0" encoding="UTF-8"?>
-    <testsuites name="labrys" tests="5" failures="1" errors="2">
-      <testsuite name="runs/a b.edn" tests="3" failures="1" errors="1">
-        <testcase classname="labrys" name="runs/a b.edn: linearizable, other keys"></testcase>
-        <testcase classname="labrys" name="runs/a b.edn: linearizable, key 3"><failure type="invalid" message="Key 3 is not linearizable: #4 read 7 &amp; not 8. Another key is not checked.">Key 3 is not linearizable: #4 read 7 &amp; not 8. Another key is not checked.
-
-    #2 is in line 3 of runs/a b.edn.
-    Stale read: 100% &lt;stale&gt;  (events #2, #4)
-
-    report  out/index.html
-    repeat  labrys check 'runs/a b.edn'
-
-    Linearizable: each operation takes effect at one moment between its call and its return, so every read returns the latest write that had finished, or one still running.</failure></testcase>
-        <testcase classname="labrys" name="runs/a b.edn: one-leader-per-term"><error type="unknown" message="The time limit of 1s ran out.">The time limit of 1s ran out.
-
-    report  out/index.html
-    repeat  labrys check 'runs/a b.edn'</error></testcase>
-      </testsuite>
-      <testsuite name="b.edn" tests="1" failures="0" errors="0">
-        <testcase classname="labrys" name="b.edn: linearizable"></testcase>
-      </testsuite>
-      <testsuite name="c.edn" tests="1" failures="0" errors="1">
-        <testcase classname="labrys" name="c.edn: no verdict"><error type="environment" message="expected :invoke, found `:begin`">expected :invoke, found `:begin`
-
-    n1: disk full</error></testcase>
-      </testsuite>
-    </testsuites>
-    "#);
+    insta::assert_snapshot!("junit", junit(&suites()));
 }
 
 #[test]
 fn markdown_explains_what_is_not_valid_first() {
-    insta::assert_snapshot!(markdown(&suites()), @r"
-    ### ✗ INVALID: runs/a b.edn
-
-    **linearizable, key 3**: Key 3 is not linearizable: `#4` read 7 \& not 8. Another key is not checked.
-
-    ```text
-    #2 is in line 3 of runs/a b.edn.
-    Stale read: 100% <stale>  (events #2, #4)
-    ```
-
-    **one-leader-per-term**: The time limit of 1s ran out.
-
-    Valid: linearizable, other keys
-
-    Report: `out/index.html`
-
-    Repeat: `labrys check 'runs/a b.edn'`
-
-    ### ✗ NO VERDICT: c.edn
-
-    **no verdict**: expected :invoke, found \`:begin\`
-
-    ```text
-    n1: disk full
-    ```
-
-    Linearizable: each operation takes effect at one moment between its call and its return, so every read returns the latest write that had finished, or one still running.
-
-    ### ✓ VALID
-
-    - **b.edn**: linearizable. Repeat: `labrys check 'b.edn'`
-    ");
+    insta::assert_snapshot!("markdown", markdown(&suites()));
 }
 
 #[test]
@@ -176,10 +117,7 @@ fn an_anomaly_says_what_its_transactions_did() {
 
 #[test]
 fn annotations_are_one_line_for_each_suite_that_is_not_valid() {
-    insta::assert_snapshot!(annotations(&suites()), @r"
-    ::error title=✗ INVALID%3A runs/a b.edn::Key 3 is not linearizable: #4 read 7 & not 8. Another key is not checked.%0AThe time limit of 1s ran out.%0Areport  out/index.html
-    ::error title=✗ NO VERDICT%3A c.edn::expected :invoke, found `:begin`
-    ");
+    insta::assert_snapshot!("annotations", annotations(&suites()));
     let unknown = vec![check("statistics", Validity::Unknown, "50 %,\nno more", Vec::new())];
     let line = annotations(&[suite("a:b", None, unknown)]);
     assert_eq!(line, "::warning title=? UNKNOWN%3A a%3Ab::50 %25, no more\n");

@@ -69,9 +69,14 @@ fn string(value: &Value) -> Option<Value> {
 fn run_with_anomaly() -> Run {
     let mut run = run();
     let anomaly: IsolationAnomaly = serde_json::from_value(json!({
-        "name": "G0", "violates": ["serializable"], "what": "a cycle", "is_shortest": true,
+        "name": "G0",
+        "violates": ["serializable"],
+        "what": "a cycle",
+        "is_shortest": true,
         "transactions": [{ "operation": 1, "completion": 2, "steps": ["T1"] }],
-        "dependencies": [{ "kind": "ww", "key": "x", "from_step": 0, "to_step": 0, "reason": "because" }],
+        "dependencies": [
+            { "kind": "ww", "key": "x", "from_step": 0, "to_step": 0, "reason": "because" },
+        ],
     }))
     .unwrap();
     let broken = Evidence::broken(Anomaly::TwoLeaders, "two leaders".to_owned(), vec![0, 1, 2]);

@@ -102,7 +102,13 @@ pub fn busy_run(rounds: u64, stale: &[u64]) -> Run {
                 let value = if (kind, f) == ("invoke", "read") { None } else { Some(values[at]) };
                 push(
                     times_ns[at],
-                    json!({ "process": CLIENTS[at], "kind": kind, "f": f, "key": round % 2, "value": value }),
+                    json!({
+                        "process": CLIENTS[at],
+                        "kind": kind,
+                        "f": f,
+                        "key": round % 2,
+                        "value": value,
+                    }),
                 );
             }
         }
@@ -114,7 +120,13 @@ pub fn busy_run(rounds: u64, stale: &[u64]) -> Run {
             _ => continue,
         };
         for phase in ["invoke", "complete"] {
-            let fault = json!({ "fault": number, "action": action, "phase": phase, "what": format!("pause {node}"), "nodes": [node] });
+            let fault = json!({
+                "fault": number,
+                "action": action,
+                "phase": phase,
+                "what": format!("pause {node}"),
+                "nodes": [node],
+            });
             push(
                 3_000,
                 json!({ "process": "nemesis", "kind": "info", "f": "pause", "value": fault }),

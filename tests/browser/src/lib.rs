@@ -12,10 +12,12 @@ use serde_json::{Value, json};
 
 /// Chromium reads commands from descriptor 3 and writes to descriptor 4. As root, it starts only
 /// with `--no-sandbox`.
-const START: &str = r#"browser=$(command -v chromium || command -v chromium-browser || command -v google-chrome)
+const START: &str = r#"
+browser=$(command -v chromium || command -v chromium-browser || command -v google-chrome)
 [ "$(id -u)" = 0 ] && set -- "$@" --no-sandbox
-exec "$browser" "$@" --headless --remote-debugging-pipe --disable-gpu --disable-quic --no-first-run --hide-scrollbars \
-    --disable-background-networking --disable-component-update --disable-sync 3<&0 4>&1 </dev/null >/dev/null 2>&1"#;
+exec "$browser" "$@" --headless --remote-debugging-pipe --disable-gpu --disable-quic \
+    --no-first-run --hide-scrollbars --disable-background-networking --disable-component-update \
+    --disable-sync 3<&0 4>&1 </dev/null >/dev/null 2>&1"#;
 /// Time limit for a command or a condition. Only failing tests reach it.
 const TIME_LIMIT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(25);
@@ -140,7 +142,11 @@ impl Browser {
     }
 
     fn try_evaluate(&mut self, expression: &str) -> Result<Value, Value> {
-        let parameters = json!({ "expression": expression, "returnByValue": true, "includeCommandLineAPI": true });
+        let parameters = json!({
+            "expression": expression,
+            "returnByValue": true,
+            "includeCommandLineAPI": true,
+        });
         let mut result = self.try_call("Runtime.evaluate", parameters)?;
         if result["exceptionDetails"].is_null() {
             Ok(result["result"]["value"].take())

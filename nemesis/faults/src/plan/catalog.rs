@@ -405,7 +405,9 @@ fn membership(
     let default_targets: &[Target] = match change {
         _ if chooser.nodes < 3 => return None,
         MembershipChange::Transfer => &[Target::One],
-        _ => &[Target::One, Target::Minority, Target::Leader],
+        MembershipChange::Remove | MembershipChange::Demote | MembershipChange::Replace => {
+            &[Target::One, Target::Minority, Target::Leader]
+        }
     };
     let target = match chooser.target {
         Some(target) => target.clone(),

@@ -63,6 +63,10 @@ pub(super) fn episodes(kinds: &[(usize, &FaultKind)], seed: Seed, config: &PlanC
     let afterwards = &kinds[restart + 1..];
     let Times { unit_ms, before_restart_ms, length_ms, count } =
         Times::of(config, damages.len(), !afterwards.is_empty());
+    debug_assert!(
+        count == 0 || length_ms >= before_restart_ms + RESTART_UNITS * unit_ms,
+        "an episode has room for its damage and its restart"
+    );
     let rng = &mut seed.rng();
     let mut faults = Vec::new();
     let mut last_ms = None;

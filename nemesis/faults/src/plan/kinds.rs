@@ -85,7 +85,7 @@ impl FaultKind {
     /// Returns the [name](FaultKind::name) of the kind that `text` denotes, even if that is unknown
     /// or has an interval.
     pub fn name_in(text: &str) -> &str {
-        Style::of(text.split([':', '=']).next().unwrap_or_default()).1
+        Style::of(text.split_once([':', '=']).map_or(text, |(name, _)| name)).1
     }
 
     /// Returns the name without a prefix and a target.
@@ -328,10 +328,10 @@ mod tests {
                     kind.generate(&mut Seed(duration_ms).rng(), Window { node_count, duration_ms });
                 let longest_ms = if prefix == "brief-" { duration_ms.min(20) } else { duration_ms };
                 assert!(parts.is_sorted_by_key(|part| part.offset_ms), "{name}");
-                assert!(
-                    parts.iter().all(|it| it.duration_ms > 0 && it.offset_ms + it.duration_ms <= longest_ms),
-                    "{name}"
-                );
+                for part in &parts {
+                    assert!(part.duration_ms > 0, "{name}");
+                    assert!(part.offset_ms + part.duration_ms <= longest_ms, "{name}");
+                }
             }
             accepted.insert(name);
         }
@@ -452,7 +452,10 @@ mod tests {
     fn a_single_node_is_never_partitioned_and_no_nodes_have_no_faults() {
         let mut rng = Seed(3).rng();
         for kind in FaultKind::all() {
-            let cuts_nodes = |part: &SequenceStep| matches!(&part.fault, Fault::Partition(cut) if !cut.shape.cuts_client_links());
+            let cuts_nodes = |part: &SequenceStep| {
+                let Fault::Partition(cut) = &part.fault else { return false };
+                !cut.shape.cuts_client_links()
+            };
             assert!(!kind.generate(&mut rng, window(1)).iter().any(cuts_nodes), "{kind}");
             assert_eq!(kind.generate(&mut rng, window(0)), []);
         }

@@ -326,7 +326,16 @@ fn nodes_lost(fault: &Fault, config: &PlanConfig, group: Option<&Group>) -> usiz
                 count
             }
             // The smaller side is lost.
-            _ => target.min(count - target),
+            PartitionShape::One
+            | PartitionShape::MajorityMinority
+            | PartitionShape::Leader
+            | PartitionShape::Apart(_)
+            | PartitionShape::Inbound(_)
+            | PartitionShape::Outbound(_)
+            | PartitionShape::InboundData(_)
+            | PartitionShape::ClientRequests(_)
+            | PartitionShape::ClientReplies(_)
+            | PartitionShape::ClientLinks(_) => target.min(count - target),
         },
         Fault::Network { fault, .. } if !is_severe(fault, config.failover_ms) => 0,
         Fault::Disk { fault: DiskFault::SlowSyncMs(ms), .. } if *ms < config.failover_ms => 0,
@@ -334,7 +343,18 @@ fn nodes_lost(fault: &Fault, config: &PlanConfig, group: Option<&Group>) -> usiz
         Fault::Application { .. } if !fault.is_failpoint() => 0,
         // Only the run learns whether it fires, and on which node.
         Fault::Message { .. } => 0,
-        _ => target,
+        Fault::Pause { .. }
+        | Fault::Kill { .. }
+        | Fault::PowerCut { .. }
+        | Fault::Reboot { .. }
+        | Fault::Network { .. }
+        | Fault::Clock { .. }
+        | Fault::Disk { .. }
+        | Fault::IoPoint { .. }
+        | Fault::Application { .. }
+        | Fault::Membership { .. }
+        | Fault::Resource { .. }
+        | Fault::Restart { .. } => target,
     }
 }
 
@@ -359,7 +379,16 @@ fn leaderless_ms(fault: &Fault, duration_ms: u64, failover_ms: u64) -> u64 {
         | Fault::Reboot { .. }
         | Fault::PowerCut { .. }
         | Fault::Membership { .. } => failover_ms,
-        _ => duration_ms.min(failover_ms),
+        Fault::Partition(_)
+        | Fault::Pause { .. }
+        | Fault::Network { .. }
+        | Fault::Clock { .. }
+        | Fault::Disk { .. }
+        | Fault::IoPoint { .. }
+        | Fault::Message { .. }
+        | Fault::Application { .. }
+        | Fault::Resource { .. }
+        | Fault::Restart { .. } => duration_ms.min(failover_ms),
     }
 }
 
@@ -377,7 +406,14 @@ fn has_leader(target: &Target) -> bool {
         Target::Of(Quantity::Leader, _) => true,
         Target::Of(Quantity::All, of) => has_leader(of),
         Target::Combined(first, Operator::Union, second) => has_leader(first) || has_leader(second),
-        _ => false,
+        Target::One
+        | Target::Minority
+        | Target::Followers
+        | Target::NotLeader
+        | Target::Named(_)
+        | Target::Numbers(_)
+        | Target::Of(Quantity::One | Quantity::Minority | Quantity::Majority, _)
+        | Target::Combined(_, Operator::Intersection | Operator::Without, _) => false,
     }
 }
 
@@ -578,8 +614,7 @@ mod tests {
     }
 
     #[test]
-    fn a_sequence_that_cuts_off_a_minority_and_removes_others_costs_an_election_if_the_leader_is_cut_off()
-     {
+    fn cutting_off_a_minority_and_removing_others_costs_an_election_if_the_leader_is_cut_off() {
         let config = config("none", 5);
         let spent_ms = |apart: [usize; 2]| {
             let cut = Fault::partition(PartitionShape::Apart(Target::Numbers(apart.to_vec())));

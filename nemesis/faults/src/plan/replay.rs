@@ -70,7 +70,7 @@ impl From<Scheduled> for TimedFault {
 /// faults = [
 ///   { at-ms = 1200, duration-ms = 300, kind = "kill", target = { named = ["n1"] } },
 ///   { at-ms = 2000, duration-ms = 900, kind = "partition", shape = "leader" },
-///   { at-ms = 0, duration-ms = 500, after = "new leader elected", kind = "pause", target = "leader + one of followers" },
+///   { at-ms = 0, duration-ms = 500, after = "fault 1 undone", kind = "pause", target = "leader" },
 /// ]
 /// ```
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

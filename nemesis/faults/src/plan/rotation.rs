@@ -55,6 +55,7 @@ pub(super) fn rotation(
     for _ in 0..MAXIMUM_STEPS_PER_KIND {
         let Some((from_ms, until_ms)) = config.fault_period_at(at_ms) else { break };
         let begins_ms = at_ms.max(from_ms);
+        debug_assert!(begins_ms < until_ms, "a sequence begins in a fault period");
         at_ms = begins_ms.saturating_add(times.typical_ms());
         for (queue_index, &(position, kind, turn)) in queue.iter().enumerate() {
             let window =

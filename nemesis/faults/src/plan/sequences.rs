@@ -313,8 +313,9 @@ mod tests {
     use crate::plan::generate::Generate;
     use crate::plan::kinds::specs;
 
-    fn sequences() -> impl Iterator<Item = (&'static str, fn(&mut Rng, Window) -> Vec<SequenceStep>)>
-    {
+    type Sequence = fn(&mut Rng, Window) -> Vec<SequenceStep>;
+
+    fn sequences() -> impl Iterator<Item = (&'static str, Sequence)> {
         specs().filter_map(|spec| match spec.generate {
             Generate::Sequence(generate) => Some((spec.name, generate)),
             Generate::One(_) => None,
@@ -324,7 +325,9 @@ mod tests {
     proptest! {
         #[test]
         fn steps_are_non_empty_ordered_and_within_their_window(
-            seed in any::<u64>(), node_count in 1..10_usize, duration_ms in 1..200_000_u64
+            seed in any::<u64>(),
+            node_count in 1..10_usize,
+            duration_ms in 1..200_000_u64,
         ) {
             for (name, generate) in sequences() {
                 let parts = generate(&mut Seed(seed).rng(), Window { node_count, duration_ms });
@@ -332,40 +335,66 @@ mod tests {
                 prop_assert!(parts.is_sorted_by_key(|part| part.offset_ms), "{name}");
                 for part in parts {
                     prop_assert!(part.duration_ms > 0, "{name}: {part:?}");
-                    prop_assert!(part.offset_ms + part.duration_ms <= duration_ms, "{name}: {part:?}");
+                    prop_assert!(
+                        part.offset_ms + part.duration_ms <= duration_ms,
+                        "{name}: {part:?}"
+                    );
                 }
             }
         }
 
         #[test]
-        fn after_a_staggered_power_cut_the_smallest_majority_is_back_first(seed in any::<u64>(), node_count in 3..10_usize) {
-            let parts = staggered_power_cut(&mut Seed(seed).rng(), Window { node_count, duration_ms: 8_000 });
+        fn after_a_staggered_power_cut_the_smallest_majority_is_back_first(
+            seed in any::<u64>(),
+            node_count in 3..10_usize,
+        ) {
+            let parts = staggered_power_cut(
+                &mut Seed(seed).rng(),
+                Window { node_count, duration_ms: 8_000 },
+            );
             let down_at = |at_ms: u64| -> Vec<usize> {
-                let active = parts.iter().filter(|part| (part.offset_ms..part.offset_ms + part.duration_ms).contains(&at_ms));
-                active.flat_map(|part| match &part.fault {
-                    Fault::PowerCut { target: Target::Numbers(numbers), .. } => numbers.clone(),
-                    _ => Vec::new(),
-                }).collect()
+                let active = parts.iter().filter(|part| {
+                    (part.offset_ms..part.offset_ms + part.duration_ms).contains(&at_ms)
+                });
+                active
+                    .flat_map(|part| match &part.fault {
+                        Fault::PowerCut { target: Target::Numbers(numbers), .. } => numbers.clone(),
+                        _ => Vec::new(),
+                    })
+                    .collect()
             };
             let (first, all, last) = (down_at(0), down_at(3_500), down_at(7_999));
             let minority = (node_count - 1) / 2;
             prop_assert_eq!([first.len(), all.len(), last.len()], [minority, node_count, minority]);
             prop_assert!(first.iter().all(|node| !last.contains(node)), "{parts:?}");
             prop_assert!(!first.contains(&1), "the leader is not in the first group: {parts:?}");
-            let between: Vec<usize> = all.into_iter().filter(|node| !first.contains(node) && !last.contains(node)).collect();
+            let between: Vec<usize> = all
+                .into_iter()
+                .filter(|node| !first.contains(node) && !last.contains(node))
+                .collect();
             let slow = parts[0].fault.target();
             prop_assert!(slow == Some(&Target::Numbers(between)), "{parts:?}");
         }
 
         #[test]
         fn a_loop_of_power_cuts_hits_a_minority_with_slow_disks_and_lets_it_sync_in_between(
-            seed in any::<u64>(), node_count in 3..10_usize, duration_ms in 500..20_000_u64
+            seed in any::<u64>(),
+            node_count in 3..10_usize,
+            duration_ms in 500..20_000_u64,
         ) {
             let parts = power_cut_loop(&mut Seed(seed).rng(), Window { node_count, duration_ms });
-            let Fault::Disk { target: Target::Numbers(slow), fault: DiskFault::SlowSyncMs(sync_ms) } = &parts[0].fault
-            else { panic!("{parts:?}") };
+            let Fault::Disk {
+                target: Target::Numbers(slow),
+                fault: DiskFault::SlowSyncMs(sync_ms),
+            } = &parts[0].fault
+            else {
+                panic!("{parts:?}")
+            };
             prop_assert!(2 * slow.len() < node_count && parts.len() > 2, "{parts:?}");
-            prop_assert!(parts.iter().all(|part| part.fault.target() == parts[0].fault.target()), "{parts:?}");
+            prop_assert!(
+                parts.iter().all(|part| part.fault.target() == parts[0].fault.target()),
+                "{parts:?}"
+            );
             for cuts in parts[1..].windows(2) {
                 let up_ms = cuts[1].offset_ms - cuts[0].offset_ms - cuts[0].duration_ms;
                 prop_assert!((4..=9).contains(&(up_ms / sync_ms)), "{parts:?}");
@@ -373,7 +402,9 @@ mod tests {
         }
 
         #[test]
-        fn removed_nodes_and_restarted_ones_are_the_smallest_majority_and_never_reach_the_others(node_count in 5..10_usize) {
+        fn removed_nodes_and_restarted_ones_are_the_smallest_majority_and_never_reach_the_others(
+            node_count in 5..10_usize,
+        ) {
             let nodes: Vec<usize> = (1..=node_count).collect();
             let parts = restart_among_removed(&nodes, Window { node_count, duration_ms: 6_000 });
             let numbers = |part: &SequenceStep| match part.fault.target() {
@@ -386,17 +417,31 @@ mod tests {
             prop_assert_eq!(majority.len(), node_count / 2 + 1);
             prop_assert_eq!([numbers(joined), majority].concat(), nodes);
             prop_assert!(cut_off.duration_ms > joined.offset_ms, "{parts:?}");
-            prop_assert!(joined.offset_ms + joined.duration_ms < removal.duration_ms, "undoing the removal needs the other nodes");
+            prop_assert!(
+                joined.offset_ms + joined.duration_ms < removal.duration_ms,
+                "undoing the removal needs the other nodes"
+            );
         }
 
         #[test]
-        fn a_leader_is_never_removed_and_hands_over_to_another_node(seed in any::<u64>(), node_count in 3..10_usize) {
-            let parts = partitioned_change(&mut Seed(seed).rng(), Window { node_count, duration_ms: 6_000 });
+        fn a_leader_is_never_removed_and_hands_over_to_another_node(
+            seed in any::<u64>(),
+            node_count in 3..10_usize,
+        ) {
+            let parts = partitioned_change(
+                &mut Seed(seed).rng(),
+                Window { node_count, duration_ms: 6_000 },
+            );
             let [cut, change, ..] = &parts[..] else { panic!("{parts:?}") };
-            let Fault::Membership { target: Target::Numbers(changed), .. } = &change.fault else { panic!("{parts:?}") };
+            let Fault::Membership { target: Target::Numbers(changed), .. } = &change.fault else {
+                panic!("{parts:?}")
+            };
             prop_assert!(!changed.contains(&1), "{parts:?}");
             if let Some(Target::Numbers(apart)) = cut.fault.target() {
-                prop_assert!(apart == changed || apart.contains(&1), "either the removed nodes or the leader are cut off: {parts:?}");
+                prop_assert!(
+                    apart == changed || apart.contains(&1),
+                    "either the removed nodes or the leader are cut off: {parts:?}"
+                );
             }
         }
     }

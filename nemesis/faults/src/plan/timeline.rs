@@ -25,6 +25,7 @@ pub(super) fn plan_kind(kind: &FaultKind, seed: Seed, config: &PlanConfig) -> Ve
         let Some((period_from_ms, period_until_ms)) = config.fault_period_at(free_from_ms) else {
             break;
         };
+        debug_assert!(free_from_ms < period_until_ms, "the fault period is not over yet");
         // For the same reason, there is a random rest after each fault-free period.
         let at_ms = if period_from_ms > free_from_ms {
             period_from_ms.saturating_add(rng.random_range(0..interval_ms))

@@ -262,7 +262,7 @@ impl Evidence {
         let mut effects = self.details.iter().map(|observation| &observation.effect);
         let is_disproved = effects
             .clone()
-            .any(|it| matches!(it, Effect::RulesDisturbed | Effect::CutCrossed { .. }));
+            .any(|effect| matches!(effect, Effect::RulesDisturbed | Effect::CutCrossed { .. }));
         self.took_effect = !is_disproved && effects.any(Effect::shows_effect);
     }
 
@@ -320,8 +320,10 @@ const VERBS: [(&str, fn(&Effect) -> bool); 7] = [
 impl fmt::Display for Evidence {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut parts = Vec::new();
-        let has_foreign =
-            self.details.iter().any(|it| matches!(it.effect, Effect::ForeignPacketsDropped { .. }));
+        let has_foreign = self
+            .details
+            .iter()
+            .any(|seen| matches!(seen.effect, Effect::ForeignPacketsDropped { .. }));
         match self.packets_dropped() {
             0 if has_foreign => parts.push(
                 "no dropped packet had a port of the system; `process` in hosts.toml says whose \
@@ -387,7 +389,7 @@ impl fmt::Display for Evidence {
         if !parts.is_empty() {
             formatter.write_str(&parts.join(", "))
         } else if !self.details.is_empty()
-            && self.details.iter().all(|it| it.effect == Effect::NoProcess)
+            && self.details.iter().all(|seen| seen.effect == Effect::NoProcess)
         {
             formatter.write_str("its nodes were already down")
         } else {

@@ -356,7 +356,15 @@ impl Fault {
             Fault::Clock { change, .. } => change.out_of_range(),
             Fault::Disk { fault, .. } => fault.out_of_range(),
             Fault::Resource { fault, .. } => fault.out_of_range(),
-            _ => None,
+            Fault::Pause { .. }
+            | Fault::Kill { .. }
+            | Fault::PowerCut { .. }
+            | Fault::Reboot { .. }
+            | Fault::IoPoint { .. }
+            | Fault::Message { .. }
+            | Fault::Application { .. }
+            | Fault::Membership { .. }
+            | Fault::Restart { .. } => None,
         };
         let is_empty = self.target().is_some_and(Target::selects_no_node);
         own.or_else(|| is_empty.then(|| "target: it selects no node".to_owned()))
@@ -417,7 +425,12 @@ impl fmt::Display for Fault<Nodes> {
             Fault::PowerCut { loss, .. } if *loss != PowerLoss::default() => loss,
             Fault::Resource { fault, .. } => fault,
             Fault::Restart { data, .. } => data,
-            _ => return Ok(()),
+            Fault::Partition(_)
+            | Fault::Pause { .. }
+            | Fault::Kill { .. }
+            | Fault::PowerCut { .. }
+            | Fault::Reboot { .. }
+            | Fault::Message { point: None, .. } => return Ok(()),
         };
         write!(formatter, " ({how})")
     }

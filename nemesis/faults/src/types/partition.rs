@@ -99,7 +99,14 @@ impl PartitionShape {
             | PartitionShape::ClientRequests(target)
             | PartitionShape::ClientReplies(target)
             | PartitionShape::ClientLinks(target) => Some(target),
-            _ => None,
+            PartitionShape::Halves
+            | PartitionShape::Bridge
+            | PartitionShape::MajoritiesRing
+            | PartitionShape::OneWay
+            | PartitionShape::MinorityThird
+            | PartitionShape::LeaderMinority
+            | PartitionShape::DataLinks(_)
+            | PartitionShape::Links(_) => None,
         }
     }
 
@@ -133,7 +140,19 @@ impl PartitionShape {
             PartitionShape::Links(links) | PartitionShape::DataLinks(links) => {
                 links.iter().any(|link| link.from == CLIENTS || link.to == CLIENTS)
             }
-            _ => false,
+            PartitionShape::Halves
+            | PartitionShape::One
+            | PartitionShape::MajorityMinority
+            | PartitionShape::Leader
+            | PartitionShape::Bridge
+            | PartitionShape::MajoritiesRing
+            | PartitionShape::OneWay
+            | PartitionShape::MinorityThird
+            | PartitionShape::LeaderMinority
+            | PartitionShape::Apart(_)
+            | PartitionShape::Inbound(_)
+            | PartitionShape::Outbound(_)
+            | PartitionShape::InboundData(_) => false,
         }
     }
 

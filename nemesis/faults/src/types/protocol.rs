@@ -79,7 +79,7 @@ impl fmt::Display for Failure {
         for failure in self.faults.iter().flat_map(|report| &report.failures) {
             match merged
                 .iter_mut()
-                .find(|it| (it.step, &it.detail) == (failure.step, &failure.detail))
+                .find(|known| (known.step, &known.detail) == (failure.step, &failure.detail))
             {
                 Some(same) if same.node.split(", ").any(|node| node == failure.node) => {}
                 Some(same) => same.node = format!("{}, {}", same.node, failure.node),

@@ -52,7 +52,12 @@ impl schemars::JsonSchema for Target {
             "anyOf": [
                 { "type": "string", "description": "An expression, e.g. `leader`, `n1 + n3`, `#2` \
                     (the second node) or `one of followers`." },
-                { "type": "object", "description": "Nodes by name.", "required": ["named"], "properties": { "named": { "type": "array", "items": { "type": "string" } } } },
+                {
+                    "type": "object",
+                    "description": "Nodes by name.",
+                    "required": ["named"],
+                    "properties": { "named": { "type": "array", "items": { "type": "string" } } },
+                },
             ],
         })
     }
@@ -120,7 +125,15 @@ impl Target {
             Target::Named(names) => names.iter().map(String::as_str).collect(),
             Target::Of(_, inner) => inner.names(),
             Target::Combined(first, _, second) => [first.names(), second.names()].concat(),
-            _ => Vec::new(),
+            Target::One
+            | Target::Minority
+            | Target::Majority
+            | Target::All
+            | Target::Leader
+            | Target::Followers
+            | Target::NotLeader
+            | Target::Primaries
+            | Target::Numbers(_) => Vec::new(),
         }
     }
 
@@ -132,7 +145,15 @@ impl Target {
             Target::Combined(first, _, second) => {
                 first.largest_number().max(second.largest_number())
             }
-            _ => 0,
+            Target::One
+            | Target::Minority
+            | Target::Majority
+            | Target::All
+            | Target::Leader
+            | Target::Followers
+            | Target::NotLeader
+            | Target::Primaries
+            | Target::Named(_) => 0,
         }
     }
 

@@ -92,7 +92,7 @@ impl DaemonClock for Clock<'_> {
             None => {
                 if next.jumps.remove(&self.node.fault_id()).is_some() {
                     next.ahead_ns += change(&self.node.fault.resolved)
-                        .map_or(0, |it| it.correction_ms() * 1_000_000);
+                        .map_or(0, |change| change.correction_ms() * 1_000_000);
                 }
             }
         }

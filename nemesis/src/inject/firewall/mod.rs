@@ -113,7 +113,10 @@ impl Rule {
             Action::Drop | Action::Reset => Stage::Filter,
             Action::Duplicate(_) | Action::Queue(_) => Stage::Mangle,
         };
-        Table { is_ipv6: self.source.or(self.destination).is_some_and(|it| it.is_ipv6()), stage }
+        Table {
+            is_ipv6: self.source.or(self.destination).is_some_and(|address| address.is_ipv6()),
+            stage,
+        }
     }
 }
 

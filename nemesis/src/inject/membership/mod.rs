@@ -84,7 +84,9 @@ impl Injector for Membership {
                 .settle(&wanted, ChangeMode::Joint)
                 .and_then(|()| cluster.settle(&restored, ChangeMode::Joint)),
             MembershipChange::Remove => cluster.settle(&wanted, ChangeMode::Concurrent),
-            _ => cluster.settle(&wanted, ChangeMode::SingleStep),
+            MembershipChange::Demote | MembershipChange::Transfer => {
+                cluster.settle(&wanted, ChangeMode::SingleStep)
+            }
         };
         cluster.record_changes();
         if let Err(missing) = changed {

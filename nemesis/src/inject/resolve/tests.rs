@@ -91,7 +91,10 @@ fn group_sizes(view: &View, cut: &BTreeSet<Link>) -> Vec<usize> {
 
 proptest! {
     #[test]
-    fn side_sizes_match_the_shape(seed in any::<u64>(), count in proptest::sample::select(&SIZES[1..])) {
+    fn side_sizes_match_the_shape(
+        seed in any::<u64>(),
+        count in proptest::sample::select(&SIZES[1..]),
+    ) {
         let view = view(count, &["n2", "stranger"]);
         let sizes = |shape| group_sizes(&view, &links_of(shape, &view, seed));
         prop_assert_eq!(sizes(PartitionShape::Halves), vec![count / 2, count.div_ceil(2)]);
@@ -105,7 +108,10 @@ proptest! {
     }
 
     #[test]
-    fn the_leader_is_alone_or_with_a_minority(seed in any::<u64>(), count in proptest::sample::select(&SIZES[1..])) {
+    fn the_leader_is_alone_or_with_a_minority(
+        seed in any::<u64>(),
+        count in proptest::sample::select(&SIZES[1..]),
+    ) {
         let view = view(count, &["n2", "stranger"]);
         let cut = links_of(PartitionShape::Leader, &view, seed);
         prop_assert_eq!(received_by("n2", &view, &cut), BTreeSet::from(["n2".to_owned()]));
@@ -119,30 +125,36 @@ proptest! {
 
     #[test]
     fn a_bridge_receives_from_all_nodes_and_each_side_only_from_itself_and_the_bridge(
-        seed in any::<u64>(), count in proptest::sample::select(&SIZES[2..])
+        seed in any::<u64>(),
+        count in proptest::sample::select(&SIZES[2..]),
     ) {
         let view = view(count, &[]);
         let cut = links_of(PartitionShape::Bridge, &view, seed);
         prop_assert!(is_symmetric(&cut));
-        let received: Vec<BTreeSet<String>> = view.nodes.iter().map(|n| received_by(n, &view, &cut)).collect();
+        let received: Vec<BTreeSet<String>> =
+            view.nodes.iter().map(|n| received_by(n, &view, &cut)).collect();
         prop_assert_eq!(received.iter().filter(|h| h.len() == count).count(), 1);
-        let sides: BTreeSet<&BTreeSet<String>> = received.iter().filter(|h| h.len() < count).collect();
+        let sides: BTreeSet<&BTreeSet<String>> =
+            received.iter().filter(|h| h.len() < count).collect();
         prop_assert_eq!(sides.len(), 2);
         // The bridge is counted on both sides.
         prop_assert_eq!(sides.iter().map(|side| side.len()).sum::<usize>(), count + 1);
-        let (smaller, larger) = (sides.iter().map(|s| s.len()).min(), sides.iter().map(|s| s.len()).max());
+        let smaller = sides.iter().map(|side| side.len()).min();
+        let larger = sides.iter().map(|side| side.len()).max();
         prop_assert!(larger.unwrap() - smaller.unwrap() <= 1);
     }
 
     #[test]
     fn in_a_ring_of_majorities_each_node_sees_another_majority(
-        seed in any::<u64>(), count in 3..24_usize
+        seed in any::<u64>(),
+        count in 3..24_usize,
     ) {
         let view = view(count, &[]);
         let cut = links_of(PartitionShape::MajoritiesRing, &view, seed);
         prop_assert!(is_symmetric(&cut), "connections need both directions");
         let majority = count / 2 + 1;
-        let received: Vec<BTreeSet<String>> = view.nodes.iter().map(|n| received_by(n, &view, &cut)).collect();
+        let received: Vec<BTreeSet<String>> =
+            view.nodes.iter().map(|n| received_by(n, &view, &cut)).collect();
         prop_assert!(received.iter().all(|h| h.len() >= majority));
         prop_assert_eq!(received.iter().collect::<BTreeSet<_>>().len(), count, "{:?}", received);
         // Minimal up to parity: no regular graph has both an odd order and an odd degree.
@@ -154,14 +166,19 @@ proptest! {
     #[test]
     fn two_nodes_are_cut_from_each_other_by_every_symmetric_shape(seed in any::<u64>()) {
         let view = view(2, &[]);
-        for shape in [PartitionShape::Bridge, PartitionShape::MajoritiesRing, PartitionShape::MajorityMinority] {
+        for shape in [
+            PartitionShape::Bridge,
+            PartitionShape::MajoritiesRing,
+            PartitionShape::MajorityMinority,
+        ] {
             prop_assert_eq!(links_of(shape, &view, seed).len(), 2);
         }
     }
 
     #[test]
     fn one_way_cuts_only_one_direction_from_one_side_to_all_others(
-        seed in any::<u64>(), count in proptest::sample::select(&SIZES[1..])
+        seed in any::<u64>(),
+        count in proptest::sample::select(&SIZES[1..]),
     ) {
         let view = view(count, &[]);
         let cut = links_of(PartitionShape::OneWay, &view, seed);
@@ -186,11 +203,17 @@ proptest! {
     }
 
     #[test]
-    fn targeted_nodes_are_cut_off_in_the_directions_of_the_shape(seed in any::<u64>(), count in proptest::sample::select(&SIZES[2..])) {
+    fn targeted_nodes_are_cut_off_in_the_directions_of_the_shape(
+        seed in any::<u64>(),
+        count in proptest::sample::select(&SIZES[2..]),
+    ) {
         let view = view(count, &["n2"]);
         let pair = || "leader + n1".parse::<Target>().unwrap();
         let cut = links_of(PartitionShape::Apart(pair()), &view, seed);
-        prop_assert_eq!(received_by("n2", &view, &cut), BTreeSet::from(["n1".to_owned(), "n2".to_owned()]));
+        prop_assert_eq!(
+            received_by("n2", &view, &cut),
+            BTreeSet::from(["n1".to_owned(), "n2".to_owned()])
+        );
         prop_assert!(is_symmetric(&cut));
         let inbound = links_of(PartitionShape::Inbound(pair()), &view, seed);
         prop_assert_eq!(received_by("n2", &view, &inbound).len(), 2);
@@ -204,7 +227,8 @@ proptest! {
 
     #[test]
     fn client_links_of_the_targets_are_cut_in_the_given_direction(
-        seed in any::<u64>(), count in 1..9_usize
+        seed in any::<u64>(),
+        count in 1..9_usize,
     ) {
         let view = view(count, &["n1"]);
         let link = |from: &str, to: &str| Link { from: from.to_owned(), to: to.to_owned() };
@@ -219,7 +243,8 @@ proptest! {
 
     #[test]
     fn targets_combine_like_sets_and_mean_the_same_leader_throughout(
-        seed in any::<u64>(), count in 3..9_usize
+        seed in any::<u64>(),
+        count in 3..9_usize,
     ) {
         let view = view(count, &["n1", "n2"]);
         let nodes = |text: &str| nodes_of(text.parse().unwrap(), &view, seed);
@@ -229,7 +254,10 @@ proptest! {
         prop_assert_eq!(nodes("followers").len(), count - 2);
         prop_assert_eq!(nodes("primaries"), vec!["n1".to_owned(), "n2".to_owned()]);
         let two = nodes("leader + one of followers");
-        prop_assert!(two.len() == 2 && two.iter().any(|node| node != "n1" && node != "n2"), "{two:?}");
+        prop_assert!(
+            two.len() == 2 && two.iter().any(|node| node != "n1" && node != "n2"),
+            "{two:?}"
+        );
         prop_assert!(!nodes("all without n3").contains(&"n3".to_owned()));
         let minority = nodes("minority of not-leader");
         prop_assert!(!minority.is_empty() && minority.len() * 2 < count, "{minority:?}");
@@ -383,10 +411,12 @@ fn a_sequence_runs_in_one_group_and_counts_from_its_leader() {
     }
     let outcomes: BTreeSet<String> = hit
         .into_iter()
-        .map(|((family, _), nodes)| format!("{family} {}", Vec::from_iter(nodes).join(" ")))
+        .map(|((family, _), nodes)| {
+            format!("{family} {}", nodes.into_iter().collect::<Vec<_>>().join(" "))
+        })
         .collect();
     assert_eq!(
-        Vec::from_iter(outcomes),
+        outcomes.into_iter().collect::<Vec<_>>(),
         ["power-cut n1 n2 n3", "power-cut n4 n5 n6", "restart n1 n2 n3 n4 n5 n6 n7"]
     );
     assert_eq!(
@@ -408,7 +438,7 @@ fn data_is_lost_only_on_a_minority_of_each_group() {
         let lost = |group: &Group| {
             group.nodes.iter().filter(|node| resolver.corrupted.contains(*node)).count()
         };
-        assert_eq!(Vec::from_iter(crate::fake::groups().iter().map(lost)), [1, 1, 0]);
+        assert_eq!(crate::fake::groups().iter().map(lost).collect::<Vec<_>>(), [1, 1, 0]);
     }
 }
 

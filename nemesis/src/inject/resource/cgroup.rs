@@ -28,7 +28,7 @@ pub(super) fn find(node: &Node<'_>, process: ProcessIdentity) -> Result<Option<L
     let Some((by, directory)) = current(&mounts, &groups) else { return Ok(None) };
     let parent_cgroup = match by {
         LimitMechanism::CgroupV2 => parent(&directory),
-        _ => &directory,
+        LimitMechanism::CgroupV1 | LimitMechanism::Signals | LimitMechanism::Rlimit => &directory,
     };
     if node.host.run("sh", &["-c", CAN_CREATE, "sh", parent_cgroup]).is_err() {
         return Ok(None);

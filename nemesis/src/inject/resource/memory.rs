@@ -78,7 +78,9 @@ impl Injector for Memory {
             let was_limit_hit = limit_log::was_limit_hit(node.host, limit);
             let released = match limit.by {
                 LimitMechanism::Rlimit => DATA.restore(node, limit),
-                _ => cgroup::remove(node, limit),
+                LimitMechanism::CgroupV1 | LimitMechanism::CgroupV2 | LimitMechanism::Signals => {
+                    cgroup::remove(node, limit)
+                }
             };
             node.unless_gone(process, released)?;
             limit_log::log_end(node, limit, !node.is_gone(process)?, was_limit_hit);
@@ -93,7 +95,9 @@ impl Injector for Memory {
             LimitMechanism::Rlimit => {
                 node.unless_gone(limit.process, DATA.is_restored(node, limit))?.unwrap_or(true)
             }
-            _ => !exists(node.host, limit.place.as_ref()),
+            LimitMechanism::CgroupV1 | LimitMechanism::CgroupV2 | LimitMechanism::Signals => {
+                !exists(node.host, limit.place.as_ref())
+            }
         };
         if !is_released {
             return Err("its memory is still limited".into());
@@ -110,7 +114,9 @@ fn is_held_by_another(node: &Node<'_>, limit: &Limit) -> bool {
 fn files(by: LimitMechanism) -> (&'static str, &'static str) {
     match by {
         LimitMechanism::CgroupV2 => ("memory.max", "memory.current"),
-        _ => ("memory.limit_in_bytes", "memory.usage_in_bytes"),
+        LimitMechanism::CgroupV1 | LimitMechanism::Signals | LimitMechanism::Rlimit => {
+            ("memory.limit_in_bytes", "memory.usage_in_bytes")
+        }
     }
 }
 

@@ -43,7 +43,8 @@ impl Resource {
     }
 
     pub fn restore(self, node: &Node<'_>, limit: &Limit) -> StepResult {
-        self.set(node.host, limit.process, limit.back_to.as_deref().unwrap_or_default())
+        let back_to = limit.back_to.as_deref().ok_or("its earlier limit is unknown")?;
+        self.set(node.host, limit.process, back_to)
     }
 
     pub fn is_restored(self, node: &Node<'_>, limit: &Limit) -> Result<bool, StepError> {

@@ -255,7 +255,7 @@ impl Player {
         let id = known.unwrap_or_else(|| self.identify(path, libc::O_NOFOLLOW));
         if metadata.is_dir() {
             let mut names: Vec<_> =
-                fs::read_dir(path).unwrap().map(|it| it.unwrap().file_name()).collect();
+                fs::read_dir(path).unwrap().map(|entry| entry.unwrap().file_name()).collect();
             names.sort();
             let entries = names
                 .into_iter()

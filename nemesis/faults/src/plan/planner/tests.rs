@@ -265,8 +265,18 @@ prop_compose! {
     ) -> PlanConfig {
         let intervals_ms = BTreeMap::from([("kill".to_owned(), interval_ms / 3)]);
         PlanConfig {
-            kinds, interval_ms, failover_ms, intervals_ms, time_limit_ms, fault_free_start_ms, fault_free_end_ms, fault_period_ms, fault_free_ms, node_count,
-            outage_percent, groups: Vec::new()
+            kinds,
+            interval_ms,
+            failover_ms,
+            intervals_ms,
+            time_limit_ms,
+            fault_free_start_ms,
+            fault_free_end_ms,
+            fault_period_ms,
+            fault_free_ms,
+            node_count,
+            outage_percent,
+            groups: Vec::new(),
         }
     }
 }
@@ -285,7 +295,8 @@ fn is_in_fault_period(config: &PlanConfig, time_ms: u64) -> bool {
 proptest! {
     #[test]
     fn faults_are_in_order_do_not_overlap_within_a_kind_and_leave_fault_free_periods(
-        seed in any::<u64>(), config in any_config()
+        seed in any::<u64>(),
+        config in any_config(),
     ) {
         let schedule = schedule_of(Seed(seed), &config);
         prop_assert_eq!(&schedule, &schedule_of(Seed(seed), &config));
@@ -294,14 +305,22 @@ proptest! {
             prop_assert!(position == 0 || schedule.faults[position - 1].at_ms <= fault.at_ms);
             prop_assert!(fault.duration_ms > 0);
             prop_assert!(is_in_fault_period(&config, fault.at_ms), "{fault:?}");
-            prop_assert!(is_in_fault_period(&config, fault.at_ms + fault.duration_ms - 1), "{fault:?}");
-            prop_assert!(fault.duration_ms <= config.fault_period_ms || config.fault_period_ms == 0);
+            prop_assert!(
+                is_in_fault_period(&config, fault.at_ms + fault.duration_ms - 1),
+                "{fault:?}"
+            );
+            prop_assert!(
+                fault.duration_ms <= config.fault_period_ms || config.fault_period_ms == 0
+            );
         }
         // With an outage budget, a kind may fit alone but not with the others, or vice versa.
         let unlimited = PlanConfig { outage_percent: NO_LIMIT, ..config.clone() };
         let missing = kinds_without_faults(Seed(seed), &unlimited);
         for kind in &config.kinds {
-            let alone = schedule_of(Seed(seed), &PlanConfig { kinds: vec![kind.clone()], ..unlimited.clone() });
+            let alone = schedule_of(
+                Seed(seed),
+                &PlanConfig { kinds: vec![kind.clone()], ..unlimited.clone() },
+            );
             let is_named = missing.iter().any(|(named, _)| named == kind);
             prop_assert_eq!(alone.faults.is_empty(), is_named || kind.name() == "none");
             // Single faults of one kind must not overlap.
@@ -342,7 +361,8 @@ fn each_episode_ends_with_one_damage_and_a_restart_apart_from_all_other_faults()
                 };
                 assert_eq!(name, expected);
                 assert!(
-                    precedes(damage, restart) && others.iter().all(|(_, it)| precedes(it, damage)),
+                    precedes(damage, restart)
+                        && others.iter().all(|(_, other)| precedes(other, damage)),
                     "{plan:?}"
                 );
                 assert!(restart.at_ms + restart.duration_ms <= 29_000);

@@ -38,7 +38,8 @@ fn any_action() -> impl Strategy<Value = Action> {
         3 => some_nodes().prop_map(|nodes| Action::Apply(pause(&nodes))),
         3 => some_nodes().prop_map(|nodes| Action::Apply(kill(&nodes))),
         2 => some_nodes().prop_map(|nodes| Action::Apply(lossy(&nodes))),
-        3 => (some_nodes(), any_change()).prop_map(|(nodes, change)| Action::Apply(clock_fault(&nodes, change))),
+        3 => (some_nodes(), any_change())
+            .prop_map(|(nodes, change)| Action::Apply(clock_fault(&nodes, change))),
         6 => any::<usize>().prop_map(Action::Undo),
         1 => (1..=3_usize).prop_map(Action::Crash),
         1 => Just(Action::TakeOver),
@@ -88,7 +89,10 @@ fn assert_hosts_match_the_active_faults(bench: &Bench) {
                 "{receiver} is {state:?} with {active:?}"
             );
         }
-        let holds_node = |fault: &ActiveFault| matches!(&fault.resolved, Fault::Kill { target: nodes } if nodes.contains(&receiver));
+        let holds_node = |fault: &ActiveFault| {
+            let Fault::Kill { target: nodes } = &fault.resolved else { return false };
+            nodes.contains(&receiver)
+        };
         if active.iter().any(|fault| holds_node(fault)) {
             assert_eq!(state, ProcessState::Gone, "{receiver} is up with {active:?}");
         }
@@ -100,7 +104,7 @@ proptest! {
 
     #[test]
     fn overlapping_faults_crashes_and_failed_steps_leave_nothing_behind(
-        actions in proptest::collection::vec(any_action(), 0..24)
+        actions in proptest::collection::vec(any_action(), 0..24),
     ) {
         let mut bench = bench(3);
         let mut next_id = 0;
@@ -129,7 +133,10 @@ proptest! {
             // nemesis that takes over does not know about the failure.
             let half_done = bench.engine.active().filter(|fault| !fault.report.failures.is_empty());
             possibly_partial.extend(half_done.map(|fault| fault.report.fault_id));
-            let is_fully_applied = bench.engine.active().all(|fault| !possibly_partial.contains(&fault.report.fault_id));
+            let is_fully_applied = bench
+                .engine
+                .active()
+                .all(|fault| !possibly_partial.contains(&fault.report.fault_id));
             if is_fully_applied {
                 assert_hosts_match_the_active_faults(&bench);
             }
