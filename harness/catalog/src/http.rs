@@ -2,9 +2,11 @@
 //!
 //! | f | `ok` with | `fail` with `precondition-failed` if |
 //! | --- | --- | --- |
-//! | `read` | the value in the body; nil if the value is null or empty, or if the status is 404 | never |
+//! | `read` | the value in the body | never |
 //! | `write` | the argument | never |
 //! | `cas` | the argument | the status is 412, by default |
+//!
+//! A `read` returns nil if the value is null or empty, or if the status is 404.
 //!
 //! `default_meaning` maps statuses to outcomes; the `statuses` setting overrides it.
 

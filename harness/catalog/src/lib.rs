@@ -301,7 +301,7 @@ pub fn for_workload(mut system: System, workload: &str) -> System {
     let has_registers =
         labrys_workloads::entry(workload).is_ok_and(|entry| entry.clients == register::NAME);
     let is_other = !has_registers && workload != NO_WORKLOAD;
-    if let Some(command) = system.description.other_client.take_if(|_| is_other) {
+    if is_other && let Some(command) = system.description.other_client.take() {
         system.description.client = ClientKind::Program(command);
         drivers::require(&mut system.description, &system.name);
     }
@@ -328,8 +328,8 @@ fn system_for(options: &mut TestOptions) -> Result<System, ConfigError> {
         options.system.get_or_insert_with(|| NO_SYSTEM.to_owned());
     }
     let mut system = find(options.system.as_ref().unwrap_or(&TestConfig::defaults().system))?;
-    let is_directory = Path::new(&system.name).is_dir() && !is_built_in(&system.name)
-        || system.name.ends_with(DESCRIPTION);
+    let names_directory = Path::new(&system.name).is_dir() && !is_built_in(&system.name);
+    let is_directory = names_directory || system.name.ends_with(DESCRIPTION);
     let name = match options.command.iter().flatten().next() {
         Some(program) if system.name == NO_SYSTEM => PathBuf::from(program),
         _ if is_directory => real_path(&system.directory.canonicalize().unwrap_or_default()),
@@ -341,7 +341,8 @@ fn system_for(options: &mut TestOptions) -> Result<System, ConfigError> {
         .filter(|name| labrys_sanitize::fs::check_name(name).is_ok() && *name != "latest");
     let defaults = &mut system.description.defaults;
     defaults.name = defaults.name.take().or(name.map(str::to_owned));
-    if has_command(options) || has_command(defaults) && options.workload.is_none() {
+    let runs_default_command = has_command(defaults) && options.workload.is_none();
+    if has_command(options) || runs_default_command {
         let plain = TestConfig::defaults();
         // Use a low rate, because starting a program costs far more than an operation. The options
         // about keys do not apply to commands, so keep them from being randomized.
@@ -457,8 +458,9 @@ pub fn resolve(
 pub fn can_sweep(options: &TestOptions, system: &System) -> bool {
     let is_plain = match options.command.as_deref().unwrap_or_default() {
         [] => false,
+        [word] if Path::new(word).is_dir() => false,
         // An absolute path that does not exist here may be a template inside an image.
-        [word] => !Path::new(word).is_dir() && (!word.starts_with('/') || Path::new(word).exists()),
+        [word] => !word.starts_with('/') || Path::new(word).exists(),
         [_, ..] => true,
     };
     is_plain && options.capabilities().sees_messages && !system.description.roles.is_empty()

@@ -54,7 +54,8 @@ impl Deployment {
         // anything starts.
         let program = match config.testbed {
             TestbedKind::Netns | TestbedKind::Sim => {
-                find_programs(system).and_then(|_| find_program(system))?
+                find_programs(system)?;
+                find_program(system)?
             }
             TestbedKind::Ssh => system.program_for_machines()?,
             // An attached cluster's program need not be installed on this machine.
@@ -130,11 +131,12 @@ pub(crate) fn blame_lost_host(testbed: &Testbed, error: anyhow::Error) -> anyhow
     let Some(machines) = &testbed.machines else { return error };
     machines.settle();
     let outages = machines.outages()();
-    let reasons =
-        std::collections::BTreeSet::from_iter(outages.iter().map(|outage| outage.reason.as_str()));
+    let mut reasons: Vec<_> = outages.iter().map(|outage| outage.reason.as_str()).collect();
+    reasons.sort_unstable();
+    reasons.dedup();
     let message = match outages.iter().max_by_key(|outage| outage.is_final) {
         Some(outage) if outage.is_final => format!("a machine was lost: {}", outage.reason),
-        Some(_) => format!("{error:#}. Before that: {}", Vec::from_iter(reasons).join("; ")),
+        Some(_) => format!("{error:#}. Before that: {}", reasons.join("; ")),
         None => return error,
     };
     Unavailable { obstacle: Obstacle::Unreachable, message }.into()
@@ -188,7 +190,7 @@ fn set_up(
         failpoints: schedule.faults.iter().any(|fault| fault.fault.is_failpoint()),
         disk_faults,
         reboots,
-        observer_address: testbed.netns.as_ref().map(|_| OBSERVER_ADDRESS.into()),
+        observer_address: testbed.netns.is_some().then(|| OBSERVER_ADDRESS.into()),
         clients_log: directory.clients_log(),
         scratch: Some(directory.internal()),
         has_uploaded_files: machines.is_some() && system.description.needs_description_directory(),
@@ -227,16 +229,23 @@ fn node_clock(by: ClockControl) -> Result<NodeClock> {
 /// Returns whether clock faults act on the clocks of the simulator. A system that reads a clock
 /// file gets the same faults as on real nodes, unless they set a clock back.
 fn has_virtual_clocks(config: &TestConfig, system: &System, schedule: &Schedule) -> bool {
-    let sets_back = |it: &Scheduled| it.fault.clock_step_ms().is_some_and(i64::is_negative);
-    config.capabilities().has_virtual_time
-        && (system.description.clock_arguments.is_none() || schedule.faults.iter().any(sets_back))
+    let sets_back =
+        |scheduled: &Scheduled| scheduled.fault.clock_step_ms().is_some_and(i64::is_negative);
+    if !config.capabilities().has_virtual_time {
+        return false;
+    }
+    let reads_clock_file = system.description.clock_arguments.is_some();
+    !reads_clock_file || schedule.faults.iter().any(sets_back)
 }
 
 /// Returns whether the simulator steps wall clocks in this run, and changes no other clocks.
 pub fn only_steps_wall_clocks(config: &TestConfig, system: &System, schedule: &Schedule) -> bool {
-    let mut faults =
-        schedule.faults.iter().filter(|it| it.fault.family() == Family::Clock).peekable();
+    let mut faults = schedule
+        .faults
+        .iter()
+        .filter(|scheduled| scheduled.fault.family() == Family::Clock)
+        .peekable();
     has_virtual_clocks(config, system, schedule)
         && faults.peek().is_some()
-        && faults.all(|it| it.fault.clock_step_ms().is_some())
+        && faults.all(|scheduled| scheduled.fault.clock_step_ms().is_some())
 }

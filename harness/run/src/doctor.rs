@@ -325,7 +325,8 @@ pub fn missing_families(system: &System, testbed: TestbedKind) -> Vec<Family> {
     let needs_libfaketime = !testbed.capabilities().has_virtual_time
         && description.faults.contains(&Family::Clock)
         && description.clock_arguments.is_none();
-    if needs_libfaketime && (testbed != TestbedKind::Netns || find_libfaketime().is_err()) {
+    let has_libfaketime = || testbed == TestbedKind::Netns && find_libfaketime().is_ok();
+    if needs_libfaketime && !has_libfaketime() {
         missing.push(Family::Clock);
     }
     missing

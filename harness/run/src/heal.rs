@@ -48,8 +48,9 @@ impl Leftovers {
         if let Some(machines) = header.testbed.get("ssh") {
             let machines: Box<SshTestbedConfig> = serde_json::from_value(machines.clone())
                 .with_context(|| format!("{}: the description of the machines", file.display()))?;
-            let is_trusted =
-                header.testbed["signature"].as_str().is_some_and(|it| machines.is_signed_here(it));
+            let is_trusted = header.testbed["signature"]
+                .as_str()
+                .is_some_and(|signature| machines.is_signed_here(signature));
             return Ok(Leftovers::Remote { machines, is_trusted });
         }
         let testbed = serde_json::from_value(header.testbed.clone())

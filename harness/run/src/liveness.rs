@@ -56,9 +56,11 @@ pub(crate) async fn liveness(
     if cut == InboundCut::Removed
         && !tokio::task::block_in_place(|| remove(faults, target, config.recovery_timeout, stop))?
     {
+        if stop.is_requested() {
+            return Ok(None);
+        }
         let message = format!("{}, and the other nodes did not remove it", cut.describe(&node));
-        return Ok((!stop.is_requested())
-            .then_some(Observation::Liveness { passed: false, what: message }));
+        return Ok(Some(Observation::Liveness { passed: false, what: message }));
     }
 
     let stable = config.failover_time.saturating_mul(InboundCut::STABLE_FAILOVER_TIMES);

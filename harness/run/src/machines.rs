@@ -89,10 +89,12 @@ fn needs(config: &TestConfig, system: &System, features: &[(Feature, bool)]) -> 
 
 /// Returns the features that runs on these machines may use, and whether this one does.
 fn features(config: &TestConfig, schedule: &Schedule) -> Vec<(Feature, bool)> {
-    let has = |family| schedule.faults.iter().any(|it| it.fault.family() == family);
+    let has = |family| schedule.faults.iter().any(|scheduled| scheduled.fault.family() == family);
     let has_rules = |kind: RuleKind| {
-        schedule.faults.iter().any(|it| kind.is_needed_by(&it.fault))
-            || kind == RuleKind::DropData && config.inbound_cut != InboundCut::None
+        let is_for_inbound_cut =
+            kind == RuleKind::DropData && config.inbound_cut != InboundCut::None;
+        is_for_inbound_cut
+            || schedule.faults.iter().any(|scheduled| kind.is_needed_by(&scheduled.fault))
     };
     let mut features = Vec::from(RuleKind::ALL.map(|kind| (Feature::Rule(kind), has_rules(kind))));
     if config.testbed == TestbedKind::Ssh {

@@ -38,7 +38,7 @@ pub(crate) fn record(
     let statements = if states.is_empty() { statements } else { BTreeSet::new() };
     let line = Line { system: config.system.clone(), seed: config.seed.0, states, statements };
     let path = config.out.join(FILE);
-    let text = serde_json::to_string(&line).unwrap_or_default() + "\n";
+    let text = serde_json::to_string(&line).expect("a line is plain data") + "\n";
     let file = File::options().create(true).append(true).open(&path);
     if let Err(error) = file.and_then(|mut file| file.write_all(text.as_bytes())) {
         tracing::warn!(

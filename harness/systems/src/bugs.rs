@@ -55,7 +55,10 @@ impl Bug {
     pub fn looks_like(&self, violation: &str, files: &[String]) -> bool {
         let Some(signature) = &self.signature else { return false };
         let is_in = |pattern: &str, text: &str| {
-            RegexBuilder::new(pattern).multi_line(true).build().is_ok_and(|it| it.is_match(text))
+            RegexBuilder::new(pattern)
+                .multi_line(true)
+                .build()
+                .is_ok_and(|regex| regex.is_match(text))
         };
         is_in(&signature.violation, violation)
             && signature.with.iter().all(|pattern| files.iter().any(|file| is_in(pattern, file)))
@@ -89,7 +92,10 @@ impl Bug {
             source: Box::new(source),
         })?;
         let name = path.file_stem().unwrap_or_default().to_string_lossy().into_owned();
-        for pattern in parsed.signature.iter().flat_map(|it| it.with.iter().chain([&it.violation]))
+        for pattern in parsed
+            .signature
+            .iter()
+            .flat_map(|signature| signature.with.iter().chain([&signature.violation]))
         {
             Regex::new(pattern)
                 .map_err(|error| invalid("signature", format!("{}: {error}", path.display())))?;
@@ -135,7 +141,7 @@ fn directory_of(system: &str) -> Option<PathBuf> {
 }
 
 fn on_disk(system: &str) -> Result<Vec<Bug>, ConfigError> {
-    let Some(directory) = directory_of(system).filter(|it| it.exists()) else {
+    let Some(directory) = directory_of(system).filter(|directory| directory.exists()) else {
         return Ok(Vec::new());
     };
     let unreadable =

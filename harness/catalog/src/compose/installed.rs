@@ -56,7 +56,7 @@ pub(super) fn replace_images(
     let is_plain = |service: &Service| !service.fields.contains_key("start");
     let are_dependencies = services.len() > 1
         && services.iter().all(is_plain)
-        && systems.iter().all(|it| it.is_some() && is_unique(it, &systems));
+        && systems.iter().all(|system| system.is_some() && is_unique(system, &systems));
     if !has_source && !are_dependencies {
         return false;
     }
@@ -97,7 +97,7 @@ fn use_shipped_role(service: &mut Service, system: &str) -> String {
     if start.is_some() {
         note += ". Its `command` is left out";
     }
-    if container.is_some_and(|it| it.get("mounts").is_some()) {
+    if container.is_some_and(|container| container.get("mounts").is_some()) {
         note += ". Its mounted files are left out: load a schema in a job";
     }
     note
@@ -114,7 +114,8 @@ fn run_from_source(service: &mut Service, build: &Yaml, context: &Context<'_>) -
     let fields = &mut service.fields;
     let words = |value: Option<&Value>| value?.clone().try_into::<Vec<String>>().ok();
     let own_command = words(fields.get("start"));
-    let command = match words(fields.get("container").and_then(|it| it.get("entrypoint"))) {
+    let entrypoint = fields.get("container").and_then(|container| container.get("entrypoint"));
+    let command = match words(entrypoint) {
         Some(entrypoint) => [entrypoint, own_command.clone().unwrap_or_default()].concat(),
         None => [dockerfile.entrypoint, own_command.clone().unwrap_or(dockerfile.command)].concat(),
     };
@@ -124,8 +125,8 @@ fn run_from_source(service: &mut Service, build: &Yaml, context: &Context<'_>) -
     let moved = |word: &str| match dockerfile
         .working_directory
         .as_ref()
-        .filter(|it| !it.is_empty())
-        .and_then(|it| word.strip_prefix(it))
+        .filter(|prefix| !prefix.is_empty())
+        .and_then(|prefix| word.strip_prefix(prefix))
     {
         Some(rest) if rest.is_empty() || rest.starts_with('/') => format!("{directory}{rest}"),
         Some(_) | None => word.to_owned(),
@@ -134,15 +135,21 @@ fn run_from_source(service: &mut Service, build: &Yaml, context: &Context<'_>) -
     let enter = [
         "sh",
         "-ec",
-        r#"mkdir -p "$0"; cd "$0"; find "$1"/ -mindepth 1 -maxdepth 1 -print0 | xargs -0 ln -sft .; shift; exec "$@""#,
+        concat!(
+            r#"mkdir -p "$0"; cd "$0"; "#,
+            r#"find "$1"/ -mindepth 1 -maxdepth 1 -print0 | xargs -0 ln -sft .; "#,
+            r#"shift; exec "$@""#,
+        ),
         "{directory}/work",
         &directory,
     ];
     let start = enter.map(String::from).into_iter().chain(command.iter().map(|word| moved(word)));
     fields.insert("start".to_owned(), start.into_iter().collect::<Vec<_>>().into());
-    let mut environment = Table::from_iter(
-        dockerfile.environment.iter().map(|(name, value)| (name.clone(), moved(value).into())),
-    );
+    let mut environment: Table = dockerfile
+        .environment
+        .iter()
+        .map(|(name, value)| (name.clone(), moved(value).into()))
+        .collect();
     environment
         .extend(fields.get("environment").and_then(Value::as_table).cloned().unwrap_or_default());
     if !environment.is_empty() {

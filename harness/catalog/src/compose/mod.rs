@@ -42,19 +42,24 @@ const FIELDS: [&str; 10] = [
     "ready",
 ];
 
-const CLIENT_TEMPLATE: &str = r#"# Edit these requests for your API. Or replace the table by another built-in client, or by a program in any language (docs/clients.md):
+const CLIENT_TEMPLATE: &str = concat!(
+    "# Edit these requests for your API. Or replace the table by another built-in client, ",
+    "or by a program in any language (docs/clients.md):",
+    r#"
 #   client = "etcd"                             # or "redis"
 #   client = { redis = { password = "…" } }
 #   client = ["python3", "client.py", "{address}:{port}"]
 [client.http]
 read = "GET /{key}"
 write = "PUT /{key} {value}"
-"#;
+"#
+);
 
-const TESTS_TEMPLATE: &str = r#"
-# Your tests get these variables. They reach a role by its name, and not at `localhost` (docs/services.md).
+const TESTS_TEMPLATE: &str = "
+# Your tests get these variables. They reach a role by its name, and not at `localhost` \
+(docs/services.md).
 [environment]
-"#;
+";
 
 /// The result of [`translate`].
 #[derive(Debug)]

@@ -89,9 +89,9 @@ impl Service {
     pub fn share_volumes(&mut self, is_shared: impl Fn(&str) -> bool) {
         let Some(Value::Table(container)) = self.fields.get_mut("container") else { return };
         let sources = self.volume_sources.iter().filter(|(source, _)| is_shared(source));
-        let shared = Table::from_iter(
-            sources.map(|(source, target)| (target.clone(), super::role_name(source).into())),
-        );
+        let shared: Table = sources
+            .map(|(source, target)| (target.clone(), super::role_name(source).into()))
+            .collect();
         if let Some(Value::Array(volumes)) = container.get_mut("volumes")
             && !shared.is_empty()
         {
@@ -259,7 +259,8 @@ impl Translator<'_> {
             let is_bind = source.starts_with(['.', '/', '~']) || entry["type"] == "bind";
             let is_empty =
                 !path.exists() || path.read_dir().is_ok_and(|mut entries| entries.next().is_none());
-            if !is_bind || is_empty && !is_read_only {
+            let is_for_new_data = is_empty && !is_read_only;
+            if !is_bind || is_for_new_data {
                 volumes.push(target.clone());
                 if !source.is_empty() {
                     self.service.volume_sources.push((source, target));

@@ -35,8 +35,16 @@ services:
     ports: ["127.0.0.1:80:8080/tcp", "53:53/udp"]
     volumes: ["./app.conf:/etc/app.conf"]
     depends_on: { store2: { condition: service_healthy } }
-  store1: { <<: *store, command: "--id 1 --peers store1,store2", environment: [PORT=9091, ZONE=east], volumes: ["one:/data"] }
-  store2: { <<: *store, command: "--id 2 --peers store1,store2", environment: { PORT: 9092, ZONE: west }, volumes: ["./two:/data"] }
+  store1:
+    <<: *store
+    command: "--id 1 --peers store1,store2"
+    environment: [PORT=9091, ZONE=east]
+    volumes: ["one:/data"]
+  store2:
+    <<: *store
+    command: "--id 2 --peers store1,store2"
+    environment: { PORT: 9092, ZONE: west }
+    volumes: ["./two:/data"]
 "#,
     )
     .expect("translated");
@@ -48,7 +56,9 @@ services:
         clients = true
         port = 8080
         host-names = ["api-{member}", "api"]
-        container = { entrypoint = ["/bin/api"], user = "1000", mounts = { "/etc/app.conf" = "../app.conf" } }
+        container.entrypoint = ["/bin/api"]
+        container.user = "1000"
+        container.mounts = { "/etc/app.conf" = "../app.conf" }
         [store]
         image = "store:3"
         count = 2
@@ -69,8 +79,17 @@ fn everything_that_is_left_out_is_reported() {
         r#"
 name: shop
 services:
-  redis1: { image: redis, ports: ["6379"], volumes: ["files:/data"], cap_add: [NET_ADMIN], restart: always }
-  redis2: { image: redis, ports: ["6379"], volumes: ["files:/data"], command: "--replicaof redis1 ${PORT}" }
+  redis1:
+    image: redis
+    ports: ["6379"]
+    volumes: ["files:/data"]
+    cap_add: [NET_ADMIN]
+    restart: always
+  redis2:
+    image: redis
+    ports: ["6379"]
+    volumes: ["files:/data"]
+    command: "--replicaof redis1 ${PORT}"
   leader: { build: ., depends_on: { init: { condition: service_completed_successfully } } }
   init: { image: redis }
   debug: { image: redis, profiles: [debug] }
@@ -141,7 +160,7 @@ fn a_stage_of_a_dockerfile_inherits_only_from_its_base() {
                 CMD npm run dev\nEXPOSE 1\nFROM base\nENV C 3\nCMD [\"node\", \"a.js\"]";
     let last = dockerfile::Dockerfile::parse(text, None);
     assert_eq!((last.command.join(" "), last.port), ("node a.js".to_owned(), None));
-    assert_eq!(Vec::from_iter(last.environment.into_values()), ["1", "x y", "3"]);
+    assert_eq!(last.environment.into_values().collect::<Vec<_>>(), ["1", "x y", "3"]);
     assert_eq!(
         dockerfile::Dockerfile::parse(text, Some("dev")).command,
         ["sh", "-c", "npm run dev"]

@@ -4,7 +4,9 @@
 //! | --- | --- | --- | --- |
 //! | `read` | range | the value; nil if the key does not exist | never |
 //! | `write` | put | the argument | never |
-//! | `cas` | transaction; if the expected value is nil, the key must not exist | the argument | the key had another value |
+//! | `cas` | transaction | the argument | the key had another value |
+//!
+//! If a `cas` expects nil, the key must not exist.
 //!
 //! A client talks to a single node. `is_definite` lists the errors that are `fail`.
 

@@ -5,14 +5,19 @@
 //! | --- | --- | --- | --- |
 //! | `read` | get | the value; the argument if the key does not exist | never |
 //! | `write` | put | the argument | never |
-//! | `cas` | compare-and-set; if the expected value is nil, the key must not exist | the argument | the key had another value |
+//! | `cas` | compare-and-set | the argument | the key had another value |
+//!
+//! If a `cas` expects nil, the key must not exist.
 //!
 //! | f | call | `ok` with | `fail :lease-unknown` if |
 //! | --- | --- | --- | --- |
-//! | `grant` | grant a lease | the lease ID and its TTL | never; `fail :too-many-leases` if there are too many |
-//! | `put` | put with a lease | the argument | the lease has expired, was revoked, or never existed |
-//! | `keep-alive` | renew a lease | the argument | the lease has expired, was revoked, or never existed |
-//! | `revoke` | revoke a lease | the argument | the lease has expired, was revoked, or never existed |
+//! | `grant` | grant a lease | the lease ID and its TTL | never |
+//! | `put` | put with a lease | the argument | the lease is unknown |
+//! | `keep-alive` | renew a lease | the argument | the lease is unknown |
+//! | `revoke` | revoke a lease | the argument | the lease is unknown |
+//!
+//! A lease is unknown if it has expired, was revoked, or never existed. `grant` ends with
+//! `fail :too-many-leases` if there are too many.
 //!
 //! `add` and `enqueue` append to a list, `increment` adds to a number, and `generate` adds 1 and
 //! returns the result. Each of these is atomic. `dequeue` reads the list and then removes its first

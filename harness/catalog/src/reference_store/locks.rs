@@ -90,7 +90,8 @@ mod tests {
 
     #[test]
     fn without_fencing_everyone_writes() {
-        let mut store = Store::new(Defects::from_iter([Defect::LockWithoutFencing]));
+        let defects: Defects = [Defect::LockWithoutFencing].into_iter().collect();
+        let mut store = Store::new(defects);
         assert_eq!(run(&mut store, "write-if-held", write(5, 8)), Outcome::Ok(write(5, 8)));
     }
 }

@@ -241,12 +241,13 @@ impl StatusSource for Status {
             .filter(|change| change.leader.is_some())
             .map(|change| change.term);
         let leader = if status.role == Role::Leader { Some(status.node) } else { status.leader };
+        let current_term_led = if leader.is_some() { status.term } else { 0 };
         Ok(NodeStatus {
             member: status.node,
             term: status.term,
             leader,
             led_terms: own.map(|change| change.term).collect(),
-            newest_term_led: known.chain(leader.map(|_| status.term)).max().unwrap_or(0),
+            newest_term_led: known.fold(current_term_led, u64::max),
             log: (status.first_index, status.last_index),
             committed: status.commit_index,
             applied: status.applied_index,

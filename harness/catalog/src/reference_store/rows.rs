@@ -94,7 +94,7 @@ mod tests {
         let conflict = Outcome::Fail { error: Value::keyword("conflict") };
         assert_eq!(with_concurrent(Defects::NONE, Isolation::Serializable), conflict);
         assert!(matches!(with_concurrent(Defects::NONE, Isolation::Snapshot), Outcome::Ok(_)));
-        let defective = Defects::from_iter([Defect::TxnCommitSkipsReadCheck]);
+        let defective: Defects = [Defect::TxnCommitSkipsReadCheck].into_iter().collect();
         assert!(matches!(with_concurrent(defective, Isolation::Serializable), Outcome::Ok(_)));
     }
 }

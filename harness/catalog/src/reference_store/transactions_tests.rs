@@ -101,7 +101,7 @@ fn concurrent_writes_conflict_according_to_the_level() {
 fn each_defect_permits_an_anomaly() {
     let with = |defect: Defect, steps: &[TransactionStep]| {
         seen(with_concurrent_and_defects(
-            Defects::from_iter([defect]),
+            [defect].into_iter().collect(),
             steps,
             Isolation::Serializable,
         ))

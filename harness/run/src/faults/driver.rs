@@ -66,9 +66,10 @@ impl State {
         let left = faults.iter().filter(|report| left_behind.contains(&report.fault_id));
         let why = left.flat_map(|report| &report.failures).next_back();
         let why = why.map(|failure| format!(": {}", failure.detail)).unwrap_or_default();
-        (!left_behind.is_empty()
-            && left_behind.iter().all(|id| self.membership_faults.contains(id)))
-        .then(|| format!("the cluster did not re-add its removed members{why}"))
+        let are_only_members_missing = !left_behind.is_empty()
+            && left_behind.iter().all(|id| self.membership_faults.contains(id));
+        are_only_members_missing
+            .then(|| format!("the cluster did not re-add its removed members{why}"))
     }
 }
 
@@ -591,7 +592,9 @@ mod tests {
     fn a_fault_undone_by_heal_is_recorded() {
         for undo_failed_before in [false, true] {
             let mut outcomes = vec![Ok(vec![report()])];
-            outcomes.extend(undo_failed_before.then(refused));
+            if undo_failed_before {
+                outcomes.push(refused());
+            }
             outcomes.push(Ok(vec![report()]));
             let fixture = Fixture::new(outcomes);
             assert_eq!(fixture.perform(Action::Apply), None);

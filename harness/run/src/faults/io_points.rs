@@ -193,7 +193,8 @@ impl IoPoints {
         let tries_at = |point: &String| tries.get(point).map_or(&[][..], Vec::as_slice);
         let mut armed = lock(&self.armed);
         let priority = |point: &&String| {
-            let attempts = tries_at(point).len() + armed.iter().filter(|it| it == point).count();
+            let attempts =
+                tries_at(point).len() + armed.iter().filter(|other| other == point).count();
             // Each message action has its own hash ring, so that a run tries the actions at
             // different points.
             let ring = if let Action::Message(action) = action { action as u64 } else { 0 };
@@ -226,7 +227,7 @@ impl IoPoints {
             _ => return,
         };
         let mut armed = lock(&self.armed);
-        if let Some(position) = armed.iter().position(|it| *it == point) {
+        if let Some(position) = armed.iter().position(|other| *other == point) {
             armed.remove(position);
         }
         self.append(&point, action, Some(fault.took_effect));
@@ -234,7 +235,7 @@ impl IoPoints {
 
     fn append(&self, point: &str, action: Action, fired: Option<bool>) {
         let line = Line { system: self.system.clone(), point: point.to_owned(), action, fired };
-        let text = serde_json::to_string(&line).unwrap_or_default() + "\n";
+        let text = serde_json::to_string(&line).expect("a line is plain data") + "\n";
         let file = File::options().create(true).append(true).open(&self.file);
         if let Err(error) = file.and_then(|mut file| file.write_all(text.as_bytes())) {
             tracing::warn!("{}: {error}; later faults will repeat I/O points", self.file.display());
@@ -347,7 +348,7 @@ mod tests {
             let all: BTreeSet<[String; 3]> = (0..100).map(|seed| chosen(testbed, seed)).collect();
             assert!(
                 all.len() == orders
-                    && all.iter().all(|order| BTreeSet::from_iter(order).len() == 3),
+                    && all.iter().all(|order| order.iter().collect::<BTreeSet<_>>().len() == 3),
                 "{all:?}"
             );
         }

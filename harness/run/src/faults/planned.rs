@@ -108,7 +108,12 @@ fn random_crashes(config: &TestConfig, plan: &Plan) -> Vec<u64> {
     if !config.faults.0.is_empty() || !config.sweep.points().is_empty() {
         return Vec::new();
     }
-    plan.schedule.faults.iter().filter(|it| it.fault.holds_down()).map(|it| it.id).collect()
+    plan.schedule
+        .faults
+        .iter()
+        .filter(|scheduled| scheduled.fault.holds_down())
+        .map(|scheduled| scheduled.id)
+        .collect()
 }
 
 /// Returns an entry for each listed fault or each kind of the plan, and one for each family that
@@ -251,9 +256,10 @@ mod tests {
         // The first period starts after six and a half intervals.
         let is_free = |ms: u64| (ms + 16_000 - 500) % 16_000 >= 6_000;
         assert!(faults.len() > 20, "{faults:?}");
-        assert!(
-            faults.iter().all(|fault| !is_free(fault.at_ms) && !is_free(fault.at_ms + fault.duration_ms - 1))
-        );
+        for fault in &faults {
+            assert!(!is_free(fault.at_ms));
+            assert!(!is_free(fault.at_ms + fault.duration_ms - 1));
+        }
         let none = planned(&config(
             "nemesis = [\"kill\"]\ntime-limit = \"2m\"\nnemesis-interval = \"1s\"\n\
              fault-free = \"0s\"",

@@ -14,12 +14,15 @@
 //!
 //! The interpreter handles these cases itself:
 //!
-//! | what happened | completion | error | afterwards |
-//! | --- | --- | --- | --- |
-//! | no client could be opened (or not in time) | `fail` | `[:cannot-open "why"]` | the process is kept |
-//! | the operation timed out | `info` | `:timeout` | the client is dropped, the process retired |
-//! | the client panicked | `info` | `[:client-panicked "message"]` | the client is dropped, the process retired |
-//! | the client returned `info` | `info` | the client's | the client is dropped, the process retired |
+//! | what happened | completion | error |
+//! | --- | --- | --- |
+//! | no client could be opened (or not in time) | `fail` | `[:cannot-open "why"]` |
+//! | the operation timed out | `info` | `:timeout` |
+//! | the client panicked | `info` | `[:client-panicked "message"]` |
+//! | the client returned `info` | `info` | the client's |
+//!
+//! In the first case the process is kept. In the others, the client is dropped and the process is
+//! retired.
 //!
 //! A worker backs off while its node is dead or overloaded; see `backoff`.
 //!

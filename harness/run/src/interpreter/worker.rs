@@ -168,7 +168,12 @@ impl Worker {
             Ok(Err(message)) => format!("panicked: {message}"),
             Err(_) => format!("not within {OPEN_TIMEOUT:?}"),
         };
-        tracing::debug!(target: "labrys::interpreter", process, node, "cannot open a client: {why}");
+        tracing::debug!(
+            target: "labrys::interpreter",
+            process,
+            node,
+            "cannot open a client: {why}"
+        );
         Err(Value::vector(vec![Value::keyword("cannot-open"), Value::from(why)]))
     }
 

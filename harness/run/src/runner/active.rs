@@ -100,7 +100,7 @@ impl ActiveRun {
             session,
         } = workload.start(&options, stop)?;
         let version =
-            (!config.has_machines()).then(|| deployment.cluster.installed_version()).flatten();
+            if config.has_machines() { None } else { deployment.cluster.installed_version() };
         let (recorder, clock) = begin_history(test, version)?;
         let is_supervised = config.capabilities().has_virtual_time;
         if config.testbed == TestbedKind::Attached {
@@ -221,7 +221,8 @@ impl ActiveRun {
                 found?;
                 stop.request();
                 clients.await?;
-                let what = "stopped after a violation. To continue, add --fail-fast=false".to_owned();
+                let what =
+                    "stopped after a violation. To continue, add --fail-fast=false".to_owned();
                 recorder.record(Observation::StoppedEarly { what }.draft())?;
             }
         }
@@ -258,23 +259,21 @@ impl ActiveRun {
     }
 
     /// Reports data that the run's disk faults could not reach. If a node has no other data, they
-    /// tested nothing there.
-    pub fn record_unprotected_data(
-        &self,
-        cluster: &Cluster,
-        warnings: &mut Vec<String>,
-    ) -> Result<()> {
-        match cluster.has_disk_faults().then(|| cluster.unprotected_data()).flatten() {
-            Some(found) if found.is_all_data => {
-                self.record(Observation::check_result(
-                    "data-in-volumes",
-                    Validity::Unknown,
-                    &found.message,
-                ))?;
-            }
-            found => warnings.extend(found.map(|found| found.message)),
+    /// tested nothing there, which is recorded. Otherwise the report is returned as a warning.
+    pub fn record_unprotected_data(&self, cluster: &Cluster) -> Result<Option<String>> {
+        if !cluster.has_disk_faults() {
+            return Ok(None);
         }
-        Ok(())
+        let Some(found) = cluster.unprotected_data() else { return Ok(None) };
+        if !found.is_all_data {
+            return Ok(Some(found.message));
+        }
+        self.record(Observation::check_result(
+            "data-in-volumes",
+            Validity::Unknown,
+            &found.message,
+        ))?;
+        Ok(None)
     }
 
     /// If the process was interrupted, records that and returns the message.
@@ -294,10 +293,14 @@ impl ActiveRun {
         Ok(Some(reason))
     }
 
-    /// Undoes all active faults. Undos that failed earlier become warnings.
-    fn heal(&self, config: &TestConfig, warnings: &mut Vec<String>) -> Result<Readiness> {
+    /// Returns a warning for each fault that could not be undone on time.
+    pub fn undo_errors(&self) -> Vec<String> {
+        self.faults.iter().flat_map(|faults| faults.undo_errors()).collect()
+    }
+
+    /// Undoes all active faults.
+    fn heal(&self, config: &TestConfig) -> Result<Readiness> {
         let Some(faults) = &self.faults else { return Ok(Ok(())) };
-        warnings.extend(faults.undo_errors());
         tokio::task::block_in_place(|| faults.heal(&*self.recorder, config.recovery_timeout))
     }
 
@@ -307,13 +310,14 @@ impl ActiveRun {
         &mut self,
         cluster: &Cluster,
         config: &TestConfig,
-        warnings: &mut Vec<String>,
     ) -> Result<(Readiness, Duration, Option<anyhow::Error>)> {
-        let healed = self.heal(config, warnings);
+        let healed = self.heal(config);
         let recovering = Instant::now();
         let health = match &healed {
             Ok(Err(missing)) => Err(missing.clone()),
-            _ => readiness(wait_until_recovered(cluster, config.recovery_timeout).await)?,
+            Ok(Ok(())) | Err(_) => {
+                readiness(wait_until_recovered(cluster, config.recovery_timeout).await)?
+            }
         };
         Ok((health, recovering.elapsed(), healed.err()))
     }
@@ -326,10 +330,8 @@ impl ActiveRun {
         config: &TestConfig,
         stop: &Stop,
         enter: &(dyn Fn(Phase) + Sync),
-        warnings: &mut Vec<String>,
     ) -> Result<(bool, Option<anyhow::Error>)> {
-        let (mut health, after, mut nemesis_error) =
-            self.heal_and_wait(cluster, config, warnings).await?;
+        let (mut health, after, mut nemesis_error) = self.heal_and_wait(cluster, config).await?;
         if config.inbound_cut != InboundCut::None
             && health.is_ok()
             && nemesis_error.is_none()
@@ -337,8 +339,7 @@ impl ActiveRun {
         {
             enter(Phase::CheckingLiveness);
             let seen = liveness(cluster, self.faults.as_ref(), config, stop).await;
-            (health, _, nemesis_error) =
-                self.heal_and_wait(cluster, config, &mut Vec::new()).await?;
+            (health, _, nemesis_error) = self.heal_and_wait(cluster, config).await?;
             match seen {
                 // If a node has exited in the meantime, the others may have had no majority, so the
                 // liveness result is dropped.
@@ -402,11 +403,8 @@ impl ActiveRun {
     }
 
     /// Records the last observations of the live nodes, and stops the observer and the nemesis.
-    pub async fn stop_observing(
-        &mut self,
-        cluster: &Cluster,
-        warnings: &mut Vec<String>,
-    ) -> Result<()> {
+    /// Returns a warning if the nemesis did not stop cleanly.
+    pub async fn stop_observing(&mut self, cluster: &Cluster) -> Result<Option<String>> {
         if let Some((observer, end)) = self.observer.take() {
             end.request();
             observer.await??;
@@ -414,13 +412,11 @@ impl ActiveRun {
         for observation in cluster.final_observations().await? {
             self.record(observation)?;
         }
-        if let Some(faults) = &self.faults {
-            // Only a warning: undo failures were already reported, and the kernel removes any
-            // remaining faults along with the namespaces.
-            let finished = tokio::task::block_in_place(|| faults.finish());
-            warnings.extend(finished.err().map(|error| format!("{error:#}")));
-        }
-        Ok(())
+        let Some(faults) = &self.faults else { return Ok(None) };
+        // Only a warning: undo failures were already reported, and the kernel removes any
+        // remaining faults along with the namespaces.
+        let finished = tokio::task::block_in_place(|| faults.finish());
+        Ok(finished.err().map(|error| format!("{error:#}")))
     }
 
     /// Records whether a process of an attached cluster has exited. Its status is not known, so a
@@ -517,10 +513,13 @@ fn ends_of_restarts(schedule: &Schedule, nodes: Vec<String>) -> impl Fn(&Event) 
             || *target == Target::All
             || nodes.iter().all(|node| target.names().contains(&node.as_str()))
     };
-    let restarts = schedule.faults.iter().filter(
-        |it| matches!(&it.fault, Fault::Kill { target } | Fault::PowerCut { target, .. } if is_all(target)),
-    );
-    let ends: BTreeSet<_> = restarts.map(|it| (it.id, Action::Undo)).collect();
+    let restarts = schedule.faults.iter().filter(|scheduled| {
+        matches!(
+            &scheduled.fault,
+            Fault::Kill { target } | Fault::PowerCut { target, .. } if is_all(target)
+        )
+    });
+    let ends: BTreeSet<_> = restarts.map(|scheduled| (scheduled.id, Action::Undo)).collect();
     move |event| step_of(&event.value).is_some_and(|step| ends.contains(&step))
 }
 

@@ -62,8 +62,9 @@ impl Ran {
     }
 }
 
-const SLOW_CLIENTS_WARNING: &str = "not all client programs replied within --recovery-timeout, so the first operations may fail. \
-    Read nodes/clients.log, raise --recovery-timeout, or lower --concurrency";
+const SLOW_CLIENTS_WARNING: &str = "not all client programs replied within --recovery-timeout, so \
+    the first operations may fail. Read nodes/clients.log, raise --recovery-timeout, or lower \
+    --concurrency";
 
 /// How often the progress is updated. It must divide one second, the window over which the rate is
 /// computed.
@@ -147,16 +148,23 @@ fn attribute_to_lost_host(deployment: &Deployment, result: Result<Ran>) -> Resul
     /// An older outage of a machine does not explain an unknown verdict. A series repeats the runs
     /// that it blames on a machine, so too long a window would hide a system that hangs.
     const RECENT: Duration = Duration::from_secs(120);
-    let outages = deployment.testbed.machines.as_ref().map(|it| it.outages()()).unwrap_or_default();
+    let outages = deployment
+        .testbed
+        .machines
+        .as_ref()
+        .map(|machines| machines.outages()())
+        .unwrap_or_default();
     let is_explained = |verdict: &Verdict| {
         // An unknown verdict from these checkers may indicate a bug, which repeating the seed could
         // hide.
         let of_system = [NO_CRASHES.name(), RECOVERY.name(), COMMANDS_PASS.name(), Available::NAME];
-        let may_be_bug = verdict
-            .checks
-            .iter()
-            .any(|it| of_system.contains(&&*it.checker) && it.validity == Validity::Unknown);
-        outages.iter().any(|it| it.is_final || !may_be_bug && it.since.elapsed() < RECENT)
+        let may_be_bug = verdict.checks.iter().any(|check| {
+            of_system.contains(&&*check.checker) && check.validity == Validity::Unknown
+        });
+        if outages.iter().any(|outage| outage.is_final) {
+            return true;
+        }
+        !may_be_bug && outages.iter().any(|outage| outage.since.elapsed() < RECENT)
     };
     match result {
         Ok(Ran::Checked(outcome))
@@ -219,7 +227,7 @@ async fn record_or_salvage(
     match record(&mut active, deployment, test, progress, stop).await {
         Err(error) if test.config.has_machines() && ErrorKind::of(&error) != ErrorKind::Usage => {
             tokio::task::block_in_place(|| {
-                deployment.testbed.machines.iter().for_each(|it| it.settle())
+                deployment.testbed.machines.iter().for_each(|machines| machines.settle())
             });
             let closed = active.abandon(&deployment.cluster, &error).await;
             let warnings: Vec<_> = closed
@@ -267,7 +275,9 @@ async fn begin(
         // Check the deadline first. The probe of an unresponsive client program times out at the
         // same moment, and must not suppress the warning.
         biased;
-        () = tokio::time::sleep(config.recovery_timeout) => warnings.push(SLOW_CLIENTS_WARNING.to_owned()),
+        () = tokio::time::sleep(config.recovery_timeout) => {
+            warnings.push(SLOW_CLIENTS_WARNING.to_owned());
+        }
         () = deployment.cluster.start_clients(config.threads(), config.recovery_timeout) => {}
         () = stop.requested() => {}
     }
@@ -343,8 +353,9 @@ async fn record(
     }
 
     enter(Phase::Recovering);
+    warnings.extend(active.undo_errors());
     let (has_recovered, nemesis_error) =
-        active.recover(&deployment.cluster, config, stop, &enter, &mut warnings).await?;
+        active.recover(&deployment.cluster, config, stop, &enter).await?;
     enter(Phase::FinalReads);
     let serves = active.run_again(has_recovered, &deployment.cluster, stop).await?;
     if serves {
@@ -353,24 +364,20 @@ async fn record(
         if has_recovered && !stop.is_requested() {
             let leaves_data = labrys_workloads::entry(&config.workload)
                 .is_ok_and(|entry| entry.clients == labrys_workloads::register::NAME);
-            let digests = deployment
+            let (digests, not_compared) = deployment
                 .cluster
-                .compare_replicas(
-                    &active.first_digests,
-                    leaves_data,
-                    config.recovery_timeout,
-                    &mut warnings,
-                )
+                .compare_replicas(&active.first_digests, leaves_data, config.recovery_timeout)
                 .await?;
+            warnings.extend(not_compared);
             digests.into_iter().try_for_each(|digest| active.record(digest))?;
         }
         active.interpreter.run(&mut active.old_keys, stop).await?;
     }
     active.run_final_reads(serves, has_recovered, stop).await?;
     enter(Phase::TearingDown);
-    active.stop_observing(&deployment.cluster, &mut warnings).await?;
+    warnings.extend(active.stop_observing(&deployment.cluster).await?);
     active.record_external_exits(deployment)?;
-    active.record_unprotected_data(&deployment.cluster, &mut warnings)?;
+    warnings.extend(active.record_unprotected_data(&deployment.cluster)?);
     warnings.extend(deployment.tear_down().await);
     let stopped_early = active.record_interrupt(ran_for, config.time_limit)?;
     if let Some(error) = &nemesis_error {

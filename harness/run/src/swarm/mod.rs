@@ -493,13 +493,15 @@ impl<'a> Swarm<'a> {
             }
             let is_final = |name: &str| name.parse().is_ok_and(|kind: FaultKind| kind.is_final());
             let conditional = self.conditional_kinds(workload).filter(|name| {
-                !excluded.contains(kind_name(name)) && (!has_only_episodes || is_final(name))
+                let fits_schedule = !has_only_episodes || is_final(name);
+                fits_schedule && !excluded.contains(kind_name(name))
             });
             kinds.extend(conditional.map(str::to_owned));
             kinds
         };
         let mut further: Vec<(Family, String)> = Vec::new();
-        if (has_leases || workload == Some(lock::NAME)) && !self.has_own_clock() {
+        let has_ttls = has_leases || workload == Some(lock::NAME);
+        if has_ttls && !self.has_own_clock() {
             further
                 .extend(tables::CLOCK_KINDS_FOR_TTLS.map(|name| (Family::Clock, name.to_owned())));
         }
@@ -543,7 +545,7 @@ impl<'a> Swarm<'a> {
             let family = |name: &str| name.parse::<FaultKind>().ok()?.family();
             let mut kinds = table.to_vec();
             kinds.retain(|(_, name)| {
-                is_possible(name) && family(name).is_some_and(|it| self.has_family(it))
+                is_possible(name) && family(name).is_some_and(|family| self.has_family(family))
             });
             kinds
         });
@@ -629,7 +631,16 @@ impl<'a> Swarm<'a> {
         let is_supported = match family {
             Family::Disk | Family::PowerCut => !is_on_real_disks,
             Family::Clock => !has_real_clocks,
-            _ => true,
+            Family::Partition
+            | Family::Pause
+            | Family::Kill
+            | Family::Network
+            | Family::Message
+            | Family::Application
+            | Family::Membership
+            | Family::Resource
+            | Family::Restart
+            | Family::Reboot => true,
         };
         let is_tolerated = tables::UNIVERSAL_FAMILIES.contains(&family)
             || self.description.faults.contains(&family);
@@ -656,13 +667,16 @@ impl<'a> Swarm<'a> {
         } else {
             tables::CLOCK_KINDS_FOR_TTLS.contains(&kind.name())
         };
+        let lacks_clock = kind.family() == Some(Family::Clock) && !is_clock_supported;
+        let lacks_network = kind.needs(Family::Network) && !self.has_family(Family::Network);
+        let lacks_disks = kind.family() == Some(Family::Disk) && !self.has_disks();
+        let lacks_failpoints = kind.name() == "application-failpoint" && !has_failpoints;
+        if !is_supported || lacks_clock || lacks_network || lacks_disks || lacks_failpoints {
+            return false;
+        }
+        // A kind that needs more nodes generates no faults.
         let window = Window { node_count: nodes, duration_ms: 1_000 };
-        is_supported
-            && (kind.family() != Some(Family::Clock) || is_clock_supported)
-            && (!kind.needs(Family::Network) || self.has_family(Family::Network))
-            && (kind.family() != Some(Family::Disk) || self.has_disks())
-            && (has_failpoints || kind.name() != "application-failpoint")
-            && !kind.generate(&mut Seed(0).rng(), window).is_empty()
+        !kind.generate(&mut Seed(0).rng(), window).is_empty()
     }
 
     fn some_of(&self, family: Family, mut kinds: Vec<(u32, &str)>) -> Vec<String> {

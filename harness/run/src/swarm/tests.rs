@@ -83,11 +83,11 @@ fn families(config: &TestConfig) -> Vec<Family> {
 #[test]
 fn every_row_of_every_table_is_drawn() {
     let real: Vec<Family> = tables::KINDS.iter().map(|(family, ..)| *family).collect();
-    assert_eq!(seen("", families), BTreeSet::from_iter(real.iter().copied()));
+    assert_eq!(seen("", families), real.iter().copied().collect());
     let simulated = real.iter().copied().filter(|family| family.can_be_simulated());
-    assert_eq!(seen("testbed = 'sim'", families), BTreeSet::from_iter(simulated));
+    assert_eq!(seen("testbed = 'sim'", families), simulated.collect());
     let nodes = tables::NODES.iter().map(|(_, nodes)| *nodes);
-    assert_eq!(seen("", |config| vec![config.nodes]), BTreeSet::from_iter(nodes));
+    assert_eq!(seen("", |config| vec![config.nodes]), nodes.collect());
     let workloads = ["lease", "register", "watch"].map(str::to_owned);
     assert_eq!(seen("", |config| vec![config.workload.clone()]), BTreeSet::from(workloads));
     let options =

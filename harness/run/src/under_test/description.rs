@@ -214,9 +214,20 @@ impl schemars::JsonSchema for ClientKind {
     fn json_schema(_: &mut schemars::SchemaGenerator) -> schemars::Schema {
         schemars::json_schema!({
             "anyOf": [
-                { "type": "string", "description": "The name of a built-in protocol that needs no settings." },
-                { "type": "array", "items": { "type": "string" }, "description": "The command of a client program." },
-                { "type": "object", "maxProperties": 1, "description": "One built-in protocol with its settings." },
+                {
+                    "type": "string",
+                    "description": "The name of a built-in protocol that needs no settings.",
+                },
+                {
+                    "type": "array",
+                    "items": { "type": "string" },
+                    "description": "The command of a client program.",
+                },
+                {
+                    "type": "object",
+                    "maxProperties": 1,
+                    "description": "One built-in protocol with its settings.",
+                },
             ],
         })
     }
@@ -407,12 +418,15 @@ impl Description {
     /// Returns the program of each role that does not run an image.
     pub(super) fn programs(&self) -> Vec<&str> {
         let roles = self.roles.values().filter(|role| role.image.is_none());
-        let lines = roles.map(|role| role.start.as_ref().unwrap_or(&self.start));
+        let mut lines: Vec<_> =
+            roles.map(|role| role.start.as_ref().unwrap_or(&self.start)).collect();
         if self.image.is_some() {
             return Vec::new();
         }
-        let lines = lines.chain(self.roles.is_empty().then_some(&self.start));
-        lines.filter_map(|line| line.first()).map(String::as_str).collect()
+        if self.roles.is_empty() {
+            lines.push(&self.start);
+        }
+        lines.into_iter().filter_map(|line| line.first()).map(String::as_str).collect()
     }
 
     /// Rejects an unknown option or a disallowed value.
@@ -614,8 +628,8 @@ impl Description {
     }
 
     fn uses_own_files(&self) -> bool {
-        self.program().contains('/') && !self.program().starts_with('/')
-            || self.mentions("{system}")
+        let is_relative_path = self.program().contains('/') && !self.program().starts_with('/');
+        is_relative_path || self.mentions("{system}")
     }
 
     /// Returns whether anything that runs on a node has this variable.

@@ -47,8 +47,9 @@ impl System {
         );
         files.retain(|file| file.is_file());
         for file in files.clone() {
-            if let Some(extension) =
-                file.extension().filter(|it| MODULES.iter().any(|module| it == module))
+            if let Some(extension) = file
+                .extension()
+                .filter(|extension| MODULES.iter().any(|module| extension == module))
             {
                 let beside = file
                     .with_file_name(".")
@@ -99,10 +100,14 @@ impl System {
         // A program in `needs` that no command names is used by some script, which may run here or
         // on the nodes. Require it on the nodes only if this machine lacks it.
         let roles = self.description.of_each_role();
-        let is_unnamed =
-            |name: &str| !self.is_run_by_clients(name) && !roles.iter().any(|it| it.mentions(name));
+        let is_unnamed = |name: &str| {
+            !self.is_run_by_clients(name) && !roles.iter().any(|role| role.mentions(name))
+        };
         let others = self.description.needs.iter().filter(|name| {
-            role.mentions(name) || is_unnamed(name) && find(self, name, None).is_err()
+            if role.mentions(name) {
+                return true;
+            }
+            is_unnamed(name) && find(self, name, None).is_err()
         });
         let mut programs: BTreeSet<_> =
             others.cloned().chain([self.installed_name(role.program())]).collect();

@@ -188,9 +188,13 @@ pub(super) fn variables_of(
         let mut variables = own.clone();
         for (name, list) in &description.lists {
             let is_listed = |other: usize| {
+                if list.only_others && other == node {
+                    return false;
+                }
+                if list.only_group && members[other].group != members[node].group {
+                    return false;
+                }
                 list.role.as_ref().is_none_or(|role| members[other].is_in(role))
-                    && !(list.only_others && other == node
-                        || list.only_group && members[other].group != members[node].group)
             };
             let others = all.iter().enumerate().filter(|(other, _)| is_listed(*other));
             let texts: Vec<String> = others.map(|(_, other)| other.fill(&list.each)).collect();
@@ -221,7 +225,9 @@ pub(super) fn extra_arguments(
             (None, None) => {}
         }
     }
-    if let (Some(NodeClock::File), Some(line)) = (&settings.clock, &description.clock_arguments) {
+    if let Some(NodeClock::File) = &settings.clock
+        && let Some(line) = &description.clock_arguments
+    {
         arguments.extend(variables.fill_line(line));
     }
     if let Some(protocol) = &system.protocol {

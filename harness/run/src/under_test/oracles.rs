@@ -131,12 +131,14 @@ impl LogPatterns {
             let is_of_crash = || circumstances.crashes.iter().any(|range| range.contains(&offset));
             // Rust prints the message of a panic on the next line.
             let names_disk_error = || {
-                disk_errors.is_match(&line)
-                    || line.ends_with(':') && disk_errors.is_match(&String::from_utf8_lossy(next))
+                if disk_errors.is_match(&line) {
+                    return true;
+                }
+                line.ends_with(':') && disk_errors.is_match(&String::from_utf8_lossy(next))
             };
-            let is_excused =
-                || is_of_crash() || circumstances.had_disk_errors && names_disk_error();
-            let is_violation = own.is_match(&line) || is_default(&line) && !is_excused();
+            let is_of_disk_error = || circumstances.had_disk_errors && names_disk_error();
+            let violates_default = || is_default(&line) && !is_of_crash() && !is_of_disk_error();
+            let is_violation = own.is_match(&line) || violates_default();
             if is_violation
                 && !allowed.is_match(&line)
                 && violations.len() < MAX_VIOLATIONS
@@ -378,10 +380,17 @@ mod tests {
             ("reachability", false, false, false, "nothing"),
             ("reachability", true, true, true, "1"),
         ] {
-            let fields = serde_json::json!({ "assert_type": kind, "message": "m", "hit": hit, "must_hit": must_hit, "condition": condition });
+            let fields = serde_json::json!({
+                "assert_type": kind,
+                "message": "m",
+                "hit": hit,
+                "must_hit": must_hit,
+                "condition": condition,
+            });
             let mut seen =
                 assertions("n1", &serde_json::json!({ "antithesis_assert": fields }).to_string());
-            let lines = seen.extract_if(.., |it| matches!(it, Observation::Assertion { .. }));
+            let lines = seen
+                .extract_if(.., |observation| matches!(observation, Observation::Assertion { .. }));
             assert_eq!(lines.count(), 1, "the report lists each property: {fields}");
             let found = match &seen[..] {
                 [Observation::Invariant { .. }] => "violated".to_owned(),

@@ -229,7 +229,8 @@ impl Processes {
         let is_allowed_after_sigterm =
             |code: i32| self.exits.asked.as_ref().is_none_or(|codes| codes.contains(&code));
         Ok(exit.exit_code.is_some_and(|code| {
-            self.exits.ordered.contains(&code) || exit.got_sigterm && is_allowed_after_sigterm(code)
+            let was_asked = exit.got_sigterm && is_allowed_after_sigterm(code);
+            was_asked || self.exits.ordered.contains(&code)
         }))
     }
 
@@ -479,7 +480,11 @@ mod tests {
         let is_expected = |log: &str, code: i32| {
             let start = r#"{"event":"start","pid":7,"start_ticks":9,"unix_ms":0}"#;
             let exit = format!(
-                r#"{{"event":"exit","pid":7,"start_ticks":9,"exit_code":{code},"killed_by":null,"unix_ms":1}}"#
+                concat!(
+                    r#"{{"event":"exit","pid":7,"start_ticks":9,"#,
+                    r#""exit_code":{code},"killed_by":null,"unix_ms":1}}"#,
+                ),
+                code = code
             );
             std::fs::write(root.path().join(lifecycle::LIFECYCLE), format!("{start}\n{exit}\n"))
                 .expect("written");

@@ -81,8 +81,11 @@ impl Processes {
         longest: Duration,
     ) -> Result<Option<(Duration, String)>> {
         let mut last = None;
-        for (node, process) in
-            self.nodes.iter().enumerate().filter(|(_, it)| it.restart != RestartPolicy::No)
+        for (node, process) in self
+            .nodes
+            .iter()
+            .enumerate()
+            .filter(|(_, process)| process.restart != RestartPolicy::No)
         {
             let mut watch_time = MIN_WATCH_TIME;
             let mut exited_at = None;

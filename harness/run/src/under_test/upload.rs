@@ -40,7 +40,11 @@ const WHOLE_DIRECTORY: &str = r#"\{system\}(/?[\s'":;]|/[^\s'"/]*[{*$])"#;
 
 /// Matches a private key in the formats of OpenSSH, OpenSSL and PuTTY, also within JSON. A program
 /// that reads keys has only their headers.
-const PRIVATE_KEY: &str = r"PRIVATE KEY-----(\s|\\[rn])+(Proc-Type: |[A-Za-z0-9+/]{40})|(?m:^)-----BEGIN PGP PRIVATE|^PuTTY-User-Key-File";
+const PRIVATE_KEY: &str = concat!(
+    r"PRIVATE KEY-----(\s|\\[rn])+(Proc-Type: |[A-Za-z0-9+/]{40})",
+    r"|(?m:^)-----BEGIN PGP PRIVATE",
+    r"|^PuTTY-User-Key-File",
+);
 
 /// Matches the start of a file in the formats gzip, zip, xz, bzip2, zstd, lz4 and 7z. It could be a
 /// backup with any key in it.
@@ -127,9 +131,9 @@ impl Selection<'_> {
             if is_output(&entry.path()) {
                 continue;
             }
-            if is_whole && !is_hidden(&name)
-                || IMPLICIT.iter().any(|implicit| name == Path::new(implicit))
-            {
+            let is_part_of_whole = is_whole && !is_hidden(&name);
+            let is_implicit = IMPLICIT.iter().any(|implicit| name == Path::new(implicit));
+            if is_part_of_whole || is_implicit {
                 selection.add_tree(&name)?;
             } else {
                 selection.unnamed.insert(name.clone(), any_mention(&name)?);
@@ -196,8 +200,8 @@ impl Selection<'_> {
             return Ok(());
         }
         // JAR files are programs, and too numerous for the user to request one by one.
-        let is_archive =
-            self.compressed.is_match(&content) && name.extension().is_none_or(|it| it != "jar");
+        let is_archive = self.compressed.is_match(&content)
+            && name.extension().is_none_or(|extension| extension != "jar");
         let may_have_key = is_archive || forms().any(|form| self.private_key.is_match(form));
         // A node may need a key for TLS, but the description must request it. A mention in another
         // file is not enough.
@@ -219,7 +223,8 @@ impl Selection<'_> {
             && left_bytes > 0
         {
             let inner = self.decoded_once(part, left_bytes);
-            left_bytes = left_bytes.saturating_sub(inner.iter().map(|it| it.len() as u64).sum());
+            left_bytes =
+                left_bytes.saturating_sub(inner.iter().map(|bytes| bytes.len() as u64).sum());
             decoded.extend(inner);
             next += 1;
         }
@@ -277,8 +282,8 @@ impl Selection<'_> {
                 .and_then(|top| Some(target.strip_prefix(top).ok()?.to_owned()));
             target.is_file() && below.is_some_and(|below| !below.ancestors().any(is_hidden))
         };
-        let needs_request =
-            is_hidden(&path) || path.is_symlink() && !path.canonicalize().is_ok_and(is_ordinary);
+        let is_unusual_link = || path.is_symlink() && !path.canonicalize().is_ok_and(is_ordinary);
+        let needs_request = is_hidden(&path) || is_unusual_link();
         !needs_request || self.is_requested(name)
     }
 

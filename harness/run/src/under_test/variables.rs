@@ -5,9 +5,11 @@
 //! | `{node}`, `{number}` | the node's name, `n1`, and number, from 1 |
 //! | `{address}`, `{port}` | its IP address, and its client port |
 //! | `{role}`, `{group}` | the names of its role and its group; empty without roles |
-//! | `{group-number}`, `{member}` | its group's number within the role, and its own number within the group; both from 1 |
-//! | `{first}` | the IP address of the first node of its group; without roles, the whole cluster is one group |
-//! | `{nodes}`, `{majority}` | the number of nodes in its group, and the size of a majority of that group |
+//! | `{group-number}` | its group's number within the role, from 1 |
+//! | `{member}` | its own number within the group, from 1 |
+//! | `{first}` | the IP address of the first node of its group |
+//! | `{nodes}` | the number of nodes in its group |
+//! | `{majority}` | the size of a majority of its group |
 //! | `{directory}`, `{data}` | its directory, and the directory for its durable data |
 //! | `{shared}` | a directory that all nodes, jobs and commands share |
 //! | `{ROLE}`, `{ROLE-address}` | `ADDRESS:PORT` of each node of a role, and only their addresses |
@@ -16,8 +18,10 @@
 //! | `{system}` | the directory of the description |
 //! | `{seed}` | a per-node seed, derived from the run's seed |
 //! | `{workload}` | the name of the workload; empty for a file |
-//! | `{consistency}` | the isolation level that transactions must satisfy, or the guarantee of sessions |
+//! | `{consistency}` | the required isolation level of transactions, or guarantee of sessions |
 //! | `{clock-file}` | the file that changes its clock |
+//!
+//! Without roles, the whole cluster is one group.
 //!
 //! The description defines more variables in its tables `options`, `lists` and `words`.
 //! [`labrys_host::expand`] has the syntax. Unknown placeholders are left unchanged, because fault
@@ -171,8 +175,9 @@ impl Variables {
     /// Refuses a misspelt variable in a text in which braces may also mean something else.
     pub fn check_spelling(text: &str, known: &BTreeSet<String>) -> Result<(), String> {
         for name in variables_in(text).filter(|name| !known.contains(*name)) {
-            if let Some(meant) =
-                known.iter().find(|it| strsim::osa_distance(name, it) <= it.len() / 6)
+            if let Some(meant) = known
+                .iter()
+                .find(|candidate| strsim::osa_distance(name, candidate) <= candidate.len() / 6)
             {
                 return Err(format!(
                     "unknown variable `{{{name}}}`. Write `{{{meant}}}`, or double the braces to \

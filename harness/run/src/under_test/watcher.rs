@@ -127,8 +127,10 @@ impl Watcher {
             exits_reported: Mutex::default(),
         });
         let mut tasks = JoinSet::new();
-        let (changes, asking) =
-            Changes::of(processes.nodes.iter().map(|it| it.host.address()).collect(), INTERVAL);
+        let (changes, asking) = Changes::of(
+            processes.nodes.iter().map(|process| process.host.address()).collect(),
+            INTERVAL,
+        );
         tasks.spawn(asking);
         for (node, (name, source)) in names.iter().zip(sources).enumerate() {
             let watch = Watch {

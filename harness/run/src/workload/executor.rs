@@ -98,9 +98,9 @@ impl Executor {
     pub fn record(&self, observations: Vec<Observation>) -> Result<()> {
         match &mut *lock(&self.sink) {
             Sink::Waiting(waiting) => waiting.extend(observations),
-            Sink::History(recorder) => {
-                observations.iter().try_for_each(|it| recorder.record(it.draft()).map(drop))?
-            }
+            Sink::History(recorder) => observations
+                .iter()
+                .try_for_each(|observation| recorder.record(observation.draft()).map(drop))?,
         }
         Ok(())
     }
@@ -274,7 +274,8 @@ fn is_repetition(problem: &CommandProblem, first: &CommandFailure) -> bool {
     let CommandProblem::Failed(failure) = problem else { return false };
     match first {
         CommandFailure::Test { name: first_name, error: first_error, .. } => {
-            matches!(failure, CommandFailure::Test { name, error, .. } if name == first_name && error == first_error)
+            let CommandFailure::Test { name, error, .. } = failure else { return false };
+            name == first_name && error == first_error
         }
         CommandFailure::History { violates: first, .. } => {
             matches!(failure, CommandFailure::History { violates, .. } if violates == first)

@@ -124,8 +124,8 @@ impl Circumstances<'_> {
                 .not_checked
                 .push("whether the commands in containers reached the system".to_owned());
         }
-        judgement.has_no_tests =
-            has_reports && tests.passed == 0 && (tests.failures.is_empty() || tests.skipped > 0);
+        let has_only_failures = !tests.failures.is_empty() && tests.skipped == 0;
+        judgement.has_no_tests = has_reports && tests.passed == 0 && !has_only_failures;
         // A test may skip itself while a fault keeps it from its service.
         if matches!(self.phase, CommandPhase::Main | CommandPhase::Driving)
             && self.command.kind != Kind::Singleton
@@ -253,7 +253,7 @@ fn examined(output: &str) -> Option<u64> {
     let rests = output.split("examined ").skip(1);
     rests
         .filter_map(|rest| {
-            rest.trim_start().split(|it: char| !it.is_ascii_digit()).next()?.parse().ok()
+            rest.trim_start().split(|c: char| !c.is_ascii_digit()).next()?.parse().ok()
         })
         .min()
 }

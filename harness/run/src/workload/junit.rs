@@ -62,13 +62,17 @@ impl Tests {
         // Other runners have codes of their own, or exit with the number of failures.
         let is_ordinary =
             if self.is_pytest { exit_code == 1 } else { exit_code < FIRST_ABNORMAL_CODE };
-        !self.has_anonymous_error && (exit_code == 0 || is_ordinary && !self.failures.is_empty())
+        if self.has_anonymous_error {
+            return false;
+        }
+        let is_due_to_failures = is_ordinary && !self.failures.is_empty();
+        exit_code == 0 || is_due_to_failures
     }
 
     /// Adds the tests of a report.
     pub fn add(&mut self, xml: &str) -> Result<()> {
         // Some runners copy the colours of a message into the file, although XML forbids them.
-        let xml = xml.replace(|it: char| it.is_control() && !"\t\n".contains(it), "");
+        let xml = xml.replace(|c: char| c.is_control() && !"\t\n".contains(c), "");
         let document = Document::parse(&xml)?;
         let root = document.root_element().tag_name().name();
         ensure!(matches!(root, "testsuites" | "testsuite"), "it begins with <{root}>");
@@ -80,7 +84,7 @@ impl Tests {
                 && node.text().is_some_and(|text| text.contains("asynchronous activity"));
             let skipped = node.children().find(|child| child.has_tag_name("skipped"));
             // Node.js also reports the error of a test that is expected to fail.
-            if skipped.is_some_and(|it| it.attribute("type") == Some("todo")) {
+            if skipped.is_some_and(|element| element.attribute("type") == Some("todo")) {
                 continue;
             }
             let errors: Vec<_> = node
@@ -182,14 +186,15 @@ fn kind(error: Node<'_, '_>, message: &str, trace: &str) -> String {
 /// differ between machines.
 fn place(trace: &str) -> Option<String> {
     static FRAME: LazyLock<Regex> = LazyLock::new(|| {
-        compile(
-            r#"([\w.-]+\.(?:py|[cm]?[jt]sx?|go|java|kt|scala|clj|rb|rs|cs|php|exs?|cc?|cpp))(?::|", line |:line )([0-9]+)"#,
-        )
+        compile(concat!(
+            r"([\w.-]+\.(?:py|[cm]?[jt]sx?|go|java|kt|scala|clj|rb|rs|cs|php|exs?|cc?|cpp))",
+            r#"(?::|", line |:line )([0-9]+)"#,
+        ))
     });
     let own = trace.lines().filter(|line| !LIBRARIES.iter().any(|library| line.contains(library)));
     let mut frames: Vec<_> = own
         .filter_map(|line| FRAME.captures(line))
-        .map(|it| format!("{}:{}", &it[1], &it[2]))
+        .map(|frame| format!("{}:{}", &frame[1], &frame[2]))
         .collect();
     frames.dedup();
     if frames.len() > NAMED_FRAMES {

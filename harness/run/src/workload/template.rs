@@ -94,13 +94,15 @@ pub(super) fn templates(places: &[CommandDirectory]) -> anyhow::Result<Vec<Vec<C
 /// a command, but would not run.
 fn kind_of(name: &str, file: &Path) -> Result<Option<Kind>, ConfigError> {
     // In an image, a link may lead to a file that cannot be seen from here.
-    let is_executable =
-        !file.metadata().is_ok_and(|it| it.is_dir() || it.permissions().mode() & 0o111 == 0);
+    let is_executable = !file
+        .metadata()
+        .is_ok_and(|metadata| metadata.is_dir() || metadata.permissions().mode() & 0o111 == 0);
     if let Some(&(_, kind)) = PREFIXES.iter().find(|(prefix, _)| name.starts_with(prefix)) {
-        let problem = || {
-            invalid("command", format!("cannot run `{name}`: it is not executable. Use chmod +x"))
-        };
-        return is_executable.then_some(Some(kind)).ok_or_else(problem);
+        if !is_executable {
+            let problem = format!("cannot run `{name}`: it is not executable. Use chmod +x");
+            return Err(invalid("command", problem));
+        }
+        return Ok(Some(kind));
     }
     let starts = || name.match_indices(['_', '-', '.']).map(|(end, _)| &name[..=end]);
     let is_close = |prefix: &&str| {

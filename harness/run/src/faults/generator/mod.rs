@@ -390,14 +390,21 @@ impl PlannedFaults {
     /// Returns whether to skip a fault that is due. A sequence that is merely late is completed,
     /// because its first steps test little without the others.
     fn is_skipped(&self, fault: &Scheduled, now_ns: u64) -> bool {
-        let is_in_sequence =
-            |id: &u64| self.all.get(id).is_some_and(|it| it.sequence_at_ms == fault.sequence_at_ms);
+        let is_in_sequence = |id: &u64| {
+            self.all.get(id).is_some_and(|other| other.sequence_at_ms == fault.sequence_at_ms)
+        };
         let has_begun = || {
             fault.sequence_at_ms.is_some() && lock(&self.tally).applied.iter().any(is_in_sequence)
         };
         let is_closing = fault.at_ms.saturating_mul(NANOSECONDS_PER_MILLISECOND) >= self.closing_ns;
         let is_too_late = !is_closing && self.last_step_ns.is_some_and(|last_ns| now_ns >= last_ns);
-        fault.trigger.is_none() && (self.is_suspended || (is_too_late && !has_begun()))
+        if fault.trigger.is_some() {
+            return false;
+        }
+        if self.is_suspended {
+            return true;
+        }
+        is_too_late && !has_begun()
     }
 
     /// Returns the next step's fault, if that step is an `apply` that is due.

@@ -69,7 +69,9 @@ impl Cluster {
 
     /// Returns what the assertions of the client programs have found.
     pub(super) fn assertions_of_clients(&self) -> std::io::Result<Vec<Observation>> {
-        let Some(directory) = assertions_directory(&self.settings).filter(|it| it.exists()) else {
+        let Some(directory) =
+            assertions_directory(&self.settings).filter(|directory| directory.exists())
+        else {
             return Ok(Vec::new());
         };
         let mut files = std::fs::read_dir(&directory)?

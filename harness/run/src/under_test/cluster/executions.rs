@@ -318,8 +318,9 @@ impl Cluster {
         let roles = &self.system.description.roles;
         let outputs: Result<String> =
             (0..self.members.len()).map(|node| self.processes.sdk_output(node)).collect();
-        Ok(outputs?.contains("\"antithesis_setup\"")
-            || !roles.is_empty() && roles.values().all(|role| role.system.is_some()))
+        let has_only_shipped_roles =
+            !roles.is_empty() && roles.values().all(|role| role.system.is_some());
+        Ok(outputs?.contains("\"antithesis_setup\"") || has_only_shipped_roles)
     }
 }
 
@@ -384,7 +385,10 @@ fn value_of(name: &str, environment: &[(String, String)]) -> Option<String> {
 /// Lets Gradle and Maven find their packages. In the sandbox every user is root, and Java takes the
 /// home directory from `/etc/passwd`.
 fn set_home_for_java(environment: &mut Vec<(String, String)>) {
-    let (true, Ok(home)) = (places::is_in_sandbox(), std::env::var("HOME")) else { return };
+    if !places::is_in_sandbox() {
+        return;
+    }
+    let Ok(home) = std::env::var("HOME") else { return };
     if Path::new(&home).join(".gradle").exists() {
         environment.insert(0, ("GRADLE_USER_HOME".to_owned(), format!("{home}/.gradle")));
     }
@@ -463,11 +467,13 @@ fn refuse_idle(words: &[String]) -> Result<()> {
     };
     for (position, word) in words.iter().enumerate() {
         let arguments = &words[position + 1..];
+        if !Path::new(word).ends_with("env") {
+            continue;
+        }
         // A later `env` may follow a wrapper such as `timeout`, but may also be a directory or a
         // target of `make`.
-        let is_env = Path::new(word).ends_with("env")
-            && (words[..position].iter().all(is_of_wrapper)
-                || arguments.iter().any(looks_like_command));
+        let is_env =
+            words[..position].iter().all(is_of_wrapper) || arguments.iter().any(looks_like_command);
         if is_env && !gives_env_a_program(arguments) {
             let problem = "`env` takes each word with `=` for a variable, and so has no program \
                 to run. Give the program and each argument as separate words";

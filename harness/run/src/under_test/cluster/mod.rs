@@ -88,7 +88,7 @@ impl Cluster {
         let has_hit = |node| {
             self.processes
                 .disk_errors(node)
-                .map(|errors| errors.iter().any(|it| it.fault_id == fault_id))
+                .map(|errors| errors.iter().any(|error| error.fault_id == fault_id))
         };
         (0..self.members.len()).any(|node| has_hit(node).unwrap_or(true))
     }

@@ -46,14 +46,15 @@ impl Cluster {
     /// Waits until the nodes of each group print the same digest, for at most `timeout` each.
     /// Returns the last digests, or else why they are inconclusive. `first` are the [digests before
     /// the run](Cluster::first_digests). If the workload `leaves_data`, they must have changed.
+    /// If it does not, each group whose digests are unchanged adds a warning to the second list.
     pub(crate) async fn compare_replicas(
         &self,
         first: &[String],
         leaves_data: bool,
         timeout: Duration,
-        warnings: &mut Vec<String>,
-    ) -> Result<Vec<Observation>> {
+    ) -> Result<(Vec<Observation>, Vec<String>)> {
         let mut found = Vec::new();
+        let mut warnings = Vec::new();
         for nodes in self.replicas() {
             match self.digests_at_rest(&nodes, timeout).await? {
                 Ok(digests) if digests.iter().all(|digest| first.contains(digest)) => {
@@ -84,7 +85,7 @@ impl Cluster {
                 )),
             }
         }
-        Ok(found)
+        Ok((found, warnings))
     }
 
     /// Polls the digests until they agree or `timeout` expires. A difference counts only if no

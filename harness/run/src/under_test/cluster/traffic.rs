@@ -91,7 +91,9 @@ impl Cluster {
 /// Returns the addresses with which a node has a connection, or has had one recently. Empty if that
 /// cannot be found out.
 fn peers_of(host: &dyn Host) -> Vec<Ipv4Addr> {
-    if let (IpAddr::V4(address), true) = (host.address(), host.is_supervised()) {
+    if let IpAddr::V4(address) = host.address()
+        && host.is_supervised()
+    {
         return control::peers(address).unwrap_or_default();
     }
     // An IPv6 socket has the IPv4 address in its last word (proc_net(5)).

@@ -259,7 +259,8 @@ impl<'a> Trial<'a> {
         if !matches!(written, Outcome::Ok(_)) {
             return fails(format!("a write {}", describe_outcome(&written)));
         }
-        if matches!(&set, Outcome::Fail { error } if error.to_string().contains("unsupported-operation"))
+        if let Outcome::Fail { error } = &set
+            && error.to_string().contains("unsupported-operation")
         {
             self.has_cas = false;
             return limited(
@@ -278,8 +279,9 @@ impl<'a> Trial<'a> {
                 describe_outcome(&read)
             ));
         }
-        let is_known = matches!(&refused, Outcome::Fail { error } if error.to_string().contains("precondition-failed"));
-        if is_known {
+        if let Outcome::Fail { error } = &refused
+            && error.to_string().contains("precondition-failed")
+        {
             works("it succeeds if the value matches, and fails otherwise")
         } else {
             limited(format!(

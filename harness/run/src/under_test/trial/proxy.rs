@@ -46,8 +46,9 @@ impl Proxy {
         for node in 0..cluster.node_names().len() {
             let target: SocketAddr = cluster.client_address(node).parse()?;
             let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
-            let (address, port, own_port) =
-                (target.ip(), target.port(), listener.local_addr()?.port());
+            let address = target.ip();
+            let port = target.port();
+            let own_port = listener.local_addr()?.port();
             nat(&format!(
                 "-A OUTPUT -p tcp ! -s {OBSERVER_ADDRESS} -d {address} --dport {port} -j REDIRECT \
                  --to-ports {own_port}"

@@ -50,7 +50,8 @@ impl Commands {
                 recovered => recovered?,
             }
             self.awaits_check.store(false, Ordering::Relaxed);
-            let has_withstood = ended.has_passed() || self.check.is_some() && !ended.has_timed_out;
+            let is_left_to_check = self.check.is_some() && !ended.has_timed_out;
+            let has_withstood = ended.has_passed() || is_left_to_check;
             if !self.judge(turn).await? || !has_withstood {
                 break;
             }
