@@ -33,7 +33,9 @@ macro_rules! print {
 
 /// Like [`print!`], with a newline.
 macro_rules! println {
-    ($($argument:tt)*) => { $crate::output::print_result(format_args!("{}\n", format_args!($($argument)*))) };
+    ($($argument:tt)*) => {
+        $crate::output::print_result(format_args!("{}\n", format_args!($($argument)*)))
+    };
 }
 
 /// Prints to standard error.
@@ -43,7 +45,9 @@ macro_rules! eprint {
 
 /// Like [`eprint!`], with a newline.
 macro_rules! eprintln {
-    ($($argument:tt)*) => { $crate::output::print_text(format_args!("{}\n", format_args!($($argument)*))) };
+    ($($argument:tt)*) => {
+        $crate::output::print_text(format_args!("{}\n", format_args!($($argument)*)))
+    };
 }
 
 /// Prints a warning.

@@ -140,7 +140,9 @@ impl Pipeline<'_> {
             "labrys",
             "the command has not finished. If it was interrupted, add --resume to continue",
         ));
-        self.write_files(&suites, |file| file.symlink_metadata().ok().is_none_or(|it| it.is_file()))
+        self.write_files(&suites, |file| {
+            file.symlink_metadata().ok().is_none_or(|metadata| metadata.is_file())
+        })
     }
 }
 

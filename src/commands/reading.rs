@@ -9,8 +9,15 @@ pub struct Reading {
     /// Read values as [key value] pairs, as in Jepsen's independent workloads, and check each key
     /// separately; with =false, a pair is just a value. If both fit, and the two verdicts disagree,
     /// the result is unknown [default: check both ways]
-    #[arg(long, value_name = "true|false", num_args = 0..=1, require_equals = true, default_missing_value = "true",
-        hide_possible_values = true, hide_short_help = true)]
+    #[arg(
+        long,
+        value_name = "true|false",
+        num_args = 0..=1,
+        require_equals = true,
+        default_missing_value = "true",
+        hide_possible_values = true,
+        hide_short_help = true
+    )]
     independent: Option<bool>,
     /// Order events by their position in the file (record) or by their timestamps (time). If the
     /// two orders give different verdicts, the result is unknown [default: check both ways]
@@ -30,7 +37,13 @@ pub struct Reading {
     /// Read a type, status or error with exactly this TEXT as invoke, return, ok, fail (no effect),
     /// info (unknown effect), not-found or precondition-failed. '*' stands for all other statuses
     /// and errors; repeatable
-    #[arg(long, value_name = "TEXT=OUTCOME", value_parser = outcome, hide_short_help = true, allow_hyphen_values = true)]
+    #[arg(
+        long,
+        value_name = "TEXT=OUTCOME",
+        value_parser = outcome,
+        hide_short_help = true,
+        allow_hyphen_values = true
+    )]
     outcome: Vec<(String, Outcome)>,
 }
 

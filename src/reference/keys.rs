@@ -124,8 +124,10 @@ impl<'a> Writer<'a> {
         if let Some(kind) = schema["properties"]["kind"].get("const") {
             writeln!(self.text, "- With `kind = {kind}`{meaning}").unwrap();
             self.keys(schema, "  ");
-            if let Some(more) = alternatives(schema).next().or(schema.get("$ref").map(|_| schema)) {
-                self.keys(self.resolve(more), "  ");
+            if let Some(first) = alternatives(schema).next() {
+                self.keys(self.resolve(first), "  ");
+            } else if schema.get("$ref").is_some() {
+                self.keys(self.resolve(schema), "  ");
             }
         } else if let Some((key, value)) = only_key {
             let value = self.type_of(value);
@@ -146,8 +148,10 @@ impl<'a> Writer<'a> {
             if list(schema, "required").iter().any(|required| required == key) {
                 facts.push("required".to_owned());
             }
-            let is_telling = |it: &&Value| {
-                !it.is_object() && **it != "" && it.as_array().is_none_or(|items| !items.is_empty())
+            let is_telling = |value: &&Value| {
+                !value.is_object()
+                    && **value != ""
+                    && value.as_array().is_none_or(|items| !items.is_empty())
             };
             if let Some(default) = value.get("default").filter(is_telling) {
                 facts.push(format!("default `{default}`"));

@@ -43,7 +43,7 @@ fn schema_of<T: JsonSchema>() -> Value {
     if schema["definitions"].get("ClientKind").is_some() {
         // The harness does not know the protocols.
         let settings = labrys_catalog::settings_schemas(&mut generator)
-            .map(|(name, it)| (name.to_owned(), it.to_value()));
+            .map(|(name, schema)| (name.to_owned(), schema.to_value()));
         schema = generator.root_schema_for::<T>().to_value();
         let settings: serde_json::Map<_, _> = settings.into_iter().collect();
         schema["definitions"]["ClientKind"]["anyOf"][0]["examples"] =
@@ -57,7 +57,11 @@ fn schema_of<T: JsonSchema>() -> Value {
 /// A client's settings may come from an option.
 fn system_schema() -> Value {
     let mut schema = schema_of::<Description>();
-    let variable = json!({ "type": "string", "pattern": "\\{", "description": "A variable, such as `{read-mode}`." });
+    let variable = json!({
+        "type": "string",
+        "pattern": "\\{",
+        "description": "A variable, such as `{read-mode}`.",
+    });
     schema["definitions"]["EtcdReads"]["oneOf"].as_array_mut().unwrap().push(variable);
     schema
 }
@@ -67,7 +71,8 @@ fn campaign_schema() -> Value {
     let Ok(Value::Object(defaults)) = serde_json::to_value(TestConfig::defaults()) else {
         unreachable!()
     };
-    for (key, default) in defaults.into_iter().filter(|(key, it)| key != "seed" && !it.is_object())
+    for (key, default) in
+        defaults.into_iter().filter(|(key, value)| key != "seed" && !value.is_object())
     {
         schema["properties"][key]["default"] = default;
     }
@@ -119,8 +124,9 @@ fn commands() -> String {
         let lines: Vec<&str> = help.trim_end().lines().map(str::trim_end).collect();
         let name = command.get_bin_name().unwrap_or(command.get_name());
         writeln!(text, "## {name}\n\n```text\n{}\n```\n", lines.join("\n")).unwrap();
-        let listed =
-            command.get_subcommands().filter(|it| !it.is_hide_set() && it.get_name() != "help");
+        let listed = command
+            .get_subcommands()
+            .filter(|subcommand| !subcommand.is_hide_set() && subcommand.get_name() != "help");
         listed.for_each(|subcommand| describe(subcommand, text));
     }
     let mut command = crate::command();
@@ -162,10 +168,10 @@ fn levels() -> String {
             row.includes.iter().map(|(name, source)| format!("[{name}](#{name}) ({source})"));
         let forbids = phenomena()
             .into_iter()
-            .filter(|it| it.violates().iter().any(|(name, _)| *name == row.name));
+            .filter(|phenomenon| phenomenon.violates().iter().any(|(name, _)| *name == row.name));
         let forbids = forbids
             .map(Anomaly::from)
-            .map(|it| format!("[{it}](anomalies.md#{})", it.name().to_lowercase()));
+            .map(|anomaly| format!("[{anomaly}](anomalies.md#{})", anomaly.name().to_lowercase()));
         writeln!(text, "### {level}\n").unwrap();
         for (verb, list) in
             [("Includes", includes.into_iter().collect::<Vec<_>>()), ("Forbids", forbids.collect())]
@@ -193,16 +199,15 @@ fn anomalies() -> String {
     assert_eq!(meanings.len(), Anomaly::ALL.len());
     for (anomaly, (_, meaning)) in Anomaly::ALL.iter().zip(meanings) {
         write!(text, "### {anomaly}\n\n*{}.* {meaning}", anomaly.title()).unwrap();
-        if let Some(phenomenon) = phenomena().into_iter().find(|it| Anomaly::from(*it) == *anomaly)
+        if let Some(phenomenon) =
+            phenomena().into_iter().find(|phenomenon| Anomaly::from(*phenomenon) == *anomaly)
         {
-            let levels =
-                phenomenon.violates().iter().map(|(name, _)| format!("[{name}](levels.md#{name})"));
-            write!(
-                text,
-                " It violates {} and all stronger levels.",
-                Vec::from_iter(levels).join(", ")
-            )
-            .unwrap();
+            let levels: Vec<_> = phenomenon
+                .violates()
+                .iter()
+                .map(|(name, _)| format!("[{name}](levels.md#{name})"))
+                .collect();
+            write!(text, " It violates {} and all stronger levels.", levels.join(", ")).unwrap();
         }
         text.push_str("\n\n");
     }
@@ -234,7 +239,7 @@ fn the_committed_references_are_current() {
             std::fs::write(&path, &text).unwrap();
         }
         assert!(
-            std::fs::read_to_string(&path).is_ok_and(|it| it == text),
+            std::fs::read_to_string(&path).is_ok_and(|on_disk| on_disk == text),
             "update docs/{name} with: {UPDATE}"
         );
     }

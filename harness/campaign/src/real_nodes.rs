@@ -36,7 +36,7 @@ pub(crate) fn on_real_nodes(options: &TestOptions) -> Option<TestConfig> {
     if wants_faults && faults.is_empty() {
         return None;
     }
-    let has_all_faults = faults.iter().all(|it| !missing.contains(&it.fault.family()));
+    let has_all_faults = faults.iter().all(|planned| !missing.contains(&planned.fault.family()));
     // A longer campaign is only practical in virtual time.
     (has_all_faults && config.time_limit <= TIME_LIMIT_BOUNDS.1).then_some(config)
 }

@@ -36,7 +36,7 @@ pub fn write_list(
             duration_ms: length.map(|length| length.as_millis() as u64),
             command: repeat
                 .as_ref()
-                .map(|it| format!("{it} --seed {}", result.seed))
+                .map(|command| format!("{command} --seed {}", result.seed))
                 .unwrap_or_default(),
             ..RunSummary::of(config.as_ref().map(describe_config).unwrap_or_default())
         };

@@ -119,8 +119,11 @@ impl Series {
 
     /// Returns whether no further run starts after this one.
     pub fn stops_at(&self, result: &RunResult) -> bool {
-        result.is_usage_error
-            || !self.keep_going && (result.is(Validity::Invalid) || result.error.is_some())
+        if result.is_usage_error {
+            return true;
+        }
+        let has_failed = result.is(Validity::Invalid) || result.error.is_some();
+        has_failed && !self.keep_going
     }
 }
 

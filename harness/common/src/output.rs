@@ -67,7 +67,8 @@ pub fn create(directory: &Path, content: Content) -> io::Result<()> {
         Content::Runs => labrys_sanitize::fs::create_dir(directory)?,
     }
     let is_default = directory.ends_with(DEFAULT);
-    if is_new || is_default && !directory.join(MARK).exists() {
+    let is_unmarked_default = is_default && !directory.join(MARK).exists();
+    if is_new || is_unmarked_default {
         let content = if is_default { Content::Runs } else { content };
         labrys_sanitize::fs::write(&directory.join(MARK), content.mark())?;
     }
@@ -130,14 +131,14 @@ fn has_only_output(out: &Path) -> bool {
 /// lie right in one of `projects`. All paths are canonical.
 pub fn near(run: &Path, projects: &[&Path]) -> Vec<PathBuf> {
     let mut found: BTreeSet<_> =
-        run.ancestors().filter(|it| is_output(it)).map(Path::to_owned).collect();
+        run.ancestors().filter(|ancestor| is_output(ancestor)).map(Path::to_owned).collect();
     for parent in run.ancestors().skip(1).take(2).chain(projects.iter().copied()) {
         if !found.iter().any(|outer| parent.starts_with(outer)) {
             for directory in subdirectories(parent) {
                 if is_output(&directory) {
                     found.insert(directory);
                 } else if Content::of(&directory).is_some() {
-                    found.extend(subdirectories(&directory).filter(|it| is_output(it)));
+                    found.extend(subdirectories(&directory).filter(|child| is_output(child)));
                 }
             }
         }

@@ -70,12 +70,10 @@ pub fn spec_of_model(model: &str, consistency: &str) -> CheckSpec {
             ModelId::Register.name(),
             Some(Guarantee::named(consistency).unwrap_or_default().name()),
         ),
-        _ => (
-            model,
-            ModelId::named(model)
-                .and_then(ModelId::data_model)
-                .map(|_| Level::named(consistency).unwrap_or_default().name()),
-        ),
+        _ if ModelId::named(model).and_then(ModelId::data_model).is_some() => {
+            (model, Some(Level::named(consistency).unwrap_or_default().name()))
+        }
+        _ => (model, None),
     };
     CheckSpec { consistency: level.map(str::to_owned), ..CheckSpec::of_model(model) }
 }

@@ -100,14 +100,14 @@ impl Outline {
         let outline = match rows.next_if(is_header) {
             Some(header) => Outline::of_records(
                 Layout::Table(separator.into()),
-                rows.map(|row| Json::from_iter(header.iter().zip(&row))),
+                rows.map(|row| header.iter().zip(&row).collect::<Json>()),
             ),
             None => Outline::of_records(
                 Layout::Rows(separator.into()),
-                rows.map(|row| Json::from_iter(&row)),
+                rows.map(|row| row.iter().collect::<Json>()),
             ),
         };
-        outline.filter(|it| it.fields.len() > 2)
+        outline.filter(|outline| outline.fields.len() > 2)
     }
 
     fn of_records(layout: Layout, records: impl Iterator<Item = Json>) -> Option<Outline> {
@@ -142,7 +142,8 @@ impl Outline {
                 let Field { count, values } = self.fields.entry(path).or_default();
                 *count += 1;
                 if !values.contains(&value)
-                    && (values.len() <= MAX_CODES || !values.iter().any(|it| are_alike(it, &value)))
+                    && (values.len() <= MAX_CODES
+                        || !values.iter().any(|known| are_alike(known, &value)))
                 {
                     values.push(value);
                 }
@@ -158,15 +159,15 @@ impl Outline {
 
 fn has_fraction(json: &Json) -> bool {
     json.is_f64()
-        || json.as_array().is_some_and(|it| it.iter().any(has_fraction))
-        || json.as_object().is_some_and(|it| it.values().any(has_fraction))
+        || json.as_array().is_some_and(|items| items.iter().any(has_fraction))
+        || json.as_object().is_some_and(|fields| fields.values().any(has_fraction))
 }
 
 /// Returns whether two values have one type, and neither is among the usual ways to write
 /// "nothing".
 fn are_alike(a: &Json, b: &Json) -> bool {
-    let is_special = |it: &Json| *it == "" || *it == 0 || *it == -1 || *it == "-1";
-    let is_numeric = |it: &Json| it.as_str().is_some_and(|text| text.parse::<f64>().is_ok());
+    let is_special = |json: &Json| *json == "" || *json == 0 || *json == -1 || *json == "-1";
+    let is_numeric = |json: &Json| json.as_str().is_some_and(|text| text.parse::<f64>().is_ok());
     is_numeric(a) == is_numeric(b)
         && std::mem::discriminant(a) == std::mem::discriminant(b)
         && !is_special(a)
@@ -179,7 +180,8 @@ impl Field {
         let are_many = self.values.len() > MAX_CODES;
         let mut shown = Vec::new();
         for (position, value) in self.values.iter().enumerate() {
-            if !are_many || !self.values[..position].iter().any(|it| are_alike(it, value)) {
+            if !are_many || !self.values[..position].iter().any(|earlier| are_alike(earlier, value))
+            {
                 shown.push(shortened(&value.to_string(), 60));
             }
         }

@@ -12,7 +12,10 @@ use crate::arguments::{command, name_of, quoted};
 use crate::files::{Found, Origin};
 use crate::outline::{Layout, Outline, shortened};
 
-const NEEDED: &str = r#"{"client": 0, "op": "get", "key": "x", "result": 7, "status": "ok", "start": 10, "end": 15}"#;
+const NEEDED: &str = concat!(
+    r#"{"client": 0, "op": "get", "key": "x", "result": 7, "#,
+    r#""status": "ok", "start": 10, "end": 15}"#,
+);
 
 /// The part of the filter that the user fills in. Each `?` is a syntax error, so none can be
 /// overlooked. The filter prints only at its end, so a crash cannot produce a partial history.
@@ -62,7 +65,7 @@ pub fn of_reader(error: &ReadError, input: &Input<'_>, found: &Found, spec: &Che
             if !models.is_empty() {
                 message += &format!(
                     "\nSome are checked with --model {} (docs/models.md).",
-                    Vec::from_iter(models).join(" or --model ")
+                    models.into_iter().collect::<Vec<_>>().join(" or --model ")
                 );
             }
             Some(location.offset)
@@ -134,11 +137,14 @@ fn advice(
     let is_standard = |name: &String| labrys_history::is_field_name(name);
     if !is_on_disk(found)
         && matches!(outline.layout, Layout::Array(_))
-        && outline.first.as_object().is_some_and(|it| it.keys().all(is_standard))
+        && outline.first.as_object().is_some_and(|record| record.keys().all(is_standard))
     {
         return advice;
     }
-    let is_plain = matches!(&found.names[..], [only] if only.metadata().is_ok_and(|it| it.len() == input.text().len() as u64));
+    let is_plain = match &found.names[..] {
+        [only] => only.metadata().is_ok_and(|file| file.len() == input.text().len() as u64),
+        _ => false,
+    };
     let filter = if is_plain {
         format!("python3 filter.py < {}", quoted(&found.names))
     } else {

@@ -139,7 +139,7 @@ impl RunResult {
         let gaps: Vec<_> = verdict
             .coverage
             .iter()
-            .flat_map(|it| &it.gaps)
+            .flat_map(|coverage| &coverage.gaps)
             .filter(|gap| gap.is_decisive())
             .collect();
         let objections =
@@ -359,7 +359,9 @@ pub fn first_violation(history: &History, verdict: &Verdict) -> Option<(u64, Str
 pub fn violations(verdict: &Verdict) -> impl Iterator<Item = (ViolationId, &Evidence)> {
     let checks = verdict.checks.iter();
     checks.flat_map(|check| {
-        check.violations().map(move |it| (ViolationId::of_evidence(check, it), it))
+        check
+            .violations()
+            .map(move |evidence| (ViolationId::of_evidence(check, evidence), evidence))
     })
 }
 

@@ -15,8 +15,8 @@ use crate::runs::{node_logs, read_json, read_text};
 
 /// Returns the violations of a recorded run; none if it is valid or has no verdict.
 pub fn of_run(config: &TestConfig, directory: &RunDirectory) -> Vec<ViolationSummary> {
-    let verdict =
-        read_json::<Verdict>(&directory.verdict()).filter(|it| it.validity != Validity::Valid);
+    let verdict = read_json::<Verdict>(&directory.verdict())
+        .filter(|verdict| verdict.validity != Validity::Valid);
     let Some(verdict) = verdict else { return Vec::new() };
     // If the run was copied from another machine, the system's directory may be missing. No bug is
     // known then.
@@ -40,7 +40,7 @@ pub fn of_run(config: &TestConfig, directory: &RunDirectory) -> Vec<ViolationSum
         let plain = ViolationSummary {
             needs_clock_step: violations_without_clock_steps
                 .as_ref()
-                .is_some_and(|all| !all.iter().any(|it| it.id.is_alike(&violation.id))),
+                .is_some_and(|all| !all.iter().any(|other| other.id.is_alike(&violation.id))),
             is_undecided: verdict.validity == Validity::Unknown,
             message: violation.to_string().replace(&own_path, "").replace(&moved_path, ""),
             ..of_violation(violation)
@@ -80,7 +80,7 @@ fn of_verdict(verdict: &Verdict) -> Vec<Violation> {
     let was_cut_short = verdict
         .checks
         .iter()
-        .any(|it| it.checker == RUN_COMPLETED.name() && it.validity != Validity::Valid);
+        .any(|check| check.checker == RUN_COMPLETED.name() && check.validity != Validity::Valid);
     if violations.is_empty() && !was_cut_short {
         let undecided = verdict.checks.iter().find(|check| check.validity == Validity::Unknown);
         violations.extend(undecided.map(Violation::from));

@@ -629,7 +629,8 @@ impl Host for LocalHost {
             let mut file = std::fs::File::open(path)?;
             let mut content = Vec::new();
             file.seek(SeekFrom::Start(offset))?;
-            file.read_to_end(&mut content).map(|_| content)
+            file.read_to_end(&mut content)?;
+            Ok(content)
         };
         read().map_err(|source| self.file_error(path, source))
     }

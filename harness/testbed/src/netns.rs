@@ -2,7 +2,8 @@
 //! harness's network namespace.
 //!
 //! ```text
-//!   harness 10.0.0.254 (clients) and 10.0.0.253 (observer) on the bridge `labrys` (the switch's namespace)
+//!   harness 10.0.0.254 (clients) and 10.0.0.253 (observer)
+//!   on the bridge `labrys` (the switch's namespace)
 //!      ├── to-n1 ═══ eth0 10.0.0.1 (namespace n1)
 //!      ├── to-n2 ═══ eth0 10.0.0.2 (namespace n2)
 //!      …

@@ -69,7 +69,10 @@ fn by_network(pids: &[i32]) -> Vec<Vec<i32>> {
 fn listening_ports(pids: &[i32], protocol: &str) -> BTreeSet<u16> {
     let own = inodes(pids);
     let sockets = by_network(pids).into_iter().flat_map(|network| table(network[0], protocol));
-    sockets.filter(|it| it.remote_port == 0 && own.contains(&it.inode)).map(|it| it.port).collect()
+    sockets
+        .filter(|socket| socket.remote_port == 0 && own.contains(&socket.inode))
+        .map(|socket| socket.port)
+        .collect()
 }
 
 /// Returns the addresses in the network of a process that another machine could see.
@@ -89,7 +92,8 @@ fn addresses(pid: i32) -> BTreeSet<IpAddr> {
             .get(..32)
             .and_then(|digits| u128::from_str_radix(digits, 16).ok())
             .map(Ipv6Addr::from_bits);
-        addresses.extend(address.filter(|it| !it.is_unicast_link_local()).map(IpAddr::from));
+        addresses
+            .extend(address.filter(|address| !address.is_unicast_link_local()).map(IpAddr::from));
     }
     addresses.retain(|address| !address.is_loopback());
     addresses
@@ -160,7 +164,7 @@ pub(crate) fn servers(host: &dyn Host, port: u16) -> Vec<i32> {
         } else if !addresses.is_empty() {
             for publication in publications.get_or_insert_with(|| Publication::all(host)) {
                 if addresses.contains(&publication.container)
-                    && publication.outer_port.is_none_or(|it| it == port)
+                    && publication.outer_port.is_none_or(|outer| outer == port)
                 {
                     servers.extend(listeners(&network, publication.inner_port.unwrap_or(port)));
                 }
@@ -182,13 +186,16 @@ pub(crate) fn bypasses(host: &dyn Host, port: u16, pids: &[i32]) -> bool {
     let mut connections =
         by_network(&servers).into_iter().flat_map(|network| table(network[0], "tcp"));
     // A closed connection has no owner, and may be anybody's health check of a second instance.
-    let is_second_instance = servers
-        .iter()
-        .flat_map(|pid| process::executable(*pid))
-        .any(|server| pids.iter().flat_map(|pid| process::executable(*pid)).any(|it| it == server));
-    let is_proxied = connections.any(|it| match it.inode {
-        0 => !is_second_instance && (ports.contains(&it.remote_port) || ports.contains(&it.port)),
-        inode => ports.contains(&it.remote_port) && of_servers.contains(&inode),
+    let is_second_instance =
+        servers.iter().flat_map(|pid| process::executable(*pid)).any(|server| {
+            pids.iter().flat_map(|pid| process::executable(*pid)).any(|program| program == server)
+        });
+    let is_proxied = connections.any(|socket| match socket.inode {
+        0 => {
+            !is_second_instance
+                && (ports.contains(&socket.remote_port) || ports.contains(&socket.port))
+        }
+        inode => ports.contains(&socket.remote_port) && of_servers.contains(&inode),
     });
     !is_proxied && !servers.iter().any(|server| pids.contains(server))
 }
@@ -203,11 +210,13 @@ pub(crate) fn network_of(host: &dyn Host, port: u16) -> SharedNetwork {
     let publications = if networks.len() > 1 { Publication::all(host) } else { Vec::new() };
     let ports = |protocol| {
         let inner = listening_ports(&pids, protocol);
-        let own = publications.iter().filter(|it| {
-            addresses.contains(&it.container)
-                && it.inner_port.is_some_and(|port| inner.contains(&port))
+        let own = publications.iter().filter(|publication| {
+            addresses.contains(&publication.container)
+                && publication.inner_port.is_some_and(|port| inner.contains(&port))
         });
-        own.filter_map(|it| it.outer_port).chain(inner.iter().copied()).collect::<BTreeSet<_>>()
+        own.filter_map(|publication| publication.outer_port)
+            .chain(inner.iter().copied())
+            .collect::<BTreeSet<_>>()
     };
     let mut tcp_ports = ports("tcp");
     if port != 0 {

@@ -142,8 +142,15 @@ pub struct Arguments {
     /// Whether the test ran to its end. Only then is a value lost if the last reads of set-full,
     /// record-append, total-queue or kafka lack it [default: what the run directory or the history
     /// shows]
-    #[arg(long, value_name = "true|false", num_args = 0..=1, require_equals = true, default_missing_value = "true",
-        hide_possible_values = true, hide_short_help = true)]
+    #[arg(
+        long,
+        value_name = "true|false",
+        num_args = 0..=1,
+        require_equals = true,
+        default_missing_value = "true",
+        hide_possible_values = true,
+        hide_short_help = true
+    )]
     finished: Option<bool>,
     /// Report every distinct violation on every key, not only the first
     #[arg(long, hide_short_help = true)]
@@ -176,26 +183,52 @@ pub struct Arguments {
     /// Jepsen history that does not start empty is checked both ways by default; if the verdicts
     /// disagree, the result is unknown [default: absent]
     #[arg(long, value_name = "absent|any", hide_possible_values = true, hide_short_help = true,
-        value_parser = PossibleValuesParser::new(["absent", "any"]).map(|name| if name == "any" { NilRead::Any } else { NilRead::Absent }))]
+        value_parser = PossibleValuesParser::new(["absent", "any"])
+            .map(|name| if name == "any" { NilRead::Any } else { NilRead::Absent }))]
     nil_read: Option<NilRead>,
     /// With exact, "1" differs from 1, and "" from nil. With loose, each pair is equal. If the file
     /// has both spellings, and the two verdicts disagree, the result is unknown [default: check
     /// both ways]
     #[arg(long, value_name = "exact|loose", hide_possible_values = true, hide_short_help = true,
-        value_parser = PossibleValuesParser::new(["exact", "loose"]).map(|name| if name == "loose" { Compare::Loose } else { Compare::Exact }))]
+        value_parser = PossibleValuesParser::new(["exact", "loose"])
+            .map(|name| if name == "loose" { Compare::Loose } else { Compare::Exact }))]
     compare: Option<Compare>,
     /// Longest time without a successful operation; a longer outage makes the history invalid
-    #[arg(long, value_name = "DURATION", value_parser = milliseconds, help_heading = "Availability", hide_short_help = true)]
+    #[arg(
+        long,
+        value_name = "DURATION",
+        value_parser = milliseconds,
+        help_heading = "Availability",
+        hide_short_help = true
+    )]
     max_outage: Option<u64>,
     /// Maximum percentage of the history's duration that is spent in outages of 500 ms or more
-    #[arg(long, value_name = "PERCENT", value_parser = clap::value_parser!(u8).range(..=100), help_heading = "Availability", hide_short_help = true)]
+    #[arg(
+        long,
+        value_name = "PERCENT",
+        value_parser = clap::value_parser!(u8).range(..=100),
+        help_heading = "Availability",
+        hide_short_help = true
+    )]
     max_outage_percent: Option<u8>,
     /// Longest time from the end of a fault to the next successful operation
-    #[arg(long, value_name = "DURATION", value_parser = milliseconds, help_heading = "Availability", hide_short_help = true)]
+    #[arg(
+        long,
+        value_name = "DURATION",
+        value_parser = milliseconds,
+        help_heading = "Availability",
+        hide_short_help = true
+    )]
     max_recovery: Option<u64>,
     /// Minimum percentage of operations that must succeed. Conditional operations that were
     /// refused, such as a cas, are left out of the total
-    #[arg(long, value_name = "PERCENT", value_parser = clap::value_parser!(u8).range(..=100), help_heading = "Availability", hide_short_help = true)]
+    #[arg(
+        long,
+        value_name = "PERCENT",
+        value_parser = clap::value_parser!(u8).range(..=100),
+        help_heading = "Availability",
+        hide_short_help = true
+    )]
     min_success_percent: Option<u8>,
 }
 

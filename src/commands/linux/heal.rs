@@ -57,7 +57,7 @@ pub fn run(arguments: &Arguments) -> Outcome {
             // Logs can only be fetched by someone who knows which secrets to mask in them.
             let may_fetch = is_trusted
                 && TestOptions::read(&directory.config())
-                    .is_ok_and(|it| configure(&it, Seed(0)).is_ok());
+                    .is_ok_and(|options| configure(&options, Seed(0)).is_ok());
             let files = may_fetch.then(|| local_files(&directory));
             let with_data =
                 !directory.read_verdict().is_ok_and(|verdict| verdict.validity == Validity::Valid);

@@ -101,7 +101,8 @@ fn with_options(mut command: Command, common: &str, hidden: &str) -> Command {
             command = command.mut_arg(id, |arg| arg.help_heading(heading).display_order(order));
         }
     }
-    let defaults: toml::Table = TestConfig::defaults().to_toml().parse().unwrap_or_default();
+    let defaults: toml::Table =
+        TestConfig::defaults().to_toml().parse().expect("the defaults are valid TOML");
     command.mut_args(|arg| {
         let Some(name) = arg.get_long().map(str::to_owned) else { return arg };
         let is_in = |names: &str| names.split(' ').any(|listed| listed == name);

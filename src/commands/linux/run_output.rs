@@ -185,8 +185,8 @@ pub fn report(
         print_json(&RunSummary::of(&run, directory))?;
     }
     if run.verdict.validity == Validity::Invalid {
-        let is_of_test = |it: &Violation| {
-            matches!(it.id.anomaly, Some(Anomaly::FailedTest | Anomaly::FailedCommand))
+        let is_of_test = |violation: &Violation| {
+            matches!(violation.id.anomaly, Some(Anomaly::FailedTest | Anomaly::FailedCommand))
         };
         if !config.has_finally() && Violation::all(&run.verdict).iter().any(is_of_test) {
             println!(

@@ -56,7 +56,12 @@ pub struct SeriesArguments {
     /// Run one seed N times, and count the invalid runs
     ///
     /// Real nodes behave differently each time
-    #[arg(long, value_name = "N", conflicts_with_all = ["test_count", "shard"], value_parser = at_least_one)]
+    #[arg(
+        long,
+        value_name = "N",
+        conflicts_with_all = ["test_count", "shard"],
+        value_parser = at_least_one
+    )]
     repeat: Option<u64>,
     /// Do not stop at the first invalid run
     #[arg(long)]
@@ -100,10 +105,9 @@ impl SeriesArguments {
     /// more are asked for.
     pub fn for_sweep(&self) -> SeriesArguments {
         let mut arguments = self.clone();
-        if self.limits.budget.is_none()
-            && self.repeat.is_none()
-            && (self.limits.shard.is_some() || self.keep_going)
-        {
+        let has_other_limit = self.limits.budget.is_some() || self.repeat.is_some();
+        let implies_series = self.limits.shard.is_some() || self.keep_going;
+        if implies_series && !has_other_limit {
             arguments.limits.test_count.get_or_insert(self.limits.shard.unwrap_or_default().count);
         }
         arguments

@@ -51,7 +51,12 @@ pub struct Arguments {
         value_parser = at_least_one)]
     runs: u64,
     /// Time to spend. Runs that are in progress at its end are stopped
-    #[arg(long, value_name = "DURATION", default_value = "20m", value_parser = humantime::parse_duration)]
+    #[arg(
+        long,
+        value_name = "DURATION",
+        default_value = "20m",
+        value_parser = humantime::parse_duration
+    )]
     budget: Duration,
     /// First try up to N times to reproduce the violation. At the end, run the result N times to
     /// measure how often it recurs
@@ -204,6 +209,14 @@ fn report_result(
     }
     eprintln!("repeat  {} {}", shrunk.config.testbed.command(), file.display());
     if arguments.json {
+        let needed: Vec<_> = cause
+            .iter()
+            .flat_map(|cause| &cause.faults)
+            .filter(|fault| fault.is_needed() == Some(true))
+            .map(|fault| &fault.what)
+            .collect();
+        let moment_ns =
+            cause.and_then(Cause::moment).map(|points| points.map(|(time_ns, _)| time_ns));
         print_json(&json!({
             "schema": 1,
             "file": file.display().to_string(),
@@ -216,8 +229,8 @@ fn report_result(
             "reproduced": rate.failed,
             "reproductions": rate.runs,
             "cause": cause,
-            "needed": cause.iter().flat_map(|cause| &cause.faults).filter(|fault| fault.is_needed() == Some(true)).map(|fault| &fault.what).collect::<Vec<_>>(),
-            "moment_ns": cause.and_then(Cause::moment).map(|points| points.map(|(time_ns, _)| time_ns)),
+            "needed": needed,
+            "moment_ns": moment_ns,
             "wall_s": wall_s,
         }))?;
     }

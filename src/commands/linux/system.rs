@@ -91,7 +91,12 @@ struct CheckArguments {
     #[arg(long, value_name = "NAME=VALUE")]
     option: Vec<String>,
     /// How long the nodes may take to start, and to recover
-    #[arg(long, value_name = "DURATION", value_parser = humantime::parse_duration, default_value = "30s")]
+    #[arg(
+        long,
+        value_name = "DURATION",
+        value_parser = humantime::parse_duration,
+        default_value = "30s"
+    )]
     recovery_timeout: Duration,
 }
 
@@ -100,9 +105,10 @@ fn list(json: bool) -> Outcome {
     for name in labrys_catalog::names() {
         let system = labrys_catalog::find(name).map_err(Failure::usage)?;
         // The installation command, if the system is not installed.
-        let missing = find_programs(&system)
-            .err()
-            .map(|_| system.description.install.clone().unwrap_or_default());
+        let missing = match find_programs(&system) {
+            Ok(_) => None,
+            Err(_) => Some(system.description.install.clone().unwrap_or_default()),
+        };
         let summary = &system.description.summary;
         if !json {
             println!("{name:16}{summary}");

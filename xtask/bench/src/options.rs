@@ -158,7 +158,12 @@ pub fn run(options: &CheckOptions, to_stderr: bool) -> anyhow::Result<Option<Rep
         own::all(options, &own_rows, &mut session.table)?
     };
     Ok(Some(Report {
-        results: json!({ "setting": setting, "series": series, "targets": targets, "own_models": own }),
+        results: json!({
+            "setting": setting,
+            "series": series,
+            "targets": targets,
+            "own_models": own,
+        }),
         table: session.table.text,
         is_wrong: session.is_wrong || own.iter().any(own::Measurement::is_wrong),
     }))

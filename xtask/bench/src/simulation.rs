@@ -36,7 +36,12 @@ Exit codes: 0, even if a row is slow; 1 if a run was not valid; 255 if a process
 #[derive(Clone, Debug, clap::Args)]
 pub struct SimulationOptions {
     /// Number of runs per row, starting at seed 1
-    #[arg(long, value_name = "N", default_value_t = 20, value_parser = clap::value_parser!(u64).range(1..))]
+    #[arg(
+        long,
+        value_name = "N",
+        default_value_t = 20,
+        value_parser = clap::value_parser!(u64).range(1..)
+    )]
     pub seeds: u64,
 }
 
@@ -66,8 +71,8 @@ const LENGTH: Duration = Duration::from_secs(60);
 /// Simulated length of the run that measures memory.
 const MEMORY_LENGTH: Duration = Duration::from_secs(600);
 const ROW_TIME_LIMIT: Duration = Duration::from_secs(1_800);
-const HEADING: &str = "nodes | clients | faults | simulated seconds per second | events per second | \
-    events per simulated second | memory per simulated hour | runs";
+const HEADING: &str = "nodes | clients | faults | simulated seconds per second | \
+    events per second | events per simulated second | memory per simulated hour | runs";
 
 /// Measures all rows. No defect is enabled, so every run should be valid.
 pub fn run(&SimulationOptions { seeds }: &SimulationOptions) -> anyhow::Result<Report> {

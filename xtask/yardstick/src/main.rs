@@ -92,8 +92,9 @@ fn run(args: &[String]) -> Result<()> {
         }
     }
     for (part, set_aside) in [("Used for tuning", false), ("Set aside", true)] {
-        let count =
-            |names: &[&String]| names.iter().filter(|&&it| bugs[it].set_aside == set_aside).count();
+        let count = |names: &[&String]| {
+            names.iter().filter(|&&name| bugs[name].set_aside == set_aside).count()
+        };
         println!(
             "\n{part}: {} of {} found within {budget_s} CPU seconds.",
             count(&found),
@@ -208,8 +209,8 @@ fn contains(path: &Path, pattern: &Regex) -> Result<bool> {
     }
     for entry in fs::read_dir(path)? {
         let path = entry?.path();
-        if (path.is_dir() || path.extension() == Some("log".as_ref())) && contains(&path, pattern)?
-        {
+        let is_searched = path.is_dir() || path.extension() == Some("log".as_ref());
+        if is_searched && contains(&path, pattern)? {
             return Ok(true);
         }
     }

@@ -70,12 +70,13 @@ impl Replay<'_> {
         if labrys_catalog::can_sweep(&self.config.to_options(), &self.request.configure()?.1) {
             let swept = self.sweep();
             let points = swept.sweep.clone().unwrap_or_default();
+            let hit_few_points = points.tried == 0 || points.missed > points.tried;
             // Do not insist on a sweep that cannot hit this system's messages. That may be why the
             // user chose other faults.
             let is_impossible = self.config.sweep == Sweep::OFF
                 && swept.is(Validity::Unknown)
                 && points.left == 0
-                && (points.tried == 0 || points.missed > points.tried);
+                && hit_few_points;
             if !swept.is(Validity::Valid) && !is_impossible {
                 self.note(if swept.is(Validity::Invalid) {
                     "not fixed: the sweep found a violation"

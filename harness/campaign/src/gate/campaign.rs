@@ -287,7 +287,7 @@ fn file_name(violation: &Violation) -> String {
     /// Leaves room for a suffix within the 255 bytes of a file name.
     const MAX_CHARS: usize = 180;
     let whole = violation.id.to_string();
-    let plain = |it: char| if it.is_ascii_alphanumeric() || "._".contains(it) { it } else { '-' };
+    let plain = |c: char| if c.is_ascii_alphanumeric() || "._".contains(c) { c } else { '-' };
     let name: String = whole.chars().take(MAX_CHARS).map(plain).collect();
     if name == whole.replacen('/', "-", 2) {
         format!("{name}.toml")

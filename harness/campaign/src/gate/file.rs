@@ -133,7 +133,8 @@ impl Campaign {
         // signatures use the same name.
         let own = TestOptions { name: Some(name.to_owned()), ..TestOptions::default() };
         let options = own.or(options);
-        configure(&options, Seed(0)).map(|_| options)
+        configure(&options, Seed(0))?;
+        Ok(options)
     }
 }
 

@@ -285,12 +285,12 @@ impl<'a> Summary<'a> {
         let of_campaign = |(name, counts): (&&str, &Counts)| {
             let mut cases = vec![counts.case(self.first_error.as_deref(), self.interrupted)];
             if let Some(swept) = self.sweeps.get(name) {
-                let validity =
-                    if swept.left == 0 && (swept.tried > 0 || counts.valid == counts.runs) {
-                        Validity::Valid
-                    } else {
-                        Validity::Unknown
-                    };
+                let has_evidence = swept.tried > 0 || counts.valid == counts.runs;
+                let validity = if swept.left == 0 && has_evidence {
+                    Validity::Valid
+                } else {
+                    Validity::Unknown
+                };
                 cases.push(Case::new("the sweep", "", Some(validity), &swept.to_string(), ""));
             }
             let own = self.violations.iter().filter(|(_, kind)| kind.campaign == *name);
@@ -481,7 +481,7 @@ impl ViolationKind<'_> {
     /// Returns a line for each of these that is known: the reproduction rate, the path of the
     /// report, and the command that repeats the violation.
     fn next_steps(&self) -> String {
-        let repeated = self.reproduction.filter(|it| it.repetitions > 0).map(
+        let repeated = self.reproduction.filter(|reproduction| reproduction.repetitions > 0).map(
             |Reproduction { repetitions, failed, .. }| {
                 format!("  reproduced in {failed} of {repetitions} repetitions with this seed\n")
             },

@@ -76,7 +76,7 @@ impl LedgerFile {
         }
         let named = || path.display().to_string();
         ensure!(
-            !fs::symlink_metadata(&path).is_ok_and(|it| !it.is_file()),
+            !fs::symlink_metadata(&path).is_ok_and(|metadata| !metadata.is_file()),
             "{} is not a regular file. Remove it",
             named()
         );
@@ -95,7 +95,8 @@ impl LedgerFile {
             Err(TryLockError::WouldBlock) => None,
             // Some file systems have no locks.
             Ok(()) | Err(TryLockError::Error(_)) => {
-                Some(file.read_to_end(&mut content).map(|_| file).with_context(named)?)
+                file.read_to_end(&mut content).with_context(named)?;
+                Some(file)
             }
         };
         content

@@ -174,10 +174,8 @@ impl Ledger {
             match attempt.check(&self.campaigns[&attempt.campaign]) {
                 // A valid run is repeated, because it may have been only one step in showing that a
                 // violation is fixed.
-                Ok(result)
-                    if result.is(Validity::Invalid)
-                        || result.is(Validity::Unknown) && attempt.was_undisturbed() =>
-                {
+                Ok(result) if result.is(Validity::Invalid) => self.add(&attempt.campaign, &result),
+                Ok(result) if result.is(Validity::Unknown) && attempt.was_undisturbed() => {
                     self.add(&attempt.campaign, &result)
                 }
                 // `conclude` checks it again.
@@ -254,7 +252,8 @@ impl Ledger {
         let mut state = lock(&self.state);
         state.count(campaign, result.clone());
         let is_decided = result.is(Validity::Valid) || result.is(Validity::Invalid);
-        if (!is_decided || result.sweep.is_some()) && interrupt::received().is_some() {
+        let may_be_incomplete = !is_decided || result.sweep.is_some();
+        if may_be_incomplete && interrupt::received().is_some() {
             return;
         }
         let campaign = campaign.to_owned();
@@ -318,7 +317,9 @@ impl Ledger {
             if has_begun {
                 state.cut_short.extend(attempt.clone());
             }
-            state.unsettled.extend(attempt.map(|it| Attempt { never_began: !has_begun, ..it }));
+            state
+                .unsettled
+                .extend(attempt.map(|attempt| Attempt { never_began: !has_begun, ..attempt }));
         }
     }
 
@@ -329,7 +330,7 @@ impl Ledger {
             .get(campaign)
             .into_iter()
             .flatten()
-            .filter(|it| it.seed == seed && it.is(Validity::Invalid))
+            .filter(|result| result.seed == seed && result.is(Validity::Invalid))
             .cloned()
             .collect()
     }
@@ -383,8 +384,8 @@ impl Ledger {
             // The run's process may have been killed before its check.
             let checked = attempt
                 .iter()
-                .filter(|it| it.has_history())
-                .flat_map(|it| it.check(&self.campaigns[campaign]));
+                .filter(|attempt| attempt.has_history())
+                .flat_map(|attempt| attempt.check(&self.campaigns[campaign]));
             result =
                 checked.into_iter().find(|checked| checked.is(Validity::Invalid)).unwrap_or(result);
         }
@@ -403,16 +404,16 @@ impl Ledger {
         let has_verdict = state
             .results
             .get(campaign)
-            .is_some_and(|all| all.iter().any(|it| it.validity.is_some()));
-        let has_worked =
-            has_begun || has_verdict || state.cut_short.iter().any(|it| it.campaign == campaign);
+            .is_some_and(|all| all.iter().any(|result| result.validity.is_some()));
+        let has_worked = has_begun
+            || has_verdict
+            || state.cut_short.iter().any(|attempt| attempt.campaign == campaign);
         // The other campaigns of a gate must get their turn.
         let share = self.budget.unwrap_or_default() / self.campaigns.len() as u32;
         let is_worthwhile = match self.budget_left() {
             Some(left) => {
-                !left.is_zero()
-                    && waited < share
-                    && (has_worked || obstacle == Obstacle::Unreachable)
+                let may_pass = has_worked || obstacle == Obstacle::Unreachable;
+                !left.is_zero() && waited < share && may_pass
             }
             None => has_worked && waited < WAIT_WITHOUT_BUDGET,
         };
@@ -427,9 +428,14 @@ impl Ledger {
         for attempt in unsettled {
             let on_violation = |result: &RunResult| {
                 let earlier = self.violations(&attempt.campaign, attempt.seed);
-                let known: Vec<_> =
-                    earlier.iter().flat_map(|run| &run.violates).map(|it| &it.id).collect();
-                if attempt.is_own && result.violates.iter().any(|it| !known.contains(&&it.id)) {
+                let known: Vec<_> = earlier
+                    .iter()
+                    .flat_map(|run| &run.violates)
+                    .map(|violation| &violation.id)
+                    .collect();
+                if attempt.is_own
+                    && result.violates.iter().any(|violation| !known.contains(&&violation.id))
+                {
                     self.add_salvaged(&attempt, result);
                 }
             };
@@ -451,7 +457,7 @@ impl Ledger {
     /// Records the result of a run that was cut short, but whose files show that something went
     /// wrong.
     fn add_salvaged(&self, attempt: &Attempt, result: &RunResult) {
-        lock(&self.state).cut_short.retain(|it| it.directory != attempt.directory);
+        lock(&self.state).cut_short.retain(|other| other.directory != attempt.directory);
         self.add(&attempt.campaign, result);
         (self.log)(&format!("{}: a run that was cut short is {result}", attempt.campaign));
     }
@@ -460,7 +466,7 @@ impl Ledger {
     /// delete its files.
     fn retain(&self, attempt: &Attempt) {
         let is_cut_short =
-            lock(&self.state).cut_short.iter().any(|it| it.directory == attempt.directory);
+            lock(&self.state).cut_short.iter().any(|other| other.directory == attempt.directory);
         let violation = is_cut_short
             .then(|| attempt.violation_in_files(&self.campaigns[&attempt.campaign]))
             .flatten();
@@ -473,7 +479,7 @@ impl Ledger {
     pub fn conclude(&self) -> String {
         self.settle().into_iter().for_each(|error| self.warn(Err(error)));
         let cut_short = lock(&self.state).cut_short.clone();
-        for attempt in cut_short.iter().filter(|it| it.has_history()) {
+        for attempt in cut_short.iter().filter(|attempt| attempt.has_history()) {
             let options = &self.campaigns[&attempt.campaign];
             match attempt.check(options) {
                 Ok(result) if result.is(Validity::Invalid) => self.add_salvaged(attempt, &result),
@@ -523,7 +529,12 @@ impl State {
     fn is_unfinished(&self) -> bool {
         let mut results = self.results.values().flatten().chain(self.prevented.values());
         let has_run = !self.cut_short.is_empty()
-            || results.clone().any(|it| it.validity.is_some() || it.run_directory.is_some());
-        has_run && (interrupt::received().is_some() || results.any(|it| it.obstacle.is_some()))
+            || results
+                .clone()
+                .any(|result| result.validity.is_some() || result.run_directory.is_some());
+        if !has_run {
+            return false;
+        }
+        interrupt::received().is_some() || results.any(|result| result.obstacle.is_some())
     }
 }

@@ -71,7 +71,7 @@ impl Retention {
             kinds.extend(
                 Violation::all(&directory.read_verdict()?)
                     .iter()
-                    .map(|it| Kind::InGate(it.id.to_string())),
+                    .map(|violation| Kind::InGate(violation.id.to_string())),
             );
         } else if is_cut_short {
             // A run that was cut short must not displace a finished one as the example of a
@@ -168,7 +168,7 @@ fn disk_bytes(directory: &Path) -> u64 {
         .into_iter()
         .flatten()
         .flat_map(|entry| entry.metadata())
-        .map(|it| it.blocks() * 512)
+        .map(|metadata| metadata.blocks() * 512)
         .sum()
 }
 

@@ -43,7 +43,7 @@ pub(super) struct Attempt {
 impl Attempt {
     pub fn has_history(&self) -> bool {
         RunDirectory::open(&self.directory)
-            .is_ok_and(|run| run.history().metadata().is_ok_and(|it| it.len() > 0))
+            .is_ok_and(|run| run.history().metadata().is_ok_and(|file| file.len() > 0))
     }
 
     /// Returns whether checking the history gives the seed's result. It does not for a sweep, whose
@@ -61,9 +61,9 @@ impl Attempt {
         };
         let seen: Vec<_> = observations(&history).map(|(_, seen)| seen).collect();
         seen.contains(&Observation::RunEnded)
-            && !seen.iter().any(|it| {
+            && !seen.iter().any(|observation| {
                 matches!(
-                    it,
+                    observation,
                     Observation::HostLost { is_final: true, .. } | Observation::StoppedEarly { .. }
                 )
             })
@@ -76,7 +76,10 @@ impl Attempt {
         let run = RunDirectory::open(&self.directory).ok()?;
         let history = run.read_history().ok()?;
         let was_lost = |name: &String| {
-            observations(&history).any(|(_, seen)| matches!(seen, Observation::HostLost { node, is_final: true, .. } if node == *name))
+            observations(&history).any(|(_, seen)| match seen {
+                Observation::HostLost { node, is_final: true, .. } => node == *name,
+                _ => false,
+            })
         };
         let (config, system) = configure(options, Seed(self.seed)).ok()?;
         let of_nodes = config.node_names().iter().find_map(|node| {
@@ -86,9 +89,10 @@ impl Attempt {
                     "the process of {node} exited, although no fault had killed it"
                 ));
             }
-            let recorded = observations(&history).filter(
-                |(_, seen)| matches!(seen, Observation::Exit { node: it, .. } if it == node),
-            );
+            let recorded = observations(&history).filter(|(_, seen)| match seen {
+                Observation::Exit { node: exited, .. } => exited == node,
+                _ => false,
+            });
             let crashes = logs_of_crashes(&files, recorded.count());
             // A node need not have written each file.
             let what = first_reported_violation(&system, node, crashes, |name| {
@@ -103,7 +107,7 @@ impl Attempt {
         })?;
         Some(RunResult {
             reason,
-            ..self.check(options).ok().filter(|it| it.is(Validity::Unknown))?
+            ..self.check(options).ok().filter(|result| result.is(Validity::Unknown))?
         })
     }
 
@@ -141,7 +145,7 @@ impl Attempt {
             if is_unfetched || needs_report {
                 let (config, _) = configure(options, Seed(self.seed))?;
                 let result = needs_report.then(|| self.check(options)).transpose();
-                let violation = result.iter().flatten().find(|it| it.is(Validity::Invalid));
+                let violation = result.iter().flatten().find(|result| result.is(Validity::Invalid));
                 violation.into_iter().for_each(on_violation);
                 let with_data = violation.is_some() || result.is_err();
                 let fetched = if is_unfetched { fetch(&config, &run, with_data) } else { Ok(()) };

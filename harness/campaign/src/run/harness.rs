@@ -39,7 +39,9 @@ pub(super) fn perform_with_output_hidden(
     // A command may put its own results beside ours, as with `--junitxml=labrys-runs/pytest.xml`.
     let paths = config.command.iter().flat_map(|word| word.split([' ', '=', '>']));
     hidden.retain(|output| {
-        !paths.clone().any(|path| here.join(path).parent().is_some_and(|it| it.starts_with(output)))
+        !paths
+            .clone()
+            .any(|path| here.join(path).parent().is_some_and(|parent| parent.starts_with(output)))
     });
 
     let out = directory.path().ancestors().nth(2).context("a run lies in OUT/NAME")?;

@@ -91,7 +91,7 @@ fn perform(
             if let Ran::Checked(outcome) = ran {
                 harness::tell_notes_and_warnings(&outcome);
                 violation = Some(RunResult::of_verdict(config, &outcome.verdict))
-                    .filter(|it| it.is(Validity::Invalid));
+                    .filter(|result| result.is(Validity::Invalid));
             }
         })
     };

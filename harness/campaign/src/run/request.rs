@@ -165,7 +165,9 @@ impl RunRequest {
     /// Returns the request for another run with the same paths and variables, which no other
     /// violation stops.
     pub(crate) fn related(&self, config: &TestConfig, purpose: Purpose) -> RunRequest {
-        let until = Until::as_before(self.recording.as_ref().and_then(|it| it.stopped_by.clone()));
+        let until = Until::as_before(
+            self.recording.as_ref().and_then(|recording| recording.stopped_by.clone()),
+        );
         RunRequest {
             purpose,
             until,
@@ -185,14 +187,14 @@ impl RunRequest {
     pub(super) fn all_results(&self) -> BTreeSet<PathBuf> {
         self.results
             .iter()
-            .chain(self.recording.iter().flat_map(|it| &it.results))
+            .chain(self.recording.iter().flat_map(|recording| &recording.results))
             .cloned()
             .collect()
     }
 
     pub(super) fn is_known(&self, violation: &ViolationId) -> bool {
         self.known.contains(&violation.to_string())
-            || violation.consistency_checker().is_some_and(|it| self.known.contains(it))
+            || violation.consistency_checker().is_some_and(|checker| self.known.contains(checker))
     }
 
     pub(crate) fn is_new(&self, violation: &ViolationSummary) -> bool {

@@ -208,7 +208,7 @@ mod tests {
         };
         let runs = Cell::new(0);
         let perform =
-            |it: &Continuation| (runs.replace(runs.get() + 1) < budget).then(|| fails(it));
+            |run: &Continuation| (runs.replace(runs.get() + 1) < budget).then(|| fails(run));
         let perform: Perform<'_> = &|batch| batch.iter().map(perform).collect();
         screen(&mut cause.faults, &[1, 2, 3], perform, &|_| ());
         confirm(&mut cause.faults, &[1, 2, 3], perform, &|_| ());
@@ -223,8 +223,8 @@ mod tests {
     #[test]
     fn the_moment_is_enclosed_wherever_it_is() {
         for moment_ns in (0..300).map(|tenth| tenth * SECOND_NS / 10 + 1).chain([30 * SECOND_NS]) {
-            let (cause, runs) = investigated(u64::MAX, |it| {
-                if it.kept.is_empty() { it.at_ns >= moment_ns } else { it.kept.contains(&2) }
+            let (cause, runs) = investigated(u64::MAX, |run| {
+                if run.kept.is_empty() { run.at_ns >= moment_ns } else { run.kept.contains(&2) }
             });
             let [(from_ns, before), (to_ns, after)] = cause.moment().expect("a step");
             assert!(
@@ -243,15 +243,15 @@ mod tests {
     #[test]
     fn chance_violations_before_the_moment_seldom_mislead() {
         let is_found = |trial: &u64| {
-            let is_chance = |it: &Continuation| {
+            let is_chance = |run: &Continuation| {
                 Seed(*trial)
-                    .fork_index(it.at_ns)
-                    .fork_index(it.number.unwrap_or(u64::MAX))
+                    .fork_index(run.at_ns)
+                    .fork_index(run.number.unwrap_or(u64::MAX))
                     .0
                     .is_multiple_of(5)
             };
             let (cause, _) =
-                investigated(u64::MAX, |it| it.at_ns >= 17 * SECOND_NS || is_chance(it));
+                investigated(u64::MAX, |run| run.at_ns >= 17 * SECOND_NS || is_chance(run));
             cause.moment().is_some_and(|[(from_ns, _), (to_ns, _)]| {
                 (from_ns..=to_ns).contains(&(17 * SECOND_NS))
             })
@@ -262,8 +262,8 @@ mod tests {
 
     #[test]
     fn of_two_faults_that_each_suffice_the_first_is_needed() {
-        let (cause, _) = investigated(u64::MAX, |it| {
-            it.at_ns > 2 * SECOND_NS || it.kept.contains(&2) || it.kept.contains(&3)
+        let (cause, _) = investigated(u64::MAX, |run| {
+            run.at_ns > 2 * SECOND_NS || run.kept.contains(&2) || run.kept.contains(&3)
         });
         assert_eq!(needed(&cause), [Some(false), Some(true), Some(false)]);
     }
@@ -272,12 +272,13 @@ mod tests {
     fn the_moment_is_a_step_of_the_curve_and_never_noise_on_a_level_rate() {
         for percent in [30, 50, 70, 90] {
             let is_found = |trial: &u64| {
-                let roll = |it: &Continuation| {
-                    Seed(*trial).fork_index(it.at_ns).fork_index(it.number.unwrap_or(u64::MAX)).0
+                let roll = |run: &Continuation| {
+                    Seed(*trial).fork_index(run.at_ns).fork_index(run.number.unwrap_or(u64::MAX)).0
                         % 100
                 };
-                let (cause, _) = investigated(u64::MAX, |it| {
-                    it.at_ns >= 17 * SECOND_NS || (it.at_ns >= 5 * SECOND_NS && roll(it) < percent)
+                let (cause, _) = investigated(u64::MAX, |run| {
+                    run.at_ns >= 17 * SECOND_NS
+                        || (run.at_ns >= 5 * SECOND_NS && roll(run) < percent)
                 });
                 let encloses = |[(from_ns, _), (to_ns, _)]: [(u64, Rate); 2]| {
                     [5, 17].iter().any(|step_s| (from_ns..=to_ns).contains(&(step_s * SECOND_NS)))
@@ -291,15 +292,15 @@ mod tests {
 
     #[test]
     fn a_violation_that_hangs_on_timing_shows_no_fault_to_be_needed() {
-        let (cause, _) = investigated(u64::MAX, |it| it.at_ns > 4 * SECOND_NS);
+        let (cause, _) = investigated(u64::MAX, |run| run.at_ns > 4 * SECOND_NS);
         assert!(cause.moment().is_some());
         assert_eq!(needed(&cause), [None; 3]);
     }
 
     #[test]
     fn a_violation_that_seldom_comes_back_gets_more_runs() {
-        let (cause, _) = investigated(u64::MAX, |it| {
-            it.kept.len() == 3 && it.number.unwrap_or(u64::MAX) % 4 == 0
+        let (cause, _) = investigated(u64::MAX, |run| {
+            run.kept.len() == 3 && run.number.unwrap_or(u64::MAX) % 4 == 0
         });
         assert_eq!(
             (cause.faults[0].with, cause.faults[0].without.runs),
@@ -311,14 +312,14 @@ mod tests {
     #[test]
     fn a_fault_that_makes_no_difference_is_seldom_called_needed() {
         let is_blamed = |trial: &u64| {
-            let roll = |it: &Continuation| {
+            let roll = |run: &Continuation| {
                 Seed(*trial)
-                    .fork_index(it.kept.len() as u64)
-                    .fork_index(it.number.unwrap_or(u64::MAX))
+                    .fork_index(run.kept.len() as u64)
+                    .fork_index(run.number.unwrap_or(u64::MAX))
                     .0
             };
             let (cause, _) =
-                investigated(u64::MAX, |it| !it.kept.is_empty() && roll(it).is_multiple_of(4));
+                investigated(u64::MAX, |run| !run.kept.is_empty() && roll(run).is_multiple_of(4));
             needed(&cause)[2] == Some(true)
         };
         let blamed = (0..1_000).filter(is_blamed).count();
@@ -337,7 +338,7 @@ mod tests {
 
     #[test]
     fn one_run_for_each_fault_finds_the_suspect() {
-        let (cause, _) = investigated(3, |it| it.kept.contains(&2));
+        let (cause, _) = investigated(3, |run| run.kept.contains(&2));
         let results: Vec<_> = cause.faults.iter().map(|fault| fault.fails_without).collect();
         assert_eq!(results, [Some(true), Some(false), Some(true)]);
     }

@@ -74,13 +74,21 @@ fn is_relative_to_leader(planned: &Scheduled) -> bool {
             Target::Leader | Target::Followers | Target::NotLeader | Target::Primaries => true,
             Target::Of(quantity, of) => *quantity == Quantity::Leader || mentions_leader(of),
             Target::Combined(first, _, second) => mentions_leader(first) || mentions_leader(second),
-            _ => false,
+            Target::One
+            | Target::Minority
+            | Target::Majority
+            | Target::All
+            | Target::Named(_)
+            | Target::Numbers(_) => false,
         }
     }
     // The faults of a sequence identify nodes relative to the leader.
     planned.sequence_at_ms.is_some()
         || planned.fault.target().is_some_and(mentions_leader)
-        || matches!(&planned.fault, Fault::Partition(cut) if cut.shape == PartitionShape::LeaderMinority)
+        || matches!(
+            &planned.fault,
+            Fault::Partition(cut) if cut.shape == PartitionShape::LeaderMinority
+        )
 }
 
 #[cfg(test)]

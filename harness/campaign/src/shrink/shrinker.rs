@@ -398,7 +398,9 @@ impl<'a> Shrinker<'a> {
         let all = schedule(&run)?;
         let pins: Vec<_> = all
             .iter()
-            .filter_map(|it| Some(labrys_harness::faults::pin(it.id, &it.resolved.point()?)))
+            .filter_map(|fault| {
+                Some(labrys_harness::faults::pin(fault.id, &fault.resolved.point()?))
+            })
             .collect();
         let tell = |fault: &Suspect| log(&fault.to_string());
         let perform = |batch: &[Continuation]| self.continued(&config, &violation.id, &pins, batch);
@@ -413,7 +415,7 @@ impl<'a> Shrinker<'a> {
                 .faults
                 .iter()
                 .zip(&ids)
-                .any(|(it, its_id)| *its_id == id && it.fails_without != Some(true))
+                .any(|(suspect, its_id)| *its_id == id && suspect.fails_without != Some(true))
         };
         let fewer = all.iter().filter(|fault| is_suspect(fault.id)).cloned().collect();
         cause.assumption = self.simplify(start, [explicit(&config, fewer), explicit(&config, all)]);
@@ -474,7 +476,7 @@ impl<'a> Shrinker<'a> {
             }
             let (_, violations) =
                 outcome.inspect_err(|error| self.runner.warn(&format!("{error:#}"))).ok()?;
-            Some(violations.iter().any(|it| it.violation.id.is_alike(violation)))
+            Some(violations.iter().any(|failed| failed.violation.id.is_alike(violation)))
         })
     }
 
@@ -558,9 +560,9 @@ impl<'a> Shrinker<'a> {
     fn execute(&self, config: &TestConfig) -> anyhow::Result<Vec<Failed>> {
         let experiment = config.capabilities().replays.then(Experiment::default);
         let result = self.outcome(config, experiment.as_ref());
-        let verdict = result
-            .as_ref()
-            .map_or("cannot run".to_owned(), |it| format!("{:?}", it.0).to_lowercase());
+        let verdict = result.as_ref().map_or("cannot run".to_owned(), |(validity, _)| {
+            format!("{validity:?}").to_lowercase()
+        });
         let faults = config.faults.0.len();
         let length_s = config.time_limit.as_secs_f64();
         // Do not log simulated runs: there are so many that they would push the results off the
@@ -641,7 +643,7 @@ fn suspects(id: &ViolationId, run: &RunDirectory) -> anyhow::Result<(Cause, Vec<
     let history = run.read_history()?;
     let verdict = run.read_verdict()?;
     let schedule = schedule(run)?;
-    let violation = Violation::all(&verdict).into_iter().find(|it| it.id == *id);
+    let violation = Violation::all(&verdict).into_iter().find(|violation| violation.id == *id);
     let violation =
         violation.context("the run does not replay: the violation did not reproduce")?;
     let end_ns = history.events().last().map_or(0, |event| event.time_ns);

@@ -105,7 +105,7 @@ impl State {
         let of_run = |run: &RunResult| {
             run.violates
                 .iter()
-                .filter_map(|it| Some((it.id.clone(), run.run_directory.clone()?)))
+                .filter_map(|violation| Some((violation.id.clone(), run.run_directory.clone()?)))
                 .collect::<Vec<_>>()
         };
         self.reported.iter().flat_map(of_run).collect()
@@ -113,7 +113,7 @@ impl State {
 
     fn swept(&self) -> SweepProgress {
         let mut excused_errors = Vec::new();
-        for coverage in self.verdicts.iter().filter_map(|it| it.coverage.as_ref()) {
+        for coverage in self.verdicts.iter().filter_map(|verdict| verdict.coverage.as_ref()) {
             coverage
                 .excused_errors
                 .iter()
@@ -138,7 +138,9 @@ impl Sweeper<'_> {
         if passed.is_none() {
             state.undecided.clone_from(&first.undecided);
             state.reported.push(first.clone());
-            if !self.goes_on(&state) || first.violates.iter().any(|it| it.id.is_bare_exit_code()) {
+            if !self.goes_on(&state)
+                || first.violates.iter().any(|violation| violation.id.is_bare_exit_code())
+            {
                 let unswept = CheckVerdict::new(
                     SWEEP,
                     Validity::Unknown,
@@ -298,7 +300,8 @@ impl Sweeper<'_> {
             Message::Began(_, directory) => lock(&running).push(directory),
             Message::Progress(_) => {
                 let count = |run: &PathBuf| {
-                    Some(read_schedule(&RunDirectory::open(run).ok()?.schedule()).ok()?.len() as u64)
+                    let file = RunDirectory::open(run).ok()?.schedule();
+                    Some(read_schedule(&file).ok()?.len() as u64)
                 };
                 let done = state.tried + state.missed.len() as u64;
                 let now = done + lock(&running).iter().filter_map(count).sum::<u64>();
@@ -356,8 +359,9 @@ impl Sweeper<'_> {
             if !has_ended && state.violations().all(|known| known.id != *id) {
                 let times_ns = violations(&verdict)
                     .filter(|(other, _)| other == id)
-                    .filter_map(|(_, it)| completed_ns(it, &history));
-                let shows = |other: &RunResult| other.violates.iter().any(|it| it.id == *id);
+                    .filter_map(|(_, evidence)| completed_ns(evidence, &history));
+                let shows =
+                    |other: &RunResult| other.violates.iter().any(|violation| violation.id == *id);
                 self.report(
                     &before(times_ns.min().unwrap_or(u64::MAX)),
                     batch,
@@ -485,7 +489,7 @@ impl Sweeper<'_> {
     fn summed_up(&self, mut verdict: Verdict, state: &State) -> Verdict {
         let Coverage { faults, excused_errors, gaps, .. } =
             verdict.coverage.get_or_insert_default();
-        for coverage in state.verdicts.iter().filter_map(|it| it.coverage.clone()) {
+        for coverage in state.verdicts.iter().filter_map(|verdict| verdict.coverage.clone()) {
             coverage.excused_errors.into_iter().for_each(|error| error.add_to(excused_errors));
             for (family, more) in coverage.faults {
                 let sum = faults.entry(family).or_default();
@@ -517,7 +521,7 @@ impl Sweeper<'_> {
         gaps.extend(state.missed.iter().map(|point| Gap::NotChecked {
             what: format!("`{point}`: the message was not sent again, so the fault did not fire"),
         }));
-        for assumption in state.verdicts.iter().flat_map(|it| &it.assumptions) {
+        for assumption in state.verdicts.iter().flat_map(|verdict| &verdict.assumptions) {
             if !verdict.assumptions.contains(assumption) {
                 verdict.assumptions.push(assumption.clone());
             }

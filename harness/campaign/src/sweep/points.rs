@@ -124,7 +124,7 @@ impl Site<'_> {
 pub(super) fn points(first: &[Message], second: &[Message]) -> Vec<SweepPoint> {
     let sites = sites(first, second);
     let mut senders: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
-    for message in second.iter().filter(|it| it.is_request) {
+    for message in second.iter().filter(|message| message.is_request) {
         senders.entry(&message.kind).or_default().insert(&message.sender);
     }
     let mut points = Vec::new();
@@ -157,8 +157,11 @@ pub(super) fn points(first: &[Message], second: &[Message]) -> Vec<SweepPoint> {
 
 fn sites<'a>(first: &'a [Message], second: &'a [Message]) -> Vec<Site<'a>> {
     let names = stable_names(first, second);
-    let wordy_links: BTreeSet<_> =
-        second.iter().filter(|it| !is_framing(it)).map(|it| (&it.sender, &it.receiver)).collect();
+    let wordy_links: BTreeSet<_> = second
+        .iter()
+        .filter(|message| !is_framing(message))
+        .map(|message| (&message.sender, &message.receiver))
+        .collect();
     let intent_of = |message: &Message| {
         let is_framing =
             is_framing(message) && wordy_links.contains(&(&message.sender, &message.receiver));
@@ -175,11 +178,14 @@ fn sites<'a>(first: &'a [Message], second: &'a [Message]) -> Vec<Site<'a>> {
             counts.iter().filter(|(other, _)| matches(&name, other)).map(|(_, count)| count).sum();
         *counts.entry(message.name()).or_default() += 1;
         let previous = last_on.get(&message.connection).copied();
-        let is_second_part = previous.is_some_and(|it| {
-            it.is_request == message.is_request && message.time_ns - it.time_ns < SAME_REPLY_NS
+        let is_second_part = previous.is_some_and(|previous| {
+            previous.is_request == message.is_request
+                && message.time_ns - previous.time_ns < SAME_REPLY_NS
         });
         // A reply is classified by the verb of its request, not by the body.
-        if !is_second_part || previous.is_some_and(|it| intent_of(message) < intent_of(it)) {
+        if !is_second_part
+            || previous.is_some_and(|previous| intent_of(message) < intent_of(previous))
+        {
             last_on.insert(message.connection, message);
         }
         let intent = match previous {
@@ -202,7 +208,9 @@ fn sites<'a>(first: &'a [Message], second: &'a [Message]) -> Vec<Site<'a>> {
             let writes = writes_of.entry(&message.sender).or_default();
             path = std::mem::replace(writes, [name.clone(), writes[0].clone()]);
         }
-        let request = previous.filter(|it| it.is_request && !message.is_request).map(Message::name);
+        let request = previous
+            .filter(|previous| previous.is_request && !message.is_request)
+            .map(Message::name);
         let request = request.map(|name| names.get(&name).cloned().unwrap_or(name));
         sites.push(Site { message, name, skipped, part, intent, path, request });
     }

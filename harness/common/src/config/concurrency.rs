@@ -25,7 +25,12 @@ impl schemars::JsonSchema for Concurrency {
     }
 
     fn json_schema(_: &mut schemars::SchemaGenerator) -> schemars::Schema {
-        schemars::json_schema!({ "anyOf": [{ "type": "integer", "description": "In total." }, { "type": "string", "description": "For each node, e.g. `2n`." }] })
+        schemars::json_schema!({
+            "anyOf": [
+                { "type": "integer", "description": "In total." },
+                { "type": "string", "description": "For each node, e.g. `2n`." },
+            ]
+        })
     }
 }
 

@@ -59,13 +59,13 @@ impl TestConfig {
             Fault::PowerCut { loss, .. } => *loss != PowerLoss::Everything,
             _ => false,
         });
-        check(unsupported.is_none(), "disk", || {
-            format!(
-                "`{}` does not support fault {} of the list. Remove `disk`, or use `power-cut` \
-                 with `loss = \"everything\"`",
-                self.disk,
-                unsupported.unwrap_or_default() + 1
-            )
-        })
+        let Some(position) = unsupported else { return Ok(()) };
+        let problem = format!(
+            "`{}` does not support fault {} of the list. Remove `disk`, or use `power-cut` \
+             with `loss = \"everything\"`",
+            self.disk,
+            position + 1
+        );
+        Err(invalid("disk", problem))
     }
 }

@@ -123,7 +123,9 @@ impl InboundCut {
     pub fn describe_failure(self, node: &str) -> String {
         let symptom = match self {
             InboundCut::Leader => "the other nodes did not replace it",
-            _ => "the other nodes found no stable leader",
+            InboundCut::None | InboundCut::Follower | InboundCut::Removed => {
+                "the other nodes found no stable leader"
+            }
         };
         format!("{}, and {symptom}", self.describe(node))
     }

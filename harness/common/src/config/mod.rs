@@ -143,8 +143,12 @@ macro_rules! options {
                 let option = merge_options(self.option.clone(), other.option.clone());
                 let swarm = self.swarm.or(other.swarm);
                 let secret = merge_options(self.secret.clone(), other.secret.clone());
-                let rest = TestOptions { $($field: self.$field.or(other.$field),)+ ..TestOptions::default() };
-                TestOptions { option, secret, swarm, violation: self.violation.or(other.violation), ..rest }
+                let violation = self.violation.or(other.violation);
+                let rest = TestOptions {
+                    $($field: self.$field.or(other.$field),)+
+                    ..TestOptions::default()
+                };
+                TestOptions { option, secret, swarm, violation, ..rest }
             }
 
             /// Applies the defaults and validates the result. `fresh_seed` is used if no seed was
@@ -172,12 +176,15 @@ macro_rules! options {
                 if !consistency_was_given && config.workload == sessions::NAME {
                     config.consistency = Guarantee::default().to_string();
                 }
-                if let Some(level) = Level::named(&config.consistency) && config.workload != sessions::NAME {
+                if let Some(level) = Level::named(&config.consistency)
+                    && config.workload != sessions::NAME
+                {
                     // Clients know a level only by its canonical name.
                     config.consistency = level.to_string();
                 }
                 if !key_count_was_given {
-                    config.key_count = config.key_count.min(config.threads() / MIN_THREADS_FOR_TWO_WRITERS).max(1);
+                    let max_keys = config.threads() / MIN_THREADS_FOR_TWO_WRITERS;
+                    config.key_count = config.key_count.min(max_keys).max(1);
                 }
                 let interval = config.longest_interval();
                 config.fault_free = fault_free.unwrap_or(interval);
@@ -203,7 +210,8 @@ options! {
     /// When this option is randomized, a run lasts 30 times --failover-time, but at least 30s and
     /// at most 3m. A run without faults then lasts 30s
     [value_name = "DURATION", value_parser = humantime::parse_duration]
-    time_limit: Duration [serde "humantime_serde" / "humantime_serde::option"] = |_| DEFAULT_TIME_LIMIT;
+    time_limit: Duration [serde "humantime_serde" / "humantime_serde::option"]
+        = |_| DEFAULT_TIME_LIMIT;
     /// Number of clients: 10, or 2n for two per node
     [value_name = "N|Nn"] concurrency: Concurrency = |_| Concurrency::Threads(10);
     /// Mean operations per second in total; 0 means unlimited
@@ -254,12 +262,14 @@ options! {
     /// The gap is the time between two faults of the same kind. The minimum is 20ms. The special
     /// value 0s makes each of these times random, between 0.1 and 10 times --failover-time
     [value_name = "DURATION", value_parser = humantime::parse_duration]
-    nemesis_interval: Duration [serde "humantime_serde" / "humantime_serde::option"] = |_| Duration::from_secs(5);
+    nemesis_interval: Duration [serde "humantime_serde" / "humantime_serde::option"]
+        = |_| Duration::from_secs(5);
     /// Roughly how long the system takes to elect a leader
     ///
     /// Random fault durations and lease lengths scale with it
     [value_name = "DURATION", value_parser = humantime::parse_duration]
-    failover_time: Duration [serde "humantime_serde" / "humantime_serde::option"] = |_| Duration::from_secs(1);
+    failover_time: Duration [serde "humantime_serde" / "humantime_serde::option"]
+        = |_| Duration::from_secs(1);
     /// Length of each fault-free period, in which the cluster can recover; 0s disables these
     /// periods
     ///
@@ -295,11 +305,13 @@ options! {
     /// Mean time that the simulator adds to each message between two nodes while the clients run.
     /// It is randomized with `swarm`
     @skip
-    link_latency: Duration [serde "humantime_serde" / "humantime_serde::option"] = |_| Duration::ZERO;
+    link_latency: Duration [serde "humantime_serde" / "humantime_serde::option"]
+        = |_| Duration::ZERO;
     /// Mean time that the simulator adds to each sync while the clients run. It is randomized with
     /// `swarm`
     @skip
-    sync_latency: Duration [serde "humantime_serde" / "humantime_serde::option"] = |_| Duration::ZERO;
+    sync_latency: Duration [serde "humantime_serde" / "humantime_serde::option"]
+        = |_| Duration::ZERO;
     /// Fault families that are planned, but then left out. A randomized run lists those that its
     /// machine cannot inject
     @skip
@@ -343,12 +355,14 @@ options! {
     ///
     /// Final reads on real nodes wait at least 2s
     [value_name = "DURATION", value_parser = humantime::parse_duration]
-    operation_timeout: Duration [serde "humantime_serde" / "humantime_serde::option"] = |_| Duration::from_secs(1);
+    operation_timeout: Duration [serde "humantime_serde" / "humantime_serde::option"]
+        = |_| Duration::from_secs(1);
     /// How long the cluster may take to start, and to recover
     ///
     /// The recovery begins after the last fault. Client programs get the same time to start
     [value_name = "DURATION", value_parser = humantime::parse_duration]
-    recovery_timeout: Duration [serde "humantime_serde" / "humantime_serde::option"] = |_| Duration::from_secs(30);
+    recovery_timeout: Duration [serde "humantime_serde" / "humantime_serde::option"]
+        = |_| Duration::from_secs(30);
     /// Check liveness while one node can send but not receive
     ///
     /// The check comes at the end of the run, and the value selects the node. The other nodes must
@@ -364,7 +378,8 @@ options! {
     @skip checks: Checks = |_| Checks::All;
     /// Time for the checker, after which the verdict is unknown
     [value_name = "DURATION", value_parser = humantime::parse_duration]
-    check_time_limit: Duration [serde "humantime_serde" / "humantime_serde::option"] = |_| Duration::from_secs(120);
+    check_time_limit: Duration [serde "humantime_serde" / "humantime_serde::option"]
+        = |_| Duration::from_secs(120);
     /// Longest allowed time without a successful operation
     ///
     /// A longer outage makes the run invalid; 0s means unlimited
@@ -380,7 +395,8 @@ options! {
     ///
     /// The run is invalid if no operation succeeds within this time; 0s means unlimited
     [value_name = "DURATION", value_parser = humantime::parse_duration]
-    max_recovery: Duration [serde "humantime_serde" / "humantime_serde::option"] = |_| Duration::ZERO;
+    max_recovery: Duration [serde "humantime_serde" / "humantime_serde::option"]
+        = |_| Duration::ZERO;
     /// Smallest allowed share of successful operations
     ///
     /// A smaller share makes the run invalid. A failed cas, acquire or release is not counted

@@ -63,9 +63,11 @@ impl Extent {
             }
             _ => self.pattern == other.pattern,
         };
-        self.format == other.format
-            && (self.processes.is_disjoint(&other.processes)
-                || are_disjoint(self.indices, other.indices)
-                || look_like_one_recording)
+        if self.format != other.format {
+            return false;
+        }
+        self.processes.is_disjoint(&other.processes)
+            || are_disjoint(self.indices, other.indices)
+            || look_like_one_recording
     }
 }

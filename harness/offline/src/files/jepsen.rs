@@ -7,7 +7,7 @@
 //! | `history.txt` | likewise, by all versions | the history, without times and extra fields |
 //! | `results.edn` | after the analysis | Jepsen's verdict |
 //! | `independent/KEY/` | likewise | the history and the verdict of one key |
-//! | `test.fressian`, `test.jepsen` | | all of these in a binary format, which Labrys does not read |
+//! | `test.fressian`, `test.jepsen` | | all of these, in a binary format that Labrys cannot read |
 
 use std::path::Path;
 

@@ -337,7 +337,7 @@ impl Histories {
             Err(ReadError::Inconsistent { .. }) => true,
             Err(ReadError::Record { .. } | ReadError::UnknownFields { .. }) => {
                 crate::outline::Outline::of(input.text())
-                    .is_none_or(|it| it.words().any(is_function))
+                    .is_none_or(|outline| outline.words().any(is_function))
             }
             Err(
                 ReadError::Io { .. }
@@ -383,25 +383,44 @@ fn has_extension(path: &Path, extensions: &[&str]) -> bool {
 }
 
 fn is_not_history(path: &Path) -> bool {
+    const IGNORED_NAMES: [&str; 7] = [
+        ".git",
+        ".gitignore",
+        ".gitkeep",
+        ".DS_Store",
+        "__MACOSX",
+        ".io-points.jsonl",
+        ".reached.jsonl",
+    ];
     let name = plain_name(path);
-    let has_at_most = |bytes: usize| path.metadata().is_ok_and(|file| file.len() <= bytes as u64);
-    [".git", ".gitignore", ".gitkeep", ".DS_Store", "__MACOSX", ".io-points.jsonl", ".reached.jsonl"].contains(&name)
-        // The attributes of files in an archive from macOS.
-        || name.starts_with("._")
-        // In a copy of Jepsen's `store` directory, the link to the newest run often leads nowhere,
-        // or has become a file with the run's path.
-        || ["latest", "current"].contains(&name) && !path.is_dir() && is_path_or_nothing(path)
-        // `runs.json` lists the runs that have no run directory and so cannot be checked. Skip it
-        // if it is empty. Otherwise let it fail as an unreadable history, so that the user learns
-        // of those runs.
-        || name == "runs.json" && has_at_most("[]\n".len())
-        || !path.is_dir() && has_extension(path, &NOT_HISTORIES)
+    if IGNORED_NAMES.contains(&name) {
+        return true;
+    }
+    // The attributes of files in an archive from macOS.
+    if name.starts_with("._") {
+        return true;
+    }
+    // In a copy of Jepsen's `store` directory, the link to the newest run often leads nowhere, or
+    // has become a file with the run's path.
+    if ["latest", "current"].contains(&name) && !path.is_dir() && is_path_or_nothing(path) {
+        return true;
+    }
+    // `runs.json` lists the runs that have no run directory and so cannot be checked. Skip it if it
+    // is empty. Otherwise let it fail as an unreadable history, so that the user learns of those
+    // runs.
+    if name == "runs.json" && path.metadata().is_ok_and(|file| file.len() <= "[]\n".len() as u64) {
+        return true;
+    }
+    !path.is_dir() && has_extension(path, &NOT_HISTORIES)
 }
 
 fn is_path_or_nothing(link: &Path) -> bool {
     /// Linux's `PATH_MAX`.
     const MAX_PATH_BYTES: u64 = 4096;
+    if !link.exists() {
+        return true;
+    }
     let is_path = |text: String| text.lines().count() <= 1 && !text.starts_with(['{', '[', '(']);
     let is_small = link.metadata().is_ok_and(|file| file.is_file() && file.len() <= MAX_PATH_BYTES);
-    !link.exists() || is_small && std::fs::read_to_string(link).is_ok_and(is_path)
+    is_small && std::fs::read_to_string(link).is_ok_and(is_path)
 }

@@ -74,9 +74,9 @@ fn poll(host: &LocalHost, watched: &mut Option<ProcessIdentity>) -> Result<(), H
         ProcessState::Stopped => {}
         ProcessState::Gone => {
             let events: Vec<LifecycleEvent> = lines_of(host, &host.directory().join(LIFECYCLE))?;
-            let was_killed = events.iter().any(
-                |event| matches!(event, LifecycleEvent::Signal { process: killed, .. } if killed == process),
-            );
+            let was_killed = events.iter().any(|event| {
+                matches!(event, LifecycleEvent::Signal { process: killed, .. } if killed == process)
+            });
             if !was_killed {
                 let file = host.directory().join(VANISHED);
                 append_json_line(&file, process)

@@ -3,7 +3,8 @@
 //!
 //! ```text
 //!   harness ══ ssh ══► attach (copies bytes) ── agent.sock ──► agent ──► nemesis engine, journal
-//!                                                                └────► the machine: daemon, files, commands
+//!                                                                └────► the machine: daemon,
+//!                                                                       files, commands
 //! ```
 //!
 //! - `protocol`: the messages between harness and agent.

@@ -5,7 +5,8 @@
 //!
 //! ```text
 //! parent       what the user started; stays outside, forwards signals, relays the exit code
-//!   └─ init    PID 1 of new user, mount, network, PID, UTS and IPC namespaces; reaps orphans, forwards signals
+//!   └─ init    PID 1 of new user, mount, network, PID, UTS and IPC namespaces; reaps orphans,
+//!        │     forwards signals
 //!        └─ harness   /proc/self/exe again, with the same arguments: here `enter` returns `Inside`
 //! ```
 //!

@@ -81,10 +81,16 @@ impl LocalFiles {
         // The files stay on the machine until there is room.
         ensure!(room_mib > 0, "the disk of {} is full", self.nodes.display());
         let is_too_large = with_data && data_mib > room_mib;
-        let mut left_out: Vec<_> =
-            is_too_large.then(|| format!("its data ({data_mib} MiB)")).into_iter().collect();
+        let takes_data = with_data && !is_too_large;
+        let mut left_out = Vec::new();
+        if is_too_large {
+            left_out.push(format!("its data ({data_mib} MiB)"));
+        }
         for (file, length_bytes) in &files {
-            if file.starts_with(SYSTEM_DIRECTORY) || is_data(file) && (is_too_large || !with_data) {
+            if file.starts_with(SYSTEM_DIRECTORY) {
+                continue;
+            }
+            if is_data(file) && !takes_data {
                 continue;
             }
             // Reject path traversal from an untrusted machine.

@@ -241,8 +241,10 @@ impl SshTestbed {
     /// Returns where each machine has its programs.
     pub fn programs(&self) -> Vec<RemotePrograms> {
         let of_remote = |remote: &Remote| {
-            let mut uploaded =
-                remote.transport.programs().map(|it| it.on(self.config.inventory.directory()));
+            let mut uploaded = remote
+                .transport
+                .programs()
+                .map(|program| program.on(self.config.inventory.directory()));
             RemotePrograms {
                 labrys: uploaded.next().expect("it runs there"),
                 uploaded: uploaded.next(),
@@ -300,9 +302,9 @@ impl SshTestbed {
                     .addresses
                     .iter()
                     .chain([&address])
-                    .filter(|it| tunnel::may_end_on(**it).is_none());
+                    .filter(|address| tunnel::may_end_on(**address).is_none());
                 let sources = direct
-                    .flat_map(|it| source_for(SocketAddr::new(*it, 9)))
+                    .flat_map(|address| source_for(SocketAddr::new(*address, 9)))
                     .map(|source| source.ip());
                 network
                     .clients

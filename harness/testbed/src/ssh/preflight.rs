@@ -213,8 +213,11 @@ fn reachability(target: &Remote, all: &[Remote]) -> ProbeResult {
         }
     }
     let peers = if target.needs.peer_ports.is_empty() { "" } else { " and peers" };
-    let tunnel = super::tunnel::may_end_on(target.agent.address())
-        .map_or("", |_| " (through the jump host)");
+    let tunnel = if super::tunnel::may_end_on(target.agent.address()).is_some() {
+        " (through the jump host)"
+    } else {
+        ""
+    };
     Ok(format!("clients{tunnel}{peers} can connect"))
 }
 

@@ -88,8 +88,8 @@ impl SshTransport {
 
     /// Returns the programs for the machine's architecture.
     pub fn programs(&self) -> impl Iterator<Item = &Program> {
-        self.programs.iter().filter(|it| {
-            self.greeting().is_some_and(|machine| machine.architecture == it.architecture)
+        self.programs.iter().filter(|program| {
+            self.greeting().is_some_and(|machine| machine.architecture == program.architecture)
         })
     }
 

@@ -27,7 +27,12 @@ pub struct LoadOptions {
     #[arg(long, value_name = "DURATION", default_value = "5s", value_parser = parse_positive)]
     duration: Duration,
     /// How long each load runs before it is measured
-    #[arg(long, value_name = "DURATION", default_value = "1s", value_parser = humantime::parse_duration)]
+    #[arg(
+        long,
+        value_name = "DURATION",
+        default_value = "1s",
+        value_parser = humantime::parse_duration
+    )]
     warm_up: Duration,
     /// Directory for the nodes' data, on the disk to measure
     #[arg(long, value_name = "DIR", default_value = "labrys-runs/bench-store")]
@@ -40,7 +45,12 @@ pub struct StoreOptions {
     #[command(flatten)]
     load: LoadOptions,
     /// Number of failovers to measure
-    #[arg(long, value_name = "N", default_value_t = 5, value_parser = clap::value_parser!(u64).range(1..))]
+    #[arg(
+        long,
+        value_name = "N",
+        default_value_t = 5,
+        value_parser = clap::value_parser!(u64).range(1..)
+    )]
     failovers: u64,
     /// Number of keys for the restart measurement; 0 skips it
     #[arg(long, value_name = "N", default_value_t = 1_000_000)]

@@ -77,7 +77,11 @@ pub async fn run(options: LoadOptions, namespaces: TestNamespaces) -> anyhow::Re
             let figures = format!("{rate:.0} | {} | {}", latencies(&measured), measured.errors);
             rows.push(format!("{what} | {shards} | {clients} | {figures}"));
             results.push(json!({
-                "what": what, "shards": shards, "clients": clients, "per_second": rate, "requests": measured,
+                "what": what,
+                "shards": shards,
+                "clients": clients,
+                "per_second": rate,
+                "requests": measured,
             }));
         }
         kill_all(&cluster).await?;

@@ -132,8 +132,9 @@ const SLEEPING: &str = "sleep 600 & echo $! > pid; wait # {}";
 fn sleeping(directory: &Path) -> Option<String> {
     let pid = fs::read_to_string(directory.join("pid")).ok()?.trim().to_owned();
     let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
-    // Ignore zombies.
-    stat.rsplit_once(") ").filter(|(_, rest)| !rest.starts_with(['Z', 'X'])).map(|_| pid)
+    let (_, state) = stat.rsplit_once(") ")?;
+    let is_zombie = state.starts_with(['Z', 'X']);
+    if is_zombie { None } else { Some(pid) }
 }
 
 fn expect_end_of_sleep(directory: &Path) {

@@ -54,7 +54,7 @@ pub fn moved(system: &System) -> Result<BTreeMap<PathBuf, PathBuf>> {
         let name = if position == 0 {
             Some(system.description.program())
         } else {
-            program.file_name().and_then(|it| it.to_str())
+            program.file_name().and_then(|name| name.to_str())
         };
         moved.extend(
             name.filter(|name| is_our_own(name))

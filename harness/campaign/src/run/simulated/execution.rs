@@ -102,7 +102,10 @@ impl Execution {
             // Reuse the recorded stalls in a replay, even if the user changed an option such as
             // logging. Do not reuse them for a candidate of `shrink`, which must reproduce without
             // this recording.
-            let is_replay = matches!(&request.purpose, Purpose::Replay(original) if recording.has_test_of(&original.options));
+            let is_replay = matches!(
+                &request.purpose,
+                Purpose::Replay(original) if recording.has_test_of(&original.options)
+            );
             if is_replay || recording.has_options_of(config) {
                 supervision.stalls = Some(recording.stalls.clone());
                 supervision.busy_loops.clone_from(&recording.busy_loops);

@@ -31,7 +31,8 @@ fn is_code(file: &Path) -> bool {
     let is_read = fs::File::open(file).and_then(|mut file| file.read_exact(&mut start)).is_ok();
     let has_extension =
         file.extension().is_some_and(|extension| CODE.iter().any(|code| extension == *code));
-    is_read && (has_extension || start == *b"\x7fELF" || start.starts_with(b"#!"))
+    let is_executable = start == *b"\x7fELF" || start.starts_with(b"#!");
+    is_read && (has_extension || is_executable)
 }
 
 /// Returns the directories whose programs are kept, each with its place below `kept`.

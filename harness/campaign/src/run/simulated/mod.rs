@@ -51,7 +51,8 @@ pub(super) fn perform(
 ) -> Result<Option<RunResult>> {
     let mut first = Execution::new(request, config, system, directory, &tell)?;
     let experiment = request.experiment().cloned().unwrap_or_default();
-    first.supervision.probes.branch = experiment.continuation.map(|it| branch(it, config.seed));
+    first.supervision.probes.branch =
+        experiment.continuation.map(|continuation| branch(continuation, config.seed));
     let old_programs = experiment
         .programs
         .map(|archive| kept_programs::unpack(&archive, &config.out))
@@ -231,9 +232,9 @@ impl Checked<'_> {
     /// the first.
     fn violation(&self) -> Option<Violation> {
         let stopped_by = self.first.online_checker.stopped_by();
-        Violation::all(&self.verdict)
-            .into_iter()
-            .min_by_key(|it| (Some(&it.id) != stopped_by.as_ref(), self.request.is_known(&it.id)))
+        Violation::all(&self.verdict).into_iter().min_by_key(|violation| {
+            (Some(&violation.id) != stopped_by.as_ref(), self.request.is_known(&violation.id))
+        })
     }
 
     /// Reports a new violation at once, because the repetition takes as long as the run.

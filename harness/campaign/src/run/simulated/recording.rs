@@ -81,7 +81,8 @@ impl Recording {
     ) -> Result<Recording> {
         let mut environment: BTreeMap<_, _> = supervision.environment.iter().cloned().collect();
         environment.retain(|name, value| {
-            (PATHS.contains(&name.as_str()) || name == "RUST_LOG") && secrets::mask(value) == *value
+            let is_wanted = PATHS.contains(&name.as_str()) || name == "RUST_LOG";
+            is_wanted && secrets::mask(value) == *value
         });
 
         Ok(Recording {

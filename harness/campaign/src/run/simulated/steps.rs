@@ -147,7 +147,7 @@ fn access_of(intent: Intent) -> Option<Access> {
 fn lines_of(step: StoryStep) -> Vec<StoryStep> {
     if step.kind != StepKind::Log || step.binary_bytes.is_some() {
         return vec![StoryStep {
-            data: Vec::from_iter(step.data.split_whitespace()).join(" "),
+            data: step.data.split_whitespace().collect::<Vec<_>>().join(" "),
             ..step
         }];
     }

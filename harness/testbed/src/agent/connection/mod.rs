@@ -248,7 +248,9 @@ impl AgentConnection {
         let is_reboot = matches!(work, Work::Reboot { .. });
         let line =
             line(&ToAgent::Request { id, work }).map_err(|error| CallError(error.to_string()))?;
-        state.reboots.extend(is_reboot.then(Instant::now));
+        if is_reboot {
+            state.reboots.push(Instant::now());
+        }
         let sent_to = state.incarnation;
         state.pending.insert(
             id,

@@ -36,7 +36,7 @@ static TUNNELS: Mutex<BTreeMap<IpAddr, Arc<Tunnel>>> = Mutex::new(BTreeMap::new(
 pub(super) fn may_end_on(machine: IpAddr) -> Option<bool> {
     lock(&TUNNELS)
         .get(&machine)
-        .map(|tunnel| tunnel.chosen.get().is_none_or(|it| it + 1 == tunnel.routes.len()))
+        .map(|tunnel| tunnel.chosen.get().is_none_or(|route| route + 1 == tunnel.routes.len()))
 }
 
 /// Returns an outage for each time that a tunnel broke.
@@ -113,9 +113,9 @@ impl Relay {
     fn connect(&self, call: &libc::seccomp_notif) -> io::Result<bool> {
         // Fail the call if its address cannot be read. Letting it through could reach an unrelated
         // local machine with the same private address.
-        let memory = File::open(format!("/proc/{}/mem", call.pid)).inspect_err(
-            |error| tracing::warn!(%error, "a jump host needs the right to trace process {}", call.pid),
-        )?;
+        let memory = File::open(format!("/proc/{}/mem", call.pid)).inspect_err(|error| {
+            tracing::warn!(%error, "a jump host needs the right to trace process {}", call.pid);
+        })?;
         let Some(target) = target_of(call, &memory) else { return Ok(false) };
         let machine = target.ip().to_canonical();
         let Some(tunnel) = lock(&TUNNELS).get(&machine).cloned() else { return Ok(false) };
@@ -163,7 +163,8 @@ impl Relay {
 /// Copies in the background until `from` ends, and then ends `to`.
 fn relay(from: OwnedFd, to: OwnedFd) -> io::Result<()> {
     let copy = move || {
-        let (mut from, mut to) = (TcpStream::from(from), TcpStream::from(to));
+        let mut from = TcpStream::from(from);
+        let mut to = TcpStream::from(to);
         let how =
             if io::copy(&mut from, &mut to).is_ok() { Shutdown::Write } else { Shutdown::Both };
         // The other direction may have ended it.
