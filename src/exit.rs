@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 
 use labrys_checker::verdict::Validity;
-use labrys_common::error::{ErrorKind, chain};
+use labrys_config::error::{ErrorKind, chain};
 use labrys_reports::summary::Colour;
 
 use crate::output::is_terminal;
@@ -44,7 +44,7 @@ impl Failure {
     /// A signal interrupted the command, but no run's verdict reflects the interruption. The exit
     /// code is that of an unknown verdict.
     pub fn interrupted() -> Failure {
-        let received = labrys_common::interrupt::received();
+        let received = labrys_config::interrupt::received();
         let error =
             received.map_or_else(|| anyhow::anyhow!("interrupted by a signal"), anyhow::Error::new);
         Failure { code: of(Validity::Unknown), error }

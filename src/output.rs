@@ -16,7 +16,6 @@ use std::io::{self, ErrorKind, IsTerminal, Write};
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use anyhow::Context;
-pub use labrys_recorded::files::write_file;
 use labrys_reports::summary::{Colour, STYLES};
 use labrys_sanitize::{secrets, text};
 use serde::Serialize;

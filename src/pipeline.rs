@@ -6,13 +6,13 @@ use std::path::{Path, PathBuf};
 
 use anyhow::ensure;
 use labrys_checker::verdict::Validity;
-use labrys_common::error::chain;
-use labrys_recorded::files::from_here;
+use labrys_config::error::chain;
+use labrys_config::files::{from_here, write_file};
 use labrys_reports::ci::{Suite, annotations, junit, markdown};
 use labrys_sanitize::secrets::mask;
 
 use crate::exit::{self, Failure, Outcome};
-use crate::output::{print_unsanitized, write_file};
+use crate::output::print_unsanitized;
 
 /// Set to `true` by GitHub Actions.
 const GITHUB: &str = "GITHUB_ACTIONS";
@@ -70,7 +70,7 @@ impl Pipeline<'_> {
     /// See [`after_writing`].
     fn finish(mut self, outcome: Outcome) -> Outcome {
         let outcome = match outcome {
-            Ok(0) if labrys_common::interrupt::received().is_some() => Err(Failure::interrupted()),
+            Ok(0) if labrys_config::interrupt::received().is_some() => Err(Failure::interrupted()),
             outcome => outcome,
         };
         if let Err(failure) = &outcome {
@@ -113,18 +113,18 @@ impl Pipeline<'_> {
 /// For the commands that make runs.
 #[cfg(target_os = "linux")]
 impl Pipeline<'_> {
-    /// Returns a runner that knows the files of the results.
-    pub fn runner(&self) -> anyhow::Result<labrys_campaign::Runner> {
-        let mut runner =
-            labrys_campaign::Runner::new(std::env::current_exe()?, crate::commands::progress::log);
+    /// Returns a tester that knows the files of the results.
+    pub fn tester(&self) -> anyhow::Result<labrys_campaign::Tester> {
+        let mut tester =
+            labrys_campaign::Tester::new(std::env::current_exe()?, crate::commands::progress::log);
         for (_, file) in self.files.named().filter(|(_, file)| !file.is_dir()) {
             // The directories that will be created for it are results too.
             let is_missing = |path: &&Path| !path.as_os_str().is_empty() && !path.exists();
-            runner.results.push(
+            tester.runner.results.push(
                 from_here(file.ancestors().take_while(is_missing).last().unwrap_or(file)).into(),
             );
         }
-        Ok(runner)
+        Ok(tester)
     }
 
     /// Returns whether the results will be written anywhere.

@@ -16,6 +16,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
+use labrys_faults::lines::FileError;
 use labrys_host::ProcessIdentity;
 use nix::errno::Errno;
 use nix::sys::signal::{Signal, kill};
@@ -24,7 +25,6 @@ use nix::unistd::Pid;
 use serde::{Deserialize, Serialize};
 
 use crate::files::{answer, read_command};
-use crate::lines::FileError;
 use crate::poll::machine_us;
 
 #[derive(Clone, Debug, Serialize, Deserialize)]

@@ -6,6 +6,7 @@ use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard};
 
+use labrys_faults::types::{ActiveFault, Effect, Fault, FaultReport, Nodes, Observation};
 use labrys_host::{
     ClockMechanism, DaemonSpec, Host, HostError, ProcessIdentity, ProcessState, Signal,
 };
@@ -13,7 +14,6 @@ use tempfile::TempDir;
 
 use crate::machine_clock::execute;
 use crate::machine_clock::fake::FakeMachine;
-use crate::types::{ActiveFault, Effect, Fault, FaultReport, Nodes, Observation};
 
 /// Returns an active fault with one observation on `n1`.
 pub(crate) fn observed_fault(resolved: Fault<Nodes>, effect: Effect) -> ActiveFault {
@@ -492,12 +492,13 @@ fn with_mask(rule: &str) -> String {
 }
 
 /// Returns the groups of a cluster of seven: the shards n1 to n3 and n4 to n6, and the gateway n7.
-pub(crate) fn groups() -> Vec<crate::Group> {
-    let group = |name: &str, role: &str, numbers: std::ops::Range<u8>| crate::Group {
-        name: name.to_owned(),
-        role: role.to_owned(),
-        nodes: numbers.map(|number| format!("n{number}")).collect(),
-    };
+pub(crate) fn groups() -> Vec<labrys_faults::types::Group> {
+    let group =
+        |name: &str, role: &str, numbers: std::ops::Range<u8>| labrys_faults::types::Group {
+            name: name.to_owned(),
+            role: role.to_owned(),
+            nodes: numbers.map(|number| format!("n{number}")).collect(),
+        };
     vec![
         group("shard-1", "shard", 1..4),
         group("shard-2", "shard", 4..7),

@@ -4,11 +4,10 @@
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
+use labrys_faults::lines::FileError;
 use labrys_host::{Host, HostError};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-
-use crate::lines::FileError;
 
 /// Reads a file of a host; `None` if it does not exist.
 pub(crate) fn read(host: &dyn Host, file: &Path) -> Result<Option<Vec<u8>>, HostError> {

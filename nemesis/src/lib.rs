@@ -39,8 +39,6 @@ mod poll;
 pub mod seccomp;
 mod tap;
 
-use labrys_faults::{lines, types};
-
 pub use cpu_limiter::limit_cpu;
 pub use disk::{
     DiskError, errors_file, points_file, run_disk, start_disk, stop_disk, with_syncs_reported,
@@ -52,18 +50,6 @@ pub use inject::{
     may_have_run_out_of_memory, memory_limits_file, read_journal, remove_control_groups, resolve,
     serve, start_high_priority_session,
 };
-pub use labrys_faults::plan::{
-    FaultKind, FaultList, LeftOut, MINIMUM_INTERVAL_MS, Plan, PlanConfig, TimedFault, Window, plan,
-};
-pub use lines::FileError;
 pub use packets::{MAX_BACKLOG_MS, grown_delay_ms, hold_packets};
 pub use poll::Timeouts;
 pub use tap::Tap;
-pub use types::{
-    ActiveFault, ClockChange, Condition, Cut, DiskFault, DiskKind, Effect, Evidence, Failure,
-    Family, Fault, FaultReport, Group, InjectedFault, InjectionPhase, Limit, LimitMechanism, Link,
-    LinkFault, Lost, MembershipChange, MessageAction, MessagePoint, NodeFailure, Nodes,
-    Observation, Outcome, PartitionShape, PlannedCut, PointAction, PowerLoss, Quantity, Request,
-    ResourceFault, RestartData, Schedule, ScheduleWriter, Scheduled, SweepAction, SweepPoint,
-    Target, Trigger, TriggerEvent, is_reserved, read_schedule,
-};

@@ -15,6 +15,7 @@ use std::io::ErrorKind;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use labrys_faults::lines::FileError;
 use labrys_seed::{Rng, Seed};
 use nfq::{Message, Queue, Verdict};
 use nix::time::ClockId;
@@ -22,7 +23,6 @@ use rand::Rng as _;
 use serde::{Deserialize, Serialize};
 
 use crate::files::read_command;
-use crate::lines::FileError;
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct PacketCommand {

@@ -6,7 +6,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use anyhow::{anyhow, bail, ensure};
-use labrys_common::memory::memory_budget_bytes;
+use labrys_config::memory::memory_budget_bytes;
 use labrys_history::{
     Format, History, ReadOptions, ReadReport, WriteError, read_history, write_history,
 };

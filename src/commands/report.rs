@@ -4,13 +4,13 @@ use std::path::{Path, PathBuf};
 
 use anyhow::anyhow;
 use labrys_checker::verdict::{Validity, Verdict};
-use labrys_common::config::TestConfig;
-use labrys_common::run_directory::RunDirectory;
-use labrys_common::verdict::check_within_limits;
+use labrys_config::TestConfig;
+use labrys_config::files::from_here;
+use labrys_config::run_directory::RunDirectory;
+use labrys_config::verdict::check_within_limits;
 use labrys_history::{ReadOptions, read_history};
-use labrys_recorded::files::from_here;
-use labrys_recorded::runs;
 use labrys_reports::{Inputs, summary};
+use labrys_run::recorded::runs;
 
 use crate::exit::{self, Failure, Outcome};
 

@@ -7,13 +7,13 @@ use std::fmt::Write as _;
 use std::path::Path;
 
 use labrys_campaign::gate::RawGateFile;
+use labrys_catalog::description::Description;
 use labrys_checker::transactions::consistency::{LEVELS, Level};
 use labrys_checker::transactions::sessions::Guarantee;
 use labrys_checker::transactions::{Order, Phenomenon, Shape};
 use labrys_checker::verdict::{Anomaly, Verdict};
-use labrys_harness::config::{TestConfig, TestOptions};
-use labrys_harness::under_test::Description;
-use labrys_testbed::Inventory;
+use labrys_config::inventory::Inventory;
+use labrys_config::{TestConfig, TestOptions};
 use schemars::JsonSchema;
 use schemars::generate::SchemaSettings;
 use serde_json::{Value, json};
@@ -42,7 +42,7 @@ fn schema_of<T: JsonSchema>() -> Value {
     let mut schema = generator.root_schema_for::<T>().to_value();
     if schema["definitions"].get("ClientKind").is_some() {
         // The harness does not know the protocols.
-        let settings = labrys_catalog::settings_schemas(&mut generator)
+        let settings = labrys_catalog::clients::settings_schemas(&mut generator)
             .map(|(name, schema)| (name.to_owned(), schema.to_value()));
         schema = generator.root_schema_for::<T>().to_value();
         let settings: serde_json::Map<_, _> = settings.into_iter().collect();

@@ -11,7 +11,7 @@ fn method(name: &str, route: &str, request: &str, reply: &str) -> MethodBuilder 
 fn main() {
     println!("cargo::rerun-if-changed=build.rs");
     let watch = method("watch", "Watch", "crate::api::WatchRequest", "crate::api::WatchReply");
-    let deliver = method("deliver", "Deliver", "Vec<crate::raft::Message>", "crate::api::Nothing");
+    let deliver = method("deliver", "Deliver", "Vec<labrys_raft::Message>", "crate::api::Nothing");
     let failpoints = (
         "crate::server::failpoints::FailpointCommand",
         "Vec<crate::server::failpoints::PointStatus>",

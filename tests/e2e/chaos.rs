@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::time::Duration;
 
-use labrys_harness::progress::Phase;
 use labrys_prerequisites::requires;
+use labrys_run::progress::Phase;
 use labrys_seed::{Rng, Seed};
 use rand::Rng as _;
 use rand::seq::SliceRandom as _;

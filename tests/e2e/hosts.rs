@@ -1,7 +1,7 @@
 //! Machines that nobody has prepared for Labrys: with containers, other firewalls, other traffic,
 //! service managers and jump hosts.
 
-use labrys_nemesis::read_schedule;
+use labrys_faults::types::read_schedule;
 use labrys_prerequisites::requires;
 
 use crate::common::{
@@ -148,10 +148,8 @@ fn link_faults_reach_the_system_with_each_firewall_ip_version_and_nat() {
                 .all(|check| check["checker"] != "no-crashes")
         );
 
-        let history = labrys_harness::run_directory::RunDirectory::open(&run)
-            .unwrap()
-            .read_history()
-            .unwrap();
+        let history =
+            labrys_config::run_directory::RunDirectory::open(&run).unwrap().read_history().unwrap();
         let muted_ms = faults[3].applied_at_ms.unwrap();
         let mut muted = history.operations();
         muted.retain(|operation| {

@@ -367,7 +367,7 @@ fn a_pause_ends_while_a_command_on_another_node_is_still_running() {
     machines.write("campaign.toml", &campaign);
     let test = format!("{TEST} campaign.toml --nodes 3 --time-limit 8s --rate 50 --json");
     let run = machines.run(&test).expect_code(0).run_directory();
-    let faults = labrys_nemesis::read_schedule(&run.join("internal/schedule.jsonl")).unwrap();
+    let faults = labrys_faults::types::read_schedule(&run.join("internal/schedule.jsonl")).unwrap();
     let [pause, command] = &faults[..] else { panic!("{faults:?}") };
     assert!(pause.resolved.to_string() == "pause n2" && command.took_effect, "{faults:?}");
 }
@@ -386,7 +386,8 @@ fn resource_faults_and_restarts_on_machines_leave_nothing_behind() {
         effective(&run, "resource") >= 2,
         "only the memory limit may have no effect, if nothing was allocated"
     );
-    for fault in labrys_nemesis::read_schedule(&run.join("internal/schedule.jsonl")).unwrap() {
+    for fault in labrys_faults::types::read_schedule(&run.join("internal/schedule.jsonl")).unwrap()
+    {
         assert!(fault.took_effect || fault.resolved.to_string().contains("memory"), "{fault:?}");
     }
     machines.expect_clean("processes that lacked resources and started again");

@@ -5,11 +5,12 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 
-use labrys_campaign::run::{Continuation, Experiment, Purpose};
-use labrys_campaign::{RunRequest, RunResult, Runner};
+use labrys_campaign::Tester;
 use labrys_checker::verdict::Validity;
 use labrys_checker::violation::ViolationId;
 use labrys_prerequisites::requires;
+use labrys_run::recorded::result::RunResult;
+use labrys_run::runner::{Continuation, Experiment, Purpose, RunRequest};
 use tempfile::TempDir;
 
 use crate::common::{Finished, INVALID, USAGE, run};
@@ -92,7 +93,7 @@ impl Example {
             purpose: Purpose::Experiment(experiment),
             ..RunRequest::for_measuring(flags, &home.join("labrys-runs")).unwrap()
         };
-        Runner::new(crate::common::binary("labrys"), |line| eprintln!("{line}"))
+        Tester::new(crate::common::binary("labrys"), |line| eprintln!("{line}"))
             .run_quietly(&request)
     }
 

@@ -526,8 +526,10 @@ fn code(directory: &Path, lines: &mut Vec<(String, String)>) {
 fn the_harness_and_the_nemesis_name_no_system() {
     let mut lines = Vec::new();
     for directory in [
-        "harness/common/src",
-        "harness/inventory/src",
+        "harness/config/src",
+        "harness/catalog/src/description",
+        "harness/catalog/src/system",
+        "harness/suites/src",
         "nemesis/faults/src",
         "harness/run/src",
         "harness/testbed/src",

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::process::Command;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use labrys_nemesis::read_schedule;
+use labrys_faults::types::read_schedule;
 use labrys_prerequisites::requires;
 
 use crate::common::{ENVIRONMENT, INVALID, UNKNOWN, check_of, eventually, finish, root, verdict};

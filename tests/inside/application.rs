@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 
+use labrys_faults::types::{Effect, Fault, Nodes};
 use labrys_host::{Failpoint, NodeCommandName, ProcessState};
-use labrys_nemesis::{Effect, Fault, Nodes};
 use labrys_store::client::{NodeStatus, StatusClient};
 
 use super::nemesis::{Fixture, FixtureTest, TIMEOUT};

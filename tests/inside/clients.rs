@@ -3,8 +3,8 @@
 use std::net::IpAddr;
 use std::time::Duration;
 
+use labrys_faults::types::{Cut, Effect, Fault, Link};
 use labrys_host::CLIENTS;
-use labrys_nemesis::{Cut, Effect, Fault, Link};
 use labrys_store::client::StatusClient;
 use labrys_testbed::{OBSERVER_ADDRESS, hosts_from};
 

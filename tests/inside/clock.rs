@@ -1,8 +1,8 @@
 //! Clock faults on real nodes of the reference store. A node's clock is read through its reported
 //! uptime, which uses the same clock as its leases.
 
+use labrys_faults::types::{ClockChange, Effect, Fault, FaultReport, Nodes};
 use labrys_host::ClockMechanism;
-use labrys_nemesis::{ClockChange, Effect, Fault, FaultReport, Nodes};
 
 use super::nemesis::{Fixture, FixtureTest, effects};
 use super::scenario::{Identity, Result, contains, eventually, same};

@@ -6,7 +6,8 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::process::Command;
 
-use labrys_nemesis::{DiskFault, DiskKind, Effect, Fault, Nodes, PowerLoss, run_disk};
+use labrys_faults::types::{DiskFault, DiskKind, Effect, Fault, Nodes, PowerLoss};
+use labrys_nemesis::run_disk;
 use labrys_testbed::disks;
 
 use super::nemesis::{Fixture, FixtureTest, effects};

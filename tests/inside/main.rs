@@ -21,9 +21,10 @@ mod triggers;
 
 use std::process::ExitCode;
 
+use labrys_faults::types::DiskKind;
 use labrys_host::find_libfaketime;
-use labrys_nemesis::DiskKind;
 use libtest_mimic::{Arguments, Trial};
+
 use nemesis::{FixtureTest, NodeEnvironment};
 use scenario::{Body, Identity, Result};
 

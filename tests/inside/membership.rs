@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use labrys_nemesis::{Effect, Fault, FaultReport, MembershipChange, Nodes};
+use labrys_faults::types::{Effect, Fault, FaultReport, MembershipChange, Nodes};
 
 use super::nemesis::{Fixture, FixtureTest};
 use super::scenario::{Result, contains, eventually, same};

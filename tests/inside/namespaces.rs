@@ -6,8 +6,8 @@ use std::io::Write;
 use std::path::Path;
 use std::process::Command;
 
-use labrys_harness::doctor::examine;
 use labrys_host::DaemonSpec;
+use labrys_run::doctor::examine;
 use labrys_testbed::lifecycle::ORPHANS_FILE;
 use labrys_testbed::namespaces::{MARKER_VARIABLE, Namespaces, TestNamespaces, namespace_inode};
 use labrys_testbed::probe::{Diagnosis, ProbeStatus};
@@ -222,7 +222,7 @@ fn the_doctor_tests_every_requirement(identity: Identity) -> Result {
 
 /// Runs the doctor's probes twice. If the first pass left anything behind, the second would fail.
 fn examine_twice(namespaces: &TestNamespaces, _: &[String]) -> Result {
-    let system = labrys_catalog::find("labrys-store")?;
+    let system = labrys_catalog::load::find("labrys-store")?;
     let first = examine(Ok(namespaces), Path::new("/tmp"), &system);
     let second = examine(Ok(namespaces), Path::new("/tmp"), &system);
     let statuses = |diagnosis: &Diagnosis| -> Vec<_> {
@@ -277,7 +277,7 @@ fn park(namespaces: &TestNamespaces, arguments: &[String]) -> Result {
     let directory = arguments.first().ok_or("no directory")?;
     let testbed = NetnsTestbed::build(
         namespaces,
-        &labrys_testbed::numbered_names(3),
+        &labrys_config::inventory::numbered_names(3),
         &Path::new(directory).join("nodes"),
     )?;
     let hosts = testbed.hosts();

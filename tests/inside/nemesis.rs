@@ -9,14 +9,15 @@ use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
 use std::time::Duration;
 
-use labrys_harness::under_test::{
-    Cluster, NodeClock, Observation, set_up_and_start, wait_until_recovered,
-};
+use labrys_catalog::clients::NodeClock;
+use labrys_checker::observer::Observation;
+use labrys_faults::types::{DiskKind, Effect, Fault, FaultReport, Nodes};
 use labrys_host::{CommandLine, DaemonSpec, Host, NodeCommand, find_libfaketime};
 use labrys_nemesis::{
-    DiskKind, Effect, Fault, FaultReport, NemesisClient, Nodes, Programs, ServeConfig, Timeouts,
-    heal, hold_packets, ignore_terminal_signals, limit_cpu, read_journal, serve,
+    NemesisClient, Programs, ServeConfig, Timeouts, heal, hold_packets, ignore_terminal_signals,
+    limit_cpu, read_journal, serve,
 };
+use labrys_run::under_test::{Cluster, set_up_and_start, wait_until_recovered};
 use labrys_testbed::disks::Disks;
 use labrys_testbed::namespaces::TestNamespaces;
 use labrys_testbed::{NetnsTestbedConfig, hosts_from};

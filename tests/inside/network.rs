@@ -1,8 +1,8 @@
 //! Network faults on real nodes of the reference store: an affected node loses its peers, but
 //! clients still reach it.
 
+use labrys_faults::types::{Fault, LinkFault};
 use labrys_host::CLIENTS;
-use labrys_nemesis::{Fault, LinkFault};
 use labrys_testbed::hosts_from;
 
 use super::nemesis::{Fixture, FixtureTest};

@@ -5,8 +5,8 @@ use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use labrys_faults::types::{Effect, Fault, Nodes, ResourceFault};
 use labrys_host::{NodeCommandName, ProcessIdentity, ProcessState};
-use labrys_nemesis::{Effect, Fault, Nodes, ResourceFault};
 use labrys_testbed::namespaces::namespace_inode;
 
 use super::nemesis::{Fixture, FixtureTest};

@@ -5,11 +5,11 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use labrys_harness::under_test::{
-    Cluster, ClusterSettings, NodeClock, Observation, System, find_program, set_up_and_start,
-    wait_until_ready, wait_until_recovered,
-};
-use labrys_nemesis::DiskKind;
+use labrys_catalog::clients::{ClusterSettings, NodeClock};
+use labrys_catalog::system::{System, find_program};
+use labrys_checker::observer::Observation;
+use labrys_faults::types::DiskKind;
+use labrys_run::under_test::{Cluster, set_up_and_start, wait_until_ready, wait_until_recovered};
 use labrys_seed::Seed;
 use labrys_testbed::disks::Disks;
 use labrys_testbed::namespaces::TestNamespaces;
@@ -37,7 +37,7 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The reference store.
 fn system() -> Result<System> {
-    Ok(labrys_catalog::find("labrys-store")?)
+    Ok(labrys_catalog::load::find("labrys-store")?)
 }
 
 /// Returns why the store cannot be run, if it cannot.
@@ -77,7 +77,7 @@ pub fn cluster_on(
 ) -> Result<(Cluster, NetnsTestbedConfig, Option<Disks>)> {
     let testbed = NetnsTestbed::build(
         namespaces,
-        &labrys_testbed::numbered_names(count),
+        &labrys_config::inventory::numbered_names(count),
         &Path::new(directory).join("nodes"),
     )?;
     let directories = testbed.config().nodes.iter().map(|node| node.directory.clone());

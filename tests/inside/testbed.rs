@@ -49,7 +49,7 @@ fn directory_of(arguments: &[String]) -> Result<&Path> {
 fn build(namespaces: &TestNamespaces, count: usize, arguments: &[String]) -> Result<NetnsTestbed> {
     Ok(NetnsTestbed::build(
         namespaces,
-        &labrys_testbed::numbered_names(count),
+        &labrys_config::inventory::numbered_names(count),
         &directory_of(arguments)?.join("nodes"),
     )?)
 }
@@ -375,7 +375,7 @@ fn node_count(namespaces: &TestNamespaces, arguments: &[String]) -> Result {
     for count in [0, 251] {
         let refused = NetnsTestbed::build(
             namespaces,
-            &labrys_testbed::numbered_names(count),
+            &labrys_config::inventory::numbered_names(count),
             directory_of(arguments)?,
         )
         .err()

@@ -3,9 +3,9 @@
 
 use std::sync::{Arc, Mutex, PoisonError};
 
-use labrys_harness::faults::{PlannedFaults, Signals};
-use labrys_harness::under_test::ClusterSignals;
-use labrys_nemesis::{Fault, Schedule, Scheduled, Target, Trigger, TriggerEvent};
+use labrys_faults::types::{Fault, Schedule, Scheduled, Target, Trigger, TriggerEvent};
+use labrys_run::faults::{PlannedFaults, Signals};
+use labrys_run::under_test::ClusterSignals;
 use labrys_seed::Seed;
 use labrys_testbed::OBSERVER_ADDRESS;
 use labrys_workloads::generator::{BoxGenerator, Generator as _, Peek, Threads};

@@ -2,19 +2,21 @@
 
 use anyhow::{Result, ensure};
 use labrys_catalog::bugs::{self, Bug};
+use labrys_catalog::system::find_programs;
 use labrys_checker::verdict::Validity;
-use labrys_harness::config::TestOptions;
-use labrys_harness::under_test::find_programs;
+use labrys_config::TestOptions;
+use labrys_run::recorded::result::RunResult;
+use labrys_run::runner::RunRequest;
 use serde::Serialize;
 
-use crate::{RunRequest, RunResult, Runner, Series};
+use crate::{Series, Tester};
 
 /// Returns the bugs of `system`, or only the one called `name`. By default, covers every built-in
 /// system except `textbook`.
 pub fn select(system: Option<&str>, name: Option<&str>) -> Result<Vec<Bug>> {
     let systems: Vec<String> = match system {
-        Some(system) => vec![labrys_catalog::find(system)?.name],
-        None => labrys_catalog::names()
+        Some(system) => vec![labrys_catalog::load::find(system)?.name],
+        None => labrys_catalog::embedded::names()
             .into_iter()
             .filter(|name| *name != bugs::TEXTBOOK)
             .map(str::to_owned)
@@ -60,17 +62,17 @@ impl Attempt {
 
     /// Runs `series` for the bug and for its control, with these `overrides`. Skips it if a version
     /// is missing.
-    pub fn make(bug: &Bug, overrides: &TestOptions, series: &Series, runner: &Runner) -> Attempt {
+    pub fn make(bug: &Bug, overrides: &TestOptions, series: &Series, tester: &Tester) -> Attempt {
         if let Err(missing) = check_installed(bug) {
-            (runner.log)(&format!("{} {}: skipped: {missing}", bug.system, bug.name));
+            (tester.log)(&format!("{} {}: skipped: {missing}", bug.system, bug.name));
             return Attempt { skipped: Some(missing), ..Attempt::of(bug) };
         }
         let run = |is_control: bool| {
             let kind = if is_control { " control" } else { "" };
             let log = |run: &RunResult| {
-                (runner.log)(&format!("{} {}{kind} seed {}: {run}", bug.system, bug.name, run.seed))
+                (tester.log)(&format!("{} {}{kind} seed {}: {run}", bug.system, bug.name, run.seed))
             };
-            runner.run_series(
+            tester.run_series(
                 &RunRequest::new(overrides.clone().or(bug.options(is_control))),
                 series,
                 log,
@@ -91,7 +93,7 @@ impl Attempt {
 fn check_installed(bug: &Bug) -> Result<(), String> {
     for is_control in [false, true] {
         let system = bug.options(is_control).system.unwrap_or_else(|| bug.system.clone());
-        let found = labrys_catalog::find(&system).map_err(|error| error.to_string())?;
+        let found = labrys_catalog::load::find(&system).map_err(|error| error.to_string())?;
         let command = found.description.install.as_deref().unwrap_or_default();
         find_programs(&found).map_err(|_| format!("{system} is not installed ({command})"))?;
     }

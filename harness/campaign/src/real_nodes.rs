@@ -1,12 +1,11 @@
 //! Decides whether a run of a simulated campaign can be made on the local testbed instead.
 
-use labrys_harness::config::{ClockControl, TestConfig, TestOptions, TestbedKind};
-use labrys_harness::doctor::missing_families;
-use labrys_harness::faults::planned;
-use labrys_harness::swarm::tables::TIME_LIMIT_BOUNDS;
-use labrys_nemesis::Family;
-
-use crate::configure;
+use labrys_config::{ClockControl, TestConfig, TestOptions, TestbedKind};
+use labrys_faults::types::Family;
+use labrys_run::doctor::missing_families;
+use labrys_run::faults::planned;
+use labrys_run::runner::configure;
+use labrys_run::swarm::tables::TIME_LIMIT_BOUNDS;
 
 /// Returns the configuration for real nodes, unless the campaign needs the simulator or this
 /// machine lacks one of its faults.

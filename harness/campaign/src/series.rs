@@ -4,11 +4,12 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant, SystemTime};
 
 use labrys_checker::verdict::Validity;
-use labrys_harness::config::{ConfigError, TestOptions, invalid};
-use labrys_harness::{interrupt, swarm};
+use labrys_config::shard::Shard;
+use labrys_config::{ConfigError, TestOptions, interrupt, invalid};
+use labrys_run::parallel::in_parallel;
+use labrys_run::recorded::result::RunResult;
+use labrys_run::swarm;
 use labrys_seed::Seed;
-
-use crate::{RunResult, Shard, in_parallel};
 
 /// Runs record their seed as a TOML integer.
 const MAX_SEED: u64 = i64::MAX as u64;

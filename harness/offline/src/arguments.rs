@@ -2,9 +2,8 @@
 
 use std::path::PathBuf;
 
-use labrys_checker::CheckSpec;
-use labrys_checker::ModelId;
 use labrys_checker::declaration::{Levels, Property};
+use labrys_checker::{CheckSpec, ModelId};
 use labrys_sanitize::text;
 
 /// Returns the name of the history in `paths`, of which there must be at least one.

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, anyhow};
 use labrys_checker::verdict::{Validity, Verdict};
 use labrys_checker::{Budget, CheckSpec, Checker, Context, Isolation};
-use labrys_common::error::{ErrorKind, usage};
+use labrys_config::error::{ErrorKind, usage};
 use labrys_history::ReadReport;
 use labrys_reports::counterexample;
 use labrys_sanitize::text;

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use anyhow::{Result, anyhow};
 use labrys_checker::{Budget, CheckSpec};
-use labrys_common::error::{ErrorKind, usage};
-use labrys_common::memory::memory_budget_bytes;
+use labrys_config::error::{ErrorKind, usage};
+use labrys_config::memory::memory_budget_bytes;
 use labrys_history::{Input, ReadError, ReadOptions, ReadReport};
 
 use crate::arguments::name_of;

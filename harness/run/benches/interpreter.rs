@@ -1,21 +1,20 @@
 //! Measures the interpreter's throughput while it records to a file, with no-op clients and with
 //! client programs. A bare loop without the interpreter is the baseline.
 //!
-//! `cargo bench -p labrys-harness --bench interpreter [-- THREADS…]`
+//! `cargo bench -p labrys-run --bench interpreter [-- THREADS…]`
 
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use labrys_harness::interpreter::{
+use labrys_history::{Draft, EventKind, MonotonicClock, Process, Recorder};
+use labrys_run::interpreter::{
     Components, EventSink, Interpreter, InterpreterConfig, NoNemesis, Stop,
 };
-use labrys_history::{Draft, EventKind, MonotonicClock, Process, Recorder};
-use labrys_workloads::WorkloadOptions;
 use labrys_workloads::clients::no_op::NoOp;
 use labrys_workloads::clients::program::{ProgramCommand, Programs};
 use labrys_workloads::generator::{BoxGenerator, Generator, Threads};
-use labrys_workloads::{ClientFactory, GeneratorExt, Outcome};
+use labrys_workloads::{ClientFactory, GeneratorExt, Outcome, WorkloadOptions};
 
 const OPERATIONS: u64 = 1_000_000;
 const ROUNDS: usize = 3;

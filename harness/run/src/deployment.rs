@@ -5,19 +5,20 @@ use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use anyhow::{Result, bail};
+use labrys_catalog::clients::{AttachedCluster, ClusterSettings, NodeClock};
+use labrys_catalog::system::{System, find_other_version, find_program, find_programs, not_found};
+use labrys_config::inventory::{Machine, Obstacle, Unavailable};
+use labrys_config::run_directory::RunDirectory;
+use labrys_config::{ClockControl, TestConfig, TestbedKind};
+use labrys_faults::types::{DiskKind, Family, Schedule, Scheduled};
 use labrys_host::{LIBFAKETIME_FIX, SharedNetwork, find_libfaketime};
-use labrys_nemesis::{DiskKind, Family, RunTag, Schedule, Scheduled};
+use labrys_nemesis::RunTag;
 use labrys_testbed::disks::{DISK_PROCESS, Disks, disk_program};
 use labrys_testbed::namespaces::TestNamespaces;
-use labrys_testbed::{Machine, OBSERVER_ADDRESS, Obstacle, Testbed, Unavailable};
+use labrys_testbed::{OBSERVER_ADDRESS, Testbed};
 
-use crate::config::{ClockControl, TestConfig, TestbedKind};
 use crate::machines;
-use crate::run_directory::RunDirectory;
-use crate::under_test::{
-    AttachedCluster, Cluster, ClusterSettings, NodeClock, System, find_other_version, find_program,
-    find_programs, not_found,
-};
+use crate::under_test::Cluster;
 use crate::workload::Source;
 
 pub(crate) struct Deployment {
@@ -195,8 +196,8 @@ fn set_up(
         scratch: Some(directory.internal()),
         has_uploaded_files: machines.is_some() && system.description.needs_description_directory(),
         running: (config.testbed == TestbedKind::Attached).then(|| running_cluster(config)),
-        ..ClusterSettings::new(program, config.seed.fork("store"))
-            .for_workload(workload, &system.description)
+        ..workload
+            .adapt(ClusterSettings::new(program, config.seed.fork("store")), &system.description)
     };
     let start_disk = |node: &(_, PathBuf)| {
         let program = match settings.remote_programs.get(&node.1) {

@@ -9,8 +9,12 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::sync::{Arc, LazyLock};
 
+use labrys_catalog::system::{System, find_programs};
+use labrys_config::TestbedKind;
+use labrys_config::memory::mount_point;
+use labrys_faults::types::{DiskKind, Family};
 use labrys_host::{Host, find_libfaketime};
-use labrys_nemesis::{DiskKind, Family, RuleKind};
+use labrys_nemesis::RuleKind;
 use labrys_testbed::LocalHost;
 use labrys_testbed::disks::{self, Disks};
 use labrys_testbed::image::INSTALL_IMAGE_TOOLS;
@@ -20,10 +24,6 @@ use labrys_testbed::probe::{
 };
 use labrys_testbed::process::free_mib;
 use nix::sys::resource::{Resource, getrlimit};
-
-use crate::config::TestbedKind;
-use crate::memory::mount_point;
-use crate::under_test::{System, find_programs};
 
 /// Runs all probes. `isolation` holds the namespaces in which the probes run, or the error from
 /// creating them. `out` is the directory for runs.
@@ -356,11 +356,11 @@ static SUPPORTS_PACKET_RULES: LazyLock<bool> = LazyLock::new(|| {
 mod tests {
     use std::path::PathBuf;
 
+    use labrys_catalog::description::Description;
     use labrys_testbed::probe::{Probe, ProbeStatus};
     use nix::errno::Errno;
 
     use super::*;
-    use crate::under_test::Description;
 
     fn find<'a>(diagnosis: &'a Diagnosis, name: &str) -> &'a Probe {
         diagnosis.probes.iter().find(|probe| probe.name == name).expect("probed")

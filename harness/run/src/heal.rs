@@ -4,10 +4,9 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
+use labrys_config::run_directory::RunDirectory;
 use labrys_nemesis::{JournalState, read_journal, remove_control_groups};
 use labrys_testbed::{Liveness, NetnsTestbedConfig, SshTestbedConfig};
-
-use crate::run_directory::RunDirectory;
 
 /// How long the kernel may take to tear down the namespaces after their init is killed. Generous,
 /// because the wait ends as soon as they are gone.

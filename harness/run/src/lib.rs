@@ -1,43 +1,64 @@
-//! Runs one test: starts the system under test on a testbed, drives clients and faults, and records
-//! the history.
+//! Performs one run: starts the system under test on a testbed, drives clients and faults, records
+//! the history, and has it checked.
 //!
+//! The door is `runner::Runner::run`, which takes a request and returns a result, on any testbed.
 //! The modules form layers. Each one imports only those listed before it.
 //!
-//! - [`config`]: the options of a test. [`memory`]: the memory limit of this process. [`progress`]:
-//!   progress reports.
-//! - [`interrupt`]: signals that stop a run early. [`error`]: whose fault an error is. [`output`]:
-//!   directories of output.
-//! - [`interpreter`]: executes the operations that generators produce, and records them.
-//! - [`workload`]: loads the workload, which may be a program.
-//! - [`under_test`]: describes, starts, observes and stops the system under test.
-//! - [`faults`]: plans faults and drives the nemesis.
-//! - [`swarm`]: randomizes unset options from the seed. [`doctor`]: checks this machine's
-//!   prerequisites.
-//! - [`verdict`]: checks the history of a run. [`run_directory`]: the files of a run. [`archive`]:
-//!   the same, packed.
-//! - [`runner`]: wires all of this together. [`heal`]: undoes what a killed run has left.
-//!
-//! The modules that `labrys check` and `labrys report` need too are re-exported from
-//! [`labrys_common`]. The machines are in `labrys-testbed`, the checkers in `labrys-checker`, and
-//! the reports in `labrys-reports`.
+//! - [`recorded`]: the result and the report of a run that is over. Only this module compiles on
+//!   every platform, for `labrys report`.
+//! - `signals`: passes Ctrl-C on. `progress`: progress reports. `parallel`: a parallel map.
+//! - `interpreter`: executes the operations that generators produce, and records them.
+//! - `workload`: loads the workload, which may be a program.
+//! - `under_test`: starts, observes and stops the system under test.
+//! - `faults`: plans faults and drives the nemesis.
+//! - `suite`: how the user's own commands take part. `labrys-suites` implements it.
+//! - `swarm`: randomizes unset options from the seed. `doctor`: checks this machine's
+//!   prerequisites. `resolve`: completes the options with both.
+//! - `phases`: wires all of this together. `heal`: undoes what a killed run has left.
+//! - `runner`: performs those phases in a process of their own, or in the simulator.
+//! - `campaign_file`, `inspect` and `system_check`: further ways to ask for a run.
 
-#![cfg(target_os = "linux")]
+pub mod recorded;
 
+#[cfg(target_os = "linux")]
+pub mod campaign_file;
+#[cfg(target_os = "linux")]
 mod deployment;
+#[cfg(target_os = "linux")]
 pub mod doctor;
+#[cfg(target_os = "linux")]
 pub mod faults;
+#[cfg(target_os = "linux")]
 pub mod heal;
+#[cfg(target_os = "linux")]
+pub mod inspect;
+#[cfg(target_os = "linux")]
 pub mod interpreter;
-pub mod interrupt;
+#[cfg(target_os = "linux")]
 mod liveness;
+#[cfg(target_os = "linux")]
 pub mod machines;
+#[cfg(target_os = "linux")]
+pub mod parallel;
+#[cfg(target_os = "linux")]
+pub mod phases;
+#[cfg(target_os = "linux")]
 pub mod progress;
+#[cfg(target_os = "linux")]
 pub mod reached;
+#[cfg(target_os = "linux")]
+pub mod resolve;
+#[cfg(target_os = "linux")]
 pub mod runner;
+#[cfg(target_os = "linux")]
+pub mod signals;
+#[cfg(target_os = "linux")]
+pub mod suite;
+#[cfg(target_os = "linux")]
 pub mod swarm;
+#[cfg(target_os = "linux")]
+pub mod system_check;
+#[cfg(target_os = "linux")]
 pub mod under_test;
-pub mod verdict;
+#[cfg(target_os = "linux")]
 pub mod workload;
-
-pub use deployment::only_steps_wall_clocks;
-pub use labrys_common::{archive, config, error, memory, output, run_directory};

@@ -8,9 +8,9 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use labrys_checker::observer::Observation;
-use labrys_nemesis::{Effect, Fault, MembershipChange, PartitionShape, Target};
+use labrys_config::{InboundCut, TestConfig};
+use labrys_faults::types::{Effect, Fault, MembershipChange, PartitionShape, Target};
 
-use crate::config::{InboundCut, TestConfig};
 use crate::faults::FaultDriver;
 use crate::interpreter::Stop;
 use crate::under_test::{Cluster, ClusterSignals};

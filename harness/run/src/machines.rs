@@ -2,17 +2,18 @@
 //! without starting a run.
 
 use anyhow::Result;
-use labrys_nemesis::{Family, RuleKind, RunTag, Schedule};
+use labrys_catalog::system::{System, is_our_own};
+use labrys_config::run_directory::RunDirectory;
+use labrys_config::{InboundCut, TestConfig, TestbedKind};
+use labrys_faults::types::{Family, Schedule};
+use labrys_nemesis::{RuleKind, RunTag};
 use labrys_testbed::probe::Diagnosis;
 use labrys_testbed::{
     Feature, LocalFiles, Needs, SshRequest, SshTestbed, SshTestbedConfig, Testbed, Upload,
     route_through_jump_hosts,
 };
 
-use crate::config::{InboundCut, TestConfig, TestbedKind};
 use crate::faults::planned;
-use crate::run_directory::RunDirectory;
-use crate::under_test::{System, is_our_own};
 
 /// Builds the testbed of a run whose nodes are on other machines.
 pub(crate) fn build(

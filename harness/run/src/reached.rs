@@ -9,12 +9,11 @@ use std::fs::File;
 use std::io::Write as _;
 use std::path::Path;
 
+use labrys_catalog::description::Description;
+use labrys_config::TestConfig;
 use serde::{Deserialize, Serialize};
 
-use crate::config::TestConfig;
-use crate::under_test::Description;
-
-const FILE: &str = crate::output::REACHED;
+const FILE: &str = labrys_config::output::REACHED;
 
 /// If more states than this were reached, they are only counted, to keep the summary short. States
 /// that were never reached are always listed.

@@ -9,8 +9,9 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use labrys_faults::types::DiskKind;
 use labrys_host::{Host, HostError};
-use labrys_nemesis::{DiskKind, Timeouts, start_disk, stop_disk};
+use labrys_nemesis::{Timeouts, start_disk, stop_disk};
 
 /// The `labrys` subcommand that runs a disk.
 pub const DISK_PROCESS: &str = "disk-process";

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use labrys_nemesis::{ClientError, FaultReport, Request};
+use labrys_faults::types::{FaultReport, Request};
+use labrys_nemesis::ClientError;
 
 /// A connection to the fault injector: a nemesis process, or the agents on remote machines.
 pub trait FaultLink: Send + Sync {

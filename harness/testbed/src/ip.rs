@@ -120,7 +120,8 @@ mod tests {
 
     #[test]
     fn one_batch_creates_the_bridge_and_all_links() {
-        let nodes = nodes_of(&crate::numbered_names(2), Path::new("nodes")).unwrap();
+        let nodes =
+            nodes_of(&labrys_config::inventory::numbered_names(2), Path::new("nodes")).unwrap();
         let script =
             switch_script(&[Ipv4Addr::new(10, 0, 0, 254), Ipv4Addr::new(10, 0, 0, 253)], &nodes);
         let lines: Vec<&str> = script.lines().collect();

@@ -38,13 +38,11 @@ mod testbed;
 pub use agent::examine::{Feature, Needs};
 pub use fault_link::FaultLink;
 pub use identity::{Holder, Liveness, TestbedIdentity};
-pub use labrys_inventory::{RunningProcess, numbered_names};
 pub use local_host::LocalHost;
 pub use netns::{HARNESS_ADDRESS, NetnsTestbed, NetnsTestbedConfig, OBSERVER_ADDRESS, hosts_from};
 pub use node::TestbedNode;
 pub use ssh::{
-    Healing, Inventory, LocalFiles, Login, Machine, Obstacle, RemotePrograms, SYSTEM_DIRECTORY,
-    SshRequest, SshTestbed, SshTestbedConfig, Unavailable, Upload, UploadFile, broken_tunnels,
-    heal_machines, route_through_jump_hosts,
+    Healing, LocalFiles, RemotePrograms, SYSTEM_DIRECTORY, SshRequest, SshTestbed,
+    SshTestbedConfig, Upload, UploadFile, broken_tunnels, heal_machines, route_through_jump_hosts,
 };
 pub use testbed::{Testbed, remove_data};

@@ -21,6 +21,7 @@ use std::process::{Child, Command, ExitStatus, Output, Stdio};
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
+use labrys_config::inventory::RunningProcess;
 use labrys_host::{
     ClockMechanism, DaemonSpec, Host, HostError, NETWORK_FILES, ProcessIdentity, ProcessState,
     Signal,
@@ -32,7 +33,6 @@ use nix::sys::signal::SigSet;
 use nix::unistd::setsid;
 use rustix::process::{Pid, WaitId, WaitIdOptions, kill_process_group, waitid};
 
-use super::RunningProcess;
 use super::lifecycle::{DAEMON, LIFECYCLE, LifecycleEvent, read_if_present, unix_ms};
 use crate::namespaces::MARKER_VARIABLE;
 use crate::process::{self, eventually, wait_for};

@@ -232,7 +232,9 @@ mod tests {
 
     #[test]
     fn node_numbers_start_at_one_and_match_addresses() {
-        let nodes = nodes_of(&crate::numbered_names(3), Path::new("/tmp/run/nodes")).unwrap();
+        let nodes =
+            nodes_of(&labrys_config::inventory::numbered_names(3), Path::new("/tmp/run/nodes"))
+                .unwrap();
         let name = "n3".to_owned();
         let directory = "/tmp/run/nodes/n3".into();
         assert_eq!(nodes.len(), 3);

@@ -2,8 +2,8 @@
 
 use std::time::{Duration, Instant};
 
+use labrys_config::inventory::RunningProcess;
 use labrys_host::{Host, HostError, ProcessIdentity, ProcessState};
-use labrys_inventory::RunningProcess;
 
 use super::LocalHost;
 use crate::process;

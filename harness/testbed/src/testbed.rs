@@ -5,13 +5,14 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use anyhow::{Context, Result};
+use labrys_config::inventory::{Inventory, Machine};
 use labrys_host::Host;
 
 use crate::disks::DATA_DIRECTORIES;
 use crate::namespaces::TestNamespaces;
 use crate::netns::NOT_INSIDE;
 use crate::ssh::all;
-use crate::{Inventory, LocalHost, Machine, NetnsTestbed, NetnsTestbedConfig, SshTestbed};
+use crate::{LocalHost, NetnsTestbed, NetnsTestbedConfig, SshTestbed};
 
 /// The machines of a run.
 #[derive(Default)]

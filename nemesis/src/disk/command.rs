@@ -17,11 +17,11 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
+use labrys_faults::types::{DiskFault, DiskKind, Lost, PointAction, PowerLoss};
 use labrys_host::ProcessIdentity;
 use serde::{Deserialize, Serialize};
 
 use crate::files::with_suffix;
-use crate::types::{DiskFault, DiskKind, Lost, PointAction, PowerLoss};
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum DiskAction {

@@ -12,6 +12,7 @@
 use std::io;
 use std::os::unix::fs::FileExt;
 
+use labrys_faults::types::DiskFault;
 use labrys_seed::Rng;
 use rand::Rng as _;
 use rand::seq::IndexedRandom;
@@ -19,7 +20,6 @@ use rand::seq::IndexedRandom;
 use super::names::Ino;
 use super::unsynced::{MAX_BYTES, Overwrite, SECTOR_BYTES};
 use super::volume::Volume;
-use crate::types::DiskFault;
 
 /// Maximum number of attempts to find a corruption that changes the data and overlaps no other.
 const MAX_ATTEMPTS: usize = 32;
@@ -234,6 +234,7 @@ fn swap_sectors(
 mod tests {
     use std::ffi::OsStr;
 
+    use labrys_faults::types::PowerLoss;
     use labrys_seed::Seed;
 
     use super::super::names::ROOT;
@@ -241,7 +242,6 @@ mod tests {
     use super::super::unsynced::WHOLE_FILE;
     use super::super::volume::Scope;
     use super::*;
-    use crate::types::PowerLoss;
 
     struct Bench {
         _directory: tempfile::TempDir,

@@ -5,6 +5,7 @@ use std::io;
 use std::ops::Range;
 use std::time::Duration;
 
+use labrys_faults::types::{PointAction, PowerLoss};
 use labrys_seed::Seed;
 use nix::errno::Errno;
 use nix::libc::{FALLOC_FL_KEEP_SIZE, FALLOC_FL_PUNCH_HOLE, FALLOC_FL_ZERO_RANGE};
@@ -17,7 +18,6 @@ use super::points::{self, Armed, Points};
 use super::time::Time;
 use super::tree::DirectoryEntry;
 use super::volume::{Scope, Sync, Volume};
-use crate::types::{PointAction, PowerLoss};
 
 /// The number of writes from which a node is taken to keep its data on the disk. A few may be only
 /// a marker or a PID file.

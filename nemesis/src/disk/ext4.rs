@@ -36,6 +36,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
+use labrys_faults::types::{Lost, PowerLoss};
 use nix::errno::Errno;
 use nix::mount::{MntFlags, umount2};
 use nix::sys::signal::Signal;
@@ -46,7 +47,6 @@ use super::process::Backend;
 use crate::connections::Connections;
 use crate::cpu_limiter::send;
 use crate::poll::{Timeouts, wait_until_us};
-use crate::types::{Lost, PowerLoss};
 
 /// Size of the image, which is sparse.
 const IMAGE_BYTES: u64 = 1 << 30;

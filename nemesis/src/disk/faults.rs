@@ -5,10 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io::Write as _;
 
+use labrys_faults::types::DiskFault;
 use nix::errno::Errno;
 
 use super::command::DiskError;
-use crate::types::DiskFault;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Operation {

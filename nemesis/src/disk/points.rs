@@ -10,6 +10,7 @@ use std::io::Write as _;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use labrys_faults::types::PointAction;
 use labrys_host::ProcessIdentity;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
@@ -17,7 +18,6 @@ use nix::unistd::Pid;
 use super::time::Time;
 use crate::connections::Connections;
 use crate::cpu_limiter::send;
-use crate::types::PointAction;
 
 /// Maximum number of points that are tracked. This bounds the memory use if a program keeps
 /// creating file names that differ by more than a number, which [`name`] cannot merge into one

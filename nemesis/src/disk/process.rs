@@ -5,6 +5,8 @@ use std::io;
 use std::path::Path;
 use std::time::Duration;
 
+use labrys_faults::lines::FileError;
+use labrys_faults::types::DiskKind;
 use labrys_host::ProcessIdentity;
 use labrys_simulator::device::{Notice, next_notice};
 
@@ -14,8 +16,6 @@ use super::fuse::Fuse;
 use super::time::Time;
 use crate::cpu_limiter::this_process;
 use crate::files::{answer, read_command};
-use crate::lines::FileError;
-use crate::types::DiskKind;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(4);
 

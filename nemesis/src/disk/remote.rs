@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use labrys_faults::types::DiskKind;
 use labrys_host::{Host, HostError, ProcessState};
 use labrys_simulator::control::{Request, request};
 
@@ -14,7 +15,6 @@ use super::command::{
 };
 use crate::files::{answer_file, read, read_json, remove, start_process, with_suffix};
 use crate::poll::Timeouts;
-use crate::types::DiskKind;
 
 /// Unmounts an ext4 disk, copies the image's content into the directory, and removes the image. If
 /// the power is off, the journal is replayed before the copy is made. Does nothing if there is no

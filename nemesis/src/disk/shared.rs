@@ -7,6 +7,7 @@ use std::path::Path;
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use labrys_faults::types::PointAction;
 use nix::errno::Errno;
 
 use super::device::{DelayedSync, Disk};
@@ -15,7 +16,6 @@ use super::names::{Ino, ROOT};
 use super::points;
 use super::time::Time;
 use super::volume::Scope;
-use crate::types::PointAction;
 
 const POINT_DELAY: Duration = Duration::from_millis(500);
 

@@ -6,6 +6,7 @@ use std::ffi::OsStr;
 use std::path::Path;
 use std::time::Duration;
 
+use labrys_faults::types::PowerLoss;
 use labrys_seed::Seed;
 use proptest::prelude::*;
 
@@ -13,7 +14,6 @@ use super::names::{Ino, ROOT};
 use super::tree::NewNode;
 use super::unsynced::WHOLE_FILE;
 use super::volume::{DIRTY_EXPIRY, Existing, Scope, Volume};
-use crate::types::PowerLoss;
 
 /// A file's directory (0: the root, 1: a subdirectory) and name.
 type FilePath = (usize, u8);

@@ -19,12 +19,11 @@ use std::io;
 use std::ops::Range;
 use std::os::unix::fs::FileExt;
 
+use labrys_faults::types::PowerLoss;
 use labrys_seed::Rng;
 use rand::Rng as _;
 use rustix::fs::{FallocateFlags, SeekFrom, fallocate, seek};
 use rustix::io::Errno;
-
-use crate::types::PowerLoss;
 
 /// The unit in which unsynced bytes survive or are lost.
 pub(super) const SECTOR_BYTES: u64 = 512;

@@ -9,6 +9,7 @@ use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::time::Duration;
 
+use labrys_faults::types::{Lost, PowerLoss};
 use labrys_seed::Rng;
 use nix::errno::Errno;
 use rand::Rng as _;
@@ -16,7 +17,6 @@ use rand::Rng as _;
 use super::names::{Change, Ino, Names, Update};
 use super::tree::{NewNode, Tree};
 use super::unsynced::{Unsynced, WHOLE_FILE};
-use crate::types::{Lost, PowerLoss};
 
 /// Age at which unsynced changes are written back: the default of Linux's
 /// `vm.dirty_expire_centisecs`.

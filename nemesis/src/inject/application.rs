@@ -10,12 +10,12 @@
 //! the fault took effect if the two differ. Otherwise the fault took effect if the command
 //! succeeded.
 
+use labrys_faults::types::{Effect, Fault};
 use labrys_host::{
     CommandLine, Host, HostError, NodeCommand, NodeCommandName, ProcessState, Verify,
 };
 
 use super::injector::{Injector, Node, StepError, StepResult};
-use crate::types::{Effect, Fault};
 
 pub(super) struct Application;
 

@@ -7,11 +7,10 @@
 use std::collections::BTreeMap;
 use std::io::{BufRead, Write};
 
+use labrys_faults::lines;
+use labrys_faults::types::{Failure, Fault, FaultReport, Nodes, Outcome, Request};
 use labrys_host::DaemonSpec;
 use thiserror::Error;
-
-use crate::lines;
-use crate::types::{Failure, Fault, FaultReport, Nodes, Outcome, Request};
 
 /// A request to the nemesis failed.
 #[derive(Debug, Error)]

@@ -12,13 +12,13 @@
 //! If the disk process has died, its mount is removed, and the daemon restarts on the last visible
 //! state in the underlying directory.
 
+use labrys_faults::types::{DiskFault, DiskKind, Effect, Fault};
 use labrys_seed::Seed;
 
 use super::injector::{Injector, Node, StepError, StepResult};
 use super::resource::is_suspended;
 use crate::disk::{DiskAction, DiskClient, DiskOutcome, DiskResponse};
 use crate::poll::Timeouts;
-use crate::types::{DiskFault, DiskKind, Effect, Fault};
 
 pub(super) struct Disk;
 

@@ -8,13 +8,13 @@
 //! failpoint, the later fault's action applies, and the fault that ends last clears the failpoint.
 //! A paused daemon accepts no commands, so undo fails and is retried until the pause ends.
 
+use labrys_faults::types::{Effect, Fault, Nodes};
 use labrys_host::{Failpoint, FailpointCommands, NodeCommandName, ProcessIdentity, ProcessState};
 use serde::Deserialize;
 
 use super::application::run;
 use super::injector::{Injector, Node, StepError, StepResult};
 use crate::poll::Timeouts;
-use crate::types::{Effect, Fault, Nodes};
 
 pub(super) struct Failpoints;
 

@@ -10,10 +10,10 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::mem::discriminant;
 
+use labrys_faults::types::{ActiveFault, Effect, Fault, NodeFailure, Observation};
 use labrys_host::{DaemonSpec, Host, HostError, ProcessIdentity, ProcessState, Signal};
 
 use super::state::RunState;
-use crate::types::{ActiveFault, Effect, Fault, NodeFailure, Observation};
 
 /// The error of a step on a node. It is only displayed, never matched.
 pub(crate) type StepError = Box<dyn std::error::Error + Send + Sync>;

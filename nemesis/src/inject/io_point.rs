@@ -6,12 +6,12 @@
 
 use std::time::Duration;
 
+use labrys_faults::types::{DiskFault, Effect, Fault, PointAction};
 use labrys_host::Signal;
 
 use super::disk;
 use super::injector::{Injector, Node, StepResult};
 use crate::disk::DiskAction;
-use crate::types::{DiskFault, Effect, Fault, PointAction};
 
 /// Upper limit of `restart-after-ms`. The engine sleeps for that time while it applies the fault,
 /// and cannot handle other faults meanwhile.

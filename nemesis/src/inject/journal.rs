@@ -20,13 +20,12 @@ use std::io::{Read, Seek, SeekFrom, Write};
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
 
+use labrys_faults::lines::{self, FileError, serde_as_string};
+use labrys_faults::types::{ActiveFault, Evidence, Fault, FaultReport, Nodes};
 use labrys_host::DaemonSpec;
 use labrys_sanitize::secrets;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
-
-use crate::lines::{self, FileError, serde_as_string};
-use crate::types::{ActiveFault, Evidence, Fault, FaultReport, Nodes};
 
 /// Identifies a run's rules, files and cgroups: 1 to 20 letters, digits, `-` or `_`.
 ///

@@ -11,11 +11,11 @@
 //! A restart succeeds as soon as the process is seen alive. Checking that it is ready for clients
 //! is left to the harness.
 
+use labrys_faults::types::Effect;
 use labrys_host::ProcessState;
 
 use super::injector::{Injector, Node, StepResult, is_paused};
 use super::traffic::shared_network;
-use crate::types::Effect;
 
 pub(super) struct Kill;
 

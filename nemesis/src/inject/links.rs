@@ -10,6 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::sync::PoisonError;
 
+use labrys_faults::types::{Cut, Effect, Fault, Link, PartitionShape};
 use labrys_host::{CLIENTS, Firewall, Host};
 use serde::{Deserialize, Serialize};
 
@@ -20,7 +21,6 @@ use super::{network, partition};
 use crate::connections::{Activity, activity_of};
 use crate::poll::machine_us;
 use crate::tap::Tap;
-use crate::types::{Cut, Effect, Fault, Link, PartitionShape};
 
 pub(super) struct Links;
 

@@ -1,11 +1,11 @@
 //! Faults at messages, which the deterministic supervisor injects when one of the nodes sends that
 //! kind of message.
 
+use labrys_faults::types::{Effect, Fault, MessageAction, MessagePoint};
 use labrys_host::{DAEMON_FILE, Signal};
 use labrys_simulator::control::{Request, Trap, TrapAction, request};
 
 use super::injector::{Injector, Node, StepResult, is_paused};
-use crate::types::{Effect, Fault, MessageAction, MessagePoint};
 
 pub(super) struct Message;
 

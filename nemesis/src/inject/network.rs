@@ -26,6 +26,7 @@
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
+use labrys_faults::types::{Fault, Link, LinkFault, Nodes};
 use labrys_host::{CLIENTS, NETWORK_FILES};
 
 use super::firewall::{Action, Rule};
@@ -34,7 +35,6 @@ use super::state::RunState;
 use super::traffic::{self, LinkRule};
 use crate::files::{read, remove, start_process};
 use crate::packets::PacketCommand;
-use crate::types::{Fault, Link, LinkFault, Nodes};
 
 /// Returns the receivers of the affected links. Every node is either a target or receives from one,
 /// so these are all nodes, unless the fault targets no node.

@@ -10,6 +10,7 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
+use labrys_faults::types::{Cut, Link, PartitionShape, Quantity, Target, largest_minority};
 use labrys_host::CLIENTS;
 use labrys_seed::Rng;
 use rand::Rng as _;
@@ -18,7 +19,6 @@ use super::firewall::{Payload, Rule};
 use super::injector::{Node, StepError};
 use super::traffic::{self, LinkRule};
 use super::view::{Positions, View, names, shuffled, targets};
-use crate::types::{Cut, Link, PartitionShape, Quantity, Target, largest_minority};
 
 /// Chooses the links that a partition of this shape cuts. Pure; O(n²) for n nodes.
 pub(super) fn cut(shape: &PartitionShape, view: &View, rng: &mut Rng) -> Cut {

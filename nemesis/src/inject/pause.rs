@@ -13,12 +13,12 @@
 //! If only the intent of a pause was journalled, because the nemesis died, undo resumes the node's
 //! current daemon.
 
+use labrys_faults::types::Effect;
 use labrys_host::{HostError, ProcessIdentity, ProcessState, Signal};
 
 use super::injector::{Injector, Node, StepResult, is_paused, stopped};
 use super::resource::notify_cpu_limiters;
 use super::traffic::shared_network;
-use crate::types::Effect;
 
 pub(super) struct Pause;
 
@@ -94,8 +94,9 @@ fn stopped_by_this_pause(node: &Node<'_>) -> Result<Vec<ProcessIdentity>, HostEr
 
 #[cfg(test)]
 mod tests {
+    use labrys_faults::types::Effect;
+
     use crate::inject::engine::tests::{bench, effects, kill, pause};
-    use crate::types::Effect;
 
     #[test]
     fn a_pause_of_a_killed_node_has_no_effect_and_does_not_start_it() {

@@ -19,6 +19,7 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
+use labrys_faults::types::{DiskKind, Effect, Fault};
 use labrys_host::{ProcessIdentity, Signal};
 use labrys_simulator::control::{Request, request};
 
@@ -26,7 +27,6 @@ use super::disk;
 use super::injector::{Injector, Node, StepError, StepResult};
 use crate::connections::Connections;
 use crate::disk::{DiskAction, DiskOutcome, DiskResponse};
-use crate::types::{DiskKind, Effect, Fault};
 
 pub(super) struct PowerCut;
 

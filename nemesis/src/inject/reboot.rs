@@ -7,9 +7,10 @@
 
 use std::path::Path;
 
+use labrys_faults::types::Effect;
+
 use super::injector::{Injector, Node, StepError, StepResult};
 use crate::files::exists;
-use crate::types::Effect;
 
 pub(super) struct Reboot;
 

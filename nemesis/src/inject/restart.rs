@@ -25,12 +25,12 @@
 use std::path::{Component, Path, PathBuf};
 use std::time::Duration;
 
+use labrys_faults::types::{Effect, Fault, RestartData};
 use labrys_host::{Host, ProcessState, Signal};
 
 use super::injector::{Injector, Node, StepError, StepResult, is_paused};
 use super::resource::notify_cpu_limiters;
 use crate::files::exists;
-use crate::types::{Effect, Fault, RestartData};
 
 /// A daemon with two versions is started through a symbolic link. A second link in the same
 /// directory, with this extension, points to the other version.

@@ -3,13 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 
+use labrys_faults::types::{ActiveFault, Link};
 use labrys_host::{DaemonSpec, Host};
 use serde::{Deserialize, Serialize};
 
 use super::journal::{Journal, JournalState, RunTag};
 use crate::poll::Timeouts;
 use crate::tap::Tap;
-use crate::types::{ActiveFault, Link};
 
 /// The hosts and the active faults of a run. The engine changes it between steps; injectors read
 /// it.

@@ -2,15 +2,15 @@
 
 use std::collections::BTreeSet;
 
+use labrys_faults::types::{
+    ActiveFault, Fault, InjectionPhase, NodeFailure, Nodes, ResourceFault, RestartData,
+};
+
 use super::injector::{Injector, Node, StepError, StepReport};
 use super::state::{NO_SUCH_NODE, RunState};
-use super::supervised;
 use super::{
     application, clock, disk, failpoint, io_point, kill, links, membership, message, network,
-    pause, power_cut, reboot, resource, restart, traffic,
-};
-use crate::types::{
-    ActiveFault, Fault, InjectionPhase, NodeFailure, Nodes, ResourceFault, RestartData,
+    pause, power_cut, reboot, resource, restart, supervised, traffic,
 };
 
 fn injector_of(node: &Node<'_>) -> &'static dyn Injector {

@@ -7,6 +7,7 @@
 use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
 
+use labrys_faults::types::{ClockChange, Effect, Fault, LinkFault};
 use labrys_host::{Host, ProcessState};
 use labrys_simulator::control::{Degradation, Impairment, Request, request};
 
@@ -14,7 +15,6 @@ use super::clock::rate_permille;
 use super::injector::{Injector, Node, StepError, StepResult};
 use super::network;
 use crate::poll::wait_until_us;
-use crate::types::{ClockChange, Effect, Fault, LinkFault};
 
 /// The time over which the rate of a clock is measured.
 const MEASUREMENT: Duration = Duration::from_millis(10);

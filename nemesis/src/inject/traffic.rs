@@ -7,13 +7,13 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
+use labrys_faults::types::Link;
 use labrys_host::{CLIENTS, SharedNetwork};
 
 use super::firewall::{End, MAX_PORTS, Ports, Protocol, Rule};
 use super::injector::{Node, StepError};
 use super::state::RunState;
 use crate::tap::Packets;
-use crate::types::Link;
 
 /// A rule for the packets of a link.
 pub(super) struct LinkRule {

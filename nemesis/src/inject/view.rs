@@ -3,12 +3,13 @@
 
 use std::collections::BTreeSet;
 
+use labrys_faults::types::{
+    Group, Link, Operator, Quantity, Target, largest_minority, sequence_groups,
+};
 use labrys_host::{Failpoint, NodeCommandName};
 use labrys_seed::Rng;
 use rand::Rng as _;
 use rand::seq::{IndexedRandom, SliceRandom};
-
-use crate::types::{Group, Link, Operator, Quantity, Target, largest_minority, sequence_groups};
 
 /// The known state of the cluster when a fault starts.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -5,10 +5,9 @@ use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use labrys_faults::types::{Effect, FaultReport};
 use labrys_host::{ClockMechanism, DaemonSpec, Host, ProcessIdentity, ProcessState, Signal};
-use labrys_nemesis::{
-    Effect, FaultReport, NemesisClient, Programs, ServeConfig, Timeouts, heal, read_journal, serve,
-};
+use labrys_nemesis::{NemesisClient, Programs, ServeConfig, Timeouts, heal, read_journal, serve};
 
 use crate::local_host::{LocalHost, idle_daemon};
 use crate::namespaces::role;

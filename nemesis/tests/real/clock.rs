@@ -4,8 +4,9 @@ use std::path::Path;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use labrys_faults::types::{ClockChange, Effect, Fault, FaultReport, Nodes};
 use labrys_host::{ClockMechanism, DaemonSpec, Libfaketime, find_libfaketime};
-use labrys_nemesis::{ClockChange, Effect, Fault, FaultReport, Nodes, Timeouts};
+use labrys_nemesis::Timeouts;
 use labrys_prerequisites::requires;
 
 use crate::bench::{Bench, effects};

@@ -5,11 +5,11 @@ use std::io::Write as _;
 use std::os::unix::fs::{FileExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 
-use labrys_host::{DaemonSpec, Host, ProcessState, Signal};
-use labrys_nemesis::{
-    ClientError, DiskFault, DiskKind, Effect, Fault, FaultReport, Lost, Nodes, PowerLoss,
-    RestartData, Timeouts, start_disk, stop_disk,
+use labrys_faults::types::{
+    DiskFault, DiskKind, Effect, Fault, FaultReport, Lost, Nodes, PowerLoss, RestartData,
 };
+use labrys_host::{DaemonSpec, Host, ProcessState, Signal};
+use labrys_nemesis::{ClientError, Timeouts, start_disk, stop_disk};
 
 use crate::bench::{Bench, Nemesis, effects, processes_with};
 use crate::local_host::{LocalHost, idle_daemon, stat_of};

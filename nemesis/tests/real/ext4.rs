@@ -6,8 +6,8 @@ use std::io::Write as _;
 use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 
+use labrys_faults::types::{DiskFault, DiskKind, Effect, Fault, Lost, Nodes, PowerLoss};
 use labrys_host::{DaemonSpec, Host as _, ProcessState, Signal};
-use labrys_nemesis::{DiskFault, DiskKind, Effect, Fault, Lost, Nodes, PowerLoss};
 use labrys_prerequisites::requires;
 use rustix::fs::{IFlags, ioctl_getflags, ioctl_setflags};
 

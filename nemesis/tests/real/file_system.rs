@@ -7,7 +7,8 @@ use std::os::unix::fs::{FileExt as _, OpenOptionsExt as _};
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::process::Command;
 
-use labrys_nemesis::{Effect, PowerLoss, with_syncs_reported};
+use labrys_faults::types::{Effect, PowerLoss};
+use labrys_nemesis::with_syncs_reported;
 use labrys_prerequisites::requires;
 use nix::libc;
 use nix::sys::resource::{Resource, setrlimit};
@@ -146,7 +147,7 @@ fn unsynced_and_removed_files_need_no_descriptors() {
     const FILES: u64 = 1_200;
     inside_namespaces("file_system::unsynced_and_removed_files_need_no_descriptors", || {
         setrlimit(Resource::RLIMIT_NOFILE, 256, 256).unwrap();
-        stage(labrys_nemesis::DiskKind::Fuse, idle_daemon, |stage| {
+        stage(labrys_faults::types::DiskKind::Fuse, idle_daemon, |stage| {
             let paths: Vec<_> = (0..FILES).map(|number| stage.path(&number.to_string())).collect();
             paths.iter().for_each(|path| fs::write(path, "data").unwrap());
             let root = File::open(&stage.directory).unwrap();

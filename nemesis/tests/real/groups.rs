@@ -9,13 +9,12 @@ use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use tempfile::TempDir;
-
+use labrys_faults::types::{Effect, Fault, FaultReport, LimitMechanism, Nodes, ResourceFault};
 use labrys_host::{DaemonSpec, Host, HostError, ProcessIdentity, ProcessState, Signal};
 use labrys_nemesis::{
-    Effect, Engine, Fault, FaultReport, Journal, LimitMechanism, MemoryLimitRecord, Nodes,
-    ResourceFault, Timeouts, may_have_run_out_of_memory, memory_limits_file,
+    Engine, Journal, MemoryLimitRecord, Timeouts, may_have_run_out_of_memory, memory_limits_file,
 };
+use tempfile::TempDir;
 
 use crate::bench::effects;
 use crate::local_host::idle_daemon;

@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 use std::io::{ErrorKind, Read, Write};
 use std::net::{TcpListener, TcpStream, UdpSocket};
 
+use labrys_faults::types::{Effect, Fault, FaultReport, LinkFault, Nodes};
 use labrys_host::Host;
-use labrys_nemesis::{Effect, Fault, FaultReport, LinkFault, Nodes, Timeouts, heal};
+use labrys_nemesis::{Timeouts, heal};
 use labrys_prerequisites::requires;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;

@@ -4,8 +4,8 @@ use std::io::{ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream, UdpSocket};
 use std::time::Duration;
 
+use labrys_faults::types::{Cut, Fault, Link, Nodes};
 use labrys_host::Host;
-use labrys_nemesis::{Cut, Fault, Link, Nodes};
 use labrys_prerequisites::requires;
 use nix::sched::{CloneFlags, setns};
 

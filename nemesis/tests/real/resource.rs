@@ -4,10 +4,9 @@
 
 use std::path::PathBuf;
 
+use labrys_faults::types::{Effect, Fault, FaultReport, LimitMechanism, Nodes, ResourceFault};
 use labrys_host::{DaemonSpec, Host, ProcessState};
-use labrys_nemesis::{Effect, Fault, FaultReport, LimitMechanism, Nodes, ResourceFault};
 use labrys_prerequisites::requires;
-
 use nix::sys::signal::{Signal as System, kill};
 use nix::unistd::Pid;
 

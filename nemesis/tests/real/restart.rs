@@ -2,8 +2,8 @@
 
 use std::path::{Path, PathBuf};
 
+use labrys_faults::types::{Effect, Fault, FaultReport, Nodes, RestartData};
 use labrys_host::{DaemonSpec, Host, ProcessState};
-use labrys_nemesis::{Effect, Fault, FaultReport, Nodes, RestartData};
 
 use crate::bench::{Bench, effects};
 use crate::local_host::{LocalHost, idle_daemon};

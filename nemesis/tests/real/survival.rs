@@ -7,8 +7,9 @@ use std::os::fd::{AsFd as _, OwnedFd};
 use std::os::unix::net::UnixStream;
 use std::process::Command;
 
+use labrys_faults::types::Fault;
 use labrys_host::ProcessState;
-use labrys_nemesis::{Fault, NemesisClient, ignore_terminal_signals, serve};
+use labrys_nemesis::{NemesisClient, ignore_terminal_signals, serve};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 

@@ -10,6 +10,7 @@ use anyhow::anyhow;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use labrys_checker::CheckSpec;
 use labrys_checker::verdict::{Validity, Verdict};
+use labrys_config::files::write_file;
 use labrys_offline::{
     Check, Checked, Extent, Found, command, files_argument, find, memory_limit_bytes, name_of,
     possible_parts,
@@ -20,7 +21,7 @@ use schemars::JsonSchema;
 use serde::Serialize;
 
 use crate::exit::{self, Failure, Outcome};
-use crate::output::{print_json, write_file};
+use crate::output::print_json;
 use crate::pipeline::Pipeline;
 pub use options::Arguments;
 use options::Files;

@@ -12,7 +12,7 @@ use labrys_checker::declaration::Property;
 use labrys_checker::spec::{CheckSpec, Compare, NilRead};
 use labrys_checker::transactions::consistency::{LEVELS, LevelRow};
 use labrys_checker::transactions::sessions::Guarantee;
-use labrys_common::config::unknown_name;
+use labrys_config::unknown_name;
 use labrys_history::{
     FUNCTIONS, Format, Outcome, Value, field_names, read_value, with_exact_numbers,
 };

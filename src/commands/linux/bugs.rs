@@ -5,12 +5,13 @@ use std::path::PathBuf;
 
 use anyhow::anyhow;
 use labrys_campaign::bugs::{Attempt, select};
-use labrys_campaign::{Seeds, Series, Shard, detection_times};
+use labrys_campaign::{Seeds, Series};
 use labrys_checker::verdict::Validity;
-use labrys_harness::config::{TestOptions, TestbedKind};
-use labrys_harness::interrupt;
+use labrys_config::shard::Shard;
+use labrys_config::{TestOptions, TestbedKind, interrupt};
+use labrys_run::recorded::result::detection_times;
 
-use super::{at_least_one, runner};
+use super::{at_least_one, tester};
 use crate::exit::{Failure, Outcome};
 use crate::output::print_json;
 
@@ -52,7 +53,7 @@ pub fn run(arguments: &Arguments) -> Outcome {
     let seeds = Seeds::consecutive(1, Some(arguments.test_count), Shard::default())
         .map_err(Failure::usage)?;
     let series = Series::of(seeds);
-    let runner = runner()?;
+    let tester = tester()?;
     interrupt::install()?;
     let mut rows = Vec::new();
     let overrides = TestOptions {
@@ -70,7 +71,7 @@ pub fn run(arguments: &Arguments) -> Outcome {
         rows.push(if arguments.list {
             Attempt::of(&bug)
         } else {
-            Attempt::make(&bug, &overrides, &series, &runner)
+            Attempt::make(&bug, &overrides, &series, &tester)
         });
     }
     if arguments.json {

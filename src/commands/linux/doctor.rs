@@ -2,11 +2,12 @@
 
 use std::path::PathBuf;
 
-use labrys_campaign::{configure, random_seed};
-use labrys_harness::config::{TestConfig, TestOptions, TestbedKind};
-use labrys_harness::doctor::examine;
-use labrys_harness::machines;
-use labrys_testbed::Inventory;
+use labrys_campaign::random_seed;
+use labrys_config::inventory::Inventory;
+use labrys_config::{TestConfig, TestOptions, TestbedKind};
+use labrys_run::doctor::examine;
+use labrys_run::machines;
+use labrys_run::runner::configure;
 use labrys_testbed::namespaces::{self, Entered};
 use labrys_testbed::probe::{Diagnosis, Probe, ProbeStatus};
 
@@ -40,9 +41,10 @@ pub struct Arguments {
 }
 
 pub fn run(arguments: &Arguments) -> Outcome {
-    let system =
-        labrys_catalog::find(&arguments.system.clone().unwrap_or(TestConfig::defaults().system))
-            .map_err(Failure::usage)?;
+    let system = labrys_catalog::load::find(
+        &arguments.system.clone().unwrap_or(TestConfig::defaults().system),
+    )
+    .map_err(Failure::usage)?;
     let report_here =
         |diagnosis: Diagnosis| report(&diagnosis, arguments.json, "labrys test", "this machine");
     if let Some(inventory) = &arguments.hosts {

@@ -7,11 +7,10 @@ use labrys_campaign::gate::{
     FILE, Gate, GateFile, MAX_SEED, Observer, Report, Results, ServerAddr, Settings, Summary,
     serve_as_worker,
 };
-use labrys_harness::interrupt;
+use labrys_config::interrupt;
 
-use super::progress;
 use super::series::Limits;
-use super::{run_output, runner};
+use super::{progress, run_output, tester};
 use crate::exit::{Failure, Outcome};
 use crate::output::print_json;
 use crate::pipeline::{Pipeline, PipelineFiles, after_writing};
@@ -129,7 +128,7 @@ pub fn run(arguments: &Arguments) -> Outcome {
             Pipeline::run(&output.files, |pipeline| merge(directories, output.json, pipeline))
         }
         Some(Command::Worker { queue, out }) => {
-            serve_as_worker(queue, out.clone(), runner()?)?;
+            serve_as_worker(queue, out.clone(), tester()?)?;
             Ok(0)
         }
     }
@@ -147,7 +146,7 @@ fn run_gate(
     let settings =
         Settings { seed: *seed, shard, jobs: limits.jobs, out: out.clone(), resume: limits.resume };
     interrupt::install()?;
-    let mut gate = Gate::new(file, &settings, pipeline.runner()?).map_err(Failure::of)?;
+    let mut gate = Gate::new(file, &settings, pipeline.tester()?).map_err(Failure::of)?;
     let progress = progress::Campaign::start(gate.remaining_runs(), gate.ledger().budget_left());
     let observer = Observer {
         on_result: &|run| progress.add(run),

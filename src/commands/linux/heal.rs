@@ -4,12 +4,12 @@ use std::io::{self, IsTerminal};
 use std::path::PathBuf;
 
 use anyhow::anyhow;
-use labrys_campaign::configure;
 use labrys_checker::verdict::Validity;
-use labrys_harness::config::TestOptions;
-use labrys_harness::heal::{Leftovers, LocalRun};
-use labrys_harness::machines::local_files;
-use labrys_harness::run_directory::RunDirectory;
+use labrys_config::TestOptions;
+use labrys_config::run_directory::RunDirectory;
+use labrys_run::heal::{Leftovers, LocalRun};
+use labrys_run::machines::local_files;
+use labrys_run::runner::configure;
 use labrys_sanitize::text;
 use labrys_seed::Seed;
 use labrys_testbed::{Healing, Liveness, SshTestbedConfig, heal_machines};

@@ -3,9 +3,10 @@
 //! reference and the manual pages.
 
 use clap::{Arg, Command};
-use labrys_harness::config::{TestConfig, WORKLOADS};
-use labrys_harness::swarm;
-use labrys_nemesis::FaultKind;
+use labrys_config::TestConfig;
+use labrys_faults::plan::FaultKind;
+use labrys_run::swarm;
+use labrys_workloads::WORKLOADS;
 
 use crate::help::list_row;
 

@@ -5,8 +5,8 @@ use std::ffi::OsString;
 use std::path::PathBuf;
 
 use anyhow::Context;
-use labrys_campaign::inspect::{Place, inspect};
-use labrys_harness::run_directory::RunDirectory;
+use labrys_config::run_directory::RunDirectory;
+use labrys_run::inspect::{Place, inspect};
 
 use super::progress::tell;
 use crate::exit::{self, Failure, Outcome};

@@ -19,7 +19,8 @@ pub mod test;
 
 use std::path::Path;
 
-use labrys_campaign::{CampaignFile, Runner};
+use labrys_campaign::Tester;
+use labrys_run::campaign_file::CampaignFile;
 
 use self::progress::tell;
 use crate::exit::Failure;
@@ -34,7 +35,7 @@ pub fn at_least_one(text: &str) -> Result<u64, String> {
     number.ok_or_else(|| "use a whole number, at least 1".to_owned())
 }
 
-/// Returns a runner that executes each run by starting another `labrys` process.
-fn runner() -> anyhow::Result<Runner> {
-    Ok(Runner::new(std::env::current_exe()?, progress::log))
+/// Returns a tester that executes each run by starting another `labrys` process.
+fn tester() -> anyhow::Result<Tester> {
+    Ok(Tester::new(std::env::current_exe()?, progress::log))
 }

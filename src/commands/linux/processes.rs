@@ -4,8 +4,8 @@
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
-use labrys_campaign::{run, system_check};
 use labrys_nemesis::Programs;
+use labrys_run::{runner, system_check};
 
 use super::agent;
 use crate::exit::{Failure, Outcome};
@@ -27,16 +27,16 @@ pub enum Command {
         setup: PathBuf,
     },
     /// Perform one run; started by every command that makes runs
-    #[command(name = run::COMMAND, hide = true)]
+    #[command(name = runner::COMMAND, hide = true)]
     RunProcess,
     /// Try a description; started by `labrys system check`
     #[command(name = system_check::COMMAND, hide = true)]
     SystemCheckProcess,
     /// Run a program deterministically; started by `labrys sim`
-    #[command(name = run::SUPERVISOR, hide = true)]
+    #[command(name = runner::SUPERVISOR, hide = true)]
     SupervisorProcess,
     /// Perform a run under the supervisor; started by it
-    #[command(name = run::SUPERVISED, hide = true)]
+    #[command(name = runner::SUPERVISED, hide = true)]
     SupervisedRun,
     /// Serve the disk of a node; started by `labrys test`
     #[command(name = DISK, hide = true)]
@@ -60,10 +60,10 @@ pub fn run(command: Command) -> Outcome {
     match command {
         Command::Agent(arguments) => agent::run(&arguments),
         Command::NemesisProcess { setup } => serve_nemesis(&setup),
-        Command::RunProcess => Ok(run::serve().map(|()| 0)?),
+        Command::RunProcess => Ok(runner::serve(labrys_suites::find).map(|()| 0)?),
         Command::SystemCheckProcess => Ok(system_check::serve().map(|()| 0)?),
-        Command::SupervisorProcess => Ok(run::serve_supervisor().map(|()| 0)?),
-        Command::SupervisedRun => Ok(run::serve_supervised().map(|()| 0)?),
+        Command::SupervisorProcess => Ok(runner::serve_supervisor().map(|()| 0)?),
+        Command::SupervisedRun => Ok(runner::serve_supervised(labrys_suites::find).map(|()| 0)?),
         Command::DiskProcess { commands } => Ok(labrys_nemesis::run_disk(&commands).map(|()| 0)?),
         Command::ContainerProcess { words } => enter_image(&words),
         Command::PacketProcess { commands } => {
@@ -87,7 +87,7 @@ fn serve_nemesis(setup: &Path) -> Outcome {
         cpu: this_program(&[CPU]),
         clock: Vec::new(),
     };
-    labrys_harness::faults::serve_nemesis(setup, programs)?;
+    labrys_run::faults::serve_nemesis(setup, programs)?;
     Ok(0)
 }
 

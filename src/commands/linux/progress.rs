@@ -6,10 +6,10 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressState, ProgressStyle};
-use labrys_campaign::RunResult;
-use labrys_campaign::run::{Listener, Message};
 use labrys_checker::verdict::Validity;
-use labrys_harness::under_test::trial::StepStatus;
+use labrys_run::recorded::result::RunResult;
+use labrys_run::runner::{Listener, Message};
+use labrys_run::under_test::trial::StepStatus;
 
 use crate::output::sanitized;
 

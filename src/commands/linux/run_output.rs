@@ -2,18 +2,19 @@
 
 use std::path::Path;
 
-use labrys_campaign::files::from_here;
-use labrys_campaign::runs::{self, RecordedRun};
-use labrys_campaign::{CampaignFile, RunResult};
+use labrys_catalog::system::System;
 use labrys_checker::verdict::{Anomaly, Validity};
 use labrys_checker::violation::Violation;
-use labrys_harness::config::{Sweep, TestConfig, TestOptions};
-use labrys_harness::doctor::missing_families;
-use labrys_harness::run_directory::RunDirectory;
-use labrys_harness::swarm;
-use labrys_harness::under_test::System;
-use labrys_nemesis::Fault;
+use labrys_config::files::from_here;
+use labrys_config::run_directory::RunDirectory;
+use labrys_config::{Sweep, TestConfig, TestOptions};
+use labrys_faults::types::Fault;
 use labrys_reports::summary;
+use labrys_run::campaign_file::CampaignFile;
+use labrys_run::doctor::missing_families;
+use labrys_run::recorded::result::RunResult;
+use labrys_run::recorded::runs::{self, RecordedRun};
+use labrys_run::swarm;
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -103,13 +104,13 @@ pub fn print_missing_faults(options: &TestOptions, config: &TestConfig, system: 
 /// Prints the coverage of runs: the states of the system that they reached, and the I/O points
 /// (file operations and messages) that faults have targeted.
 pub fn print_reached(runs: &[TestConfig], system: &System) {
-    labrys_harness::reached::describe(runs, &system.description)
+    labrys_run::reached::describe(runs, &system.description)
         .iter()
         .for_each(|line| println!("{line}"));
-    let io_points = runs.first().map(labrys_harness::faults::io_point_coverage).unwrap_or_default();
+    let io_points = runs.first().map(labrys_run::faults::io_point_coverage).unwrap_or_default();
     let has_points = |run: &TestConfig| {
         let mut faults =
-            labrys_harness::faults::planned(run).into_iter().flat_map(|plan| plan.schedule.faults);
+            labrys_run::faults::planned(run).into_iter().flat_map(|plan| plan.schedule.faults);
         faults.any(|planned| matches!(planned.fault, Fault::IoPoint { .. } | Fault::Message { .. }))
     };
     if !io_points.is_empty() && runs.iter().filter(|run| run.sweep == Sweep::OFF).any(has_points) {

@@ -6,23 +6,22 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{anyhow, ensure};
-use labrys_campaign::runs::{self, write_list};
-use labrys_campaign::{
-    Ledger, RunRequest, RunResult, Runner, Seeds, Series, Shard, Subject, SweepLimits, configure,
-    first_seed, validity_of,
-};
+use labrys_campaign::list::write_list;
+use labrys_campaign::{Ledger, Seeds, Series, Subject, Tester, first_seed, validity_of};
 use labrys_checker::verdict::Validity;
-use labrys_harness::config::{TestConfig, TestOptions};
-use labrys_harness::interrupt;
-use labrys_harness::run_directory::RunDirectory;
+use labrys_config::run_directory::RunDirectory;
+use labrys_config::shard::Shard;
+use labrys_config::{TestConfig, TestOptions, interrupt};
 use labrys_reports::ci::Suite;
 use labrys_reports::runs::{Group, RunSummary, groups, violations};
+use labrys_run::recorded::result::RunResult;
+use labrys_run::recorded::runs;
+use labrys_run::runner::{RunRequest, configure};
 use labrys_seed::Seed;
+use labrys_suites::sweep::SweepLimits;
 use serde_json::{Value, json};
 
-use super::at_least_one;
-use super::progress;
-use super::run_output;
+use super::{at_least_one, progress, run_output};
 use crate::exit::{self, Failure, Outcome};
 use crate::output::print_json;
 use crate::pipeline::{Pipeline, after_writing};
@@ -184,9 +183,9 @@ pub fn run(
     let (first, system) = configure(options, Seed(first_seed)).map_err(Failure::usage)?;
     run_output::print_defects(&first);
     run_output::print_missing_faults(options, &first, &system);
-    let mut runner = pipeline.runner()?.with_ledger(&ledger);
-    runner.sweep = arguments.sweep_limits(series.budget);
-    execute(&runner, request, series, &first.name, &ledger, pipeline);
+    let mut tester = pipeline.tester()?.with_ledger(&ledger);
+    tester.sweep = arguments.sweep_limits(series.budget);
+    execute(&tester, request, series, &first.name, &ledger, pipeline);
     let options = &if request.is_sweep() { options.clone().after_sweep() } else { options.clone() };
     let notes = ledger.conclude();
     let runs = ledger.results(&first.name);
@@ -248,7 +247,7 @@ pub fn run(
 
 /// Shows the progress. After each run, saves the results and prints a line.
 fn execute(
-    runner: &Runner,
+    tester: &Tester,
     request: &RunRequest,
     mut series: Series,
     name: &str,
@@ -266,7 +265,7 @@ fn execute(
     save();
     let progress = progress::Campaign::start(series.seeds.remaining(), series.budget);
     let run_all = |request: &RunRequest, series: &Series| {
-        runner.run_series(request, series, |run| {
+        tester.run_series(request, series, |run| {
             save();
             progress::suspend(|| {
                 println!("seed {}: {run}", run.seed);

@@ -4,20 +4,20 @@
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use labrys_campaign::files::from_here;
 use labrys_campaign::shrink::{Explained, Limits, Shrinker, Shrunk, Size};
-use labrys_campaign::{CampaignFile, RunRequest};
-use labrys_harness::config::{Sweep, TestOptions};
-use labrys_harness::interrupt;
-use labrys_harness::run_directory::RunDirectory;
+use labrys_config::files::{from_here, write_file};
+use labrys_config::run_directory::RunDirectory;
+use labrys_config::{Sweep, TestOptions, interrupt};
 use labrys_reports::cause::{Cause, Rate};
+use labrys_run::campaign_file::CampaignFile;
+use labrys_run::runner::RunRequest;
 use serde_json::json;
 
 use super::at_least_one;
 use super::progress::tell;
 use super::sim::simulated_options;
 use crate::exit::{Failure, Outcome};
-use crate::output::{print_json, write_file};
+use crate::output::print_json;
 
 const EXAMPLES: &str = "Examples:
   labrys shrink labrys-runs/latest                          write shrunk.toml into the run \
@@ -109,13 +109,13 @@ pub fn run(mut arguments: Arguments) -> Outcome {
     };
     let started = Instant::now();
     interrupt::install()?;
-    let runner = super::runner()?;
+    let tester = super::tester()?;
     let journal = match (arguments.run_directory(), &arguments.file) {
         (Some(run), None) => RunDirectory::open(run).map_err(Failure::usage)?.trials(),
         (None, _) | (_, Some(_)) => arguments.output().with_extension("trials.jsonl"),
     };
     let mut runs =
-        Shrinker::open(&runner, &request, &journal, arguments.budget, arguments.property.clone())?;
+        Shrinker::open(&tester, &request, &journal, arguments.budget, arguments.property.clone())?;
     let prefers_simulator = arguments.options.testbed.is_none();
     let start =
         runs.reproduce(&config, arguments.run_directory(), arguments.repeat, prefers_simulator);

@@ -2,8 +2,8 @@
 
 use std::path::PathBuf;
 
-use labrys_harness::config::{ConfigError, TestOptions, TestbedKind, invalid};
-use labrys_nemesis::DiskKind;
+use labrys_config::{ConfigError, TestOptions, TestbedKind, invalid};
+use labrys_faults::types::DiskKind;
 
 use super::test::{RunArguments, execute};
 use crate::exit::{Failure, Outcome};

@@ -3,19 +3,20 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use labrys_campaign::Message;
-use labrys_campaign::system_check::{CLIENTS_LOG, SystemCheck};
 use labrys_catalog::compose;
-use labrys_harness::config::ConfigError;
-use labrys_harness::under_test::trial::StepStatus;
-use labrys_harness::under_test::{System, find_programs};
-use labrys_harness::{interrupt, swarm};
+use labrys_catalog::system::{System, find_programs};
+use labrys_config::files::write_file;
+use labrys_config::{ConfigError, interrupt};
+use labrys_run::runner::Message;
+use labrys_run::swarm;
+use labrys_run::system_check::{CLIENTS_LOG, SystemCheck};
+use labrys_run::under_test::trial::StepStatus;
 use serde_json::json;
 
 use super::bugs;
 use super::progress::tell;
 use crate::exit::{self, Failure, Outcome};
-use crate::output::{print_json, write_file};
+use crate::output::print_json;
 
 const EXAMPLES: &str = "\
 Examples:
@@ -102,8 +103,8 @@ struct CheckArguments {
 
 fn list(json: bool) -> Outcome {
     let mut listed = Vec::new();
-    for name in labrys_catalog::names() {
-        let system = labrys_catalog::find(name).map_err(Failure::usage)?;
+    for name in labrys_catalog::embedded::names() {
+        let system = labrys_catalog::load::find(name).map_err(Failure::usage)?;
         // The installation command, if the system is not installed.
         let missing = match find_programs(&system) {
             Ok(_) => None,
@@ -128,9 +129,11 @@ pub fn run(arguments: Arguments) -> Outcome {
     match arguments.command {
         Command::List { json } => list(json),
         Command::Bugs(arguments) => bugs::run(&arguments),
-        Command::Show { system } => show(&labrys_catalog::find(&system).map_err(Failure::usage)?),
+        Command::Show { system } => {
+            show(&labrys_catalog::load::find(&system).map_err(Failure::usage)?)
+        }
         Command::Install { system } => {
-            let program = labrys_catalog::install(&system).map_err(|error| match error {
+            let program = labrys_catalog::load::install(&system).map_err(|error| match error {
                 // The installer failed. Every other error means that the system's name or version
                 // is wrong.
                 ConfigError::Install(_) => Failure::environment(error),
@@ -140,7 +143,7 @@ pub fn run(arguments: Arguments) -> Outcome {
             Ok(0)
         }
         Command::Pull { system } => {
-            let system = labrys_catalog::find(&system).map_err(Failure::usage)?;
+            let system = labrys_catalog::load::find(&system).map_err(Failure::usage)?;
             if system.description.images().is_empty() {
                 return Err(Failure::usage(anyhow::anyhow!("`{}` has no images", system.name)));
             }
@@ -151,7 +154,7 @@ pub fn run(arguments: Arguments) -> Outcome {
         Command::New { directory, .. } if directory.exists() => Err(Failure::usage(
             anyhow::anyhow!("{} exists. Use a new directory", directory.display()),
         )),
-        Command::New { directory, from } if labrys_harness::config::is_path(&from) => {
+        Command::New { directory, from } if labrys_checker::is_path(&from) => {
             translate(Path::new(&from), &directory)
         }
         Command::New { directory, from } => copy(&from, &directory),
@@ -216,7 +219,7 @@ fn show(system: &System) -> Outcome {
 }
 
 fn copy(name: &str, directory: &Path) -> Outcome {
-    let files = labrys_catalog::files(name).map_err(Failure::usage)?;
+    let files = labrys_catalog::load::files(name).map_err(Failure::usage)?;
     // The README describes the original system and links into this repository.
     for (file, content) in files.into_iter().filter(|(file, _)| !file.ends_with(".md")) {
         let path = directory.join(file);
@@ -232,7 +235,7 @@ fn translate(compose_file: &Path, directory: &Path) -> Outcome {
         .map_err(|problem| {
             Failure::usage(anyhow::anyhow!("{}: {problem}", compose_file.display()))
         })?;
-    let path = directory.join(labrys_catalog::DESCRIPTION);
+    let path = directory.join(labrys_catalog::embedded::DESCRIPTION);
     write_file(&path, &translation.description)?;
     println!("{}\n", path.display());
     translation.roles.iter().for_each(|role| println!("{role}"));
@@ -260,12 +263,12 @@ fn check(arguments: CheckArguments) -> Outcome {
     let check =
         SystemCheck { system, nodes: nodes.map(usize::from), workload, option, recovery_timeout };
     interrupt::install()?;
-    let runner = super::runner()?;
-    if let Some(logs) = check.on_real_nodes(&runner, &tell).map_err(Failure::of)? {
+    let tester = super::tester()?;
+    if let Some(logs) = check.on_real_nodes(&tester.runner, &tell).map_err(Failure::of)? {
         print_logs(&logs);
         return Ok(exit::ENVIRONMENT);
     }
-    let replayed = check.in_simulator(&runner);
+    let replayed = check.in_simulator(|request| tester.run_quietly(request));
     interrupt::check().map_err(Failure::of)?;
     let system = &check.system;
     let (status, command) = match replayed {

@@ -2,16 +2,17 @@
 
 use std::path::PathBuf;
 
-use labrys_campaign::{CampaignFile, RunRequest, random_seed, runs};
+use labrys_campaign::random_seed;
 use labrys_checker::verdict::Validity;
-use labrys_harness::config::{ConfigError, TestConfig, TestOptions, TestbedKind};
-use labrys_harness::interrupt;
-use labrys_harness::run_directory::RunDirectory;
-use labrys_testbed::Inventory;
+use labrys_config::inventory::Inventory;
+use labrys_config::run_directory::RunDirectory;
+use labrys_config::{ConfigError, TestConfig, TestOptions, TestbedKind, interrupt};
+use labrys_run::campaign_file::CampaignFile;
+use labrys_run::recorded::runs;
+use labrys_run::runner::RunRequest;
 
-use super::progress;
 use super::series::{self, SeriesArguments};
-use super::{read_campaign, run_output};
+use super::{progress, read_campaign, run_output};
 use crate::exit::{self, Failure, Outcome};
 use crate::pipeline::{Pipeline, PipelineFiles, after_writing};
 
@@ -144,9 +145,9 @@ pub(super) fn execute(
     run_output::print_randomized(&request.options, &config, &system);
     run_output::print_missing_faults(&request.options, &config, &system);
     run_output::print_defects(&config);
-    let mut runner = pipeline.runner()?;
-    runner.sweep = limits.sweep_limits(None);
-    let result = progress::of_run(|listener| runner.run(&request, listener));
+    let mut tester = pipeline.tester()?;
+    tester.sweep = limits.sweep_limits(None);
+    let result = progress::of_run(|listener| tester.run(&request, listener));
     if let (Some(path), Some(_)) = (&result.run_directory, &result.error) {
         // What was recorded before the error has been checked.
         run_output::report(&config, &RunDirectory::open(path)?, file, false, pipeline)?;

@@ -37,5 +37,3 @@ pub mod security;
 pub mod server;
 pub mod snapshots;
 pub mod wal;
-
-pub use labrys_raft as raft;

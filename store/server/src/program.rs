@@ -6,12 +6,12 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use clap::Parser;
+use labrys_raft::Defect;
 use labrys_store::ctl::{self, CtlArguments};
 use labrys_store::exit::Exit;
 use labrys_store::gateway::{Gateway, GatewayOptions};
 use labrys_store::logging;
 use labrys_store::options::{Arguments, Command, Flags, GatewayFlags, resolve, resolve_gateway};
-use labrys_store::raft::Defect;
 use labrys_store::server::{Fatal, Server, ServerOptions, create_from_backup};
 use tokio::signal::unix::{SignalKind, signal};
 use tracing::{error, info};

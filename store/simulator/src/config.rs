@@ -4,14 +4,14 @@
 use std::path::Path;
 use std::sync::LazyLock;
 
-use labrys_catalog::reference_store;
-use labrys_harness::config::{
-    ConfigError, NO_WORKLOAD, TestConfig, TestOptions, TestbedKind, invalid, is_path,
-};
-use labrys_harness::faults::without_unplanned_faults;
-use labrys_harness::swarm::{self, Machine};
-use labrys_harness::under_test::System;
-use labrys_nemesis::{ClockChange, DiskFault, Family, Fault, FaultKind};
+use labrys_catalog::clients::reference_store;
+use labrys_catalog::system::System;
+use labrys_checker::is_path;
+use labrys_config::{ConfigError, NO_WORKLOAD, TestConfig, TestOptions, TestbedKind, invalid};
+use labrys_faults::plan::FaultKind;
+use labrys_faults::types::{ClockChange, DiskFault, Family, Fault};
+use labrys_run::faults::without_unplanned_faults;
+use labrys_run::swarm::{self, Machine};
 use labrys_seed::Seed;
 use rand::Rng as _;
 use serde::{Deserialize, Serialize};
@@ -22,7 +22,7 @@ const MISSING_FAMILIES: [Family; 5] =
 
 /// The store's description, without the random choices that `environment` makes in its own way.
 static STORE: LazyLock<System> = LazyLock::new(|| {
-    let mut store = labrys_catalog::find(reference_store::NAME).expect("it is built in");
+    let mut store = labrys_catalog::load::find(reference_store::NAME).expect("it is built in");
     let options = &mut store.description.options;
     options.get_mut("session-ttl-ms").expect("an option").draw.clear();
     options

@@ -13,9 +13,9 @@ use std::time::Duration;
 use include_dir::{Dir, include_dir};
 use labrys_checker::verdict::Verdict;
 use labrys_checker::violation::Violation;
-use labrys_harness::config::{ConfigError, TestConfig, TestOptions};
+use labrys_config::{ConfigError, TestConfig, TestOptions};
+use labrys_raft::Defect;
 use labrys_seed::Seed;
-use labrys_store::raft::Defect;
 use serde::Deserialize;
 
 use crate::{Config, Options, simulate, violation};

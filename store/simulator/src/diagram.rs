@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::{Duration, UNIX_EPOCH};
 
-use labrys_campaign::files::write_file;
-use labrys_campaign::first_violation;
-use labrys_harness::config::TestConfig;
-use labrys_harness::run_directory::RunDirectory;
+use labrys_config::TestConfig;
+use labrys_config::files::write_file;
+use labrys_config::run_directory::RunDirectory;
 use labrys_history::{Event, EventKind, History, Process};
 use labrys_reports::lamport::{Arrow, Diagram, Mark, Span, Window, svg};
+use labrys_run::recorded::result::first_violation;
 
 use crate::scenario::{Interval, Scenario, ScenarioRun};
 use crate::trace::Trace;

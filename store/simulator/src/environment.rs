@@ -2,7 +2,7 @@
 
 use std::ops::RangeInclusive;
 
-use labrys_harness::config::TestConfig;
+use labrys_config::TestConfig;
 use labrys_store::server::ServerOptions;
 use rand::Rng as _;
 

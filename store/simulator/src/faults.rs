@@ -7,14 +7,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};
 
-use labrys_harness::faults::{Action, Signals, describe, operation, step_of};
-use labrys_harness::under_test::ClusterSignals;
+use labrys_faults::types::{
+    ClockChange, Cut, DiskFault, Effect, Evidence, Fault, FaultReport, InjectedFault, Link,
+    MembershipChange, Nodes, Observation, PowerLoss, Schedule, Scheduled,
+};
 use labrys_history::{Draft, EventKind, Process as Actor, Value};
 use labrys_host::{CLIENTS, ProcessIdentity};
-use labrys_nemesis::{
-    ClockChange, Cut, DiskFault, Effect, Evidence, Fault, FaultReport, InjectedFault, Link,
-    MembershipChange, Nodes, Observation, PowerLoss, Resolver, Schedule, Scheduled, View,
-};
+use labrys_nemesis::{Resolver, View};
+use labrys_run::faults::{Action, Signals, describe, operation, step_of};
+use labrys_run::under_test::ClusterSignals;
 use labrys_seed::Seed;
 use labrys_store::disk::{Corrupted, FailureKind};
 use labrys_workloads::Op;
@@ -342,7 +343,7 @@ impl World {
         let node = &self.nodes[node];
         let offset_us = node.clock.offset_us(self.now_ns);
         let seen =
-            labrys_harness::under_test::Observation::Clock { node: node.name.clone(), offset_us };
+            labrys_checker::observer::Observation::Clock { node: node.name.clone(), offset_us };
         self.record(seen.draft());
     }
 

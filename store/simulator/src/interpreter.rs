@@ -1,7 +1,7 @@
 //! The simulated interpreter. Runs the same generators and client logic as a real run, and records
 //! the same events.
 
-use labrys_catalog::reference_store::{Execution, Next, TransactionMode, session_of};
+use labrys_catalog::clients::reference_store::{Execution, Next, TransactionMode, session_of};
 use labrys_history::{Event as HistoryEvent, EventKind};
 use labrys_seed::Seed;
 use labrys_store::client::logic::{

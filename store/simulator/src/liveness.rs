@@ -5,8 +5,8 @@
 use std::cell::Cell;
 
 use labrys_checker::observer::Observation;
-use labrys_harness::config::InboundCut;
-use labrys_nemesis::MembershipChange;
+use labrys_config::InboundCut;
+use labrys_faults::types::MembershipChange;
 use labrys_store::client::logic::{Action, ClientOptions, Request};
 use labrys_store::machine::Operation;
 use rand::seq::{IndexedRandom, SliceRandom};

@@ -14,11 +14,11 @@
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
-use labrys_nemesis::{Effect, Fault, MembershipChange, Nodes};
+use labrys_faults::types::{Effect, Fault, MembershipChange, Nodes};
+use labrys_raft::{Change, Membership, NodeId, Token};
 use labrys_seed::{Rng, Seed};
 use labrys_store::client::Success;
 use labrys_store::client::logic::Reply;
-use labrys_store::raft::{Change, Membership, NodeId, Token};
 use labrys_store::server::{ClientRequest, ReplicaInput};
 use rand::Rng as _;
 

@@ -2,9 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use labrys_nemesis::{LinkFault, MAX_BACKLOG_MS, grown_delay_ms};
+use labrys_faults::types::LinkFault;
+use labrys_nemesis::{MAX_BACKLOG_MS, grown_delay_ms};
+use labrys_raft::{Message, MessageBody, Payload};
 use labrys_seed::Rng;
-use labrys_store::raft::{Message, MessageBody, Payload};
 use rand::Rng as _;
 
 use crate::environment::duration_ns;

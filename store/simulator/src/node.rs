@@ -6,11 +6,11 @@ use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use labrys_nemesis::DiskFault;
+use labrys_faults::types::DiskFault;
+use labrys_raft::{LogIndex, Membership, NodeId, PersistBatch, Sequence, Token};
 use labrys_store::client::logic::RequestId;
 use labrys_store::database::catch_failure;
 use labrys_store::disk::{FailureKind, SimulatedDisk, StorageError};
-use labrys_store::raft::{LogIndex, Membership, NodeId, PersistBatch, Sequence, Token};
 use labrys_store::server::snapshot_thread::work;
 use labrys_store::server::{
     Applier, ApplyJob, ClientRequest, Replica, ReplicaInput, ReplicaOutput, Restored,

@@ -19,30 +19,29 @@ use std::time::Duration;
 
 use anyhow::{Result, anyhow, bail};
 use clap::Parser as _;
-use labrys_catalog::reference_store::{self, client_options, defects, node_flags};
+use labrys_catalog::clients::Protocol as _;
+use labrys_catalog::clients::reference_store::{self, client_options, defects, node_flags};
 use labrys_checker::Budget;
 use labrys_checker::observer::Observation;
 use labrys_checker::verdict::{Validity, Verdict};
-use labrys_harness::config::{Checks, ConfigError, InboundCut, TestConfig, invalid};
-use labrys_harness::faults::{PlannedFaults, SkippedFaults, announce, planned};
-use labrys_harness::interrupt::{self, Interrupted};
-use labrys_harness::under_test::Protocol as _;
-use labrys_harness::verdict::check_run;
+use labrys_config::interrupt::{self, Interrupted};
+use labrys_config::verdict::check_run;
+use labrys_config::{Checks, ConfigError, InboundCut, TestConfig, invalid};
+use labrys_faults::types::InjectedFault;
 use labrys_history::History;
-use labrys_nemesis::InjectedFault;
+use labrys_raft::{NodeId, Status};
+use labrys_run::faults::{PlannedFaults, SkippedFaults, announce, planned};
 use labrys_store::options::{Arguments, resolve};
-use labrys_store::raft::{NodeId, Status};
 use labrys_store::server::ServerOptions;
 use labrys_workloads::Workload;
 use labrys_workloads::generator::{Generator, GeneratorExt, any};
 
-use crate::Config;
 use crate::environment::{randomize_store, shorten_log};
 use crate::interpreter::Remaining;
-use crate::liveness;
 use crate::oracles::Violation;
 use crate::trace::Trace;
 use crate::world::{World, address_of};
+use crate::{Config, liveness};
 
 /// How a run ended.
 #[allow(missing_docs, reason = "the field names are self-explanatory")]

@@ -13,9 +13,10 @@ use std::cell::RefCell;
 use labrys_campaign::shrink::{
     Failed, Limits, OutOfRuns, Search, Shrunk, Size, Trial, Trials, reseeded, with_faults,
 };
-use labrys_harness::config::TestConfig;
+use labrys_config::TestConfig;
+use labrys_faults::plan::TimedFault;
+use labrys_faults::types::Scheduled;
 use labrys_history::{Event, Process};
-use labrys_nemesis::{Scheduled, TimedFault};
 
 use crate::{Config, Simulated, SimulationOptions, simulate, violation};
 

@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use labrys_raft::{Message, MessageBody};
 use labrys_store::client::logic::Reply;
 use labrys_store::client::{AttemptError, Success};
-use labrys_store::raft::{Message, MessageBody};
 use serde::Serialize;
 
 use crate::event_queue::EventQueue;

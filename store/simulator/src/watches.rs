@@ -1,7 +1,7 @@
 //! Simulated watches. A client polls its node every few milliseconds, whereas a real client
 //! receives a stream.
 
-use labrys_catalog::reference_store::{PendingWatch, watch_ended};
+use labrys_catalog::clients::reference_store::{PendingWatch, watch_ended};
 use labrys_store::machine::ChangeBatch;
 
 use crate::node::catch_panic;

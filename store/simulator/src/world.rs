@@ -11,15 +11,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use labrys_harness::config::{Checks, TestConfig};
-use labrys_harness::under_test::Observation;
+use labrys_checker::observer::Observation;
+use labrys_config::{Checks, TestConfig};
+use labrys_faults::types::{PowerLoss, Schedule};
 use labrys_history::{Draft, Event as HistoryEvent};
-use labrys_nemesis::{PowerLoss, Schedule};
+use labrys_raft::{Config, Message, NodeId, Role, Status, Term};
 use labrys_seed::Rng;
 use labrys_store::client::AttemptError;
 use labrys_store::client::logic::{Attempt, ClientOptions, Reply, RequestId, Success};
 use labrys_store::disk::SimulatedDisk;
-use labrys_store::raft::{Config, Message, NodeId, Role, Status, Term};
 use labrys_store::server::{
     ReplicaInput, ReplicaOutput, ServerOptions, SnapshotEvent, SnapshotJob,
 };

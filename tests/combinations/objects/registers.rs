@@ -194,7 +194,7 @@ impl Object for VersionedRegister {
     fn answers(&self, _: usize, call: &Call) -> Vec<(Outcome, VersionedRegister)> {
         let [condition, written, read] = self.fields();
         let stamped = |name, state: &VersionedRegister| {
-            state.stamp().map(|stamp| (name, stamp)).collect::<Vec<_>>()
+            state.stamp().map(|stamp| (name, stamp)).into_iter().collect::<Vec<_>>()
         };
         let is_rejected =
             call.field(condition).is_some_and(|expected| Some(expected) != self.stamp().as_ref())

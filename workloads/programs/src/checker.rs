@@ -36,7 +36,7 @@ impl Model {
     /// Fails if the program fails, or provides neither a model nor a checker.
     pub fn load(name: &str) -> Result<Model, ProgramError> {
         let built_in = |name: &str| Model { name: name.to_owned(), checkers: Vec::new() };
-        if !crate::is_path(name) {
+        if !labrys_checker::is_path(name) {
             return Ok(built_in(name));
         }
         let program = Program::load(name)?;

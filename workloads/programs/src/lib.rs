@@ -23,7 +23,6 @@ mod worker;
 mod workload;
 
 pub use checker::Model;
-pub use labrys_checker::is_path;
 pub use process::{Program, ProgramError};
 pub use workload::Session;
 

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use labrys_harness::config::invalid;
+use labrys_config::invalid;
 use labrys_history::Format;
 use serde_json::json;
 

@@ -15,7 +15,7 @@ use anyhow::{Context, anyhow};
 use labrys_checker::transactions::consistency::Level;
 use labrys_checker::verdict::{Validity, Verdict};
 use labrys_checker::{Budget, CheckSpec};
-use labrys_harness::verdict::spec_of_model;
+use labrys_config::verdict::spec_of_model;
 use labrys_history::{Format, write_history};
 use labrys_seed::Seed;
 use nix::sys::resource::{Resource, UsageWho, getrusage, setrlimit};

@@ -9,7 +9,7 @@ use std::time::Duration;
 use anyhow::Context;
 use labrys_checker::Budget;
 use labrys_checker::verdict::Validity;
-use labrys_harness::config::{Concurrency, TestOptions};
+use labrys_config::{Concurrency, TestOptions};
 use labrys_seed::Seed;
 use labrys_store_simulator::{Config, Options, run as simulate};
 use serde::{Deserialize, Serialize};

@@ -7,7 +7,7 @@ use std::path::Path;
 
 use anyhow::Result;
 use labrys_bench::Report;
-use labrys_campaign::RunRequest;
+use labrys_run::runner::RunRequest;
 use labrys_simulator::Cost;
 use nix::sys::resource::{UsageWho, getrusage};
 use nix::sys::time::TimeValLike as _;
@@ -69,6 +69,6 @@ fn cpu_s(arguments: &[&str], options: &Options, out: &Path) -> Result<f64> {
     };
     let before_ms = used_ms()?;
     let flags = arguments.iter().copied().chain(options.options.split_whitespace());
-    crate::runner().run_quietly(&RunRequest::for_measuring(flags, out)?).directory()?;
+    crate::tester().run_quietly(&RunRequest::for_measuring(flags, out)?).directory()?;
     Ok((used_ms()? - before_ms) as f64 / 1e3)
 }

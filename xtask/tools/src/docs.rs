@@ -5,7 +5,7 @@ use std::process::{Command, Stdio};
 
 use anyhow::{Context, bail, ensure};
 use labrys_browser::Browser;
-use labrys_campaign::files::write_file;
+use labrys_config::files::write_file;
 use labrys_store_simulator::diagram;
 use labrys_store_simulator::scenario::{SCENARIOS, Scenario};
 
@@ -108,7 +108,7 @@ fn simulate_until_it_fails(name: &str) -> anyhow::Result<()> {
 
 /// Runs `labrys` and returns its standard output. A violation is not an error.
 fn labrys(arguments: &[&str]) -> anyhow::Result<String> {
-    let mut command = Command::new(crate::runner().program);
+    let mut command = Command::new(crate::tester().runner.program);
     let output =
         command.args(arguments).stderr(Stdio::inherit()).output().context("starting labrys")?;
     ensure!(

@@ -9,8 +9,8 @@ mod docs;
 use std::process::ExitCode;
 
 use clap::Parser;
-use labrys_campaign::Runner;
-use labrys_harness::error::ErrorKind;
+use labrys_campaign::Tester;
+use labrys_config::error::ErrorKind;
 
 const USAGE: u8 = 254;
 const ENVIRONMENT: u8 = 255;
@@ -47,9 +47,9 @@ fn main() -> ExitCode {
     }))
 }
 
-fn runner() -> Runner {
+fn tester() -> Tester {
     let program = std::env::current_exe().unwrap_or_default().with_file_name("labrys");
-    Runner::new(program, |line| eprintln!("{line}"))
+    Tester::new(program, |line| eprintln!("{line}"))
 }
 
 /// Prints `text`. If `json` is given, prints that on standard output instead, and `text` on

@@ -7,8 +7,9 @@ use std::process::{Command, ExitCode};
 use std::{env, fs};
 
 use anyhow::{Context, Result, bail, ensure};
-use labrys_campaign::{RunRequest, Runner};
+use labrys_campaign::Tester;
 use labrys_checker::verdict::Validity;
+use labrys_run::runner::RunRequest;
 use nix::sys::resource::{UsageWho, getrusage};
 use nix::sys::time::TimeValLike;
 use regex::bytes::Regex;
@@ -188,7 +189,7 @@ fn shows(labrys: &Path, name: &str, bug: &Bug, args: &str, seed: u64) -> Result<
     let request =
         RunRequest::for_measuring(args.split_whitespace().chain(["--testbed=sim"]), &out)?
             .with_seed(seed);
-    let result = Runner::new(labrys.to_owned(), |_| ()).run_quietly(&request);
+    let result = Tester::new(labrys.to_owned(), |_| ()).run_quietly(&request);
     let run = out.join("latest");
     ensure!(run.join("verdict.json").exists(), "no verdict: {result}");
     let mut shown = !result.is(Validity::Valid);

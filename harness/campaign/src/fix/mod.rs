@@ -10,17 +10,18 @@ use std::fs;
 
 use anyhow::Result;
 use labrys_checker::verdict::{CheckVerdict, Validity, Verdict};
-use labrys_harness::config::{RecordedViolation, Sweep, TestConfig, TestOptions};
-use labrys_harness::run_directory::RunDirectory;
+use labrys_config::files::write_file;
+use labrys_config::run_directory::RunDirectory;
+use labrys_config::{RecordedViolation, Sweep, TestConfig, TestOptions};
 use labrys_history::EventKind;
+use labrys_run::recorded::result::{FIXED, RunResult, SWEEP, verdict_awaiting};
+use labrys_run::recorded::runs;
+use labrys_run::runner::{
+    Experiment, Listener, Message, Perform, Purpose, RunRequest, configure, unless_invalid,
+};
 
 use self::variations::{Baseline, Conclusion, Variation, Variations};
-use crate::files::write_file;
-use crate::result::{FIXED, SWEEP, verdict_awaiting};
-use crate::run::{Experiment, Listener, Message, Perform, Purpose, RunRequest, unless_invalid};
-use crate::runs;
 use crate::shrink::{with_faults, with_faults_of};
-use crate::{RunResult, configure};
 
 /// Minimum number of invocations in the original run for a function to be expected in the replay. A
 /// rarer function could be missing by chance.
@@ -67,7 +68,7 @@ impl Replay<'_> {
                 &Conclusion::Undecided(format!("the replay passes, but {why}")),
             );
         }
-        if labrys_catalog::can_sweep(&self.config.to_options(), &self.request.configure()?.1) {
+        if labrys_run::resolve::can_sweep(&self.config.to_options(), &self.request.configure()?.1) {
             let swept = self.sweep();
             let points = swept.sweep.clone().unwrap_or_default();
             let hit_few_points = points.tried == 0 || points.missed > points.tried;

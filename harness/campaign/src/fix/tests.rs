@@ -3,11 +3,11 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use labrys_checker::verdict::CheckVerdict;
-use labrys_harness::config::TestbedKind;
+use labrys_config::TestbedKind;
+use labrys_run::runner::Original;
 use tempfile::TempDir;
 
 use super::*;
-use crate::run::Original;
 
 #[derive(Clone, Copy, PartialEq)]
 enum Outcome {
@@ -74,7 +74,7 @@ fn verify(
         Replay { request: &request, config: &config, perform: &perform, listener: &|_| () };
     let passed = perform(&request, &|_| ());
     assert!(
-        crate::result::await_other_runs(
+        labrys_run::recorded::result::await_other_runs(
             &passed.directory().unwrap(),
             &passed,
             FIXED,

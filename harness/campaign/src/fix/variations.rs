@@ -16,13 +16,12 @@ use std::path::PathBuf;
 
 use anyhow::Result;
 use labrys_checker::verdict::{CheckVerdict, Validity};
-use labrys_harness::config::{RecordedViolation, TestConfig};
-use labrys_harness::interrupt;
+use labrys_config::{RecordedViolation, TestConfig, interrupt};
+use labrys_run::parallel::{in_parallel, job_count};
+use labrys_run::recorded::result::{FIXED, RunResult};
+use labrys_run::runner::{Experiment, Listener, Message};
 
-use crate::result::FIXED;
-use crate::run::{Experiment, Listener, Message};
 use crate::shrink::reseeded;
-use crate::{RunResult, in_parallel, job_count};
 
 /// Significance level: the highest accepted probability of calling a violation fixed when it is as
 /// frequent as before. A lower level needs more variations.

@@ -8,20 +8,23 @@ use std::time::{Duration, Instant};
 use anyhow::Context;
 use labrys_checker::verdict::Validity;
 use labrys_checker::violation::Violation;
-use labrys_harness::config::{RecordedViolation, TestConfig, TestOptions};
-use labrys_harness::interrupt;
-use labrys_harness::output::{self, Content};
-use labrys_harness::run_directory::RunDirectory;
+use labrys_config::files::write_file;
+use labrys_config::output::{self, Content};
+use labrys_config::run_directory::RunDirectory;
+use labrys_config::shard::Shard;
+use labrys_config::{RecordedViolation, TestConfig, TestOptions, interrupt};
+use labrys_run::parallel::in_parallel;
+use labrys_run::recorded::result::RunResult;
+use labrys_run::runner::{RunRequest, configure};
 use labrys_seed::Seed;
 
 use super::results::Reproduction;
 use super::waivers::{Waivers, signature};
 use super::{GateFile, QueuedRun, RUNS_PER_GATE};
-use crate::files::write_file;
 use crate::real_nodes::on_real_nodes;
-use crate::runner::jobs_for;
 use crate::series::MAX_CONSECUTIVE_ERRORS;
-use crate::{RunRequest, RunResult, Runner, Seeds, Series, Shard, configure, in_parallel};
+use crate::tester::jobs_for;
+use crate::{Seeds, Series, Tester};
 
 /// A campaign and its progress.
 pub struct Campaign {
@@ -102,28 +105,28 @@ impl Campaign {
     /// Writes `runs.json`, from which the index learns about the runs that have no run directory.
     pub fn write_list(&self, runs: &[RunResult]) -> anyhow::Result<()> {
         let file = self.directory.join("campaign.toml");
-        crate::runs::write_list(&self.directory, &self.options, Some(&file), runs)
+        crate::list::write_list(&self.directory, &self.options, Some(&file), runs)
     }
 
     /// Executes the next batch of runs: as many as may run concurrently.
-    pub fn run_batch(&mut self, runner: &Runner) -> Vec<RunResult> {
+    pub fn run_batch(&mut self, tester: &Tester) -> Vec<RunResult> {
         let started = Instant::now();
         let runs = if let Some(seed) = self.for_real_nodes.pop_front() {
             run_and_prune(
                 &self.options_of(seed),
                 Seeds::repeated(seed, 1),
                 None,
-                &with_real_nodes(runner),
+                &with_real_nodes(tester),
             )
         } else {
-            self.run_next_seeds(runner)
+            self.run_next_seeds(tester)
         };
         for run in &runs {
             self.consecutive_errors =
                 if run.error.is_some() { self.consecutive_errors + 1 } else { 0 };
         }
         if self.consecutive_errors >= MAX_CONSECUTIVE_ERRORS {
-            (runner.log)(&format!(
+            (tester.log)(&format!(
                 "{}: giving up after {MAX_CONSECUTIVE_ERRORS} runs without a verdict",
                 self.name
             ));
@@ -134,7 +137,7 @@ impl Campaign {
 
     /// Runs as many seeds as there are jobs. Those for real nodes are put off, since they must not
     /// be starved of CPU time.
-    fn run_next_seeds(&mut self, runner: &Runner) -> Vec<RunResult> {
+    fn run_next_seeds(&mut self, tester: &Tester) -> Vec<RunResult> {
         let Some(first) = self.seeds.clone().next() else { return Vec::new() };
         // A sweep uses all jobs by itself.
         let jobs = if self.sweep_seed == Some(first) {
@@ -146,7 +149,7 @@ impl Campaign {
             self.seeds.take_next(jobs).partition(|&seed| self.is_for_real_nodes(seed));
         self.for_real_nodes.extend(real);
         let run =
-            |seed| run_and_prune(&self.options_of(seed), Seeds::repeated(seed, 1), None, runner);
+            |seed| run_and_prune(&self.options_of(seed), Seeds::repeated(seed, 1), None, tester);
         in_parallel(simulated.into_iter(), jobs, run).concat()
     }
 
@@ -173,7 +176,7 @@ impl Campaign {
         &self,
         run: &mut RunResult,
         new: &[Violation],
-        runner: &Runner,
+        tester: &Tester,
     ) -> anyhow::Result<BTreeMap<String, Reproduction>> {
         let options = self.options_of(run.seed);
         // A sweep has repeated its violations already.
@@ -189,18 +192,18 @@ impl Campaign {
                 &options,
                 Seeds::repeated(run.seed, self.repetitions),
                 Some(1),
-                &with_real_nodes(runner),
+                &with_real_nodes(tester),
             )
         } else if self.options.capabilities().replays {
             // A simulated run is deterministic, so one repetition is enough.
             let request = RunRequest::new(options.clone()).with_seed(run.seed);
-            vec![runner.run_quietly(&RunRequest { is_repetition: true, ..request })]
+            vec![tester.run_quietly(&RunRequest { is_repetition: true, ..request })]
         } else {
             run_and_prune(
                 &self.options,
                 Seeds::repeated(run.seed, self.repetitions),
                 self.jobs,
-                runner,
+                tester,
             )
         };
         if run.run_directory.is_none() {
@@ -242,10 +245,10 @@ impl Campaign {
     }
 }
 
-fn with_real_nodes(runner: &Runner) -> Runner {
-    let mut runner = runner.clone();
-    runner.prefers_real_nodes = true;
-    runner
+fn with_real_nodes(tester: &Tester) -> Tester {
+    let mut tester = tester.clone();
+    tester.prefers_real_nodes = true;
+    tester
 }
 
 /// Runs `seeds` and deletes the directories of valid runs, which would otherwise fill the disk.
@@ -253,9 +256,9 @@ pub fn run_and_prune(
     options: &TestOptions,
     seeds: Seeds,
     jobs: Option<u64>,
-    runner: &Runner,
+    tester: &Tester,
 ) -> Vec<RunResult> {
-    let mut runs = runner.run_series(
+    let mut runs = tester.run_series(
         &RunRequest::new(options.clone()),
         &Series { jobs, ..Series::of(seeds) },
         |_| (),
@@ -269,7 +272,7 @@ pub fn run_and_prune(
         .filter(|run| run.is(Validity::Valid) && run.sweep.is_none() && is_fetched(run));
     for directory in valid.filter_map(|run| run.run_directory.take()) {
         if let Err(error) = fs::remove_dir_all(&directory) {
-            runner.warn(&format!("{}: {error}", directory.display()));
+            tester.warn(&format!("{}: {error}", directory.display()));
         }
     }
     if let Some(latest) =

@@ -6,7 +6,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
-use labrys_harness::config::{ConfigError, TestOptions};
+use labrys_config::{ConfigError, TestOptions};
+use labrys_run::runner::configure;
 use labrys_seed::Seed;
 use schemars::JsonSchema;
 use serde::de::value::MapAccessDeserializer;
@@ -14,7 +15,6 @@ use serde::de::{Error, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 
 use super::waivers::{self, Waivers};
-use crate::configure;
 
 /// Enough to tell a reliable violation from a rare one. Each repetition costs a run on real nodes.
 const DEFAULT_REPETITIONS: u64 = 3;

@@ -21,8 +21,7 @@ use std::time::{Duration, Instant, SystemTime};
 use anyhow::Context;
 use labrys_checker::verdict::Validity;
 use labrys_checker::violation::Violation;
-use labrys_harness::config::TestOptions;
-use labrys_harness::interrupt;
+use labrys_config::{TestOptions, interrupt};
 
 use self::campaign::{Campaign, run_and_prune};
 pub use self::file::{GateFile, RawGateFile};
@@ -30,8 +29,12 @@ pub use self::queue::ServerAddr;
 use self::results::Status;
 pub use self::results::{FILE, Results};
 pub use self::summary::{Report, Summary};
+use labrys_config::shard::Shard;
+use labrys_run::recorded::result::RunResult;
+use labrys_run::runner::RunRequest;
+
 use self::waivers::{Day, Waivers, covering, signature};
-use crate::{Ledger, RunRequest, RunResult, Runner, Seeds, Shard, Subject};
+use crate::{Ledger, Seeds, Subject, Tester};
 
 /// The largest seed of a gate. The seed of a run is the gate's seed times a million plus the run's
 /// number, and must fit in 63 bits.
@@ -85,7 +88,7 @@ pub struct Gate {
     campaigns: Vec<Campaign>,
     ledger: Arc<Ledger>,
     results: Results,
-    runner: Runner,
+    tester: Tester,
     out: PathBuf,
 }
 
@@ -93,9 +96,9 @@ impl Gate {
     /// Prepares the output directory and writes each campaign's file into it.
     ///
     /// # Errors
-    /// A [`ConfigError`](labrys_harness::config::ConfigError) if the shard is empty; otherwise I/O
+    /// A [`ConfigError`](labrys_config::ConfigError) if the shard is empty; otherwise I/O
     /// errors.
-    pub fn new(file: GateFile, settings: &Settings, mut runner: Runner) -> anyhow::Result<Gate> {
+    pub fn new(file: GateFile, settings: &Settings, mut tester: Tester) -> anyhow::Result<Gate> {
         let day = Day::of(SystemTime::now());
         let seeds_of = |seed: u64| {
             Seeds::consecutive(seed.saturating_mul(RUNS_PER_GATE), file.test_count, settings.shard)
@@ -110,7 +113,7 @@ impl Gate {
             resume: settings.resume,
         };
         seeds_of(subject.seed)?;
-        let ledger = Arc::new(Ledger::open(subject, runner.log)?);
+        let ledger = Arc::new(Ledger::open(subject, tester.log)?);
         let seed = ledger.seed();
         let seeds = seeds_of(seed)?;
         let out =
@@ -133,10 +136,10 @@ impl Gate {
             waivers: file.waivers,
             reproductions: BTreeMap::new(),
         };
-        (runner.log)(&format!("seed {seed}  {}", out.display()));
-        runner.sweep.jobs = settings.jobs;
-        runner.sweep.shard = settings.shard;
-        let gate = Gate { campaigns, runner: runner.with_ledger(&ledger), ledger, results, out };
+        (tester.log)(&format!("seed {seed}  {}", out.display()));
+        tester.sweep.jobs = settings.jobs;
+        tester.sweep.shard = settings.shard;
+        let gate = Gate { campaigns, tester: tester.with_ledger(&ledger), ledger, results, out };
         // If this gate were killed, an earlier `gate.json` would be mistaken for its result.
         gate.results().write(&gate.out)?;
         Ok(gate)
@@ -182,11 +185,11 @@ impl Gate {
         server: &ServerAddr,
         observer: &Observer<'_>,
     ) -> anyhow::Result<()> {
-        let log = self.runner.log;
+        let log = self.tester.log;
         let mut runs: Vec<QueuedRun> = self
             .campaigns
             .iter()
-            .flat_map(|campaign| campaign.queued_runs(&self.known(), self.runner.sweep.shard))
+            .flat_map(|campaign| campaign.queued_runs(&self.known(), self.tester.sweep.shard))
             .collect();
         self.save(observer);
         let earlier = self.results().campaigns;
@@ -305,22 +308,22 @@ impl Gate {
         known
     }
 
-    /// Returns a runner whose sweep ends at a new violation of this campaign, and shares the rest
+    /// Returns a tester whose sweep ends at a new violation of this campaign, and shares the rest
     /// of the budget with the later sweeps.
-    fn runner_of(&self, index: usize) -> Runner {
+    fn tester_of(&self, index: usize) -> Tester {
         let share = self
             .ledger
             .budget_left()
             .map(|left| left.div_f64((self.campaigns.len() - index) as f64));
-        let mut runner = with_waivers(&self.runner, &self.campaigns[index].name, self.known());
-        runner.sweep.deadline = share.and_then(|share| Instant::now().checked_add(share));
-        runner
+        let mut tester = with_waivers(&self.tester, &self.campaigns[index].name, self.known());
+        tester.sweep.deadline = share.and_then(|share| Instant::now().checked_add(share));
+        tester
     }
 
     /// Executes the next batch of a campaign.
     fn turn(&mut self, index: usize, observer: &Observer<'_>) -> Vec<RunResult> {
-        let runner = self.runner_of(index);
-        let runs = self.campaigns[index].run_batch(&runner);
+        let tester = self.tester_of(index);
+        let runs = self.campaigns[index].run_batch(&tester);
         self.save(observer);
         for run in &runs {
             self.log_run(index, run);
@@ -336,13 +339,13 @@ impl Gate {
             let campaign = &self.campaigns[index];
             let new = self.new_violations(index, &run);
             if !new.is_empty() {
-                match campaign.reproduce(&mut run, &new, &self.runner_of(index)) {
+                match campaign.reproduce(&mut run, &new, &self.tester_of(index)) {
                     // Discard interrupted repetitions: they do not show how often the violation
                     // recurs.
                     _ if interrupt::received().is_some() => {}
                     Ok(reproductions) => self.results.reproductions.extend(reproductions),
                     // The violation fails the gate even though it could not be repeated.
-                    Err(error) => self.runner.warn(&format!("{error:#}")),
+                    Err(error) => self.tester.warn(&format!("{error:#}")),
                 }
             }
             self.results.campaigns.entry(campaign.name.clone()).or_default().push(run);
@@ -362,49 +365,49 @@ impl Gate {
 
     fn log_run(&self, index: usize, run: &RunResult) {
         let place = if run.is_on_real_nodes { ", on real nodes" } else { "" };
-        (self.runner.log)(&format!(
+        (self.tester.log)(&format!(
             "{} seed {}{place}: {run}",
             self.campaigns[index].name, run.seed
         ));
     }
 }
 
-/// Returns a runner whose runs and sweeps continue past the violations that have a waiver in
+/// Returns a tester whose runs and sweeps continue past the violations that have a waiver in
 /// `known`.
-fn with_waivers(runner: &Runner, campaign: &str, known: Waivers) -> Runner {
-    let mut runner = runner.clone();
+fn with_waivers(tester: &Tester, campaign: &str, known: Waivers) -> Tester {
+    let mut tester = tester.clone();
     let campaign = campaign.to_owned();
-    runner.known = known
+    tester.runner.known = known
         .keys()
         .filter_map(|key| Some(key.strip_prefix(&campaign)?.strip_prefix('/')?.to_owned()))
         .collect();
-    runner.sweep.goes_on_after =
+    tester.sweep.goes_on_after =
         Arc::new(move |violation| covering(&known, &campaign, violation).is_some());
-    runner
+    tester
 }
 
 /// Executes queued runs one at a time, with run directories in `out`. Returns only on an error.
-pub fn serve_as_worker(server: &ServerAddr, out: PathBuf, runner: Runner) -> anyhow::Result<()> {
-    let log = runner.log;
+pub fn serve_as_worker(server: &ServerAddr, out: PathBuf, tester: Tester) -> anyhow::Result<()> {
+    let log = tester.log;
     let execute = move |run: &QueuedRun| {
-        execute_queued(run, &out, &runner)
+        execute_queued(run, &out, &tester)
             .unwrap_or_else(|error| RunResult::failed(run.seed, &error))
     };
     tokio::runtime::Runtime::new()?.block_on(queue::serve(server, log, execute))
 }
 
-fn execute_queued(run: &QueuedRun, out: &Path, runner: &Runner) -> anyhow::Result<RunResult> {
+fn execute_queued(run: &QueuedRun, out: &Path, tester: &Tester) -> anyhow::Result<RunResult> {
     // A message is untrusted, so it can ask only for a test, and cannot say where the results go.
     let RunRequest { options, .. } =
         serde_json::from_value(run.request.clone()).context("reading the queued run")?;
     let options =
         TestOptions { out: Some(out.to_owned()), name: Some(run.campaign.clone()), ..options };
-    let mut runner = with_waivers(runner, &run.campaign, run.known.clone());
-    runner.prefers_real_nodes = run.is_for_real_nodes;
+    let mut tester = with_waivers(tester, &run.campaign, run.known.clone());
+    tester.prefers_real_nodes = run.is_for_real_nodes;
     if let Some(shard) = &run.sweep_shard {
-        runner.sweep.shard = shard.parse().map_err(anyhow::Error::msg)?;
+        tester.sweep.shard = shard.parse().map_err(anyhow::Error::msg)?;
     }
-    run_and_prune(&options, Seeds::repeated(run.seed, 1), None, &runner)
+    run_and_prune(&options, Seeds::repeated(run.seed, 1), None, &tester)
         .pop()
         .context("the run has no result")
 }

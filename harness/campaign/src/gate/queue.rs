@@ -17,14 +17,13 @@ use async_nats::jetstream::context::ConsumerInfoErrorKind;
 use async_nats::jetstream::message::PublishMessage;
 use async_nats::jetstream::stream::{self, RetentionPolicy, Stream};
 use async_nats::jetstream::{self, AckKind, Message};
-use labrys_harness::interrupt;
+use labrys_run::recorded::result::RunResult;
 use labrys_sanitize::{fs, text};
 use serde::{Deserialize, Serialize};
 use tokio::time::{interval, sleep, timeout};
 use tokio_stream::StreamExt;
 
 use super::{QueuedResults, QueuedRun, transfer};
-use crate::RunResult;
 
 /// Name of the stream. Its subjects are `labrys.GATE.run`, `labrys.GATE.result` and
 /// `labrys.GATE.rejected`.
@@ -93,7 +92,7 @@ pub async fn submit(
     };
     let outcome = tokio::select! {
         outcome = timeout(budget, all) => outcome.ok(),
-        _ = interrupt::wait() => None,
+        _ = labrys_run::signals::wait() => None,
     };
     // Deleting the consumer tells the workers to drop this gate's remaining runs. If the request
     // fails, the server deletes the consumer by itself after `SUBMITTER_TIMEOUT`.

@@ -6,13 +6,13 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail, ensure};
 use labrys_checker::violation::ViolationId;
+use labrys_config::files::write_file;
+use labrys_config::shard::MAX_SHARDS;
+use labrys_run::recorded::result::RunResult;
 use serde::{Deserialize, Serialize};
 
 use super::summary::{Report, Summary};
 use super::waivers::{Day, Waivers, covering};
-use crate::RunResult;
-use crate::files::write_file;
-use crate::shard::MAX_SHARDS;
 
 /// Name of the results file.
 pub const FILE: &str = "gate.json";
@@ -45,7 +45,7 @@ pub struct Results {
 pub struct Reproduction {
     pub file: PathBuf,
     #[serde(default)]
-    pub testbed: labrys_harness::config::TestbedKind,
+    pub testbed: labrys_config::TestbedKind,
     pub repetitions: u64,
     /// Number of repetitions with the same violation.
     pub failed: u64,

@@ -7,15 +7,15 @@ use std::path::Path;
 use anyhow::bail;
 use labrys_checker::verdict::Validity;
 use labrys_checker::violation::ViolationId;
-use labrys_harness::run_directory::RunDirectory;
+use labrys_config::files::from_here;
+use labrys_config::run_directory::RunDirectory;
 use labrys_reports::ci::{Case, Suite};
 use labrys_reports::summary::word;
+use labrys_run::recorded::result::{SweepProgress, evidence};
 use serde::Serialize;
 
 use super::results::{Reproduction, Results, Status};
 use super::waivers::{Waiver, can_be_known, covering, signature};
-use crate::files::from_here;
-use crate::result::{SweepProgress, evidence};
 
 /// The exit code if results are missing because the harness or the environment failed.
 pub(super) const INCOMPLETE: u8 = 255;
@@ -402,13 +402,16 @@ fn first_lines(label: &str, sentences: &[impl std::fmt::Display]) -> String {
 }
 
 /// Returns what every valid run has left untested.
-fn never_covered(runs: &[crate::RunResult]) -> Vec<&str> {
+fn never_covered(runs: &[labrys_run::recorded::result::RunResult]) -> Vec<&str> {
     let valid = || runs.iter().filter(|run| run.is(Validity::Valid));
     let is_in_all = |sentence: &&String| valid().all(|run| run.not_covered.contains(sentence));
     valid().take(1).flat_map(|run| &run.not_covered).filter(is_in_all).map(String::as_str).collect()
 }
 
-fn count_runs(results: &Results, predicate: fn(&crate::RunResult) -> bool) -> usize {
+fn count_runs(
+    results: &Results,
+    predicate: fn(&labrys_run::recorded::result::RunResult) -> bool,
+) -> usize {
     results.campaigns.values().flatten().filter(|run| predicate(run)).count()
 }
 

@@ -8,13 +8,12 @@ use std::time::{Duration, SystemTime};
 use anyhow::{Context, Result, ensure};
 use async_nats::jetstream::{self, object_store};
 use flate2::read::GzDecoder;
-use labrys_harness::archive::{self, Extractor};
-use labrys_harness::run_directory::RunDirectory;
+use labrys_config::archive::{self, Extractor};
+use labrys_config::files::write_file;
+use labrys_config::run_directory::RunDirectory;
 use labrys_seed::Seed;
 use tokio::io::AsyncReadExt as _;
 use tokio::time::timeout;
-
-use crate::files::write_file;
 
 const BUCKET: &str = "labrys-runs";
 /// The server deletes an archive that no submitter has fetched in this time.

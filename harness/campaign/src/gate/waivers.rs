@@ -9,11 +9,10 @@ use std::time::SystemTime;
 use labrys_checker::Checker as _;
 use labrys_checker::invariants::{COMMANDS_DECIDED, COMMANDS_PASS};
 use labrys_checker::violation::ViolationId;
-use labrys_harness::config::ConfigError;
+use labrys_config::ConfigError;
+use labrys_run::recorded::result::{ANOTHER_ATTEMPT, SWEEP};
 use serde::{Deserialize, Serialize};
 use toml::value::{Date, Datetime};
-
-use crate::result::{ANOTHER_ATTEMPT, SWEEP};
 
 /// The waivers, by [`signature`].
 pub type Waivers = BTreeMap<String, Waiver>;

@@ -4,9 +4,9 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use anyhow::bail;
+use labrys_run::recorded::result::RunResult;
 
 use super::{QueuedResults, QueuedRun};
-use crate::RunResult;
 
 const NO_QUEUE: &str = "this build has no work queue. Build Labrys with its default features";
 

@@ -12,13 +12,14 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
-use labrys_harness::error::usage;
+use labrys_config::error::usage;
+use labrys_run::recorded::result::RunResult;
+use labrys_run::runner::configure;
 use labrys_seed::Seed;
 use serde::{Deserialize, Serialize};
 
 use super::Subject;
 use super::salvage::Attempt;
-use crate::{RunResult, configure};
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
@@ -176,7 +177,7 @@ fn refuse_other_series(out: &Path, prefix: &str) -> Result<()> {
 }
 
 fn is_finished(file: &Path) -> bool {
-    let text = crate::runs::read_text(file).unwrap_or_default();
+    let text = labrys_run::recorded::runs::read_text(file).unwrap_or_default();
     matches!(text.lines().last().map(serde_json::from_str), Some(Ok(Entry::Finished)))
 }
 

@@ -20,17 +20,18 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use labrys_checker::verdict::Validity;
-use labrys_harness::config::TestOptions;
-use labrys_harness::interrupt;
-use labrys_harness::output::{self, Content};
+use labrys_config::files::from_here;
+use labrys_config::inventory::{Obstacle, Unavailable};
+use labrys_config::output::{self, Content};
+use labrys_config::{TestOptions, interrupt};
+use labrys_run::recorded::result::RunResult;
+use labrys_run::runner::{Message, RunRequest};
 use labrys_testbed::process::{free_mib, lock, wait_for};
-use labrys_testbed::{Obstacle, Unavailable};
 
 use self::file::{Entry, LedgerFile};
 use self::retention::Retention;
 use self::salvage::Attempt;
-use crate::files::from_here;
-use crate::{Message, RunRequest, RunResult, Runner};
+use crate::Tester;
 
 /// How long a series without a budget waits for a lost machine: long enough for a server to reboot.
 const WAIT_WITHOUT_BUDGET: Duration = Duration::from_secs(600);
@@ -267,7 +268,7 @@ impl Ledger {
     }
 
     /// Returns the recorded result of a run if there is one, and otherwise performs the run.
-    pub(crate) fn perform(&self, runner: &Runner, request: &RunRequest, seed: u64) -> RunResult {
+    pub(crate) fn perform(&self, tester: &Tester, request: &RunRequest, seed: u64) -> RunResult {
         let campaign = request
             .options
             .name
@@ -290,7 +291,7 @@ impl Ledger {
             {
                 return result.clone();
             }
-            let (result, attempt) = self.attempt(runner, request, campaign, seed);
+            let (result, attempt) = self.attempt(tester, request, campaign, seed);
             let has_begun = attempt.as_ref().is_some_and(Attempt::has_history);
             if has_begun {
                 losses += 1;
@@ -345,7 +346,7 @@ impl Ledger {
 
     fn attempt(
         &self,
-        runner: &Runner,
+        tester: &Tester,
         request: &RunRequest,
         campaign: &str,
         seed: u64,
@@ -364,9 +365,9 @@ impl Ledger {
             );
         }
         let began = Mutex::new(None);
-        let mut result = runner.run(request, &|message| {
+        let mut result = tester.run(request, &|message| {
             let Message::Began(_, directory) = message else {
-                return runner.log_new_warning(request, message);
+                return tester.log_new_warning(request, message);
             };
             let attempt = Attempt {
                 campaign: campaign.to_owned(),

@@ -12,12 +12,12 @@ use std::path::Path;
 use anyhow::{Context, Result};
 use labrys_checker::verdict::Validity;
 use labrys_checker::violation::Violation;
-use labrys_harness::run_directory::RunDirectory;
+use labrys_config::run_directory::RunDirectory;
+use labrys_run::recorded::runs::{self, SUMMARY};
 use labrys_testbed::remove_data;
 use walkdir::WalkDir;
 
 use super::salvage::Attempt;
-use crate::runs::{self, SUMMARY};
 
 /// Disk space for spare runs: enough for about ten at the default rate of operations.
 const ALLOWANCE_BYTES: u64 = 100 << 20;
@@ -196,8 +196,9 @@ fn trim(run: &RunDirectory) -> Result<()> {
 
 #[cfg(test)]
 mod tests {
+    use labrys_config::files::write_file;
+
     use super::*;
-    use crate::files::write_file;
 
     #[test]
     fn the_first_and_the_smallest_run_of_each_violation_stay_complete_and_every_verdict_stays() {

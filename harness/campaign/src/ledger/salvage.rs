@@ -6,25 +6,26 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail, ensure};
-use labrys_checker::observer::{Observation, observations};
-use labrys_checker::verdict::Validity;
-use labrys_harness::config::{TestConfig, TestOptions};
-use labrys_harness::heal::Leftovers;
-use labrys_harness::machines::local_files;
-use labrys_harness::run_directory::RunDirectory;
-use labrys_harness::runner::{Recorded, check_later};
-use labrys_harness::under_test::{
+use labrys_catalog::description::oracles::{
     CLIENT_ASSERTIONS, first_failed_assertion, first_reported_violation,
 };
+use labrys_checker::observer::{Observation, observations};
+use labrys_checker::verdict::Validity;
+use labrys_config::run_directory::RunDirectory;
+use labrys_config::{TestConfig, TestOptions};
+use labrys_run::heal::Leftovers;
+use labrys_run::machines::local_files;
+use labrys_run::phases::{Recorded, check_later};
+use labrys_run::recorded::result::RunResult;
+use labrys_run::recorded::runs::RecordedRun;
+use labrys_run::runner::configure;
 use labrys_seed::Seed;
 use labrys_testbed::agent::VANISHED;
 use labrys_testbed::{Healing, LocalHost, heal_machines, lifecycle};
 use serde::{Deserialize, Serialize};
 
 use crate::fix::doubt_fix_if_preempted;
-use crate::runner::doubt_later_points;
-use crate::runs::RecordedRun;
-use crate::{RunResult, configure};
+use crate::tester::doubt_later_points;
 
 /// A run that has created its directory.
 #[derive(Clone, Debug, Serialize, Deserialize)]

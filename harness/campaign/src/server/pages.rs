@@ -6,16 +6,16 @@ use axum::http::header;
 use axum::response::{IntoResponse, Redirect, Response};
 use labrys_checker::verdict::Verdict;
 use labrys_checker::{Budget, is_path};
-use labrys_harness::memory::memory_budget_bytes;
-use labrys_harness::run_directory::RunDirectory;
-use labrys_harness::verdict::check_run;
+use labrys_config::memory::memory_budget_bytes;
+use labrys_config::run_directory::RunDirectory;
+use labrys_config::verdict::check_run;
 use labrys_history::{History, ReadOptions, read_history};
 use labrys_reports::Inputs;
 use labrys_reports::runs::{self as render, Links};
+use labrys_run::recorded::runs;
 
 use super::Root;
 use super::response::{self, HttpError};
-use crate::runs;
 
 /// Time limit for checking the history of an unfinished run. It is short, because each refresh of
 /// the live page waits for the check.
@@ -40,7 +40,7 @@ pub(super) fn archive(root: &Root, path: &str) -> Result<Response, HttpError> {
     let disposition =
         [(header::CONTENT_DISPOSITION, format!("attachment; filename=\"{name}.tar.gz\""))];
     let body = response::stream("application/gzip", move |out| {
-        labrys_harness::archive::write(directory.path(), &name, |_| true, out)
+        labrys_config::archive::write(directory.path(), &name, |_| true, out)
     });
     Ok((disposition, body).into_response())
 }

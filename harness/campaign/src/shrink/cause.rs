@@ -17,8 +17,7 @@
 use std::collections::BTreeMap;
 
 use labrys_reports::cause::{Cause, Rate, Suspect};
-
-use crate::run::Continuation;
+use labrys_run::runner::Continuation;
 
 const MILLISECOND_NS: u64 = 1_000_000;
 /// The bisection stops at this width, because a run takes this long to notice that its faults must

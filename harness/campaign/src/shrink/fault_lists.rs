@@ -1,11 +1,12 @@
 //! Turns the faults of a plan or of a recorded run into a list, which can be shrunk.
 
-use labrys_harness::config::TestConfig;
-use labrys_harness::run_directory::RunDirectory;
-use labrys_host::NodeCommandName;
-use labrys_nemesis::{
-    Fault, InjectedFault, PartitionShape, Quantity, Scheduled, Target, TimedFault, read_schedule,
+use labrys_config::TestConfig;
+use labrys_config::run_directory::RunDirectory;
+use labrys_faults::plan::TimedFault;
+use labrys_faults::types::{
+    Fault, InjectedFault, PartitionShape, Quantity, Scheduled, Target, read_schedule,
 };
+use labrys_host::NodeCommandName;
 
 use super::with_faults;
 
@@ -18,7 +19,9 @@ pub(super) fn schedule(directory: &RunDirectory) -> anyhow::Result<Vec<InjectedF
 /// Returns the plan of `config` as an explicit list. A plan may name a standard command that the
 /// system lacks, but a list may not, so such a command is replaced by one that the system has.
 pub(super) fn planned(config: &TestConfig) -> anyhow::Result<Vec<TimedFault>> {
-    let defined = crate::configure(&config.to_options(), config.seed)?.1.standard_commands(config);
+    let defined = labrys_run::runner::configure(&config.to_options(), config.seed)?
+        .1
+        .standard_commands(config);
     let runnable = |mut planned: Scheduled| {
         if let Fault::Application { command, .. } = &mut planned.fault
             && NodeCommandName::STANDARD.contains(command)
@@ -28,7 +31,7 @@ pub(super) fn planned(config: &TestConfig) -> anyhow::Result<Vec<TimedFault>> {
         }
         Some(TimedFault::from(planned))
     };
-    Ok(labrys_harness::faults::planned(config)?
+    Ok(labrys_run::faults::planned(config)?
         .schedule
         .faults
         .into_iter()
@@ -93,10 +96,10 @@ fn is_relative_to_leader(planned: &Scheduled) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use labrys_harness::config::TestOptions;
     use std::fs;
     use std::path::Path;
 
+    use labrys_config::TestOptions;
     use labrys_seed::Seed;
 
     use super::*;
@@ -113,11 +116,12 @@ mod tests {
             file.display()
         );
         let options = TestOptions::parse(&toml, Path::new("test.toml")).expect("options");
-        let (config, system) = crate::configure(&options, Seed(1)).expect("a configuration");
+        let (config, system) =
+            labrys_run::runner::configure(&options, Seed(1)).expect("a configuration");
         let faults = planned(&config).expect("a list");
         assert_eq!(
             faults.len(),
-            labrys_harness::faults::planned(&config).expect("a plan").schedule.faults.len()
+            labrys_run::faults::planned(&config).expect("a plan").schedule.faults.len()
         );
         assert!(faults.len() > 10, "{faults:?}");
         system

@@ -20,9 +20,9 @@ mod shrinker;
 use std::time::Duration;
 
 use labrys_checker::violation::Violation;
-use labrys_harness::config::{RecordedViolation, TestConfig};
+use labrys_config::{RecordedViolation, TestConfig};
+use labrys_faults::plan::{FaultList, TimedFault};
 use labrys_history::{EventKind, History};
-use labrys_nemesis::{FaultList, TimedFault};
 use labrys_reports::cause::Rate;
 use labrys_seed::Seed;
 use serde::{Deserialize, Serialize};
@@ -119,7 +119,7 @@ impl Shrunk {
     /// simulated run is a regression test.
     pub fn to_toml(&self, Rate { failed, runs }: Rate) -> String {
         let campaign = self.config.to_campaign(&self.comment(), |options, seed| {
-            Ok(labrys_catalog::resolve(options, seed)?.0)
+            Ok(labrys_run::resolve::resolve(options, seed)?.0)
         });
         if !self.config.capabilities().replays {
             return campaign;
@@ -263,7 +263,7 @@ impl Search<'_> {
 #[cfg(test)]
 mod tests {
     use labrys_checker::violation::ViolationId;
-    use labrys_nemesis::{Fault, PartitionShape, PowerLoss, Target};
+    use labrys_faults::types::{Fault, PartitionShape, PowerLoss, Target};
 
     use super::*;
 

@@ -3,9 +3,10 @@
 use std::time::Duration;
 
 use labrys_checker::delta::minimise;
-use labrys_harness::config::{Concurrency, InboundCut, TestConfig};
+use labrys_config::{Concurrency, InboundCut, TestConfig};
+use labrys_faults::plan::TimedFault;
+use labrys_faults::types::{Fault, PartitionShape, PointAction, PowerLoss, Target};
 use labrys_host::CLIENTS;
-use labrys_nemesis::{Fault, PartitionShape, PointAction, PowerLoss, Target, TimedFault};
 
 use super::{OutOfRuns, Search, Tried, with_faults};
 

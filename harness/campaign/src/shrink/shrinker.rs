@@ -13,28 +13,27 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, anyhow, bail, ensure};
-
 use labrys_checker::observer::{AppliedFault, applied_faults};
 use labrys_checker::verdict::{Validity, Verdict};
 use labrys_checker::violation::{Violation, ViolationId};
-use labrys_harness::config::{ConfigError, TestConfig, TestbedKind, invalid};
-use labrys_harness::interrupt;
-use labrys_harness::run_directory::RunDirectory;
+use labrys_config::files::write_file;
+use labrys_config::run_directory::RunDirectory;
+use labrys_config::{ConfigError, TestConfig, TestbedKind, interrupt, invalid};
 use labrys_history::History;
 use labrys_reports::cause::{Cause, Rate, Suspect};
 use labrys_reports::story::Story;
+use labrys_run::parallel::{in_parallel, job_count};
+use labrys_run::recorded::result::{completed_ns, violations};
+use labrys_run::recorded::runs;
+use labrys_run::runner::{Continuation, Experiment, Purpose, RunRequest, Until};
 use serde::{Deserialize, Serialize};
 use tempfile::TempDir;
 
-use super::cause;
 use super::fault_lists::{explicit, planned, schedule};
 use super::{
-    Failed, Limits, OutOfRuns, Search, Shrunk, Size, Trial, Trials, reseeded, with_faults,
+    Failed, Limits, OutOfRuns, Search, Shrunk, Size, Trial, Trials, cause, reseeded, with_faults,
 };
-use crate::files::write_file;
-use crate::result::{completed_ns, violations};
-use crate::run::{Continuation, Experiment, Purpose, RunRequest, Until};
-use crate::{Runner, in_parallel, job_count, runs};
+use crate::Tester;
 
 /// How often a candidate must show the violation on real nodes. Once could be luck, and each
 /// further time costs more runs.
@@ -89,7 +88,7 @@ pub struct Explained {
 
 /// Runs candidates in child processes, within a time budget.
 pub struct Shrinker<'a> {
-    runner: &'a Runner,
+    tester: &'a Tester,
     /// The run that is shrunk, whose paths and variables the candidates get.
     request: &'a RunRequest,
     journal: File,
@@ -114,7 +113,7 @@ impl<'a> Shrinker<'a> {
     /// Opens or creates the journal. `violates` names the checker or anomaly to preserve, and
     /// defaults to the first one violated.
     pub fn open(
-        runner: &'a Runner,
+        tester: &'a Tester,
         request: &'a RunRequest,
         journal: &Path,
         budget: Duration,
@@ -149,7 +148,7 @@ impl<'a> Shrinker<'a> {
             .prefix(".shrinking-")
             .tempdir_in(journal.with_file_name("."))?;
         Ok(Shrinker {
-            runner,
+            tester,
             request,
             journal: file,
             recorded,
@@ -233,7 +232,7 @@ impl<'a> Shrinker<'a> {
             && self.has_seen_alike
         {
             let checker = &preserved.checker;
-            (self.runner.log)(&format!(
+            (self.tester.log)(&format!(
                 "{preserved} did not reproduce, so any violation of {checker} counts"
             ));
             self.violates = Some(checker.clone());
@@ -283,7 +282,7 @@ impl<'a> Shrinker<'a> {
         report: &mut dyn FnMut(&Size, u64),
     ) -> Shrunk {
         self.allow(SEARCH_SHARE);
-        let log = self.runner.log;
+        let log = self.tester.log;
         let mut search = self.search(start, limits, report);
         let is_minimal = search.reduce().is_ok();
         // For a simulated run, `explain` does this.
@@ -334,7 +333,7 @@ impl<'a> Shrinker<'a> {
         let rate = real.rate.min(SIMULATED_RATE);
         let hosts = TestConfig::defaults().hosts;
         let simulated = TestConfig { testbed: TestbedKind::Sim, rate, hosts, ..real.clone() };
-        (self.runner.log)("trying the faults in the simulator");
+        (self.tester.log)("trying the faults in the simulator");
         for attempt in 0..SIMULATED_ATTEMPTS {
             match self.run(&simulated, attempt) {
                 Ok(Trial::Failed(config, failed)) => return Some((*config, failed)),
@@ -346,7 +345,7 @@ impl<'a> Shrinker<'a> {
             .last_error
             .take()
             .unwrap_or_else(|| "the violation does not reproduce in the simulator".to_owned());
-        (self.runner.log)(&format!("continuing on real nodes: {why}"));
+        (self.tester.log)(&format!("continuing on real nodes: {why}"));
         None
     }
 
@@ -358,7 +357,7 @@ impl<'a> Shrinker<'a> {
         else {
             return false;
         };
-        format!("{violation}\n\n{}\n", story.text()).lines().for_each(self.runner.log);
+        format!("{violation}\n\n{}\n", story.text()).lines().for_each(self.tester.log);
         true
     }
 
@@ -377,7 +376,7 @@ impl<'a> Shrinker<'a> {
     ) -> anyhow::Result<Explained> {
         let config = start.config.clone();
         let violation = start.failed.violation.clone();
-        let log = self.runner.log;
+        let log = self.tester.log;
         let original = original.map(RunDirectory::open).transpose()?;
         let run = match &original {
             Some(original) if start.is_original => original.clone(),
@@ -398,9 +397,7 @@ impl<'a> Shrinker<'a> {
         let all = schedule(&run)?;
         let pins: Vec<_> = all
             .iter()
-            .filter_map(|fault| {
-                Some(labrys_harness::faults::pin(fault.id, &fault.resolved.point()?))
-            })
+            .filter_map(|fault| Some(labrys_run::faults::pin(fault.id, &fault.resolved.point()?)))
             .collect();
         let tell = |fault: &Suspect| log(&fault.to_string());
         let perform = |batch: &[Continuation]| self.continued(&config, &violation.id, &pins, batch);
@@ -475,7 +472,7 @@ impl<'a> Shrinker<'a> {
                 return None;
             }
             let (_, violations) =
-                outcome.inspect_err(|error| self.runner.warn(&format!("{error:#}"))).ok()?;
+                outcome.inspect_err(|error| self.tester.warn(&format!("{error:#}"))).ok()?;
             Some(violations.iter().any(|failed| failed.violation.id.is_alike(violation)))
         })
     }
@@ -530,10 +527,10 @@ impl<'a> Shrinker<'a> {
             request.until = Until::as_before(self.preserved.clone());
         }
         let result =
-            self.runner.run_until(&request, self.started.checked_add(self.budget), &|message| {
+            self.tester.run_until(&request, self.started.checked_add(self.budget), &|message| {
                 // The many experiments on one run would only repeat its warnings.
                 if experiment.is_none() {
-                    self.runner.log_new_warning(&request, message);
+                    self.tester.log_new_warning(&request, message);
                 }
             });
         ensure!(
@@ -568,7 +565,7 @@ impl<'a> Shrinker<'a> {
         // Do not log simulated runs: there are so many that they would push the results off the
         // screen.
         if !config.capabilities().replays && !self.is_stopped() {
-            (self.runner.log)(&format!("  faults: {faults}, length: {length_s:.1} s: {verdict}"));
+            (self.tester.log)(&format!("  faults: {faults}, length: {length_s:.1} s: {verdict}"));
         }
         result.map(|(_, violations)| violations)
     }
@@ -606,7 +603,7 @@ impl<'a> Shrinker<'a> {
         for entry in outcomes.iter().flatten() {
             let line = serde_json::to_string(entry).unwrap_or_default();
             if let Err(error) = self.journal.write_all(format!("{line}\n").as_bytes()) {
-                self.runner.warn(&format!("this run cannot be recorded for resuming: {error}"));
+                self.tester.warn(&format!("this run cannot be recorded for resuming: {error}"));
             }
         }
         let mut outcomes = outcomes.into_iter();
@@ -673,7 +670,7 @@ fn keep(run: &RunDirectory, kept: &Path, config: &TestConfig) -> anyhow::Result<
         fs::remove_dir_all(kept).with_context(named)?;
     }
     fs::rename(run.path(), kept).with_context(named)?;
-    labrys_harness::output::mark_run(kept).with_context(named)?;
+    labrys_config::output::mark_run(kept).with_context(named)?;
     let run = RunDirectory::open(kept)?;
     // Its own output directory was a temporary one.
     write_file(

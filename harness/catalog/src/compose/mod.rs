@@ -17,11 +17,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::path::Path;
 
-use labrys_harness::under_test::Description;
-use labrys_nemesis::is_reserved;
+use labrys_faults::types::is_reserved;
 use serde_yaml_ng::Value as Yaml;
 use toml::{Table, Value};
 
+use crate::description::Description;
 use interpolate::{Lookup, interpolate_all, parse_env_file};
 use service::{Context, Service};
 
@@ -114,8 +114,8 @@ pub fn translate(
     let mut description = render(name, &client_of(protocol, &roles, is_service), &roles);
     if let Err(error) = Description::parse_with(
         &description,
-        Path::new(crate::DESCRIPTION),
-        &crate::shipped_roles(),
+        Path::new(crate::embedded::DESCRIPTION),
+        &crate::load::shipped_roles(),
     ) {
         notes.push(error.to_string());
     }

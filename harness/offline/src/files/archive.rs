@@ -5,7 +5,7 @@ use std::path::Path;
 
 use anyhow::{bail, ensure};
 use flate2::bufread::DeflateDecoder;
-use labrys_common::archive::Extractor;
+use labrys_config::archive::Extractor;
 use labrys_history::{File, read_start};
 use rawzip::{CompressionMethod, ZipArchive};
 use tempfile::TempDir;

@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, bail, ensure};
 use labrys_checker::CheckSpec;
 use labrys_checker::verdict::Validity;
-use labrys_common::run_directory::RunDirectory;
+use labrys_config::run_directory::RunDirectory;
 use labrys_history::{FUNCTIONS, File, Input, ReadError, ReadOptions};
 use labrys_sanitize::text;
 use tempfile::TempDir;

@@ -5,7 +5,7 @@
 //! they start slowly, hold several elections, or wait for TCP retransmissions. So a run also counts
 //! the seconds in which no operation succeeded.
 
-use crate::config::{NO_WORKLOAD, TestConfig};
+use labrys_config::{NO_WORKLOAD, TestConfig};
 
 const NANOSECONDS_PER_SECOND: u64 = 1_000_000_000;
 

@@ -9,11 +9,13 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, anyhow, bail};
 use async_trait::async_trait;
-use labrys_history::{Clock, Draft, EventKind, Process, Value};
-use labrys_nemesis::{
-    ClientError, Effect, Failure, Family, Fault, FaultReport, FileError, InjectedFault, Nodes,
-    Request, Resolver, RunTag, Schedule, ScheduleWriter, Scheduled, View,
+use labrys_faults::lines::FileError;
+use labrys_faults::types::{
+    Effect, Failure, Family, Fault, FaultReport, InjectedFault, Nodes, Request, Schedule,
+    ScheduleWriter, Scheduled,
 };
+use labrys_history::{Clock, Draft, EventKind, Process, Value};
+use labrys_nemesis::{ClientError, Resolver, RunTag, View};
 use labrys_seed::Seed;
 use labrys_testbed::process::lock;
 use labrys_testbed::{FaultLink, NetnsTestbedConfig};
@@ -240,7 +242,7 @@ impl FaultDriver {
 
     /// Applies or undoes a fault at once, and records that in the history. Sweeps use this instead
     /// of the generator.
-    pub(crate) async fn step(
+    pub async fn step(
         &self,
         action: Action,
         fault: &Scheduled,
@@ -499,8 +501,8 @@ pub fn describe(
 mod tests {
     use std::process::Command;
 
+    use labrys_faults::types::{Evidence, Fault, MembershipChange, Outcome, Target, read_schedule};
     use labrys_history::{Event, MonotonicClock};
-    use labrys_nemesis::{Evidence, Fault, MembershipChange, Outcome, Target, read_schedule};
 
     use super::*;
     use crate::faults::link::NemesisProcess;

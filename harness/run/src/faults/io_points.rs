@@ -12,7 +12,8 @@ use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 
-use labrys_nemesis::{
+use labrys_config::TestConfig;
+use labrys_faults::types::{
     Family, Fault, InjectedFault, MessageAction, MessagePoint, Nodes, PointAction,
 };
 use labrys_seed::Seed;
@@ -20,9 +21,8 @@ use labrys_testbed::process::lock;
 use serde::{Deserialize, Serialize};
 
 use super::kept::{kept_faults, pin};
-use crate::config::TestConfig;
 
-pub(crate) const FILE: &str = crate::output::IO_POINTS;
+pub(crate) const FILE: &str = labrys_config::output::IO_POINTS;
 /// File operations, in the order in which their points are tried. Operations on directory entries
 /// come first: they are rare, so a fault at a random time seldom hits one.
 const OPERATIONS: [&str; 7] = ["rename", "unlink", "truncate", "create", "mkdir", "sync", "write"];
@@ -281,8 +281,9 @@ pub fn io_point_coverage(config: &TestConfig) -> Vec<String> {
 mod tests {
     use std::sync::Arc;
 
+    use labrys_config::TestbedKind;
+
     use super::*;
-    use crate::config::TestbedKind;
 
     /// Plans and records one kill on a node that has reached `setup` before the workload began, and
     /// `later` since. Returns its point.

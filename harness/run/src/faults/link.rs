@@ -10,9 +10,10 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use labrys_faults::types::{FaultReport, Request};
 use labrys_nemesis::{
-    ClientError, FaultReport, NemesisClient, Programs, Request, ServeConfig, Timeouts,
-    ignore_terminal_signals, serve, start_high_priority_session,
+    ClientError, NemesisClient, Programs, ServeConfig, Timeouts, ignore_terminal_signals, serve,
+    start_high_priority_session,
 };
 use labrys_testbed::process::{lock, wait_for};
 use labrys_testbed::{FaultLink, hosts_from};

@@ -3,12 +3,11 @@
 use std::time::Duration;
 
 use labrys_checker::observer::{Observation, Planned, RequestedFaults};
-use labrys_nemesis::{
-    Fault, FaultKind, LeftOut, MessageAction, Plan, PlanConfig, Schedule, Scheduled, SweepAction,
-    SweepPoint, Target, plan,
+use labrys_config::{ConfigError, NO_WORKLOAD, Sweep, TestConfig};
+use labrys_faults::plan::{FaultKind, LeftOut, Plan, PlanConfig, plan};
+use labrys_faults::types::{
+    Fault, MessageAction, Schedule, Scheduled, SweepAction, SweepPoint, Target,
 };
-
-use crate::config::{ConfigError, NO_WORKLOAD, Sweep, TestConfig};
 
 /// Returns the run's plan: the explicit faults if there are any, otherwise a plan from the seed.
 pub fn planned(config: &TestConfig) -> Result<Plan, ConfigError> {
@@ -202,11 +201,11 @@ fn plan_config(config: &TestConfig) -> Result<PlanConfig, ConfigError> {
 
 #[cfg(test)]
 mod tests {
-    use labrys_nemesis::Family;
+    use labrys_config::TestOptions;
+    use labrys_faults::types::Family;
     use labrys_seed::Seed;
 
     use super::*;
-    use crate::config::TestOptions;
 
     fn config(toml: &str) -> TestConfig {
         let options = TestOptions::parse(toml, std::path::Path::new("test.toml")).expect("options");

@@ -4,17 +4,18 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use anyhow::{Context, Result};
+use labrys_config::run_directory::RunDirectory;
+use labrys_config::{InboundCut, TestConfig};
+use labrys_faults::types::{Family, Fault, Request, Schedule};
 use labrys_history::MonotonicClock;
 use labrys_host::{FailpointCommands, NodeCommandName};
-use labrys_nemesis::{Family, Fault, Request, Schedule, View};
+use labrys_nemesis::View;
 use labrys_testbed::FaultLink;
 
 use super::driver::{FaultDriver, NemesisSetup};
 use super::io_points::IoPoints;
 use super::link::NemesisProcess;
-use crate::config::{InboundCut, TestConfig};
 use crate::deployment::Deployment;
-use crate::run_directory::RunDirectory;
 
 /// Starts the nemesis, unless the run has no faults.
 pub(crate) fn start_nemesis(

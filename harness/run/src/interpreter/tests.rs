@@ -10,12 +10,13 @@ use async_trait::async_trait;
 use labrys_history::{
     Draft, Event, ManualClock, MonotonicClock, Process, RecordError, Recorder, Value,
 };
-use labrys_workloads::WorkloadOptions;
 use labrys_workloads::clients::in_memory::{Breakage, InMemory};
 use labrys_workloads::clients::no_op::NoOp;
 use labrys_workloads::generator::{any, clients, from_iter, nemesis, repeat};
 use labrys_workloads::testing::Simulation;
-use labrys_workloads::{BoxGenerator, Client, GeneratorExt, Op, OpenError, Outcome};
+use labrys_workloads::{
+    BoxGenerator, Client, GeneratorExt, Op, OpenError, Outcome, WorkloadOptions,
+};
 
 use super::*;
 

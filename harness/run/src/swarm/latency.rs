@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
+use labrys_config::{NO_WORKLOAD, TestOptions};
 use labrys_workloads::lease;
 
 use super::{Swarm, tables};
-use crate::config::{NO_WORKLOAD, TestOptions};
 
 impl Swarm<'_> {
     /// Adds random latencies to `options`. Call it last, because they depend on the other options.

@@ -15,19 +15,21 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::Duration;
 
+use labrys_catalog::description::{Choice, ClientKind, Description};
+use labrys_checker::is_path;
 use labrys_checker::transactions::consistency::Level;
-use labrys_nemesis::{DiskKind, Family, FaultKind, MINIMUM_INTERVAL_MS, Window};
+use labrys_config::{
+    ClockControl, Concurrency, InboundCut, MIN_THREADS_FOR_TWO_WRITERS, TestConfig, TestOptions,
+    TestbedKind, is_valid_consistency, merge_options, tolerated_families,
+};
+use labrys_faults::plan::{FaultKind, MINIMUM_INTERVAL_MS, Window};
+use labrys_faults::types::{DiskKind, Family};
 use labrys_seed::{Rng, Seed};
 use labrys_workloads::{lease, lock, register, watch};
 use rand::Rng as _;
 use rand::seq::{IndexedRandom as _, SliceRandom as _};
 
-use crate::config::{
-    ClockControl, Concurrency, InboundCut, MIN_THREADS_FOR_TWO_WRITERS, TestConfig, TestOptions,
-    TestbedKind, is_path, is_valid_consistency, merge_options, tolerated_families,
-};
 use crate::faults::planned;
-use crate::under_test::{Choice, ClientKind, Description};
 
 /// Command-line names of the options that the swarm sets, and of those whose defaults depend on
 /// them.

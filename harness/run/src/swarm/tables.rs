@@ -6,9 +6,8 @@
 
 use std::time::Duration;
 
-use labrys_nemesis::Family;
-
-use crate::config::InboundCut;
+use labrys_config::InboundCut;
+use labrys_faults::types::Family;
 
 /// Cluster sizes. Seven is left out: on a small machine, faults then take so long to apply that
 /// half of the planned ones are skipped.
@@ -89,7 +88,7 @@ pub const TIME_LIMIT: u32 = 30;
 /// Minimum and maximum duration of a run with faults. The maximum gives a slow system fewer
 /// failovers in each run, but more runs.
 pub const TIME_LIMIT_BOUNDS: (Duration, Duration) =
-    (crate::config::DEFAULT_TIME_LIMIT, Duration::from_secs(180));
+    (labrys_config::DEFAULT_TIME_LIMIT, Duration::from_secs(180));
 
 /// How many kinds a run takes from each chosen row of [`KINDS`]. More kinds give more combinations,
 /// but fewer faults of each kind.

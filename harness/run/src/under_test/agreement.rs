@@ -3,7 +3,9 @@
 
 use std::collections::BTreeSet;
 
-use super::{NodeStatus, Readiness};
+use labrys_catalog::clients::NodeStatus;
+
+use super::Readiness;
 
 /// The cluster is ready for clients when every node responds, the leader has committed an entry,
 /// and a majority recognizes that leader in its term. Requiring every node catches one that never
@@ -115,47 +117,53 @@ mod tests {
     #[test]
     fn ready_needs_a_majority_and_a_commit() {
         let following = [status(1, 2, Some(1), 1), status(2, 2, Some(1), 0), status(3, 1, None, 0)];
-        assert_eq!(is_ready(&following, &labrys_testbed::numbered_names(5)), Ok(()));
+        assert_eq!(is_ready(&following, &labrys_config::inventory::numbered_names(5)), Ok(()));
 
         let alone = [status(1, 2, Some(1), 1), status(2, 1, None, 0), status(3, 1, None, 0)];
         assert!(
-            reason(is_ready(&alone, &labrys_testbed::numbered_names(5)))
+            reason(is_ready(&alone, &labrys_config::inventory::numbered_names(5)))
                 .contains("by only 1 of the nodes")
         );
         let nothing =
             [status(1, 2, Some(1), 0), status(2, 2, Some(1), 0), status(3, 2, Some(1), 0)];
         assert!(
-            reason(is_ready(&nothing, &labrys_testbed::numbered_names(5)))
+            reason(is_ready(&nothing, &labrys_config::inventory::numbered_names(5)))
                 .contains("committed nothing")
         );
         let no_leader = [status(1, 2, None, 1), status(2, 2, None, 1), status(3, 2, None, 1)];
         assert_eq!(
-            reason(is_ready(&no_leader, &labrys_testbed::numbered_names(5))),
+            reason(is_ready(&no_leader, &labrys_config::inventory::numbered_names(5))),
             "no node is the leader"
         );
         let silent =
             [status(1, 2, Some(1), 1), status(2, 2, Some(1), 1), Err("refused".to_owned())];
-        assert_eq!(reason(is_ready(&silent, &labrys_testbed::numbered_names(5))), "refused");
+        assert_eq!(
+            reason(is_ready(&silent, &labrys_config::inventory::numbered_names(5))),
+            "refused"
+        );
         let twice = [status(1, 2, Some(1), 1), status(1, 2, Some(1), 1), status(2, 2, Some(1), 1)];
-        assert!(reason(is_ready(&twice, &labrys_testbed::numbered_names(5))).contains("the same"));
+        assert!(
+            reason(is_ready(&twice, &labrys_config::inventory::numbered_names(5)))
+                .contains("the same")
+        );
     }
 
     #[test]
     fn recovered_needs_every_node_to_have_caught_up() {
         let caught_up =
             [status(1, 2, Some(1), 9), status(2, 2, Some(1), 9), status(3, 2, Some(1), 9)];
-        assert_eq!(has_recovered(&caught_up, &labrys_testbed::numbered_names(5)), Ok(()));
+        assert_eq!(has_recovered(&caught_up, &labrys_config::inventory::numbered_names(5)), Ok(()));
 
         let lagging =
             [status(1, 2, Some(1), 9), status(2, 2, Some(1), 9), status(3, 2, Some(1), 8)];
         assert!(
-            reason(has_recovered(&lagging, &labrys_testbed::numbered_names(5)))
+            reason(has_recovered(&lagging, &labrys_config::inventory::numbered_names(5)))
                 .contains("n3 has applied 8 of the 9")
         );
         let old_leader =
             [status(1, 2, Some(1), 9), status(2, 3, Some(2), 9), status(3, 3, Some(2), 9)];
         assert!(
-            reason(has_recovered(&old_leader, &labrys_testbed::numbered_names(5)))
+            reason(has_recovered(&old_leader, &labrys_config::inventory::numbered_names(5)))
                 .contains("n1 is in term 2 with n1 as leader, but n2 is the leader of term 3")
         );
     }

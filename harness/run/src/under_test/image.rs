@@ -1,73 +1,19 @@
 //! Nodes that run a container image in place of an installed program. [`labrys_testbed::image`] has
 //! the mechanism.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use anyhow::{Context, Result};
+use labrys_catalog::description::oracles::ASSERTION_FILES;
+use labrys_catalog::description::{Description, Variables};
 use labrys_host::{ClockMechanism, DaemonSpec};
-use labrys_testbed::image::{self, Container, Image, Launcher, Mount, OwnMounts, User};
-use schemars::JsonSchema;
-use serde::Deserialize;
+use labrys_testbed::image::{Container, Image, Launcher, Mount, OwnMounts, User};
 
-use super::oracles::ASSERTION_FILES;
-use super::{Description, NodeProcess, System, Variables};
+use super::NodeProcess;
 
 /// The `PATH` of an image that sets none, as in Docker.
 const DEFAULT_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
-
-/// Settings that override or add to those of an image. All values may contain variables.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, JsonSchema)]
-#[serde(rename_all = "kebab-case", deny_unknown_fields, default)]
-pub struct ContainerOptions {
-    /// Replaces the image's entrypoint, and discards its command.
-    pub entrypoint: Option<Vec<String>>,
-    /// `USER` or `USER:GROUP`, by name or number.
-    pub user: Option<String>,
-    /// The working directory.
-    pub working_directory: Option<String>,
-    /// Further paths whose content is durable data, and so is subject to disk faults.
-    pub volumes: Vec<String>,
-    /// Volumes that nodes share: for each path in the container, the name of a directory in
-    /// `{shared}`. Disk faults do not reach them.
-    pub shared: BTreeMap<String, String>,
-    /// Read-only files and directories: for each path in the container, a path relative to the
-    /// description.
-    pub mounts: BTreeMap<String, String>,
-}
-
-impl Description {
-    /// Returns the images of all nodes, and the one that an upgrade switches to.
-    pub fn images(&self) -> BTreeSet<&str> {
-        let of_roles =
-            self.roles.values().chain(self.jobs.values()).filter_map(|role| role.image.as_ref());
-        let other_version = if self.image.is_some() { self.upgrade_to.as_ref() } else { None };
-        self.image.iter().chain(of_roles).chain(other_version).map(String::as_str).collect()
-    }
-
-    /// Returns whether the nodes need the namespaces of a local run, for images or host names.
-    pub(super) fn needs_namespaces(&self) -> bool {
-        !self.images().is_empty()
-            || self.of_each_role().iter().any(|role| !role.host_names.is_empty())
-    }
-
-    /// Returns whether the nodes can only run on this machine.
-    pub(super) fn is_local(&self) -> bool {
-        self.needs_namespaces()
-            || !self.jobs.is_empty()
-            || self.of_each_role().iter().any(|role| role.mentions("{shared}"))
-    }
-}
-
-impl System {
-    /// Caches the system's images; see [`image::fetch`]. Call it before entering the test's
-    /// namespaces, which have no route to a registry. `on_start` is called with an image's name
-    /// when its download begins.
-    pub fn fetch_images(&self, refresh: bool, on_start: impl Fn(&str)) -> Result<()> {
-        let fetch = |name| image::fetch(name, &self.directory, refresh, || on_start(name));
-        self.description.images().into_iter().try_for_each(fetch)
-    }
-}
 
 /// A node whose containers are yet to be installed.
 pub(super) struct ImageNode {
@@ -189,21 +135,5 @@ impl ImageNode {
             is_writable: false,
         }));
         mounts
-    }
-}
-
-impl Description {
-    /// Returns whether anything that runs in the image refers to the description's directory. Only
-    /// then may the image read it.
-    fn shares_own_files_with_image(&self) -> bool {
-        let commands = self.health_commands().chain(&self.prepare).chain(&self.form_cluster);
-        let inside =
-            commands.filter(|line| line.first().is_some_and(|program| program == "{exec}"));
-        let lines = inside.chain([&self.start]).chain(&self.container.entrypoint);
-        lines
-            .flatten()
-            .chain(self.environment.values())
-            .chain(self.files.values())
-            .any(|word| word.contains("{system}"))
     }
 }

@@ -1,11 +1,7 @@
-//! The system under test: describing, starting, observing and stopping it.
+//! The system under test while it runs: starting, observing and stopping it.
 //!
-//! - [`Description`]: the contents of a `system.toml`. [`Variables`]: its `{name}` placeholders.
-//! - [`Protocol`]: how clients and the harness talk to a system. The implementations are in
-//!   `systems/`.
 //! - [`Cluster`]: a system running on a testbed.
 //! - [`trial`]: `labrys system check`.
-//! - [`Observation`]: facts about the nodes, recorded as `observer` events.
 //!
 //! This module names no particular system and injects no faults. The nemesis restarts killed nodes
 //! itself, from their `DaemonSpec`.
@@ -13,311 +9,24 @@
 mod agreement;
 mod changes;
 mod cluster;
-mod description;
 mod fresh_keys;
 mod image;
-mod needs;
 mod node;
 mod offset;
-mod oracles;
 mod processes;
-mod program;
-mod protocol;
-mod question;
 mod restart;
-mod roles;
-mod secrets;
-mod settings;
 mod states;
 pub mod trial;
-mod upload;
-mod variables;
 mod wait;
 mod watcher;
 
-use std::path::{Path, PathBuf};
-use std::sync::Arc;
-
-use labrys_checker::ModelId;
-use labrys_checker::transactions::consistency::Level;
-use labrys_host::NodeCommandName;
-use labrys_nemesis::{Family, Fault};
-
-use crate::config::{
-    ClockControl, ConfigError, InboundCut, NO_WORKLOAD, TestConfig, TestbedKind, is_path,
-};
-
-pub use cluster::{Cluster, ClusterSignals, Readiness};
-pub(crate) use cluster::{
-    CommandDirectory, Executed, Execution, LogScans, Replies, is_pytest, python_directory,
+pub use cluster::{
+    Cluster, ClusterSignals, CommandDirectory, Executed, Execution, Readiness, Replies, is_pytest,
     starts_tests_of_node,
 };
-pub use description::{Choice, ClientKind, Description, Exits, List, SystemOption, Versions};
-pub use image::ContainerOptions;
-pub use labrys_checker::observer::Observation;
-pub use oracles::{
-    CLIENT_ASSERTIONS, LogPatterns, first_failed_assertion, first_reported_violation,
-};
+pub(crate) use cluster::{LogScans, python_directory};
 pub(crate) use processes::{NodeProcess, Processes};
-pub(crate) use program::{find_other_version, not_found};
-pub use program::{find_program, find_programs, is_our_own};
-pub use protocol::{Endpoints, NodeStatus, Protocol, StatusSource};
-pub use question::{Question, Request};
-pub use restart::RestartPolicy;
-pub use roles::Role;
-pub use settings::{AttachedCluster, ClusterSettings, NodeClock};
-pub use states::{NamedState, StateSignal};
-pub use variables::{OPERATION_VARIABLES, Variables};
+pub use states::StateSignal;
 pub use wait::{
     Unhealthy, set_up_and_start, wait_until_ready, wait_until_recovered, wait_until_stable,
 };
-
-/// A system that can be tested.
-#[derive(Clone)]
-pub struct System {
-    /// Its name, or the path of its description.
-    pub name: String,
-    /// Its parsed `system.toml`.
-    pub description: Description,
-    /// The text of that file; empty for a built-in system.
-    pub text: String,
-    /// The directory of the description, in which its clients are started.
-    pub directory: PathBuf,
-    /// The embedded files of a built-in system; see [`System::unpacked`].
-    pub files: Vec<(&'static str, &'static [u8])>,
-    /// The path of a node program to use instead of the installed one.
-    pub program: Option<PathBuf>,
-    /// The built-in protocol, or `None` if the clients are programs.
-    pub protocol: Option<Arc<dyn Protocol>>,
-}
-
-impl System {
-    /// Returns the name without directory and extension, for use in file names.
-    pub fn short_name(&self) -> String {
-        // The dots in `NAME@VERSION` do not start an extension.
-        let path = Path::new(self.name.split('@').next().unwrap_or_default());
-        let path = if path.ends_with("system.toml") { path.parent().unwrap_or(path) } else { path };
-        path.file_stem()
-            .map_or_else(|| "system".to_owned(), |stem| stem.to_string_lossy().into_owned())
-    }
-
-    /// Writes a built-in system's files to `directory`, and returns a system that uses them there.
-    pub fn unpacked(&self, directory: &Path) -> std::io::Result<System> {
-        if self.files.is_empty() {
-            return Ok(self.clone());
-        }
-        std::fs::create_dir_all(directory)?;
-        self.files
-            .iter()
-            .try_for_each(|(name, content)| std::fs::write(directory.join(name), content))?;
-        Ok(System { directory: std::path::absolute(directory)?, ..self.clone() })
-    }
-
-    /// Expands `all` to the faults that work on this system. Application and membership faults need
-    /// `commands` in the description. Clock faults need a clock file or libfaketime.
-    pub fn with_supported_faults(&self, config: TestConfig) -> Result<TestConfig, ConfigError> {
-        let has_clock = self.description.clock_arguments.is_some()
-            || config.clock_by == ClockControl::Libfaketime
-            || config.testbed != TestbedKind::Netns;
-        if self.has_commands_for(Some(Family::Membership)) && has_clock {
-            return Ok(config);
-        }
-        let mut nemesis = Vec::new();
-        for entry in &config.nemesis {
-            let Some(interval) =
-                entry.strip_prefix("all").filter(|rest| rest.is_empty() || rest.starts_with('='))
-            else {
-                nemesis.push(entry.clone());
-                continue;
-            };
-            let all =
-                TestConfig { nemesis: vec!["all".to_owned()], ..config.clone() }.fault_kinds()?;
-            let works = all.iter().filter(|kind| self.has_commands_for(kind.family()));
-            let works = works.filter(|kind| has_clock || kind.family() != Some(Family::Clock));
-            nemesis.extend(works.map(|kind| format!("{kind}{interval}")));
-        }
-        Ok(TestConfig { nemesis, ..config })
-    }
-
-    /// Returns whether the description has the commands that faults of this family need, if any.
-    fn has_commands_for(&self, family: Option<Family>) -> bool {
-        let commands = self.description.commands.as_ref();
-        match family {
-            Some(Family::Application) => commands.is_some(),
-            Some(Family::Membership) => {
-                commands.is_some_and(|known| known.get("membership").is_some())
-            }
-            _ => true,
-        }
-    }
-
-    /// Rejects a configuration that this system does not support.
-    pub fn check(&self, config: &TestConfig) -> Result<(), ConfigError> {
-        let invalid = |option, problem| ConfigError::Invalid { option, problem };
-        for option in &config.option {
-            let (name, value) = option.split_once('=').unwrap_or_default();
-            self.description
-                .check_option(name, value)
-                .map_err(|problem| invalid("--option", problem))?;
-        }
-        if let Some(count) = self.description.node_count().filter(|count| *count != config.nodes) {
-            return Err(invalid(
-                "--nodes",
-                format!(
-                    "the roles of `{}` have {count} nodes. Remove the option, or change their \
-                     `count`",
-                    self.name
-                ),
-            ));
-        }
-        if config.testbed == TestbedKind::Ssh && self.description.is_local() {
-            let problem = "`image`, `host-names`, `jobs` and `{shared}` work only on this \
-                machine. Remove the option";
-            return Err(invalid("--testbed", problem.to_owned()));
-        }
-        // A process that evades the node's pause could swap a file for a link while `cp` runs, and
-        // so reach this machine's files.
-        if !self.description.images().is_empty() && config.copies_data()? {
-            let problem = "`restart-stale` is not safe for an image, whose files it would copy \
-                from outside. Use `restart-empty`";
-            return Err(invalid("--nemesis", problem.to_owned()));
-        }
-        let has_versions = self.description.upgrade_to.is_some() || self.program.is_some();
-        if config.has_upgrades()? && !(has_versions && config.capabilities().is_local) {
-            let problem = "an upgrade needs two versions on this machine. Use --system \
-                NAME@VERSION, or add `upgrade-to` to the description";
-            return Err(invalid("--nemesis", problem.to_owned()));
-        }
-        config.check_target_names(&self.description.groups(&config.node_names()))?;
-        self.check_workload(&config.workload).map_err(|problem| invalid("--workload", problem))?;
-        self.check_isolation_level(config).map_err(|problem| invalid("--consistency", problem))?;
-        self.check_commands(config)?;
-        Variables::check_spelling(
-            &config.command.join(" "),
-            &Variables::names_of(&self.description),
-        )
-        .map_err(|problem| invalid("command", problem))?;
-        if config.inbound_cut == InboundCut::Removed
-            && !self.has_commands_for(Some(Family::Membership))
-        {
-            let problem = format!(
-                "`{}` has no commands that remove a member. Use leader or follower",
-                self.name
-            );
-            return Err(invalid("--inbound-cut", problem));
-        }
-        if !config.defect.is_empty()
-            && !self.protocol.as_ref().is_some_and(|protocol| protocol.has_defects())
-        {
-            return Err(invalid("--defect", format!("`{}` has no defects to enable", self.name)));
-        }
-        self.check_triggers(config).map_err(|problem| invalid("--faults", problem))?;
-        self.protocol.as_ref().map_or(Ok(()), |protocol| protocol.check(config))
-    }
-
-    /// Returns the [standard commands](NodeCommandName::STANDARD) that the description or the
-    /// campaign defines.
-    pub fn standard_commands(&self, config: &TestConfig) -> Vec<NodeCommandName> {
-        let by_name =
-            self.description.commands.as_ref().and_then(|commands| commands.get("by-name"));
-        let is_defined = |name: &NodeCommandName| {
-            by_name.and_then(|named| named.get(name.key())).is_some()
-                || config.commands.0.contains_key(name.key())
-        };
-        NodeCommandName::STANDARD.into_iter().filter(is_defined).collect()
-    }
-
-    /// Refuses a fault whose command neither the description nor the campaign defines. Otherwise
-    /// the nemesis would run another standard command in its place.
-    fn check_commands(&self, config: &TestConfig) -> Result<(), ConfigError> {
-        let invalid = |option, problem| Err(ConfigError::Invalid { option, problem });
-        let defined = self.standard_commands(config);
-        let mut missing = NodeCommandName::STANDARD.to_vec();
-        missing.retain(|name| !defined.contains(name));
-        for kind in config.fault_kinds()? {
-            let has_own =
-                kind.family() == Some(Family::Application) && !config.commands.0.is_empty();
-            if !(has_own || self.has_commands_for(kind.family())) {
-                return invalid(
-                    "--nemesis",
-                    format!("`{}` has no `commands` for `{kind}` in its description", self.name),
-                );
-            }
-        }
-        for timed in &config.faults.0 {
-            if let Fault::Application { command, .. } = &timed.fault
-                && missing.contains(command)
-            {
-                let fix = "Add it to `commands.by-name` in its description";
-                return invalid(
-                    "--faults",
-                    format!("`{}` has no command `{command}`. {fix}", self.name),
-                );
-            }
-        }
-        Ok(())
-    }
-
-    /// Refuses a fault that waits for a state which the description does not name.
-    fn check_triggers(&self, config: &TestConfig) -> Result<(), String> {
-        let states = &self.description.states;
-        let triggers = config.faults.0.iter().filter_map(|fault| fault.trigger());
-        let mut unknown =
-            triggers.filter_map(|trigger| trigger.unknown_state(states.keys().map(String::as_str)));
-        unknown.next().map_or(Ok(()), Err)
-    }
-
-    /// Refuses a workload whose operations the clients do not support. A workload file is always
-    /// accepted, because its operations are not known in advance.
-    pub fn check_workload(&self, workload: &str) -> Result<(), String> {
-        let name = &self.name;
-        let supported = self.description.supported_workloads();
-        match &self.description.client {
-            _ if workload == NO_WORKLOAD => Ok(()),
-            ClientKind::None => Err(format!(
-                "`{name}` has no `client` in its description. Add one, give a command after `--`, \
-                 or use --workload {NO_WORKLOAD}"
-            )),
-            _ if is_path(workload) || supported.contains(&workload) => Ok(()),
-            _ => {
-                Err(format!("`{name}` does not support `{workload}`. Use {}", supported.join(", ")))
-            }
-        }
-    }
-
-    /// Refuses an isolation level that the description does not list. The client would run another
-    /// level in its place, and the verdict would apply to the wrong level.
-    fn check_isolation_level(&self, config: &TestConfig) -> Result<(), String> {
-        let requested = config.consistency_level();
-        let is_checked =
-            ModelId::named(config.checked_by()).and_then(ModelId::data_model).is_some();
-        if config.workload == labrys_workloads::sessions::NAME
-            || (!is_checked && requested == Level::default())
-        {
-            return Ok(());
-        }
-        let listed: Vec<Level> =
-            self.description.consistency.iter().filter_map(|name| Level::named(name)).collect();
-        let is_implemented =
-            |level: &Level| listed.iter().any(|listed| base_level(*listed) == base_level(*level));
-        if listed.is_empty() || is_implemented(&requested) {
-            return Ok(());
-        }
-        let implemented: Vec<&str> = Level::all().filter(is_implemented).map(Level::name).collect();
-        Err(format!(
-            "the client of `{}` does not implement `{requested}`. Use {}",
-            self.name,
-            implemented.join(", ")
-        ))
-    }
-}
-
-/// Returns the name of `level` without its session or real-time guarantee. Those change what is
-/// checked, not what a client requests.
-fn base_level(level: Level) -> &'static str {
-    let name = level.name();
-    ["strong-session-", "strong-", "strict-"]
-        .iter()
-        .find_map(|prefix| name.strip_prefix(prefix))
-        .unwrap_or(name)
-}

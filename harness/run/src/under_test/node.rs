@@ -5,17 +5,16 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use labrys_catalog::clients::{ClusterSettings, NodeClock};
+use labrys_catalog::description::oracles::{
+    ASSERTION_FILES, ASSERTIONS_ARCHIVE, ASSERTIONS_FILE, ASSERTIONS_VARIABLE, OUTPUT_VARIABLE,
+};
+use labrys_catalog::description::{Description, Member, RestartPolicy, Variables};
+use labrys_catalog::system::{System, find, is_our_own};
 use labrys_host::{ClockMechanism, Commands, DaemonSpec, Host, Libfaketime};
 use labrys_nemesis::OTHER_VERSION;
 use labrys_testbed::image::Launcher;
 use labrys_testbed::{SYSTEM_DIRECTORY, disks};
-
-use super::oracles::{
-    ASSERTION_FILES, ASSERTIONS_ARCHIVE, ASSERTIONS_FILE, ASSERTIONS_VARIABLE, OUTPUT_VARIABLE,
-};
-use super::program::{find, is_our_own};
-use super::roles::Member;
-use super::{ClusterSettings, Description, NodeClock, RestartPolicy, System, Variables};
 
 /// Keeps Python from writing `__pycache__` beside a system's files. Its programs would then make
 /// other system calls, and an earlier simulated run would no longer replay.
@@ -113,26 +112,6 @@ pub(super) fn version_links(
     // are started.
     let link = directory.join("versions").join(first.file_name().unwrap_or_default());
     vec![(link.clone(), first), (link.with_extension(OTHER_VERSION), other)]
-}
-
-/// Returns the given options, with defaults for the rest.
-pub(super) fn all_options(
-    description: &Description,
-    given: &[String],
-) -> Result<BTreeMap<String, String>, String> {
-    let defaults = description
-        .options
-        .iter()
-        .filter_map(|(name, option)| Some((name.clone(), option.default.clone()?)));
-    let mut options: BTreeMap<String, String> = defaults.collect();
-    for option in given {
-        let (name, value) = option
-            .split_once('=')
-            .ok_or_else(|| format!("--option: `{option}` is not NAME=VALUE"))?;
-        description.check_option(name, value)?;
-        options.insert(name.to_owned(), value.to_owned());
-    }
-    Ok(options)
 }
 
 pub(super) fn variables_of(

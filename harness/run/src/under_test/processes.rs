@@ -9,7 +9,9 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, SystemTime};
 
 use anyhow::Result;
+use labrys_catalog::description::{Exits, RestartPolicy, oracles};
 use labrys_checker::invariants::report_position;
+use labrys_checker::observer::Observation;
 use labrys_host::{DaemonSpec, Host, HostError, ProcessIdentity, ProcessState, Signal};
 use labrys_nemesis::{
     DiskError, MemoryLimitRecord, errors_file, may_have_run_out_of_memory, memory_limits_file,
@@ -19,7 +21,7 @@ use labrys_simulator::control::{Request, request};
 use labrys_testbed::lifecycle::{self, DaemonExit, lines_of, read_if_present};
 use labrys_testbed::process::wait_for;
 
-use super::{Exits, Observation, RestartPolicy, Unhealthy, oracles};
+use super::Unhealthy;
 
 /// Time for a signal to take effect. It takes microseconds, unless the machine is overloaded.
 const SIGNAL_TIMEOUT: Duration = Duration::from_secs(10);
@@ -399,8 +401,9 @@ impl Processes {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use labrys_testbed::LocalHost;
+
+    use super::*;
 
     fn processes(nodes: Vec<NodeProcess>, exits: Exits) -> Processes {
         Processes { nodes, exits, set_up_at: OnceLock::new(), torn_down_at: OnceLock::new() }

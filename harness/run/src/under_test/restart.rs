@@ -1,12 +1,11 @@
-//! [`RestartPolicy`]: starts a node again that has exited by itself, as Docker or systemd would.
+//! Starts a node again that has exited by itself, as Docker or systemd would.
 //! The checker decides whether a fault explains the exit.
 
 use std::time::{Duration, SystemTime};
 
 use anyhow::Result;
+use labrys_catalog::description::RestartPolicy;
 use labrys_testbed::lifecycle::DaemonExit;
-use schemars::JsonSchema;
-use serde::Deserialize;
 
 use super::{Processes, Readiness};
 
@@ -24,30 +23,6 @@ const MIN_WATCH_TIME: Duration = Duration::from_secs(12);
 /// How often a node may exit during the set-up, in which the nodes that it needs may not be up yet.
 /// The limit ends the set-up of a node that can never start.
 const EXITS_IN_SETUP: usize = 10;
-
-/// When a node that exits by itself is started again.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, JsonSchema)]
-#[serde(rename_all = "kebab-case")]
-pub enum RestartPolicy {
-    /// Never: any such exit is a crash.
-    #[default]
-    No,
-    /// Unless its exit code is 0.
-    OnFailure,
-    /// After any exit.
-    #[serde(alias = "unless-stopped")]
-    Always,
-}
-
-impl RestartPolicy {
-    pub(super) fn covers(self, exit: &DaemonExit) -> bool {
-        match self {
-            RestartPolicy::No => false,
-            RestartPolicy::OnFailure => exit.exit_code != Some(0),
-            RestartPolicy::Always => true,
-        }
-    }
-}
 
 fn time_of(exit: &DaemonExit) -> SystemTime {
     SystemTime::UNIX_EPOCH + Duration::from_millis(exit.unix_ms)

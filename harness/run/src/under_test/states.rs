@@ -1,5 +1,4 @@
-//! The states that a description names, such as "snapshot sent": how they are recognized, and how
-//! they are tracked during a run.
+//! Tracks the states that a description names, such as "snapshot sent", during a run.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -8,13 +7,8 @@ use std::time::Instant;
 use labrys_host::Host;
 use labrys_seed::Seed;
 use regex::Regex;
-use schemars::JsonSchema;
-use serde::Deserialize;
 
 use super::cluster::{CHECK_TIMEOUT, CommandLine};
-
-/// Succeeds if its argument, a shell pattern, matches a file.
-const MATCHES_A_FILE: &str = r#"IFS=; set -- $1; test -e "$1""#;
 
 /// A log statement is identified by this many of its first words. Fewer would merge distinct
 /// statements, and more would split one by the data that it prints.
@@ -22,45 +16,6 @@ const STATEMENT_WORDS: usize = 12;
 /// Maximum number of distinct statements that are counted in one log. It bounds the size of a run's
 /// coverage record.
 const MAX_STATEMENTS: usize = 5_000;
-
-/// An entry of a description's `[states]` table. It has exactly one of `log`, `file` and `command`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, JsonSchema)]
-#[serde(default, deny_unknown_fields)]
-pub struct NamedState {
-    /// A regular expression. Each matching line in a node's log counts as reaching the state once.
-    pub log: Option<String>,
-    /// A shell pattern. A node is in the state while a file matches it.
-    pub file: Option<String>,
-    /// A node is in the state while this command succeeds on it.
-    pub command: Option<Vec<String>>,
-    /// Options of `labrys test` that make the state likely. They are suggested if a series never
-    /// reaches it.
-    pub needs: Option<String>,
-}
-
-impl NamedState {
-    pub(super) fn check(&self, name: &str) -> Result<(), String> {
-        match (&self.log, &self.file, &self.command) {
-            (Some(pattern), None, None) => {
-                Regex::new(pattern).map(drop).map_err(|error| format!("state `{name}`: {error}"))
-            }
-            (None, Some(_), None) => Ok(()),
-            (None, None, Some(command)) if !command.is_empty() => Ok(()),
-            _ => Err(format!("state `{name}` needs exactly one of `log`, `file` and `command`")),
-        }
-    }
-
-    pub(super) fn pattern(&self) -> Option<Regex> {
-        Regex::new(self.log.as_ref()?).ok()
-    }
-
-    /// Returns the command that succeeds in this state, unless the state is recognized in the log.
-    pub(super) fn command(&self) -> Option<Vec<String>> {
-        let of_file =
-            |file: &String| ["sh", "-c", MATCHES_A_FILE, "sh", file].map(str::to_owned).to_vec();
-        self.command.clone().or(self.file.as_ref().map(of_file))
-    }
-}
 
 /// What is known about a state at one moment of a run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -220,14 +175,5 @@ mod tests {
             [2, 3, 5, 6].map(|line| tracked.first_seen(line)),
             [Some(at(0)), Some(at(2)), Some(at(2)), None]
         );
-    }
-
-    #[test]
-    fn a_state_needs_exactly_one_valid_way_to_recognize_it() {
-        let check = |text: &str| toml::from_str::<NamedState>(text).expect("a table").check("s");
-        assert_eq!(check("log = 'sent'"), Ok(()));
-        for text in ["", "log = '('", "log = 'a'\nfile = 'b'", "command = []"] {
-            assert!(check(text).is_err_and(|error| error.contains("state `s`")), "{text}");
-        }
     }
 }

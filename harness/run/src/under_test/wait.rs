@@ -3,10 +3,11 @@
 use std::time::{Duration, Instant, SystemTime};
 
 use anyhow::Result;
+use labrys_catalog::description::Role;
 use thiserror::Error;
 
 use super::cluster::CHECK_TIMEOUT;
-use super::{Cluster, Readiness, Role};
+use super::{Cluster, Readiness};
 
 /// The bounds of the pause between two checks, which is a quarter of the wait so far. A check may
 /// start a process for each node.

@@ -11,6 +11,8 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
+use labrys_catalog::clients::{NodeStatus, StatusSource};
+use labrys_checker::observer::Observation;
 use labrys_host::ProcessIdentity;
 use labrys_testbed::process::lock;
 use tokio::task::{JoinError, JoinSet};
@@ -19,7 +21,7 @@ use super::changes::Changes;
 use super::offset::ClockOffset;
 use super::processes::last_lines;
 use super::states::{self, StateTracker, TrackedState};
-use super::{ClusterSignals, NodeStatus, Observation, Processes, StatusSource};
+use super::{ClusterSignals, Processes};
 
 /// How often each node is polled. A shorter interval sees leaders and exits sooner, but adds load
 /// to the nodes.

@@ -3,20 +3,16 @@
 //! Loading a program runs it. Only the commands that start real nodes may therefore load programs:
 //! those commands already trust their configuration to run code (SECURITY.md).
 
-mod commands;
-mod executor;
-mod judgement;
-mod junit;
-mod template;
-
 use anyhow::{Result, bail};
+use labrys_catalog::clients::{ClusterSettings, register_probe};
+use labrys_catalog::description::Description;
+use labrys_checker::is_path;
+use labrys_config::NO_WORKLOAD;
 use labrys_history::Value;
-use labrys_programs::{Program, Session, is_path};
+use labrys_programs::{Program, Session};
 use labrys_workloads::generator::{BoxGenerator, GeneratorExt, clients, from_iter, phases};
 use labrys_workloads::{Op, Workload, WorkloadEntry, WorkloadOptions};
 
-pub(crate) use self::commands::Commands;
-use crate::config::NO_WORKLOAD;
 use crate::interpreter::Stop;
 
 /// The key that built-in readiness probes use. It is so large that no workload ever uses it.
@@ -70,6 +66,16 @@ impl Source {
         }
     }
 
+    /// Returns `settings`, adapted to the clients of this workload.
+    pub fn adapt(&self, settings: ClusterSettings, description: &Description) -> ClusterSettings {
+        ClusterSettings {
+            probe: self.probe(description.supports_register()),
+            workload: if let Source::BuiltIn(entry) = self { entry.name } else { "" },
+            has_own_workload: matches!(self, Source::Program(_)),
+            ..settings
+        }
+    }
+
     /// Builds the generators. If the workload is a program and fails later, it stops the run
     /// through `stop`, and [`ensure_healthy`] returns the cause.
     pub fn start(&self, options: &WorkloadOptions, stop: &Stop) -> Result<Generators> {
@@ -92,11 +98,6 @@ impl Source {
             }
         })
     }
-}
-
-/// Returns the cheapest probe, for clients that support the workload `register`.
-pub fn register_probe() -> Op {
-    Op::new("read", Value::Nil).on_key(Value::Int(0))
 }
 
 /// Returns a generator that runs `setup`, if there is one, and then `rest`.
@@ -124,3 +125,5 @@ mod broken;
 pub(crate) mod simulated;
 #[cfg(test)]
 mod tests;
+#[cfg(test)]
+mod verdicts;

@@ -9,16 +9,16 @@ use std::time::Duration;
 use labrys_checker::Budget;
 use labrys_checker::observer::Observation;
 use labrys_checker::verdict::{Validity, Verdict};
+use labrys_config::TestOptions;
+use labrys_config::verdict::check_run;
+use labrys_faults::plan::Plan;
 use labrys_history::{Event, EventKind, History, Process};
-use labrys_nemesis::Plan;
 use labrys_seed::Seed;
 use labrys_workloads::generator::{self, GeneratorExt, Thread};
 use labrys_workloads::testing::{End, Reply, Simulation};
 use labrys_workloads::{Op, Workload};
 
-use crate::config::TestOptions;
 use crate::faults::announce;
-use crate::verdict::check_run;
 
 /// The circumstances of an operation.
 #[derive(Clone, Copy)]

@@ -10,11 +10,11 @@ use std::path::Path;
 use std::sync::{Mutex, PoisonError, RwLock};
 use std::time::Duration;
 
-use labrys_host::DaemonSpec;
-use labrys_nemesis::{
-    ClientError, Effect, Entry, Failure, Fault, FaultReport, InjectionPhase, Journal, JournalError,
-    NodeFailure, Nodes, Observation, Request, RunTag,
+use labrys_faults::types::{
+    Effect, Failure, Fault, FaultReport, InjectionPhase, NodeFailure, Nodes, Observation, Request,
 };
+use labrys_host::DaemonSpec;
+use labrys_nemesis::{ClientError, Entry, Journal, JournalError, RunTag};
 
 use super::connection::{AgentConnection, CallError};
 use super::protocol::{Response, Work};

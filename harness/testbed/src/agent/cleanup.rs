@@ -18,9 +18,10 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
+use labrys_faults::types::Family;
 use labrys_host::{Host, ProcessIdentity, ProcessState, Signal};
 use labrys_nemesis::machine_clock::restore;
-use labrys_nemesis::{Engine, Family, Journal, JournalError, RunTag, Timeouts, firewall_traces};
+use labrys_nemesis::{Engine, Journal, JournalError, RunTag, Timeouts, firewall_traces};
 
 use super::protocol::{
     AgentSetup, CleanupReport, FromAgent, HostFailure, MAX_LINE_BYTES, Response, ToAgent, Work,

@@ -16,8 +16,7 @@ use walkdir::WalkDir;
 
 use super::protocol::{AgentSetup, Bytes, HostWork};
 use super::{AGENT_MARKER, RemotePeer};
-use crate::LocalHost;
-use crate::process;
+use crate::{LocalHost, process};
 
 /// Keeps a response, in base64, well below the protocol's maximum line length.
 const MAX_READ_BYTES: u64 = 1 << 20;

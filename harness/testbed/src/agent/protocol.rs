@@ -15,12 +15,13 @@ use std::path::PathBuf;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use labrys_config::inventory::RunningProcess;
+use labrys_faults::types::{FaultReport, Outcome, Request};
 use labrys_host::{DaemonSpec, HostError, ProcessIdentity, Signal};
-use labrys_nemesis::{FaultReport, Outcome, Request, RunTag};
+use labrys_nemesis::RunTag;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::examine::Needs;
-use crate::RunningProcess;
 
 /// Maximum line length: 16 MiB, as in the nemesis protocol.
 pub const MAX_LINE_BYTES: u64 = 16 << 20;

@@ -6,8 +6,9 @@
 
 use std::path::Path;
 
+use labrys_config::inventory::Login;
+
 use super::programs::Program;
-use labrys_inventory::Login;
 
 pub(super) const SSH: &str = "ssh";
 

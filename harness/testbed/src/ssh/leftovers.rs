@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
+use labrys_config::inventory::is_shell_safe;
 use labrys_host::HostError;
 
 use super::programs::programs;
@@ -19,7 +20,6 @@ use crate::agent::protocol::{CleanupReport, MAX_LINE_BYTES, Response, Work, line
 use crate::agent::{CONNECT_TIMEOUT, CallError, Caller, Channel, Transport, Watchdog};
 use crate::disks::DATA_DIRECTORIES;
 use crate::process::{free_mib, in_parallel};
-use labrys_inventory::is_shell_safe;
 
 /// Idle timeout while a machine is healed. It is long because it covers two phases. First the agent
 /// is asked to exit, and may wait for its harness to reconnect, for in-flight actions and for slow

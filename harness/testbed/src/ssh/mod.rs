@@ -23,6 +23,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use anyhow::{Result, bail, ensure};
+use labrys_config::inventory::{Inventory, Obstacle, Unavailable};
 use labrys_host::{Host, ProcessIdentity, SharedNetwork};
 use labrys_nemesis::{Journal, RunTag};
 use serde::de::DeserializeOwned;
@@ -37,12 +38,9 @@ use crate::agent::{
 use crate::lifecycle::lines_of;
 use crate::probe::Diagnosis;
 use crate::process::in_parallel;
+pub use leftovers::{Healing, LocalFiles, heal_machines};
 use preflight::HostChecks;
 use transport::SshTransport;
-
-pub use labrys_inventory::{Inventory, Login, Machine};
-pub use labrys_inventory::{Obstacle, Unavailable};
-pub use leftovers::{Healing, LocalFiles, heal_machines};
 pub use tunnel::{broken_tunnels, route_through_jump_hosts};
 pub use upload::{Upload, UploadFile};
 

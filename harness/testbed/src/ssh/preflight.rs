@@ -8,8 +8,8 @@
 use std::net::SocketAddr;
 
 use anyhow::{Result, bail};
+use labrys_config::inventory::{Obstacle, Unavailable};
 use labrys_host::{Host, HostError};
-use labrys_inventory::{Obstacle, Unavailable};
 
 use super::Remote;
 use crate::TestbedNode;

@@ -4,9 +4,8 @@ use std::io::Read as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail, ensure};
+use labrys_config::inventory::{Inventory, is_shell_safe};
 use sha2::{Digest, Sha256};
-
-use labrys_inventory::{Inventory, is_shell_safe};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Program {

@@ -11,12 +11,13 @@ use std::sync::mpsc::{Receiver, channel};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
+use labrys_config::inventory::{Inventory, Login, Machine};
+
 use super::command::{SSH, arguments, explain, script};
 use super::programs::Program;
 use crate::agent::protocol::read_line;
 use crate::agent::{Channel, ConnectError, Transport, Watchdog};
 use crate::process::lock;
-use labrys_inventory::{Inventory, Login, Machine};
 
 /// Only this many bytes of ssh's standard error are kept, counted from the end.
 const STDERR_TAIL_BYTES: usize = 16 * 1024;

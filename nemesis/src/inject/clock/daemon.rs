@@ -1,12 +1,12 @@
 //! The injector for a daemon's own clock.
 
+use labrys_faults::types::{ClockChange, Effect};
 use labrys_host::ClockMechanism;
 
 use super::control::{DaemonClock, Measurement};
 use super::rate::{NORMAL_PERMILLE, change, rate_permille};
 use super::{faketime, file};
 use crate::inject::injector::{Injector, Node, StepError, StepResult};
-use crate::types::{ClockChange, Effect};
 
 fn clock_of<'a>(node: &'a Node<'_>) -> Result<Box<dyn DaemonClock + 'a>, StepError> {
     match &node.daemon()?.clock {

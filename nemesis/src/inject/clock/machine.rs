@@ -11,12 +11,12 @@
 
 use std::time::Duration;
 
+use labrys_faults::types::{ClockChange, Effect, why_unsupported_by_machine_clock};
 use serde::de::DeserializeOwned;
 
 use super::rate::{change, max_deviation_permille, others};
 use crate::inject::injector::{Injector, Node, StepError, StepResult};
 use crate::machine_clock::{ClockCommand, ClockStatus};
-use crate::types::{ClockChange, Effect, why_unsupported_by_machine_clock};
 
 /// Time for the clock program, which may have to stop or start a time service.
 const PROGRAM_TIMEOUT: Duration = Duration::from_secs(40);

@@ -1,7 +1,8 @@
 //! The rate that results from a node's clock faults.
 
+use labrys_faults::types::{ClockChange, Fault, Nodes};
+
 use crate::inject::injector::Node;
-use crate::types::{ClockChange, Fault, Nodes};
 
 pub(super) const NORMAL_PERMILLE: u64 = 1000;
 

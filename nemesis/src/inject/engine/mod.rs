@@ -18,15 +18,16 @@ use labrys_host::{DaemonSpec, Host};
 
 pub use shared::SharedEngine;
 
+use labrys_faults::types::{
+    ActiveFault, Failure, Family, Fault, FaultReport, InjectionPhase, NodeFailure, Nodes, Outcome,
+    Request,
+};
+
 use super::injector::StepReport;
 use super::journal::{Entry, Journal, JournalError, JournalState, RunTag};
 use super::state::{Programs, RunState};
 use super::step;
 use crate::poll::{Timeouts, machine_us};
-use crate::types::{
-    ActiveFault, Failure, Family, Fault, FaultReport, InjectionPhase, NodeFailure, Nodes, Outcome,
-    Request,
-};
 
 /// Owns the active faults of a run. It normally acts on all nodes. In an agent, which is a nemesis
 /// process that runs on a node's own machine, it acts only on that node.

@@ -3,9 +3,10 @@
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use labrys_faults::types::{Lane, Outcome, Request};
+
 use super::Engine;
 use crate::inject::step;
-use crate::types::{Lane, Outcome, Request};
 
 /// An engine that serves several threads. Requests about faults of one lane take turns, and a
 /// request about all faults waits for every lane. A request about a fault on other nodes waits for

@@ -5,6 +5,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::PoisonError;
 
+use labrys_faults::types::{ActiveFault, Effect, Family};
 use labrys_host::{CommandLine, DaemonSpec, MembershipCommands};
 
 use super::steps::{self, Change, Members, MembershipStep, Role};
@@ -15,7 +16,6 @@ use crate::inject::resource::is_suspended;
 use crate::inject::restart::empty;
 use crate::inject::state::RunState;
 use crate::poll::{Timeouts, machine_us};
-use crate::types::{ActiveFault, Effect, Family};
 
 pub(super) struct Cluster<'a> {
     /// The coordinating node.
@@ -357,12 +357,12 @@ fn line(commands: &MembershipCommands, change: &Change, joint: bool) -> CommandL
 
 #[cfg(test)]
 mod tests {
+    use labrys_faults::types::{Fault, Limit, LimitMechanism, ResourceFault};
+    use labrys_host::{Host, Signal};
+
     use super::*;
     use crate::fake::{as_hosts, fake_host, observed_fault};
     use crate::inject::journal::Journal;
-    use crate::types::{Fault, ResourceFault};
-    use crate::types::{Limit, LimitMechanism};
-    use labrys_host::{Host, Signal};
 
     #[test]
     fn throttled_nodes_are_queried_and_suspended_ones_are_not() {

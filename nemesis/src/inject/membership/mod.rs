@@ -28,13 +28,13 @@ mod steps;
 
 use std::collections::BTreeMap;
 
+use labrys_faults::types::{ActiveFault, Effect, Fault, MembershipChange};
 use labrys_host::CLIENTS;
 
 use self::cluster::{ChangeMode, Cluster};
 use self::steps::Role;
 use super::injector::{Injector, Node, StepResult};
 use super::state::RunState;
-use crate::types::{ActiveFault, Effect, Fault, MembershipChange};
 
 pub(super) struct Membership;
 

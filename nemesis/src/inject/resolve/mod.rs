@@ -18,13 +18,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use labrys_faults::types::{Fault, Group, Nodes, PlannedCut, Scheduled, Target, largest_minority};
 use labrys_host::NodeCommandName;
 use labrys_seed::{Rng, Seed};
 use rand::seq::IndexedRandom;
 
 use super::partition;
 use super::view::{View, names, targets};
-use crate::types::{Fault, Group, Nodes, PlannedCut, Scheduled, Target, largest_minority};
 
 /// How often a partition is drawn in search of one that cuts a link in use.
 const MAX_DRAWS: usize = 30;

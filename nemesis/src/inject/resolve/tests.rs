@@ -1,9 +1,9 @@
+use labrys_faults::types::{Cut, DiskFault, Fault, Link, PartitionShape, RestartData};
 use labrys_host::{CLIENTS, Failpoint};
 use labrys_seed::Seed;
 use proptest::prelude::*;
 
 use super::*;
-use crate::types::{Cut, DiskFault, Fault, Link, PartitionShape, RestartData};
 
 const SIZES: [usize; 9] = [1, 2, 3, 4, 5, 6, 7, 8, 11];
 
@@ -389,9 +389,9 @@ fn sharded_view() -> View {
 
 #[test]
 fn a_sequence_runs_in_one_group_and_counts_from_its_leader() {
-    let config = crate::PlanConfig {
+    let config = labrys_faults::plan::PlanConfig {
         groups: crate::fake::groups(),
-        ..crate::PlanConfig::new(
+        ..labrys_faults::plan::PlanConfig::new(
             ["power-cut-staggered", "upgrade"].map(|name| name.parse().unwrap()).into(),
             1_000,
             60_000,
@@ -400,7 +400,7 @@ fn a_sequence_runs_in_one_group_and_counts_from_its_leader() {
     };
     let mut resolver = Resolver::new(Seed(1));
     let mut hit = BTreeMap::<_, BTreeSet<String>>::new();
-    for step in crate::plan(Seed(1), &config).schedule.faults {
+    for step in labrys_faults::plan::plan(Seed(1), &config).schedule.faults {
         if let Fault::PowerCut { target, .. } | Fault::Restart { target, .. } =
             resolver.resolve(&step, sharded_view())
         {
@@ -430,7 +430,7 @@ fn data_is_lost_only_on_a_minority_of_each_group() {
     let wipe = Scheduled::at(
         0,
         1,
-        Fault::Restart { target: Target::One, data: crate::types::RestartData::Empty },
+        Fault::Restart { target: Target::One, data: labrys_faults::types::RestartData::Empty },
     );
     for seed in 0..20 {
         let mut resolver = Resolver::new(Seed(seed));

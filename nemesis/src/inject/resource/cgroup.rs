@@ -13,13 +13,13 @@ use std::io::ErrorKind;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use labrys_faults::types::{Limit, LimitMechanism};
 use labrys_host::{Host, ProcessIdentity};
 
 use super::limit::{cat, limit_in};
 use crate::inject::injector::{Node, StepError, StepResult};
 use crate::inject::journal::JournalState;
 use crate::poll::Timeouts;
-use crate::types::{Limit, LimitMechanism};
 
 /// Plans a new cgroup for a process; `None` if none can be created.
 pub(super) fn find(node: &Node<'_>, process: ProcessIdentity) -> Result<Option<Limit>, StepError> {
@@ -186,11 +186,11 @@ pub fn remove_control_groups(
 
 #[cfg(test)]
 mod tests {
+    use labrys_faults::types::{Effect, Fault, ResourceFault};
+
     use super::*;
     use crate::fake::observed_fault;
     use crate::inject::journal::RunIdentity;
-    use crate::types::Effect;
-    use crate::types::{Fault, ResourceFault};
 
     #[test]
     fn groups_of_the_run_are_removed_once_and_no_other_directory_is_touched() {

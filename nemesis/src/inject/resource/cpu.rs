@@ -14,13 +14,13 @@
 
 use std::path::PathBuf;
 
+use labrys_faults::types::{Effect, Limit, LimitMechanism, ResourceFault};
 use labrys_host::{ProcessIdentity, ProcessState};
 
 use super::limit::{fault_of, limit_in, others_with, plan, planned};
 use crate::cpu_limiter::{CpuLimitAnswer, CpuLimitCommand};
 use crate::files::{answer_file, read_json, remove, remove_answer, start_process};
 use crate::inject::injector::{Injector, Node, StepError, StepResult, is_paused};
-use crate::types::{Effect, Limit, LimitMechanism, ResourceFault};
 
 pub(in crate::inject) struct Cpu;
 

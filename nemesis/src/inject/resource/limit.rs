@@ -2,10 +2,10 @@
 
 use std::mem::discriminant;
 
+use labrys_faults::types::{Effect, Fault, Limit, Nodes, ResourceFault};
 use labrys_host::{Host, HostError, ProcessIdentity};
 
 use crate::inject::injector::{Node, StepError, StepResult};
-use crate::types::{Effect, Fault, Limit, Nodes, ResourceFault};
 
 pub(super) fn fault_of(resolved: &Fault<Nodes>) -> Option<ResourceFault> {
     match resolved {

@@ -7,12 +7,12 @@
 
 use std::path::{Path, PathBuf};
 
+use labrys_faults::types::{Limit, LimitMechanism};
 use labrys_host::{Host, ProcessIdentity};
 use serde::{Deserialize, Serialize};
 
 use super::cgroup;
 use crate::inject::injector::{Node, StepError, StepResult};
-use crate::types::{Limit, LimitMechanism};
 
 /// A line of [`memory_limits_file`]. If a process has several lines, the last one applies.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

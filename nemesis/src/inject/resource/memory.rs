@@ -13,6 +13,7 @@
 //!
 //! When faults overlap, the lowest limit applies until the last of them ends.
 
+use labrys_faults::types::{Effect, Limit, LimitMechanism, ResourceFault};
 use labrys_host::{Host, ProcessIdentity};
 
 use super::limit::{cat, fault_of, others_with, plan, planned};
@@ -20,7 +21,6 @@ use super::rlimit::Resource;
 use super::{cgroup, limit_log};
 use crate::files::exists;
 use crate::inject::injector::{Injector, Node, StepError, StepResult};
-use crate::types::{Effect, Limit, LimitMechanism, ResourceFault};
 
 pub(in crate::inject) struct Memory;
 

@@ -4,11 +4,11 @@
 //! The original limit is journalled and restored, because it may differ from the node's current
 //! default.
 
+use labrys_faults::types::{Effect, Limit, LimitMechanism};
 use labrys_host::{Host, ProcessIdentity};
 
 use super::limit::{cat, limit_in, others_with, plan, plan_for};
 use crate::inject::injector::{Injector, Node, StepError, StepResult};
-use crate::types::{Effect, Limit, LimitMechanism};
 
 /// A resource's names in `prlimit` and in `/proc/PID/limits`.
 #[derive(Clone, Copy)]

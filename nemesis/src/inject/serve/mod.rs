@@ -15,6 +15,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
+use labrys_faults::lines;
+use labrys_faults::types::{Failure, Request};
 use labrys_host::{DaemonSpec, Host};
 use nix::fcntl::{OFlag, open};
 use nix::sys::stat::Mode;
@@ -24,9 +26,7 @@ use thiserror::Error;
 use super::engine::Engine;
 use super::journal::{Journal, JournalError, RunTag};
 use super::state::Programs;
-use crate::lines;
 use crate::poll::Timeouts;
-use crate::types::{Failure, Request};
 
 /// Maximum size of a request: about a hundred times the request for the largest partition of a
 /// hundred nodes.

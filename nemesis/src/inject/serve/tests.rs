@@ -3,6 +3,7 @@
 use std::io::{self, Cursor};
 use std::path::Path;
 
+use labrys_faults::types::Outcome;
 use labrys_host::ProcessState;
 
 use super::*;
@@ -10,7 +11,6 @@ use crate::fake::{FakeHost, as_hosts, daemon_spec, fake_host};
 use crate::inject::client::{ClientError, NemesisClient};
 use crate::inject::engine::tests::{SHORT_TIMEOUTS, cut, pause};
 use crate::inject::journal::read_journal;
-use crate::types::Outcome;
 
 fn config(directory: &Path) -> ServeConfig {
     ServeConfig {

@@ -5,7 +5,7 @@
 mod calls;
 mod specification;
 
-use labrys_nemesis::{DiskKind, PowerLoss};
+use labrys_faults::types::{DiskKind, PowerLoss};
 use labrys_prerequisites::requires;
 use labrys_seed::Seed;
 

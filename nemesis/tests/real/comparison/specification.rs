@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::ops::Range;
 
-use labrys_nemesis::DiskKind;
+use labrys_faults::types::DiskKind;
 
 const SECTOR: usize = 512;
 

@@ -7,14 +7,15 @@ use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use crate::common::process::{Node, free_address, refused, run, single_node_arguments};
-use crate::common::{TIMEOUT, block_on, client, leader_of};
 use bytes::Bytes;
+use labrys_raft::{LogIndex, Message, MessageBody, NodeId, Term};
 use labrys_store::api::node_client::NodeClient;
 use labrys_store::client::{ClientOptions, StoreClient};
 use labrys_store::machine::{Condition, Done, Operation, Step, Transaction};
-use labrys_store::raft::{LogIndex, Message, MessageBody, NodeId, Term};
 use nix::sys::signal::Signal;
+
+use crate::common::process::{Node, free_address, refused, run, single_node_arguments};
+use crate::common::{TIMEOUT, block_on, client, leader_of};
 
 /// Writes until the node stops replying, and returns the number of acknowledged writes.
 fn write_until_exit(address: &str) -> usize {

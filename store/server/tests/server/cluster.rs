@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
-use crate::common::{Cluster, TIMEOUT, block_on, status};
 use bytes::Bytes;
+use labrys_raft::{Defect, Defects};
 use labrys_store::client::{ClientOptions, StoreClient};
 use labrys_store::machine::{Done, Found, Operation, Query, StepResult};
-use labrys_store::raft::{Defect, Defects};
 use labrys_store::server::ServerOptions;
+
+use crate::common::{Cluster, TIMEOUT, block_on, status};
 
 fn bytes(text: &str) -> Bytes {
     Bytes::copy_from_slice(text.as_bytes())

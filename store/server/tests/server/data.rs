@@ -6,14 +6,15 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use crate::common::{Cluster, TIMEOUT, block_on};
 use bytes::Bytes;
+use labrys_raft::{Defect, Defects};
 use labrys_store::api::limits::MAX_TRANSACTION_BYTES;
 use labrys_store::client::{StoreClient, Watch, WatchEnd, WatchEvent};
 use labrys_store::machine::{
     Done, LeaseId, Operation, Query, RangeQuery, Revision, Step, Transaction,
 };
-use labrys_store::raft::{Defect, Defects};
+
+use crate::common::{Cluster, TIMEOUT, block_on};
 
 fn bytes(text: &str) -> Bytes {
     Bytes::copy_from_slice(text.as_bytes())

@@ -4,11 +4,12 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::path::Path;
 
+use labrys_raft::{LogIndex, Message, MessageBody, NodeId, Term};
+use labrys_store::api::node_client::NodeClient;
+use nix::sys::resource::{Resource, getrlimit, setrlimit};
+
 use crate::common::process::{Node, free_address, run};
 use crate::common::{TIMEOUT, block_on, client, leader_of};
-use labrys_store::api::node_client::NodeClient;
-use labrys_store::raft::{LogIndex, Message, MessageBody, NodeId, Term};
-use nix::sys::resource::{Resource, getrlimit, setrlimit};
 
 /// Opens 1,030 connections that stay idle. Every other one sends the HTTP/2 preface first.
 fn flood(address: &str) -> Vec<TcpStream> {

@@ -4,17 +4,18 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::time::Instant;
 
-use crate::common::process::free_address;
-use crate::common::{Cluster, TIMEOUT, block_on};
+use labrys_raft::NodeId;
 use labrys_store::api::TimedRequest;
 use labrys_store::api::limits::{MAX_MESSAGE_BYTES, MAX_REQUEST_BYTES};
 use labrys_store::api::node_client::NodeClient;
 use labrys_store::client::AttemptError;
 use labrys_store::client::logic::Reply;
 use labrys_store::machine::{Command, Operation, SessionId, WriteId};
-use labrys_store::raft::NodeId;
 use labrys_store::server::ClientRequest;
 use tonic::transport::Channel;
+
+use crate::common::process::free_address;
+use crate::common::{Cluster, TIMEOUT, block_on};
 
 /// Sends one put in a new session, without retries.
 async fn put(

@@ -1,11 +1,12 @@
 //! Membership changes and other `ctl` commands. The nodes run in-process, and `ctl` runs as a child
 //! process.
 
+use labrys_raft::ReadMode;
+use labrys_store::client::{ClientOptions, StoreClient};
+use serde_json::{Value, json};
+
 use crate::common::process::binary;
 use crate::common::{Cluster, TIMEOUT, block_on};
-use labrys_store::client::{ClientOptions, StoreClient};
-use labrys_store::raft::ReadMode;
-use serde_json::{Value, json};
 
 const DONE: i32 = 0;
 const DID_NOT_HAPPEN: i32 = 11;

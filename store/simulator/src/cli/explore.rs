@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use labrys_campaign::files::write_file;
+use labrys_config::files::write_file;
 use labrys_history::History;
 use labrys_reports::lamport::{Window, svg};
 use labrys_store_simulator::diagram::{self, Run};

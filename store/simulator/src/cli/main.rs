@@ -15,8 +15,8 @@ use std::process::ExitCode;
 
 use clap::Parser;
 use labrys_checker::verdict::Validity;
-use labrys_harness::config::{ConfigError, invalid};
-use labrys_harness::error::ErrorKind;
+use labrys_config::error::ErrorKind;
+use labrys_config::{ConfigError, invalid};
 
 const USAGE: u8 = 254;
 const ENVIRONMENT: u8 = 255;

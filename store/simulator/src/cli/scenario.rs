@@ -4,8 +4,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context;
-use labrys_campaign::files::write_file;
 use labrys_checker::verdict::Validity;
+use labrys_config::files::write_file;
 use labrys_history::write_json_lines;
 use labrys_store_simulator::scenario::{Reported, SCENARIOS, Scenario, ScenarioRun};
 use labrys_store_simulator::{Simulated, diagram};

@@ -2,9 +2,9 @@
 
 use std::path::{Path, PathBuf};
 
-use labrys_campaign::files::write_file;
 use labrys_campaign::shrink::{Limits, Size};
 use labrys_checker::verdict::Validity;
+use labrys_config::files::write_file;
 use labrys_seed::Seed;
 use labrys_store_simulator::diagram;
 use labrys_store_simulator::shrink::{reproductions, shrink};

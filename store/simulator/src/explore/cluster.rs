@@ -6,7 +6,7 @@ use std::hash::{DefaultHasher, Hash as _, Hasher};
 use std::rc::Rc;
 
 use hashbrown::HashMap;
-use labrys_store::raft::{
+use labrys_raft::{
     Config, Defects, Effect, HardState, Input, LogIndex, Membership, Message, MessageBody, Node,
     NodeId, Recovered, Role,
 };

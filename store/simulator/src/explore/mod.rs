@@ -5,7 +5,7 @@
 //!
 //! # What is explored
 //!
-//! The nodes are [`labrys_store::raft`] cores. In every state:
+//! The nodes are [`labrys_raft`] cores. In every state:
 //! - Any non-leader may time out. This covers unbounded clock skew and pauses of any length.
 //! - Any in-flight message may be delivered. A link holds one message in each direction, and a
 //!   newer message replaces an undelivered one. A message may also never be delivered, which covers
@@ -23,7 +23,7 @@
 //! therefore finitely many terms, logs and messages, and so finitely many states. If the search
 //! finishes ([`Explored::is_complete`]), Raft's safety properties hold in *every* state that is
 //! reachable within the bounds. If a depth limit stops it, they hold in every state up to that
-//! depth. Node states are identified by 128 bits of [`labrys_store::raft::Node::fingerprint`], so
+//! depth. Node states are identified by 128 bits of [`labrys_raft::Node::fingerprint`], so
 //! the probability of a collision among n node states (n is a few thousand) is n²/2¹²⁹. Cluster
 //! states are compared in full.
 //!
@@ -48,7 +48,7 @@ use std::hash::BuildHasher;
 
 use anyhow::ensure;
 use hashbrown::HashTable;
-pub use labrys_store::raft::{Defect, Defects};
+pub use labrys_raft::{Defect, Defects};
 use rustc_hash::FxBuildHasher;
 use serde::Serialize;
 

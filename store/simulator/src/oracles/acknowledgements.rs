@@ -1,6 +1,6 @@
 //! A write is committed before it is acknowledged, and is never lost afterwards.
 
-use labrys_store::raft::LogIndex;
+use labrys_raft::LogIndex;
 use labrys_store::server::Replica;
 
 use super::commits::Commits;

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use labrys_store::raft::{LogIndex, Status, Term};
+use labrys_raft::{LogIndex, Status, Term};
 use labrys_store::server::Replica;
 
 /// Checks that the entry at a leader's commit index is from the leader's own term. Called when the

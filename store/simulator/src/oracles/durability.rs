@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use labrys_store::raft::{
+use labrys_raft::{
     HardState, LogIndex, Membership, Message, MessageBody, NodeId, PersistBatch, Sequence,
 };
 use labrys_store::server::Replica;

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use labrys_store::raft::{Role, Status};
+use labrys_raft::{Role, Status};
 
 /// The leader of each term.
 #[derive(Debug, Default)]

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use labrys_store::raft::{LogIndex, Role, Status};
+use labrys_raft::{LogIndex, Role, Status};
 use labrys_store::server::Replica;
 
 /// The last term in which each node was checked as leader.

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use labrys_store::raft::{Entry, LogIndex, Payload, PersistBatch};
+use labrys_raft::{Entry, LogIndex, Payload, PersistBatch};
 use labrys_store::server::Replica;
 
 /// The payload hash and preceding term of every entry ever appended, by index and term.

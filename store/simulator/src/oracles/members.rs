@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use labrys_store::raft::{Entry, LogIndex, Membership, Payload, PersistBatch, Role};
+use labrys_raft::{Entry, LogIndex, Membership, Payload, PersistBatch, Role};
 use labrys_store::server::Replica;
 
 /// The newest configuration in each node's log before the current step, and the index of that

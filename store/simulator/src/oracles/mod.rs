@@ -30,8 +30,8 @@ mod states;
 
 use std::fmt;
 
+use labrys_raft::{LogIndex, Message, PersistBatch, Role, Status};
 use labrys_store::machine::Machine;
-use labrys_store::raft::{LogIndex, Message, PersistBatch, Role, Status};
 use labrys_store::server::Replica;
 
 /// A property that an oracle checks.

@@ -4,8 +4,8 @@
 
 use std::collections::BTreeMap;
 
+use labrys_raft::{LogIndex, Status};
 use labrys_store::machine::Machine;
-use labrys_store::raft::{LogIndex, Status};
 use labrys_store::server::Replica;
 
 #[derive(Debug, Default)]

@@ -19,7 +19,7 @@ use anyhow::{Context, Result, anyhow};
 use include_dir::{Dir, File, include_dir};
 use labrys_checker::Budget;
 use labrys_checker::verdict::Validity;
-use labrys_harness::config::{Concurrency, TestOptions};
+use labrys_config::{Concurrency, TestOptions};
 use labrys_seed::Seed;
 use serde::{Deserialize, Serialize};
 
@@ -94,7 +94,7 @@ impl Scenario {
         let found = SCENARIOS.iter().find(|(known, _)| *known == name);
         let (_, text) = found.with_context(|| {
             let names: Vec<&str> = SCENARIOS.iter().map(|(name, _)| *name).collect();
-            labrys_harness::config::unknown_name("scenario", name, &names)
+            labrys_config::unknown_name("scenario", name, &names)
         })?;
         Scenario::parse(name, text)
     }

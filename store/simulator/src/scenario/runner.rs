@@ -2,12 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use labrys_catalog::reference_store::client_options;
+use labrys_catalog::clients::reference_store::client_options;
 use labrys_checker::Budget;
-use labrys_harness::config::ConfigError;
+use labrys_config::ConfigError;
+use labrys_faults::types::{PowerLoss, Schedule};
 use labrys_history::EventKind;
-use labrys_nemesis::{PowerLoss, Schedule};
-use labrys_store::raft::{Change, NodeId, Role, Status};
+use labrys_raft::{Change, NodeId, Role, Status};
 use labrys_store::server::ClientRequest;
 use labrys_workloads::Op;
 use labrys_workloads::generator::{Invocation, Thread};

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use labrys_checker::Budget;
 use labrys_checker::verdict::Validity;
-use labrys_nemesis::Family;
+use labrys_faults::types::Family;
 use labrys_store_simulator::oracles::Property;
 use labrys_store_simulator::{Ended, Simulated, run};
 

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, ensure};
 use bytes::Bytes;
 use hdrhistogram::Histogram;
-use labrys_catalog::etcd;
+use labrys_catalog::clients::etcd;
 use labrys_seed::Rng;
 use rand::{Rng as _, RngCore as _};
 use serde::Serialize;

@@ -5,8 +5,10 @@ use std::time::Duration;
 
 use anyhow::Context;
 use bytes::Bytes;
-use labrys_catalog::reference_store::sharded::NAME;
-use labrys_harness::under_test::{Cluster, ClusterSettings, find_program, set_up_and_start};
+use labrys_catalog::clients::ClusterSettings;
+use labrys_catalog::clients::reference_store::sharded::NAME;
+use labrys_catalog::system::find_program;
+use labrys_run::under_test::{Cluster, set_up_and_start};
 use labrys_seed::Rng;
 use labrys_store::client::{GatewayClient, StatusClient};
 use labrys_store::security::Security;
@@ -96,7 +98,7 @@ pub async fn run(options: LoadOptions, namespaces: TestNamespaces) -> anyhow::Re
 /// Starts a store with equally large shards and the gateway's own defaults, and waits until it is
 /// ready.
 async fn start(machines: &Machines, shards: usize) -> anyhow::Result<Cluster> {
-    let mut system = labrys_catalog::find(NAME)?;
+    let mut system = labrys_catalog::load::find(NAME)?;
     system.description.roles.get_mut("shard").context("the system has no shards")?.groups = shards;
     let split =
         |shard| String::from_utf8_lossy(&key(KEYS * shard as u64 / shards as u64)).into_owned();

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
-use labrys_harness::under_test::{
-    Cluster as Nodes, ClusterSettings, NodeStatus, System as Described, find_program,
-};
+use labrys_catalog::clients::{ClusterSettings, NodeStatus};
+use labrys_catalog::system::{System as Described, find_program};
 use labrys_host::Host;
+use labrys_run::under_test::Cluster as Nodes;
 use labrys_testbed::NetnsTestbed;
 use labrys_testbed::namespaces::TestNamespaces;
 
@@ -60,7 +60,7 @@ impl Machines {
         let parent = std::path::absolute(parent)?;
         std::fs::create_dir_all(&parent).with_context(|| parent.display().to_string())?;
         let directory = tempfile::Builder::new().prefix("bench-").tempdir_in(&parent)?.keep();
-        let names = labrys_testbed::numbered_names(count);
+        let names = labrys_config::inventory::numbered_names(count);
         Ok(Machines {
             testbed: NetnsTestbed::build(namespaces, &names, &directory.join("hosts"))?,
             directory,
@@ -110,7 +110,7 @@ const STATUS_TIMEOUT: Duration = Duration::from_millis(500);
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 pub(super) fn has_etcd() -> bool {
-    labrys_catalog::find(System::Etcd.name()).is_ok_and(|etcd| find_program(&etcd).is_ok())
+    labrys_catalog::load::find(System::Etcd.name()).is_ok_and(|etcd| find_program(&etcd).is_ok())
 }
 
 /// A running cluster; killed when dropped.
@@ -132,7 +132,7 @@ impl Cluster {
         count: usize,
     ) -> anyhow::Result<Cluster> {
         let hosts: Vec<Arc<dyn Host>> = machines.testbed.hosts().into_iter().take(count).collect();
-        let described = labrys_catalog::find(system.name())?;
+        let described = labrys_catalog::load::find(system.name())?;
         let settings = ClusterSettings {
             options: system.options(),
             ..ClusterSettings::new(find_program(&described)?, SEED)

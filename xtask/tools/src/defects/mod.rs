@@ -7,14 +7,16 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail};
-use labrys_campaign::{RunRequest, RunResult, detection_times, in_parallel, job_count};
 use labrys_checker::verdict::Validity;
-use labrys_harness::config::{ConfigError, TestOptions, invalid};
+use labrys_config::{ConfigError, TestOptions, invalid};
+use labrys_run::parallel::{in_parallel, job_count};
+use labrys_run::recorded::result::{RunResult, detection_times};
+use labrys_run::runner::RunRequest;
 use labrys_seed::Seed;
 use labrys_store_simulator::defects::{DEFECTS, DefectFile};
 use serde_json::json;
 
-use crate::{docs, print_result, runner};
+use crate::{docs, print_result, tester};
 
 const EXAMPLES: &str = "Examples:
   cargo xtask defects                              real nodes: three seeds per defect, then ten \
@@ -211,7 +213,7 @@ fn run_on_real_nodes(trial: Trial, out: &Path) -> anyhow::Result<RunResult> {
         TestOptions { name: Some("correct-store".to_owned()), ..TestOptions::default() }
     };
     let request = RunRequest::new(TestOptions { out: Some(out.to_owned()), ..options });
-    Ok(runner().run_quietly(&request.with_seed(trial.seed)))
+    Ok(tester().run_quietly(&request.with_seed(trial.seed)))
 }
 
 /// Rejects options that would run nothing, or would write an incomplete table.

@@ -3,10 +3,10 @@
 
 use std::time::Duration;
 
-use labrys_campaign::RunResult;
-use labrys_campaign::files::write_file;
 use labrys_campaign::shrink::Limits;
 use labrys_checker::verdict::Validity;
+use labrys_config::files::write_file;
+use labrys_run::recorded::result::RunResult;
 use labrys_store_simulator::defects::{DefectFile, SearchBudget, search};
 use labrys_store_simulator::shrink::shrink;
 

@@ -6,8 +6,10 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Arc, Mutex};
 
 use labrys_checker::observer::{IDLE_MS, Observation};
+use labrys_faults::types::{
+    Condition, Fault, PointAction, Schedule, Scheduled, Trigger, TriggerEvent,
+};
 use labrys_history::{Event, EventKind, Process, Value};
-use labrys_nemesis::{Condition, Fault, PointAction, Schedule, Scheduled, Trigger, TriggerEvent};
 use labrys_testbed::process::lock;
 use labrys_workloads::Op;
 use labrys_workloads::generator::{

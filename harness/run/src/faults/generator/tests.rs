@@ -3,12 +3,12 @@
 use std::ops::Range;
 use std::path::Path;
 
-use labrys_nemesis::{Fault, Target};
+use labrys_config::TestOptions;
+use labrys_faults::types::{Fault, Target};
 use labrys_seed::Seed;
 use labrys_workloads::generator::Threads;
 
 use super::*;
-use crate::config::TestOptions;
 
 fn kill(id: u64, at_ms: u64, duration_ms: u64, trigger: Option<Trigger>) -> Scheduled {
     Scheduled {
@@ -508,7 +508,7 @@ fn concurrently(
 #[test]
 fn a_slow_fault_neither_stretches_nor_swallows_another() {
     use rand::Rng as _;
-    let loss = labrys_nemesis::LinkFault { loss_permille: 500, ..Default::default() };
+    let loss = labrys_faults::types::LinkFault { loss_permille: 500, ..Default::default() };
     for seed in 0..200 {
         let mut rng = Seed(seed).rng();
         // Two kills one after the other, and two slow network faults at any time.

@@ -7,10 +7,9 @@ use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
+use labrys_config::invalid;
 use labrys_simulator::caching_runner::{CachingProcess, CachingRunner, Mark};
 use labrys_simulator::control;
-
-use crate::config::invalid;
 
 /// The simulator sees each program start, but real processes must be polled. This is well below the
 /// time that a runner takes to find that there is nothing to do.

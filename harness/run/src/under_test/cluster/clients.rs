@@ -7,6 +7,11 @@ use std::time::Duration;
 
 use anyhow::Result;
 use async_trait::async_trait;
+use labrys_catalog::clients::{ClusterSettings, Endpoints};
+use labrys_catalog::description::{ClientKind, Variables, oracles};
+use labrys_catalog::system::System;
+use labrys_checker::observer::Observation;
+use labrys_config::invalid;
 use labrys_programs::PYTHON_PACKAGE;
 use labrys_workloads::clients::program::{ProgramCommand, Programs};
 use labrys_workloads::{Client, ClientFactory, Op, OpenError, Outcome};
@@ -14,10 +19,6 @@ use tokio::task::JoinSet;
 
 use super::commands::search_path;
 use super::{Cluster, Readiness};
-use crate::config::invalid;
-use crate::under_test::{
-    ClientKind, ClusterSettings, Endpoints, Observation, System, Variables, oracles,
-};
 
 impl Cluster {
     /// Returns whether the clients lack a function although the description's `lacks` does not say
@@ -118,7 +119,7 @@ impl Cluster {
 
 /// Returns the directory for the output of the clients' Antithesis SDKs.
 fn assertions_directory(settings: &ClusterSettings) -> Option<PathBuf> {
-    Some(settings.scratch.as_ref()?.join(crate::under_test::CLIENT_ASSERTIONS))
+    Some(settings.scratch.as_ref()?.join(labrys_catalog::description::oracles::CLIENT_ASSERTIONS))
 }
 
 /// Returns the directory that has the Python package `labrys` during a run. It is hidden, in case

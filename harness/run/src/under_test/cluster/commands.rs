@@ -7,13 +7,13 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, anyhow};
 use async_trait::async_trait;
+use labrys_catalog::clients::{NodeStatus, StatusSource};
+use labrys_catalog::description::{Description, Question, Request};
 use labrys_host::{Host, HostError};
 
 use super::Cluster;
 use super::health::CHECK_TIMEOUT;
-use crate::under_test::{
-    Description, NodeStatus, Question, Readiness, Request, StatusSource, Unhealthy,
-};
+use crate::under_test::{Readiness, Unhealthy};
 
 /// Timeout for the commands that prepare a node. Generous, because it only has to end a command
 /// that hangs.
@@ -219,8 +219,9 @@ fn join_existing(directories: &[PathBuf]) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use labrys_testbed::LocalHost;
+
+    use super::*;
 
     #[tokio::test]
     async fn a_leader_that_hangs_has_not_stepped_down() {

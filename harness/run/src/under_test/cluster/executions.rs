@@ -12,7 +12,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
-use labrys_checker::observer::AssertionOutcome;
+use labrys_catalog::description::{RestartPolicy, Role, oracles};
+use labrys_checker::observer::{AssertionOutcome, Observation};
+use labrys_config::invalid;
 use labrys_host::{CLIENTS, DaemonSpec, Host};
 use labrys_simulator::caching_runner::{
     CachingRunner, Mark, default_go_settings, prefix_of_go_copy, saved_go_flags,
@@ -28,11 +30,10 @@ use super::clients::python_path;
 use super::commands::{PREPARE_TIMEOUT, search_path};
 use super::traffic::Replies;
 use super::{Cluster, cached_results};
-use crate::config::invalid;
+use crate::under_test::NodeProcess;
 use crate::under_test::image::ImageNode;
 use crate::under_test::node::{environment, shared_directory};
 use crate::under_test::processes::last_lines;
-use crate::under_test::{NodeProcess, Observation, RestartPolicy, Role, oracles};
 
 /// The variable that names the directory in which our recorders leave a copy of each history.
 const HISTORIES_VARIABLE: &str = "LABRYS_HISTORIES";
@@ -53,7 +54,7 @@ if (process.env.NODE_TEST_CONTEXT && !process.env.LABRYS_CRASH_REPORT) {
 const RERUN_TASKS: [&str; 2] = ["NX_SKIP_NX_CACHE", "TURBO_FORCE"];
 
 /// A directory that may contain the commands of a test template.
-pub(crate) struct CommandDirectory {
+pub struct CommandDirectory {
     /// See [`Execution::node`].
     pub node: Option<usize>,
     /// The path as the node sees it.
@@ -63,25 +64,29 @@ pub(crate) struct CommandDirectory {
 }
 
 /// One execution of a command of the workload.
-pub(crate) struct Execution {
+pub struct Execution {
     /// The sequence number of this execution within the run.
     pub number: usize,
     /// Selects the node whose variables the command gets: an index modulo the number of nodes that
     /// serve clients.
     pub turn: usize,
+    /// The program and its arguments.
     pub words: Vec<String>,
     /// The node on which it runs, and in whose image; `None` for the clients' machine.
     pub node: Option<usize>,
+    /// The directory in which it starts.
     pub working_directory: PathBuf,
+    /// Its time limit.
     pub within: Duration,
 }
 
 /// The result of an [`Execution`].
-pub(crate) struct Executed {
+pub struct Executed {
     /// The exit code, or `None` if the command timed out.
     pub exit_code: Option<i32>,
     /// Where its threads waited, if the simulator has ended it because of a deadlock.
     pub deadlock: Vec<String>,
+    /// What it has printed.
     pub output: Vec<u8>,
     /// The end of its output.
     pub log: Vec<String>,
@@ -89,12 +94,13 @@ pub(crate) struct Executed {
     pub log_file: String,
     /// Whether a node has sent data to the clients' machine meanwhile.
     pub has_replies: bool,
+    /// What it has written to `{results}`.
     pub results: Results,
 }
 
 /// What a command has written to `{results}`.
 #[derive(Default)]
-pub(crate) struct Results {
+pub struct Results {
     /// The outcomes of its assertions, without those that were already reported.
     pub assertions: Vec<Observation>,
     /// Whether it has evaluated an assertion.
@@ -117,7 +123,7 @@ impl Cluster {
 
     /// Creates and returns `{shared}`. A container can put setuid files there, so it is closed to
     /// other users.
-    pub(crate) fn shared_directory(&self) -> Result<PathBuf> {
+    pub fn shared_directory(&self) -> Result<PathBuf> {
         let directory = shared_directory(&self.processes.nodes[0].directory);
         DirBuilder::new()
             .recursive(true)
@@ -187,7 +193,7 @@ impl Cluster {
 
     /// Runs a command of the workload. It gets the description's `environment`, and the variables
     /// of each node that serves clients in turn. Blocks.
-    pub(crate) fn execute(&self, execution: &Execution) -> Result<Executed> {
+    pub fn execute(&self, execution: &Execution) -> Result<Executed> {
         let Execution { number, turn, node, .. } = *execution;
         let (host, directory) = match node.map(|node| &self.processes.nodes[node]) {
             Some(process) => (Arc::clone(&process.host), process.directory.clone()),
@@ -287,7 +293,7 @@ impl Cluster {
 
     /// Returns the directories that the nodes' containers have at `path`, or have mounted right
     /// below it.
-    pub(crate) fn directories_in_images(&self, path: &Path) -> Result<Vec<CommandDirectory>> {
+    pub fn directories_in_images(&self, path: &Path) -> Result<Vec<CommandDirectory>> {
         let mut places = Vec::new();
         for (node, member) in self.members.iter().enumerate() {
             let Some(image) = &member.description.image else { continue };
@@ -314,7 +320,7 @@ impl Cluster {
 
     /// Returns whether some node has reported Antithesis's `setup_complete`, or all roles are
     /// built-in systems, which never report it. Blocks.
-    pub(crate) fn is_setup_complete(&self) -> Result<bool> {
+    pub fn is_setup_complete(&self) -> Result<bool> {
         let roles = &self.system.description.roles;
         let outputs: Result<String> =
             (0..self.members.len()).map(|node| self.processes.sdk_output(node)).collect();
@@ -418,11 +424,13 @@ fn log_deadlock(log: &Path) -> Result<Vec<String>> {
     Ok(places)
 }
 
-pub(crate) fn is_pytest(word: &str) -> bool {
+/// Returns whether a word of a command line is the program pytest.
+pub fn is_pytest(word: &str) -> bool {
     !word.contains(' ') && ["pytest", "pytest-3"].iter().any(|name| Path::new(word).ends_with(name))
 }
 
-pub(crate) fn starts_tests_of_node(words: &[String]) -> bool {
+/// Returns whether a command line starts the test runner of Node.js.
+pub fn starts_tests_of_node(words: &[String]) -> bool {
     words.first().is_some_and(|program| Path::new(program).ends_with("node"))
         && ["--test", "--test-reporter=junit"]
             .iter()

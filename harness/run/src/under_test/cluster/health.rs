@@ -5,17 +5,19 @@ use std::ops::Range;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use labrys_catalog::clients::{NodeStatus, StatusSource};
+use labrys_catalog::description::Member;
+use labrys_catalog::description::oracles::Circumstances;
+use labrys_checker::observer::Observation;
 use labrys_testbed::process::lock;
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 
 use super::Cluster;
 use super::commands::Leads;
-use crate::under_test::oracles::Circumstances;
-use crate::under_test::roles::Member;
 use crate::under_test::states::{self, StateSignal, StateTracker};
 use crate::under_test::watcher::{self, Watcher};
-use crate::under_test::{NodeStatus, Observation, Processes, StatusSource, agreement};
+use crate::under_test::{Processes, agreement};
 
 /// Minimum timeout for a status request. It is short, so that a dead node delays a check little,
 /// and grows as the wait goes on.

@@ -4,12 +4,13 @@
 use std::collections::BTreeMap;
 
 use anyhow::Result;
+use labrys_catalog::description::oracles::Circumstances;
+use labrys_checker::observer::Observation;
 use labrys_host::ProcessState;
 
 use super::Cluster;
-use crate::under_test::oracles::Circumstances;
+use crate::under_test::Processes;
 use crate::under_test::watcher::Watcher;
-use crate::under_test::{Observation, Processes};
 
 /// The last scan of each node's log.
 #[derive(Default)]

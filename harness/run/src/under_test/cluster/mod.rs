@@ -22,29 +22,29 @@ use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, Instant, SystemTime};
 
 use anyhow::{Result, anyhow};
+use labrys_catalog::clients::{ClusterSettings, Endpoints};
+use labrys_catalog::description::{Member, Variables, all_options};
+use labrys_catalog::system::System;
+use labrys_checker::observer::Observation;
+use labrys_faults::types::{Fault, Group, Scheduled};
 use labrys_host::{DaemonSpec, Host, NodeCommand};
-use labrys_nemesis::{Fault, Group, Scheduled, daemon_hit_at_message};
+use labrys_nemesis::daemon_hit_at_message;
 use labrys_testbed::image::LAUNCH_FAILED;
 use labrys_workloads::ClientFactory;
 
 use super::fresh_keys::FreshKeys;
-use super::node::{
-    all_options, daemon_spec, data_directory, extra_arguments, variables_of, version_links,
-};
-use super::roles::Member;
+use super::node::{daemon_spec, data_directory, extra_arguments, variables_of, version_links};
 use super::watcher::Watcher;
-use super::{ClusterSettings, Endpoints, NodeProcess, Observation, Processes, System, Variables};
+use super::{NodeProcess, Processes};
 use clients::clients_of;
 
 pub(crate) use self::clients::python_directory;
 pub(super) use commands::CommandLine;
-pub(crate) use executions::{
-    CommandDirectory, Executed, Execution, is_pytest, starts_tests_of_node,
-};
+pub use executions::{CommandDirectory, Executed, Execution, is_pytest, starts_tests_of_node};
 pub(super) use health::CHECK_TIMEOUT;
 pub use health::{ClusterSignals, Readiness};
 pub(crate) use logs::LogScans;
-pub(crate) use traffic::Replies;
+pub use traffic::Replies;
 
 /// A system running on the nodes of a testbed. Nodes are identified by index: 0 is `n1`.
 ///
@@ -79,7 +79,7 @@ impl Cluster {
     }
 
     /// Returns whether the fault at an I/O point has hit a process of any node. Blocks.
-    pub(crate) fn has_fired(&self, planned: &Scheduled) -> bool {
+    pub fn has_fired(&self, planned: &Scheduled) -> bool {
         let fault_id = planned.id;
         if let Fault::Message { .. } = planned.fault {
             return daemon_hit_at_message(fault_id).is_some();
@@ -96,7 +96,7 @@ impl Cluster {
     /// Returns the version of the system that is installed on this machine, if its description has
     /// a `version` command.
     pub fn installed_version(&self) -> Option<String> {
-        super::program::version(&self.system)
+        labrys_catalog::system::version(&self.system)
     }
 
     /// Creates a cluster on `hosts`, each given with its node's directory. Starts nothing.

@@ -6,12 +6,11 @@
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
-use labrys_checker::observer::AT_REST;
+use labrys_checker::observer::{AT_REST, Observation};
 use labrys_checker::verdict::Validity;
 use labrys_sanitize::secrets;
 
 use super::Cluster;
-use crate::under_test::Observation;
 
 /// The minimum pause between two rounds of `digest` commands. The pause grows with the wait,
 /// because each round starts a process on every node.

@@ -6,8 +6,9 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::path::Path;
 
 use anyhow::Result;
+use labrys_faults::types::Link;
 use labrys_host::{CLIENTS, Host, NETWORK_FILES};
-use labrys_nemesis::{Link, Tap};
+use labrys_nemesis::Tap;
 use labrys_simulator::control::{self, Request, request};
 use labrys_testbed::HARNESS_ADDRESS;
 
@@ -18,12 +19,18 @@ const MESSAGES: &str = "messages.txt";
 
 /// Detects data that the nodes send to the clients' machine. Health checks do not count, because
 /// they come from another address.
-pub(crate) enum Replies {
-    Simulated { bytes_before: i64 },
+pub enum Replies {
+    /// The simulator counts the bytes.
+    Simulated {
+        /// The count when the watch began.
+        bytes_before: i64,
+    },
+    /// A packet socket sees them.
     Real(Tap),
 }
 
 impl Replies {
+    /// Begins to watch.
     pub fn watch() -> Result<Replies> {
         Ok(if control::is_inside() {
             Replies::Simulated { bytes_before: request(&Request::BytesTo(HARNESS_ADDRESS))? }
@@ -32,6 +39,7 @@ impl Replies {
         })
     }
 
+    /// Returns whether a node has sent data since the watch began.
     pub fn have_come(&self) -> Result<bool> {
         Ok(match self {
             Replies::Simulated { bytes_before } => {

@@ -11,8 +11,8 @@ use std::io::{Read, Write};
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
+use labrys_faults::types::{FaultReport, Request};
 use labrys_host::ProcessIdentity;
-use labrys_nemesis::{FaultReport, Request};
 
 use super::protocol::{AgentSetup, HostWork, MAX_LINE_BYTES, Response, ToAgent, Work, line};
 use super::watchdog::Watchdog;

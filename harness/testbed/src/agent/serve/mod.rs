@@ -16,11 +16,9 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
+use labrys_faults::types::{Failure, Family, FaultReport, Outcome, Request};
 use labrys_host::{Host, ProcessIdentity, ProcessState};
-use labrys_nemesis::{
-    Engine, Failure, Family, FaultReport, Journal, Outcome, Programs, Request, SharedEngine,
-    Timeouts,
-};
+use labrys_nemesis::{Engine, Journal, Programs, SharedEngine, Timeouts};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
 use super::dedup::{DedupTable, RequestStatus};

@@ -2,12 +2,12 @@
 
 use std::io::ErrorKind;
 
+use labrys_config::inventory::RunningProcess;
+use labrys_faults::types::{Effect, Fault, ResourceFault, RestartData};
 use labrys_host::{DaemonSpec, Signal};
-use labrys_nemesis::{Effect, Fault, ResourceFault, RestartData};
 use tempfile::TempDir;
 
 use super::*;
-use crate::RunningProcess;
 use crate::agent::protocol::Bytes;
 use crate::agent::test_support::{LONG_TIMEOUT_MS, eventually, setup, sleeper};
 use crate::lifecycle::LIFECYCLE;

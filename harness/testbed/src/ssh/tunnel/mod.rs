@@ -18,6 +18,7 @@ use std::os::unix::fs::FileExt as _;
 use std::sync::{Arc, Mutex, OnceLock, mpsc};
 
 use anyhow::{Context, Result};
+use labrys_config::inventory::Inventory;
 use labrys_nemesis::seccomp;
 use nix::libc;
 use rustix::io::Errno;
@@ -25,7 +26,6 @@ use rustix::net::{Shutdown, SocketType};
 use rustix::process::{Pid, PidfdFlags, PidfdGetfdFlags, pidfd_getfd, pidfd_open};
 
 use self::proxy::{Route, routes};
-use super::Inventory;
 use crate::agent::MachineOutage;
 use crate::process::lock;
 

@@ -8,12 +8,12 @@ use std::process::{Command, Stdio};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
+use labrys_config::inventory::Login;
 use rustix::fs::{Mode, OFlags};
 use rustix::io::Errno;
 
 use crate::agent::CONNECT_TIMEOUT;
 use crate::process::{end_with_this_thread, eventually, lock};
-use crate::ssh::Login;
 use crate::ssh::command::{SSH, options};
 
 /// Time for a connection from the far end of ssh. It allows for one lost SYN.

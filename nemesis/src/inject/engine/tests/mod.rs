@@ -9,13 +9,13 @@ mod overlaps;
 
 use std::path::PathBuf;
 
+use labrys_faults::types::{ClockChange, Cut, Effect, Link, LinkFault};
 use labrys_host::{ProcessState, Signal};
 use tempfile::TempDir;
 
 use super::*;
 use crate::fake::{FakeHost, as_hosts, daemon_spec, fake_host};
 use crate::inject::journal::read_journal;
-use crate::types::{ClockChange, Cut, Effect, Link, LinkFault};
 
 pub(crate) const SHORT_TIMEOUTS: Timeouts =
     Timeouts { settle_ms: 0, poll_ms: 0, undo_attempts: 3, retry_ms: 0, undo_ms: 60_000 };

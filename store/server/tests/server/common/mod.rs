@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 use std::net::TcpListener;
 use std::time::{Duration, Instant};
 
+use labrys_raft::{Defects, Role};
 use labrys_store::client::{ClientOptions, NodeStatus, StatusClient, StoreClient};
-use labrys_store::raft::{Defects, Role};
 use labrys_store::server::{Server, ServerOptions};
 use tempfile::TempDir;
 

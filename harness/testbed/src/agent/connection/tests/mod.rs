@@ -5,8 +5,9 @@ use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use labrys_faults::types::Fault;
 use labrys_host::{DaemonSpec, Host, HostError, ProcessState, Signal};
-use labrys_nemesis::{Fault, Programs, read_journal};
+use labrys_nemesis::{Programs, read_journal};
 use tempfile::TempDir;
 
 use super::*;

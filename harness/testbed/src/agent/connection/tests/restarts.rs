@@ -2,7 +2,7 @@
 
 use std::io::{BufRead, BufReader};
 
-use labrys_nemesis::{Effect, Evidence, Fault, Observation};
+use labrys_faults::types::{Effect, Evidence, Fault, Observation};
 
 use super::slowness::{fake_agent, write_message};
 use super::*;

@@ -1,0 +1,365 @@
+//! Register client for HTTP/1.1 APIs, driven by request templates.
+//!
+//! | f | `ok` with | `fail` with `precondition-failed` if |
+//! | --- | --- | --- |
+//! | `read` | the value in the body | never |
+//! | `write` | the argument | never |
+//! | `cas` | the argument | the status is 412, by default |
+//!
+//! A `read` returns nil if the value is null or empty, or if the status is 404.
+//!
+//! `default_meaning` maps statuses to outcomes; the `statuses` setting overrides it.
+
+use std::collections::BTreeMap;
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use http_body_util::{BodyExt as _, Full, Limited};
+use hyper::client::conn::http1::{SendRequest, handshake};
+use hyper::header::{CONTENT_LENGTH, HOST, LOCATION, TRANSFER_ENCODING};
+use hyper::{HeaderMap, Request, StatusCode, Uri};
+use hyper_util::rt::TokioIo;
+use labrys_history::Value;
+use labrys_workloads::register::RegisterOp;
+use schemars::JsonSchema;
+use serde::Deserialize;
+
+use crate::clients::registers::{MAX_REPLY_BYTES, RegisterProtocol, Response, decode, tcp};
+use crate::description::Variables;
+
+pub const NAME: &str = "http";
+
+/// Maximum length of a response body quoted in an error. Enough for a message, without copying a
+/// whole error page into the history.
+const MAX_QUOTED_BYTES: usize = 200;
+
+/// Client settings. A request template is `METHOD PATH BODY`.
+#[derive(Clone, Debug, Deserialize, JsonSchema)]
+#[serde(rename_all = "kebab-case", deny_unknown_fields)]
+pub struct Http {
+    /// The request that reads `{key}`.
+    read: String,
+    /// The request that writes `{value}` to `{key}`.
+    write: String,
+    /// The request that changes `{key}` from `{expected}` to `{new}`. If unset, runs contain no
+    /// compare-and-set.
+    cas: Option<String>,
+    /// JSON pointer (RFC 6901) to the value in a read's response, e.g. `/node/value`. Empty means
+    /// the whole body.
+    #[serde(default)]
+    value: String,
+    /// Headers of every request.
+    #[serde(default)]
+    headers: BTreeMap<String, String>,
+    /// The meanings of status codes, where they differ from those of RFC 9110.
+    #[serde(default)]
+    statuses: BTreeMap<String, Meaning>,
+}
+
+/// The meaning of an HTTP status.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, JsonSchema)]
+#[serde(rename_all = "kebab-case")]
+enum Meaning {
+    /// The operation succeeded.
+    Ok,
+    /// The key does not exist. A read returns nil; other operations count as rejected.
+    Missing,
+    /// The key has a different value. For a compare-and-set this is a mismatch; other operations
+    /// count as rejected.
+    PreconditionFailed,
+    /// The request should be sent to the node in the `Location` header.
+    Redirect,
+    /// The operation was rejected without effect.
+    Fail,
+    /// The outcome is unknown.
+    Info,
+}
+
+/// Returns the meaning of `status` according to RFC 9110.
+fn default_meaning(status: StatusCode) -> Meaning {
+    match status.as_u16() {
+        // 202 is accepted but not yet executed. 302 and 303 can follow a successful request. Many
+        // servers send 408 while they are still working.
+        202 | 302 | 303 | 408 => Meaning::Info,
+        200..=299 => Meaning::Ok,
+        301 | 307 | 308 => Meaning::Redirect,
+        404 => Meaning::Missing,
+        412 => Meaning::PreconditionFailed,
+        400..=499 => Meaning::Fail,
+        _ => Meaning::Info,
+    }
+}
+
+pub struct Connection {
+    address: String,
+    requests: SendRequest<Full<Bytes>>,
+}
+
+#[async_trait]
+impl RegisterProtocol for Http {
+    type Connection = Connection;
+
+    fn check(&self) -> Result<(), String> {
+        if let Some(wrong) =
+            self.statuses.keys().find(|status| status.parse::<StatusCode>().is_err())
+        {
+            return Err(format!("`{wrong}` in `statuses` is not an HTTP status"));
+        }
+        let sample = || Value::Int(0);
+        let cas = RegisterOp::CompareAndSet { expected: sample(), new: sample() };
+        let mut ops = [RegisterOp::Read, RegisterOp::Write(sample()), cas].into_iter();
+        ops.try_for_each(|op| self.request("localhost", "0", &op).map(drop))
+    }
+
+    fn has_cas(&self) -> bool {
+        self.cas.is_some()
+    }
+
+    async fn connect(&self, address: &str) -> Result<Connection, String> {
+        let stream = TokioIo::new(tcp(address).await?);
+        let opened = handshake::<_, Full<Bytes>>(stream).await;
+        let (requests, connection) = opened.map_err(|error| error.to_string())?;
+        // The task ends when `requests` is dropped or the node closes the connection. Its result
+        // can be ignored, because a request in flight gets the error too.
+        tokio::spawn(connection);
+        Ok(Connection { address: address.to_owned(), requests })
+    }
+
+    async fn is_open(&self, connection: &mut Connection) -> bool {
+        connection.requests.ready().await.is_ok()
+    }
+
+    async fn perform(
+        &self,
+        connection: &mut Connection,
+        key: &str,
+        op: &RegisterOp,
+    ) -> Result<Response, String> {
+        let Some(request) = self.request(&connection.address, key, op)? else {
+            return Ok(Response::Unsupported);
+        };
+        let response = match connection.requests.send_request(request).await {
+            Err(error) if error.is_parse() => return Ok(Response::Unreadable(error.to_string())),
+            response => response.map_err(|error| error.to_string())?,
+        };
+        let (head, body) = response.into_parts();
+        let body = Limited::new(body, MAX_REPLY_BYTES)
+            .collect()
+            .await
+            .map_err(|error| error.to_string())?;
+        self.interpret(op, head.status, &head.headers, &body.to_bytes())
+    }
+}
+
+impl Http {
+    /// Builds the request for `op`, or returns `None` if it has no template.
+    fn request(
+        &self,
+        host: &str,
+        key: &str,
+        op: &RegisterOp,
+    ) -> Result<Option<Request<Full<Bytes>>>, String> {
+        let template = match op {
+            RegisterOp::Read => Some(&self.read),
+            RegisterOp::Write(_) => Some(&self.write),
+            RegisterOp::CompareAndSet { .. } => self.cas.as_ref(),
+        };
+        let (Some(template), Some(variables)) = (template, Variables::of_operation(key, op)) else {
+            return Ok(None);
+        };
+        let mut parts = template.splitn(3, ' ').map(|part| variables.fill(part));
+        let mut part = || parts.next().unwrap_or_default();
+        let mut request = Request::builder().method(part().as_str()).uri(part()).header(HOST, host);
+        for (name, value) in &self.headers {
+            request = request.header(name, variables.fill(value));
+        }
+        request.body(Full::new(Bytes::from(part()))).map(Some).map_err(|error| {
+            format!(
+                "`{template}`: {error}. Write METHOD PATH BODY, e.g. `PUT /kv/{{key}} {{value}}`"
+            )
+        })
+    }
+
+    /// Interprets an HTTP response.
+    fn interpret(
+        &self,
+        op: &RegisterOp,
+        status: StatusCode,
+        headers: &HeaderMap,
+        body: &[u8],
+    ) -> Result<Response, String> {
+        let meaning =
+            self.statuses.get(status.as_str()).copied().unwrap_or_else(|| default_meaning(status));
+        let detail = format!(
+            "{status}: {}",
+            String::from_utf8_lossy(&body[..body.len().min(MAX_QUOTED_BYTES)]).trim()
+        );
+        match (meaning, op) {
+            (Meaning::Ok, RegisterOp::Read)
+                if body.is_empty() && !is_delimited(status, headers) =>
+            {
+                Err(format!(
+                    "{status} without a body and without `Content-Length`: the connection may \
+                     have been cut"
+                ))
+            }
+            (Meaning::Ok, RegisterOp::Read) => match self.value_in(body) {
+                Ok(value) => Ok(Response::Done(value)),
+                // Some systems report an ordinary error as JSON with the status 200.
+                Err(why) if serde_json::from_slice::<serde_json::Value>(body).is_ok() => Err(why),
+                Err(why) => Ok(Response::Unreadable(why)),
+            },
+            (Meaning::Ok, _) | (Meaning::Missing, RegisterOp::Read) => {
+                Ok(Response::Done(Value::Nil))
+            }
+            (Meaning::PreconditionFailed, RegisterOp::CompareAndSet { .. }) => {
+                Ok(Response::Mismatch)
+            }
+            (Meaning::Redirect, _) => {
+                Ok(location(headers).map_or(Response::Refused(detail), Response::Redirected))
+            }
+            (Meaning::Missing | Meaning::PreconditionFailed | Meaning::Fail, _) => {
+                Ok(Response::Refused(detail))
+            }
+            (Meaning::Info, _) => Err(detail),
+        }
+    }
+
+    fn value_in(&self, body: &[u8]) -> Result<Value, String> {
+        let text = String::from_utf8_lossy(body).trim().to_owned();
+        let whole =
+            serde_json::from_str(&text).unwrap_or_else(|_| serde_json::Value::String(text.clone()));
+        match whole.pointer(&self.value) {
+            Some(serde_json::Value::Null) => Ok(Value::Nil),
+            Some(serde_json::Value::String(value)) if value.is_empty() => Ok(Value::Nil),
+            Some(serde_json::Value::String(value)) => Ok(decode(value)),
+            Some(value) => Ok(decode(&value.to_string())),
+            None => Err(format!("`{}` is not in `{text}`", self.value)),
+        }
+    }
+}
+
+/// Returns whether the status or the headers say where the body ends. If they do not, the body ends
+/// when the connection closes, and truncation cannot be detected.
+fn is_delimited(status: StatusCode, headers: &HeaderMap) -> bool {
+    status == StatusCode::NO_CONTENT
+        || headers.contains_key(CONTENT_LENGTH)
+        || headers.contains_key(TRANSFER_ENCODING)
+}
+
+/// Returns the address in the `Location` header.
+fn location(headers: &HeaderMap) -> Option<String> {
+    let uri: Uri = headers.get(LOCATION)?.to_str().ok()?.parse().ok()?;
+    Some(format!("{}:{}", uri.host()?, uri.port_u16().unwrap_or(80)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::clients::loopback::{
+        REFUSED, Reaction, TIMED_OUT, UNKNOWN, UNREADABLE, UNSENT, assert_prefixes, node, outcomes,
+        outcomes_at, replies_and_closes, replies_with, unused_address,
+    };
+
+    const SETTINGS: &str =
+        "read = 'GET /{key}'\nwrite = 'PUT /{key} {value}'\ncas = 'PUT /{key} [{expected}, {new}]'";
+
+    fn response(status: &str, body: &str) -> Reaction {
+        replies_with(format!("HTTP/1.1 {status}\r\ncontent-length: {}\r\n\r\n{body}", body.len()))
+    }
+
+    #[tokio::test]
+    async fn replies_map_to_the_documented_outcomes() {
+        for (reaction, expected) in [
+            (response("200 OK", "7\n"), ["ok 7", "ok 1", "ok [1 2]"]),
+            (response("204 No Content", ""), ["ok nil", "ok 1", "ok [1 2]"]),
+            (response("202 Accepted", ""), UNKNOWN),
+            (response("302 Found", ""), UNKNOWN),
+            (response("303 See Other", ""), UNKNOWN),
+            (response("307 Temporary Redirect", ""), REFUSED),
+            (response("404 Not Found", ""), ["ok nil", "fail [:refused", "fail [:refused"]),
+            (response("408 Request Timeout", ""), UNKNOWN),
+            (response("409 Conflict", ""), REFUSED),
+            (
+                response("412 Precondition Failed", ""),
+                ["fail [:r", "fail [:r", "fail :precondition-failed"],
+            ),
+            (response("500 Internal Server Error", ""), UNKNOWN),
+            (response("503 Service Unavailable", ""), UNKNOWN),
+            (replies_with("hello\r\n\r\n"), UNREADABLE),
+            (replies_and_closes("HTTP/1.1 200 OK\r\ncontent-length: 9\r\n\r\n7"), UNKNOWN),
+            (replies_and_closes("HTTP/1.0 200 OK\r\n\r\n7"), ["ok 7", "ok 1", "ok [1 2]"]),
+            (
+                replies_and_closes("HTTP/1.0 200 OK\r\n\r\n"),
+                ["fail [:no-answer", "ok 1", "ok [1 2]"],
+            ),
+            (replies_and_closes(""), UNKNOWN),
+            (replies_with(""), TIMED_OUT),
+        ] {
+            assert_prefixes(&outcomes::<Http>(SETTINGS, &[reaction]).await, expected);
+        }
+        assert_prefixes(&outcomes_at::<Http>(SETTINGS, &unused_address().await).await, UNSENT);
+    }
+
+    #[tokio::test]
+    async fn settings_override_statuses_and_the_value_pointer() {
+        let own =
+            "\nvalue = '/node/value'\nstatuses = { 409 = 'precondition-failed', 503 = 'fail' }";
+        let settings = format!("{SETTINGS}{own}");
+        for (reaction, expected) in [
+            (response("200 OK", r#"{"node": {"value": "7"}}"#), ["ok 7", "ok 1", "ok [1 2]"]),
+            (
+                response("200 OK", r#"{"error": "no leader"}"#),
+                ["fail [:no-answer", "ok 1", "ok [1 2]"],
+            ),
+            (response("200 OK", "}{"), ["fail [:unreadable-reply", "ok 1", "ok [1 2]"]),
+            (response("409 Conflict", ""), ["fail [:r", "fail [:r", "fail :precondition-failed"]),
+            (response("503 Service Unavailable", ""), REFUSED),
+        ] {
+            assert_prefixes(&outcomes::<Http>(&settings, &[reaction]).await, expected);
+        }
+        let without_cas = "read = 'GET /{key}'\nwrite = 'PUT /{key} {value}'";
+        let outcomes = outcomes::<Http>(without_cas, &[response("200 OK", "7")]).await;
+        assert_prefixes(&outcomes, ["ok 7", "ok 1", "fail :unsupported-operation"]);
+    }
+
+    #[tokio::test]
+    async fn the_client_follows_a_bounded_number_of_redirects() {
+        let redirect = |to: &str| {
+            replies_with(format!(
+                "HTTP/1.1 307 Temporary Redirect\r\nlocation: http://{to}/3\r\n\
+                 content-length: 0\r\n\r\n"
+            ))
+        };
+        let other = node(vec![response("200 OK", "7")]).await;
+        assert_prefixes(
+            &outcomes::<Http>(SETTINGS, &[redirect(&other)]).await,
+            ["ok 7", "ok 1", "ok [1 2]"],
+        );
+        let away = redirect(&unused_address().await);
+        assert_prefixes(&outcomes::<Http>(SETTINGS, &[away]).await, UNSENT);
+        // Each node redirects to the previous one.
+        let mut nodes = vec![other];
+        for number in 0..4 {
+            let next = node(vec![redirect(&nodes[number])]).await;
+            nodes.push(next);
+        }
+        assert_prefixes(
+            &outcomes_at::<Http>(SETTINGS, &nodes[3]).await,
+            ["ok 7", "ok 1", "ok [1 2]"],
+        );
+        assert_prefixes(&outcomes_at::<Http>(SETTINGS, &nodes[4]).await, REFUSED);
+    }
+
+    #[test]
+    fn invalid_settings_are_refused() {
+        let problem = |settings: &str| {
+            let settings: Http = toml::from_str(settings).expect(settings);
+            settings.check().expect_err("refused")
+        };
+        let wrong = problem("read = 'GET'\nwrite = 'PUT /{key} {value}'");
+        assert!(wrong.starts_with("`GET`: "), "{wrong}");
+        let wrong = problem(&format!("{SETTINGS}\nstatuses = {{ 4xx = 'fail' }}"));
+        assert!(wrong.starts_with("`4xx` in `statuses`"), "{wrong}");
+    }
+}

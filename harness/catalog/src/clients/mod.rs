@@ -1,0 +1,63 @@
+//! [`Protocol`], through which clients and the harness talk to a system, and its implementations.
+//!
+//! All built-in clients but that of the [`reference_store`] are built on the module `registers`.
+
+pub mod etcd;
+mod http;
+#[cfg(test)]
+mod loopback;
+mod protocol;
+mod redis;
+pub mod reference_store;
+mod registers;
+mod settings;
+
+use std::sync::Arc;
+
+pub use self::protocol::{Endpoints, NodeStatus, Protocol, StatusSource};
+pub use self::settings::{AttachedCluster, ClusterSettings, NodeClock, register_probe};
+use crate::description::{Description, Variables};
+
+/// Builds a protocol from a description's settings. The second argument holds a valid sample value
+/// for each variable that the settings may use.
+type MakeProtocol = fn(&toml::Value, &Variables) -> Result<Arc<dyn Protocol>, String>;
+
+/// The built-in client protocols, by name.
+const PROTOCOLS: &[(&str, MakeProtocol)] = &[
+    (etcd::NAME, registers::protocol::<etcd::Etcd>),
+    (http::NAME, registers::protocol::<http::Http>),
+    (redis::NAME, registers::protocol::<redis::Redis>),
+    (reference_store::NAME, reference_store::protocol),
+    (reference_store::sharded::NAME, reference_store::sharded::protocol),
+];
+
+/// Returns the JSON Schemas of the built-in protocols that have settings, by name.
+pub fn settings_schemas(
+    generator: &mut schemars::SchemaGenerator,
+) -> [(&'static str, schemars::Schema); 3] {
+    [
+        (etcd::NAME, generator.subschema_for::<etcd::Etcd>()),
+        (http::NAME, generator.subschema_for::<http::Http>()),
+        (redis::NAME, generator.subschema_for::<redis::Redis>()),
+    ]
+}
+
+/// Builds the built-in protocol `name` with `settings`.
+pub(crate) fn protocol_of(
+    description: &Description,
+    name: &str,
+    settings: &toml::Value,
+) -> Result<Arc<dyn Protocol>, String> {
+    let Some((_, make)) = PROTOCOLS.iter().find(|(known, _)| *known == name) else {
+        let names: Vec<&str> = PROTOCOLS.iter().map(|(name, _)| *name).collect();
+        let names = names.join(", ");
+        return Err(format!(
+            "unknown protocol `{name}` in `client`. Use {names}, or a command in brackets"
+        ));
+    };
+    let mut defaults = Variables::default();
+    for (option, described) in &description.options {
+        defaults.set(option, described.default.clone().unwrap_or_default());
+    }
+    make(settings, &defaults).map_err(|problem| format!("`client`: {problem}"))
+}

@@ -1,0 +1,297 @@
+//! Register client for the Redis protocol (RESP2).
+//!
+//! | f | command | `ok` with | `fail` with `precondition-failed` if |
+//! | --- | --- | --- | --- |
+//! | `read` | `GET` | the value; nil if the key does not exist | never |
+//! | `write` | `SET` | the argument | never |
+//! | `cas` | a script that compares and sets | the argument | the reply is 0 or nil |
+//!
+//! The commands are configurable. Clients connect to their own node, or to the primary named by a
+//! Sentinel. `classify_error` lists the errors that are `fail`.
+
+use async_trait::async_trait;
+use labrys_history::Value;
+use labrys_workloads::clients::is_silent;
+use labrys_workloads::register::RegisterOp;
+use schemars::JsonSchema;
+use serde::Deserialize;
+use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
+use tokio::net::TcpStream;
+
+use crate::clients::registers::{MAX_REPLY_BYTES, RegisterProtocol, Response, decode, tcp};
+use crate::description::Variables;
+
+pub const NAME: &str = "redis";
+
+const COMPARE_AND_SET: &str = "if redis.call('GET', KEYS[1]) ~= ARGV[1] then return 0 end \
+     redis.call('SET', KEYS[1], ARGV[2]) return 1";
+
+/// Client settings.
+#[derive(Clone, Debug, Deserialize, JsonSchema)]
+#[serde(default, rename_all = "kebab-case", deny_unknown_fields)]
+pub struct Redis {
+    /// The command that reads `{key}`.
+    read: Vec<String>,
+    /// The command that writes `{value}` to `{key}`.
+    write: Vec<String>,
+    /// The command that changes `{key}` from `{expected}` to `{new}`.
+    cas: Vec<String>,
+    /// Address of a Sentinel. If unset, clients connect to their own node.
+    sentinel: Option<String>,
+    /// The primary's name in the Sentinel configuration.
+    primary_name: String,
+    /// The user for `AUTH`.
+    user: Option<String>,
+    /// If set, each connection to a node starts with `AUTH`.
+    password: Option<String>,
+}
+
+impl Default for Redis {
+    fn default() -> Redis {
+        let command = |words: &[&str]| words.iter().map(|word| (*word).to_owned()).collect();
+        Redis {
+            read: command(&["GET", "{key}"]),
+            write: command(&["SET", "{key}", "{value}"]),
+            cas: command(&["EVAL", COMPARE_AND_SET, "1", "{key}", "{expected}", "{new}"]),
+            sentinel: None,
+            primary_name: "mymaster".to_owned(),
+            user: None,
+            password: None,
+        }
+    }
+}
+
+type Connection = BufReader<TcpStream>;
+
+impl Redis {
+    async fn log_in(&self, mut connection: Connection) -> Result<Connection, String> {
+        let Some(password) = &self.password else { return Ok(connection) };
+        let command = [Some("AUTH".to_owned()), self.user.clone(), Some(password.clone())];
+        match call(&mut connection, &command.into_iter().flatten().collect::<Vec<_>>()).await? {
+            Reply::Error(error) => Err(format!("cannot log in: {error}")),
+            _ => Ok(connection),
+        }
+    }
+}
+
+#[async_trait]
+impl RegisterProtocol for Redis {
+    type Connection = Connection;
+
+    fn address(&self, own: &str) -> String {
+        self.sentinel.clone().unwrap_or_else(|| own.to_owned())
+    }
+
+    /// Connects to `address`. If that is the Sentinel's address, asks the Sentinel for the primary
+    /// and connects to the primary instead.
+    async fn connect(&self, address: &str) -> Result<Connection, String> {
+        let mut connection = BufReader::new(tcp(address).await?);
+        if self.sentinel.as_deref() != Some(address) {
+            return self.log_in(connection).await;
+        }
+        let command =
+            ["SENTINEL", "get-master-addr-by-name", &self.primary_name].map(str::to_owned);
+        match call(&mut connection, &command).await? {
+            Reply::List(host_and_port) => {
+                self.log_in(BufReader::new(tcp(&host_and_port.join(":")).await?)).await
+            }
+            other => Err(format!(
+                "Sentinel at {address} does not know `{}`: {other:?}",
+                self.primary_name
+            )),
+        }
+    }
+
+    fn peer(connection: &Connection) -> Option<String> {
+        connection.get_ref().peer_addr().ok().map(|address| address.to_string())
+    }
+
+    async fn is_open(&self, connection: &mut Connection) -> bool {
+        is_silent(connection).await
+    }
+
+    async fn perform(
+        &self,
+        connection: &mut Connection,
+        key: &str,
+        op: &RegisterOp,
+    ) -> Result<Response, String> {
+        let Some(variables) = Variables::of_operation(key, op) else {
+            return Ok(Response::Unsupported);
+        };
+        let (command, is_cas) = match op {
+            RegisterOp::Read => (&self.read, false),
+            RegisterOp::Write(_) => (&self.write, false),
+            RegisterOp::CompareAndSet { .. } => (&self.cas, true),
+        };
+        match call(connection, &variables.fill_line(command)).await? {
+            Reply::Error(error) => classify_error(&error),
+            Reply::Nil if is_cas => Ok(Response::Mismatch),
+            Reply::Text(text) if is_cas && text == "0" => Ok(Response::Mismatch),
+            Reply::Nil => Ok(Response::Done(Value::Nil)),
+            Reply::Text(text) => Ok(Response::Done(decode(&text))),
+            Reply::List(items) => Ok(Response::Unreadable(format!(
+                "unexpected array reply of {} elements",
+                items.len()
+            ))),
+            Reply::Garbled(line) => Ok(Response::Unreadable(format!("`{line}` is not a reply"))),
+        }
+    }
+}
+
+/// Classifies an error reply by its code. Redis returns the listed codes before it changes anything
+/// (`processCommand` in `src/server.c` and `scriptCall` in `src/script.c`). After any other error,
+/// including the generic `ERR`, a write may have taken effect, because scripts and Redis-compatible
+/// systems can return errors of their own at any point.
+fn classify_error(error: &str) -> Result<Response, String> {
+    const DEFINITE_ERRORS: [&str; 11] = [
+        "BUSY ",
+        "CLUSTERDOWN ",
+        "LOADING ",
+        "MASTERDOWN ",
+        "MISCONF ",
+        "NOAUTH ",
+        "NOPERM ",
+        "NOREPLICAS ",
+        "OOM ",
+        "READONLY ",
+        "TRYAGAIN ",
+    ];
+    // `MOVED SLOT ADDRESS`
+    if let ["MOVED", _, address] = error.split(' ').collect::<Vec<_>>()[..] {
+        return Ok(Response::Redirected(address.to_owned()));
+    }
+    if DEFINITE_ERRORS.iter().any(|code| error.starts_with(code)) {
+        Ok(Response::Refused(error.to_owned()))
+    } else {
+        Err(error.to_owned())
+    }
+}
+
+#[derive(Debug, PartialEq, Eq)]
+enum Reply {
+    Nil,
+    /// A string or an integer.
+    Text(String),
+    /// An array of strings.
+    List(Vec<String>),
+    Error(String),
+    /// A line that is not the start of any RESP reply.
+    Garbled(String),
+}
+
+async fn call(connection: &mut Connection, command: &[String]) -> Result<Reply, String> {
+    let words = command.iter().map(|word| format!("${}\r\n{word}\r\n", word.len()));
+    let request = format!("*{}\r\n{}", command.len(), words.collect::<String>());
+    connection.write_all(request.as_bytes()).await.map_err(|error| error.to_string())?;
+    let head = read_line(connection).await?;
+    let (kind, rest) = head.split_at_checked(1).unwrap_or_default();
+    match kind {
+        "+" | ":" => Ok(Reply::Text(rest.to_owned())),
+        "-" => Ok(Reply::Error(rest.to_owned())),
+        "$" | "*" if rest == "-1" => Ok(Reply::Nil),
+        "$" | "*" if length(&head).is_err() => Ok(Reply::Garbled(head)),
+        "$" => Ok(Reply::Text(read_bulk_string(connection, &head).await?)),
+        "*" => {
+            let mut items = Vec::new();
+            for _ in 0..length(&head)? {
+                let head = read_line(connection).await?;
+                items.push(read_bulk_string(connection, &head).await?);
+            }
+            Ok(Reply::List(items))
+        }
+        _ => Ok(Reply::Garbled(head)),
+    }
+}
+
+/// Reads a line of at most [`MAX_REPLY_BYTES`], and returns it without its CRLF.
+async fn read_line(connection: &mut Connection) -> Result<String, String> {
+    let mut line = Vec::new();
+    let mut limited = connection.take(MAX_REPLY_BYTES as u64);
+    limited.read_until(b'\n', &mut line).await.map_err(|error| error.to_string())?;
+    let text = line
+        .strip_suffix(b"\r\n")
+        .ok_or("the connection was closed, or a line of the reply is too long or lacks its CRLF")?;
+    Ok(String::from_utf8_lossy(text).into_owned())
+}
+
+/// Reads the bulk string whose header line is `head`.
+async fn read_bulk_string(connection: &mut Connection, head: &str) -> Result<String, String> {
+    let mut bytes = vec![0; length(head)? + "\r\n".len()];
+    connection.read_exact(&mut bytes).await.map_err(|error| error.to_string())?;
+    bytes.truncate(bytes.len() - "\r\n".len());
+    Ok(String::from_utf8_lossy(&bytes).into_owned())
+}
+
+/// Parses the length in the header line of a bulk string or an array.
+fn length(head: &str) -> Result<usize, String> {
+    let length = head.get(1..).and_then(|length| length.parse().ok());
+    length
+        .filter(|length| *length <= MAX_REPLY_BYTES)
+        .ok_or_else(|| format!("`{head}` has no valid length"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::clients::loopback::{
+        REFUSED, TIMED_OUT, UNKNOWN, UNREADABLE, UNSENT, assert_prefixes, node, outcomes,
+        outcomes_at, replies_and_closes, replies_with, unused_address,
+    };
+
+    #[tokio::test]
+    async fn replies_map_to_the_documented_outcomes() {
+        for (reaction, expected) in [
+            (replies_with("$1\r\n7\r\n"), ["ok 7", "ok 1", "ok [1 2]"]),
+            (replies_with("$-1\r\n"), ["ok nil", "ok 1", "fail :precondition-failed"]),
+            (replies_with(":0\r\n"), ["ok 0", "ok 1", "fail :precondition-failed"]),
+            (replies_with("-READONLY You can't write against a read only replica.\r\n"), REFUSED),
+            (replies_with("-LOADING Redis is loading the dataset in memory\r\n"), REFUSED),
+            (replies_with("-ERR the proposal timed out\r\n"), UNKNOWN),
+            (replies_with("-ERR unknown command in the second step\r\n"), UNKNOWN),
+            (replies_with("hello\r\n"), UNREADABLE),
+            (replies_with("$many\r\n"), UNREADABLE),
+            (replies_with("$99999999\r\n"), UNREADABLE),
+            (replies_and_closes("$5\r\n12"), UNKNOWN),
+            (replies_and_closes(""), UNKNOWN),
+            (replies_with(""), TIMED_OUT),
+        ] {
+            assert_prefixes(&outcomes::<Redis>("", &[reaction]).await, expected);
+        }
+        assert_prefixes(&outcomes_at::<Redis>("", &unused_address().await).await, UNSENT);
+    }
+
+    #[tokio::test]
+    async fn nothing_is_sent_after_a_refused_password() {
+        let refusal = replies_with("-WRONGPASS invalid username-password pair\r\n");
+        assert_prefixes(&outcomes::<Redis>("password = 'guess'", &[refusal]).await, UNSENT);
+    }
+
+    #[tokio::test]
+    async fn the_client_follows_moved_redirects() {
+        let other = node(vec![replies_with(":1\r\n")]).await;
+        let moved = replies_with(format!("-MOVED 3999 {other}\r\n"));
+        assert_prefixes(&outcomes::<Redis>("", &[moved]).await, ["ok 1", "ok 1", "ok [1 2]"]);
+        let moved = replies_with(format!("-MOVED 3999 {}\r\n", unused_address().await));
+        assert_prefixes(&outcomes::<Redis>("", &[moved]).await, UNSENT);
+    }
+
+    #[tokio::test]
+    async fn nothing_is_sent_until_the_sentinel_names_the_primary() {
+        let primary = node(vec![replies_with(":1\r\n")]).await;
+        let (host, port) = primary.split_once(':').expect("a port");
+        let named = format!("*2\r\n${}\r\n{host}\r\n${}\r\n{port}\r\n", host.len(), port.len());
+        for (reaction, expected) in [
+            (replies_with(named), ["ok 1", "ok 1", "ok [1 2]"]),
+            (replies_with("*-1\r\n"), UNSENT),
+            (replies_and_closes(""), UNSENT),
+            (replies_with(""), ["fail :timeout"; 3]),
+        ] {
+            let settings = format!("sentinel = '{}'", node(vec![reaction]).await);
+            assert_prefixes(
+                &outcomes_at::<Redis>(&settings, &unused_address().await).await,
+                expected,
+            );
+        }
+    }
+}

@@ -1,0 +1,267 @@
+//! Shared logic of the register clients. A protocol implements [`RegisterProtocol`], and
+//! [`protocol`] turns it into a full client.
+//!
+//! This module maps results to outcomes in the same way for all protocols:
+//!
+//! | what happened | completion |
+//! | --- | --- |
+//! | the node executed the operation | `ok` |
+//! | there was no connection, so nothing was sent | `fail` |
+//! | the node refused the operation before it did anything | `fail` |
+//! | the node redirected the client | the outcome at the other node |
+//! | anything else | `info`; `fail` for a read, which changes nothing |
+//!
+//! Each protocol translates its replies into a [`Response`].
+
+use std::collections::BTreeMap;
+use std::marker::PhantomData;
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use labrys_config::{ConfigError, invalid};
+use labrys_history::{UNREADABLE_REPLY, Value};
+use labrys_workloads::client::error;
+use labrys_workloads::register::{PRECONDITION_FAILED, RegisterOp};
+use labrys_workloads::{Client, ClientFactory, Op, OpenError, Outcome};
+use serde::de::DeserializeOwned;
+use tokio::net::TcpStream;
+
+use crate::clients::{Endpoints, Protocol, StatusSource};
+use crate::description::Variables;
+
+/// Half of the default operation timeout, so that an unreachable node is reported as such and not
+/// as a timeout.
+pub const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// Maximum number of redirects that one operation follows. One normally reaches the leader. The
+/// limit allows for a change of leader, and ends a loop.
+const MAX_REDIRECTS: usize = 3;
+
+/// Maximum size of a reply that a client reads. Far more than a register needs, but a garbled
+/// length cannot exhaust the memory.
+pub(crate) const MAX_REPLY_BYTES: usize = 1 << 20;
+
+/// The meaning of a node's reply.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Response {
+    /// The operation succeeded. Holds the result of a read.
+    Done(Value),
+    /// A compare-and-set found a value other than the expected one.
+    Mismatch,
+    /// The operation was rejected without effect, for this reason.
+    Refused(String),
+    /// The operation was rejected without effect, and should be sent to this address.
+    Redirected(String),
+    /// The reply makes no sense, for this reason. The outcome is unknown.
+    Unreadable(String),
+    /// The protocol or its settings do not support the operation.
+    Unsupported,
+}
+
+/// A register protocol. Each node's clients share one instance, which is deserialized from the
+/// description's client settings.
+#[async_trait]
+pub trait RegisterProtocol: DeserializeOwned + Send + Sync + 'static {
+    /// A connection to a node.
+    type Connection: Send;
+
+    /// Validates the settings beyond what deserialization checks.
+    fn check(&self) -> Result<(), String> {
+        Ok(())
+    }
+
+    /// Returns whether compare-and-set is supported.
+    fn has_cas(&self) -> bool {
+        true
+    }
+
+    /// Returns the address to connect to, for a client bound to the node at `own`.
+    fn address(&self, own: &str) -> String {
+        own.to_owned()
+    }
+
+    /// Connects to `address`. No operation is sent.
+    async fn connect(&self, address: &str) -> Result<Self::Connection, String>;
+
+    /// Returns the remote address of a connection, if it can differ from the address that was
+    /// passed to `connect`.
+    fn peer(_connection: &Self::Connection) -> Option<String> {
+        None
+    }
+
+    /// Returns whether an idle connection can be reused.
+    async fn is_open(&self, _connection: &mut Self::Connection) -> bool {
+        true
+    }
+
+    /// Sends an operation and waits for the reply.
+    ///
+    /// # Errors
+    /// There was no reply, or it leaves the outcome unknown.
+    async fn perform(
+        &self,
+        connection: &mut Self::Connection,
+        key: &str,
+        op: &RegisterOp,
+    ) -> Result<Response, String>;
+
+    /// Returns a source of the node's status; see [`Protocol::status`].
+    fn status(_address: &str, _from: Option<IpAddr>) -> Option<Box<dyn StatusSource>> {
+        None
+    }
+}
+
+/// Builds the protocol `P` from a description's settings, validating them with the variables in
+/// `sample`.
+pub fn protocol<P: RegisterProtocol>(
+    settings: &toml::Value,
+    sample: &Variables,
+) -> Result<Arc<dyn Protocol>, String> {
+    read::<P>(settings, sample)?.check()?;
+    Ok(Arc::new(Configured::<P> { settings: settings.clone(), protocol: PhantomData }))
+}
+
+fn read<P: RegisterProtocol>(settings: &toml::Value, variables: &Variables) -> Result<P, String> {
+    let read: Result<P, toml::de::Error> =
+        variables.fill_all(settings.clone(), &crate::description::OPERATION_VARIABLES).try_into();
+    read.map_err(|error| error.to_string().trim_end().replace('\n', " "))
+}
+
+/// Protocol settings whose variables are filled in separately for each node.
+struct Configured<P> {
+    settings: toml::Value,
+    protocol: PhantomData<fn() -> P>,
+}
+
+impl<P: RegisterProtocol> Protocol for Configured<P> {
+    fn clients(&self, endpoints: &Endpoints) -> Result<Arc<dyn ClientFactory>, ConfigError> {
+        let of_node = |(address, variables): (&String, &Variables)| {
+            read::<P>(&self.settings, variables)
+                .map(|protocol| (address.clone(), Arc::new(protocol)))
+        };
+        let nodes = endpoints.addresses.iter().zip(&endpoints.variables).map(of_node);
+        let nodes: Result<Vec<(String, Arc<P>)>, String> = nodes.collect();
+        Ok(Arc::new(Clients { nodes: nodes.map_err(|problem| invalid("client", problem))? }))
+    }
+
+    fn status(&self, address: &str, from: Option<IpAddr>) -> Option<Box<dyn StatusSource>> {
+        P::status(address, from)
+    }
+}
+
+struct Clients<P> {
+    /// Address and protocol, by node.
+    nodes: Vec<(String, Arc<P>)>,
+}
+
+#[async_trait]
+impl<P: RegisterProtocol> ClientFactory for Clients<P> {
+    /// Clients connect lazily, so a connection error becomes a `fail` of the first operation.
+    async fn open(&self, _process: u64, node: usize) -> Result<Box<dyn Client>, OpenError> {
+        let (own, protocol) = self.nodes[node % self.nodes.len()].clone();
+        Ok(Box::new(RegisterClient { protocol, own, idle: BTreeMap::new(), last_address: None }))
+    }
+
+    fn offers(&self, f: &str) -> bool {
+        f != "cas" || self.nodes.iter().all(|(_, protocol)| protocol.has_cas())
+    }
+}
+
+struct RegisterClient<P: RegisterProtocol> {
+    protocol: Arc<P>,
+    /// The address of the client's node.
+    own: String,
+    /// Idle connections by address. A connection is removed from this map while in use, so
+    /// cancelling the operation drops and closes it.
+    idle: BTreeMap<String, P::Connection>,
+    last_address: Option<String>,
+}
+
+#[async_trait]
+impl<P: RegisterProtocol> Client for RegisterClient<P> {
+    async fn invoke(&mut self, op: &Op, timeout: Duration) -> Outcome {
+        let fail = |error| Outcome::Fail { error };
+        let Some(parsed) = RegisterOp::parse(op) else {
+            return fail(Value::keyword("unsupported-operation"));
+        };
+        let key = op.key.as_ref().map_or_else(String::new, Value::to_string);
+        let is_read = parsed == RegisterOp::Read;
+        let mut is_sent = false;
+        let response =
+            tokio::time::timeout(timeout, self.perform(&key, &parsed, &mut is_sent)).await;
+        let error = match response {
+            Ok(Ok(Response::Done(value))) => {
+                return Outcome::Ok(if is_read { value } else { op.value.clone() });
+            }
+            Ok(Ok(Response::Mismatch)) => return fail(Value::keyword(PRECONDITION_FAILED)),
+            Ok(Ok(Response::Unsupported)) => return fail(Value::keyword("unsupported-operation")),
+            Ok(Ok(Response::Refused(why) | Response::Redirected(why))) => {
+                return fail(error("refused", &why));
+            }
+            Ok(Ok(Response::Unreadable(why))) => error(UNREADABLE_REPLY, &why),
+            Ok(Err(why)) => error(if is_sent { "no-answer" } else { "cannot-connect" }, &why),
+            Err(_) => Value::keyword("timeout"),
+        };
+        if is_read || !is_sent { fail(error) } else { Outcome::Info { error } }
+    }
+
+    fn last_node(&self) -> Option<&str> {
+        self.last_address.as_deref()
+    }
+}
+
+impl<P: RegisterProtocol> RegisterClient<P> {
+    /// Sends an operation, following redirects. `is_sent` is true while a node may be executing it.
+    async fn perform(
+        &mut self,
+        key: &str,
+        op: &RegisterOp,
+        is_sent: &mut bool,
+    ) -> Result<Response, String> {
+        let mut address = self.protocol.address(&self.own);
+        for _ in 0..=MAX_REDIRECTS {
+            self.last_address = Some(address.clone());
+            let mut connection = self.connection(&address).await?;
+            self.last_address = P::peer(&connection).or(self.last_address.take());
+            *is_sent = true;
+            let response = self.protocol.perform(&mut connection, key, op).await?;
+            if matches!(response, Response::Refused(_) | Response::Unreadable(_)) {
+                // Drop the connection, so that the next operation can find a new primary.
+                return Ok(response);
+            }
+            self.idle.insert(address, connection);
+            address = match response {
+                Response::Redirected(other) => other,
+                response => return Ok(response),
+            };
+            *is_sent = false;
+        }
+        Ok(Response::Refused(format!("redirected {MAX_REDIRECTS} times, and then to {address}")))
+    }
+
+    async fn connection(&mut self, address: &str) -> Result<P::Connection, String> {
+        if let Some(mut idle) = self.idle.remove(address)
+            && self.protocol.is_open(&mut idle).await
+        {
+            return Ok(idle);
+        }
+        self.protocol.connect(address).await
+    }
+}
+
+pub(crate) async fn tcp(address: &str) -> Result<TcpStream, String> {
+    let connected = tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await;
+    let stream = connected.unwrap_or_else(|_| Err(std::io::ErrorKind::TimedOut.into()));
+    let stream = stream.map_err(|error| format!("{address}: {error}"))?;
+    // Disable Nagle's algorithm, which would delay requests.
+    stream.set_nodelay(true).map_err(|error| format!("{address}: {error}"))?;
+    Ok(stream)
+}
+
+/// Parses a value returned as text. Clients write only integers; anything else is kept as a string,
+/// so that the checker reports it.
+pub(crate) fn decode(text: &str) -> Value {
+    text.parse().map_or_else(|_| Value::from(text), Value::Int)
+}

@@ -1,0 +1,65 @@
+//! What a description says about container images.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use schemars::JsonSchema;
+use serde::Deserialize;
+
+use super::Description;
+
+/// Settings that override or add to those of an image. All values may contain variables.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, JsonSchema)]
+#[serde(rename_all = "kebab-case", deny_unknown_fields, default)]
+pub struct ContainerOptions {
+    /// Replaces the image's entrypoint, and discards its command.
+    pub entrypoint: Option<Vec<String>>,
+    /// `USER` or `USER:GROUP`, by name or number.
+    pub user: Option<String>,
+    /// The working directory.
+    pub working_directory: Option<String>,
+    /// Further paths whose content is durable data, and so is subject to disk faults.
+    pub volumes: Vec<String>,
+    /// Volumes that nodes share: for each path in the container, the name of a directory in
+    /// `{shared}`. Disk faults do not reach them.
+    pub shared: BTreeMap<String, String>,
+    /// Read-only files and directories: for each path in the container, a path relative to the
+    /// description.
+    pub mounts: BTreeMap<String, String>,
+}
+
+impl Description {
+    /// Returns the images of all nodes, and the one that an upgrade switches to.
+    pub fn images(&self) -> BTreeSet<&str> {
+        let of_roles =
+            self.roles.values().chain(self.jobs.values()).filter_map(|role| role.image.as_ref());
+        let other_version = if self.image.is_some() { self.upgrade_to.as_ref() } else { None };
+        self.image.iter().chain(of_roles).chain(other_version).map(String::as_str).collect()
+    }
+
+    /// Returns whether the nodes need the namespaces of a local run, for images or host names.
+    pub fn needs_namespaces(&self) -> bool {
+        !self.images().is_empty()
+            || self.of_each_role().iter().any(|role| !role.host_names.is_empty())
+    }
+
+    /// Returns whether the nodes can only run on this machine.
+    pub fn is_local(&self) -> bool {
+        self.needs_namespaces()
+            || !self.jobs.is_empty()
+            || self.of_each_role().iter().any(|role| role.mentions("{shared}"))
+    }
+
+    /// Returns whether anything that runs in the image refers to the description's directory. Only
+    /// then may the image read it.
+    pub fn shares_own_files_with_image(&self) -> bool {
+        let commands = self.health_commands().chain(&self.prepare).chain(&self.form_cluster);
+        let inside =
+            commands.filter(|line| line.first().is_some_and(|program| program == "{exec}"));
+        let lines = inside.chain([&self.start]).chain(&self.container.entrypoint);
+        lines
+            .flatten()
+            .chain(self.environment.values())
+            .chain(self.files.values())
+            .any(|word| word.contains("{system}"))
+    }
+}

@@ -1,0 +1,822 @@
+//! [`Description`]: the contents of a `system.toml`. `docs/systems.md` is the guide for authors.
+
+mod container;
+pub mod oracles;
+mod question;
+mod restart;
+mod roles;
+mod secrets;
+mod states;
+mod variables;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use labrys_checker::transactions::consistency::Level;
+use labrys_checker::transactions::sessions::Guarantee;
+use labrys_faults::types::Family;
+use labrys_host::Commands;
+use schemars::JsonSchema;
+use serde::Deserialize;
+
+pub use self::container::ContainerOptions;
+use self::oracles::LogPatterns;
+pub use self::question::{Question, Request};
+pub use self::restart::RestartPolicy;
+pub use self::roles::{Member, Role};
+pub use self::states::NamedState;
+pub use self::variables::{OPERATION_VARIABLES, Variables};
+use labrys_checker::is_path;
+use labrys_config::{ConfigError, TestOptions};
+use labrys_workloads::WORKLOADS;
+
+/// A system under test. In command lines and files, `{name}` is a variable; see [`Variables`].
+#[derive(Clone, Debug, PartialEq, Deserialize, JsonSchema)]
+#[serde(rename_all = "kebab-case", deny_unknown_fields)]
+pub struct Description {
+    /// A one-line summary.
+    #[serde(default)]
+    pub summary: String,
+    /// The command that installs the system's programs, shown in error messages.
+    pub install: Option<String>,
+    /// The command that starts a node; required unless there is an `image`. Signals go to this
+    /// process, so it must not be a wrapper shell. With an image, it replaces the image's command,
+    /// and so follows the entrypoint.
+    #[serde(default)]
+    pub start: Vec<String>,
+    /// The container image that a node runs, in place of an installed program: a name, or an
+    /// archive relative to the description.
+    pub image: Option<String>,
+    /// Settings for the image.
+    #[serde(default)]
+    pub container: ContainerOptions,
+    /// Names that resolve to a node's address, for nodes and clients.
+    #[serde(default)]
+    pub host_names: Vec<String>,
+    /// In the description of a role, its [`Role::variables`].
+    #[serde(skip)]
+    pub member_variables: BTreeMap<String, Vec<String>>,
+    /// Other programs that must be installed.
+    #[serde(default)]
+    pub needs: Vec<String>,
+    /// Directories with programs that are not in `PATH`.
+    #[serde(default)]
+    pub program_directories: Vec<PathBuf>,
+    /// Additional environment variables of a node.
+    #[serde(default)]
+    pub environment: BTreeMap<String, String>,
+    /// Options and environment variables whose values must not appear in the files and output of a
+    /// run.
+    #[serde(default)]
+    pub secrets: Vec<String>,
+    /// The client port. It is required, except for a role without clients.
+    #[serde(default)]
+    pub port: u16,
+    /// The kinds of nodes, if they differ. The roles then fix the number of nodes.
+    #[serde(default)]
+    pub roles: BTreeMap<String, Role>,
+    /// Commands that run once and must succeed, such as migrations. A job has the fields of a role
+    /// that concern its command. It runs once the roles of a lower `order` are up, and before the
+    /// others start.
+    #[serde(default)]
+    pub jobs: BTreeMap<String, Role>,
+    /// When a node that exits by itself is started again. Such an exit is not a violation while a
+    /// fault explains it.
+    #[serde(default)]
+    pub restart: RestartPolicy,
+    /// The clients: a built-in protocol, or the command of a program.
+    #[serde(default)]
+    pub client: ClientKind,
+    /// The command of a client program for the workloads that the built-in `client` does not
+    /// support.
+    pub other_client: Option<Vec<String>>,
+    /// The functions of the workloads that the clients do not implement, such as `cas`. Runs leave
+    /// them out.
+    #[serde(default)]
+    pub lacks: Vec<String>,
+    /// Requirements for pip, such as the client's driver. `labrys system install` provides them.
+    #[serde(default)]
+    pub python_packages: Vec<String>,
+    /// The workloads that the clients support: names, or files relative to the description.
+    #[serde(default = "register_only")]
+    pub workloads: Vec<String>,
+    /// For each workload, the model to check against, if the system promises something other than
+    /// the workload's default model.
+    #[serde(default)]
+    pub models: BTreeMap<String, String>,
+    /// Files to write to the node's directory before its first start, by name.
+    #[serde(default)]
+    pub files: BTreeMap<String, String>,
+    /// Commands to run on each node before its first start.
+    #[serde(default)]
+    pub prepare: Vec<Vec<String>>,
+    /// Commands to run on the first node, once all nodes have been started and accept connections.
+    #[serde(default)]
+    pub form_cluster: Vec<Vec<String>>,
+    /// Whether each node is prepared and started only after the previous one is up.
+    #[serde(default)]
+    pub one_by_one: bool,
+    /// A command, or requests, that succeed when a node is ready for clients. Without this, a node
+    /// is ready once a client can read through it.
+    pub ready: Option<Question>,
+    /// A command, or requests, that succeed only on the leader. Without this, faults can target the
+    /// leader only if the protocol reports one.
+    pub leads: Option<Question>,
+    /// Command that prints a node's own copy of the data, or a digest of it, without asking other
+    /// nodes. At the end of a run, all nodes of a group must come to print the same.
+    pub digest: Option<Vec<String>>,
+    /// Options of the system, for `--option NAME=VALUE`.
+    #[serde(default)]
+    pub options: BTreeMap<String, SystemOption>,
+    /// The argument for an option that is not in `options`, with the variables `{name}` and
+    /// `{value}`. Without it, such options are rejected.
+    pub other_options: Option<String>,
+    /// Variables that join one string per node.
+    #[serde(default)]
+    pub lists: BTreeMap<String, List>,
+    /// Variables that expand to several arguments.
+    #[serde(default)]
+    pub words: BTreeMap<String, Vec<String>>,
+    /// Arguments that make a node take its clock from the file `{clock-file}`. They are added in
+    /// runs with clock faults, which then do not need libfaketime.
+    pub clock_arguments: Option<Vec<String>>,
+    /// Meaning of the exit codes.
+    #[serde(default)]
+    pub exits: Exits,
+    /// Commands for application and membership faults.
+    #[schemars(with = "Option<Commands>")]
+    pub commands: Option<toml::Value>,
+    /// The approximate time to elect a new leader, e.g. `2s`. May contain option variables. Fault
+    /// timing scales with it.
+    pub failover_time: Option<String>,
+    /// Isolation levels that the client implements. A transactional run picks one at random unless
+    /// `--consistency` is given. That option accepts only these levels and their session and
+    /// real-time variants. The list may also contain session guarantees, from which the `sessions`
+    /// workload picks.
+    #[serde(default)]
+    pub consistency: Vec<String>,
+    /// Fault families that default runs may use, besides those that every system must tolerate.
+    #[serde(default)]
+    pub faults: Vec<Family>,
+    /// Whether the system's promises hold only with correct wall clocks. Otherwise default runs in
+    /// the simulator step those clocks.
+    #[serde(default)]
+    pub relies_on_clocks: bool,
+    /// Whether the cluster makes progress while one node can send but not receive. Default runs
+    /// then include `--inbound-cut`.
+    #[serde(default)]
+    pub tolerates_inbound_cuts: bool,
+    /// Command that prints the system's version, for reports. It runs on this machine; the only
+    /// variable is `{program}`.
+    pub version: Option<Vec<String>>,
+    /// How to install other versions of the program, selected as `NAME@VERSION`.
+    pub versions: Option<Versions>,
+    /// The program that an upgrade fault switches a node to. With `--system NAME@VERSION`, the
+    /// default is the normally installed program. If the description has an `image`, this is an
+    /// image too.
+    pub upgrade_to: Option<String>,
+    /// Patterns that say which lines in the nodes' logs are violations.
+    #[serde(default)]
+    pub logs: LogPatterns,
+    /// States that a good test reaches, by name. A series counts them, and faults can wait for
+    /// them.
+    #[serde(default)]
+    pub states: BTreeMap<String, NamedState>,
+    /// This system's defaults for the options of `labrys test`.
+    #[serde(default)]
+    pub defaults: TestOptions,
+}
+
+fn register_only() -> Vec<String> {
+    vec!["register".to_owned()]
+}
+
+/// How to install a version of the program. The variables are `{version}` and `{directory}`, the
+/// directory to create. `install` can also use `{system}`, the directory of the description.
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize, JsonSchema)]
+#[serde(rename_all = "kebab-case", deny_unknown_fields)]
+pub struct Versions {
+    /// The command that installs it.
+    pub install: Vec<String>,
+    /// The path of the installed program.
+    pub program: String,
+}
+
+/// The implementation of the clients.
+#[derive(Clone, Debug, Default, PartialEq, Deserialize)]
+#[serde(try_from = "toml::Value")]
+pub enum ClientKind {
+    /// A built-in protocol.
+    Protocol {
+        /// The name of the protocol.
+        name: String,
+        /// Protocol-specific settings. Empty if the description has none.
+        settings: toml::Value,
+    },
+    /// The command line of a client program.
+    Program(Vec<String>),
+    /// No client. Only `--workload none` works.
+    #[default]
+    None,
+}
+
+impl schemars::JsonSchema for ClientKind {
+    fn schema_name() -> std::borrow::Cow<'static, str> {
+        "ClientKind".into()
+    }
+
+    fn json_schema(_: &mut schemars::SchemaGenerator) -> schemars::Schema {
+        schemars::json_schema!({
+            "anyOf": [
+                {
+                    "type": "string",
+                    "description": "The name of a built-in protocol that needs no settings.",
+                },
+                {
+                    "type": "array",
+                    "items": { "type": "string" },
+                    "description": "The command of a client program.",
+                },
+                {
+                    "type": "object",
+                    "maxProperties": 1,
+                    "description": "One built-in protocol with its settings.",
+                },
+            ],
+        })
+    }
+}
+
+/// `"PROTOCOL"`, `{ PROTOCOL = { SETTING = … } }`, or `["COMMAND", …]`.
+impl TryFrom<toml::Value> for ClientKind {
+    type Error = &'static str;
+
+    fn try_from(written: toml::Value) -> Result<ClientKind, Self::Error> {
+        match written {
+            toml::Value::String(name) => {
+                Ok(ClientKind::Protocol { name, settings: toml::Value::Table(toml::Table::new()) })
+            }
+            toml::Value::Table(protocols) => {
+                let mut protocols = protocols.into_iter();
+                match (protocols.next(), protocols.next()) {
+                    (Some((name, settings)), None) => Ok(ClientKind::Protocol { name, settings }),
+                    _ => Err("`client` needs the settings of one protocol"),
+                }
+            }
+            line => line.try_into().map(ClientKind::Program).map_err(|_| {
+                "`client` must be the name of a protocol, its name with settings, or a command (a \
+                 list of arguments)"
+            }),
+        }
+    }
+}
+
+/// An option of the system.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, JsonSchema)]
+#[serde(rename_all = "kebab-case", deny_unknown_fields)]
+pub struct SystemOption {
+    /// One line of help.
+    pub help: String,
+    /// The default value.
+    pub default: Option<String>,
+    /// The allowed values. Empty means any.
+    #[serde(default)]
+    pub values: Vec<String>,
+    /// Arguments added to the start command if the option has a value, with the variables `{name}`
+    /// and `{value}`.
+    #[serde(default)]
+    pub arguments: Vec<String>,
+    /// The values that a run picks from if none is given. A correct system must pass with each of
+    /// them.
+    #[serde(default)]
+    pub draw: Vec<Choice>,
+}
+
+/// A value that a run may pick for an unset option.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, JsonSchema)]
+#[serde(from = "RawChoice")]
+pub struct Choice {
+    /// The value.
+    pub value: String,
+    /// Other options that it requires, as `NAME=VALUE`. They override randomized values.
+    pub with: Vec<String>,
+    /// The fault kinds, liveness checks (e.g. `inbound-cut-leader`) and testbeds (`netns`, `ssh`,
+    /// `sim`) that it cannot be combined with.
+    pub unless: Vec<String>,
+}
+
+/// `"VALUE"`, or `{ value = "VALUE", with = ["NAME=VALUE"], unless = ["KIND"] }`.
+#[derive(Deserialize, JsonSchema)]
+#[serde(
+    untagged,
+    deny_unknown_fields,
+    expecting = "a value, or { value = …, with = […], unless = […] }"
+)]
+#[schemars(rename = "ValueOrTable")]
+enum RawChoice {
+    Value(String),
+    Limited {
+        /// The value.
+        value: String,
+        /// Other options that it requires, as `NAME=VALUE`.
+        #[serde(default)]
+        with: Vec<String>,
+        /// The fault kinds, liveness checks and testbeds that it cannot be combined with.
+        #[serde(default)]
+        unless: Vec<String>,
+    },
+}
+
+impl From<RawChoice> for Choice {
+    fn from(written: RawChoice) -> Choice {
+        match written {
+            RawChoice::Value(value) => Choice { value, ..Choice::default() },
+            RawChoice::Limited { value, with, unless } => Choice { value, with, unless },
+        }
+    }
+}
+
+/// A variable that joins one string per node.
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize, JsonSchema)]
+#[serde(rename_all = "kebab-case", deny_unknown_fields)]
+pub struct List {
+    /// The template, expanded with each node's variables.
+    pub each: String,
+    /// The separator between nodes.
+    #[serde(default = "comma")]
+    pub separator: String,
+    /// Whether to omit the node for which the list is expanded.
+    #[serde(default)]
+    pub only_others: bool,
+    /// Lists only the nodes of this role or group.
+    pub role: Option<String>,
+    /// Whether to list only the group of the node for which the list is expanded.
+    #[serde(default)]
+    pub only_group: bool,
+}
+
+pub(super) fn comma() -> String {
+    ",".to_owned()
+}
+
+/// The meaning of a node's exit codes. Any other unexpected exit is a crash, which makes the run
+/// invalid.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, JsonSchema)]
+#[serde(rename_all = "kebab-case", deny_unknown_fields, default)]
+pub struct Exits {
+    /// Codes that indicate an error in the environment, each with its explanation.
+    pub environment: BTreeMap<String, String>,
+    /// Codes with which a node may exit after a disk error. Any, unless the built-in protocol
+    /// restricts them.
+    #[serde(skip)]
+    pub disk: Option<Vec<i32>>,
+    /// Codes with which a node exits at a failpoint.
+    pub ordered: Vec<i32>,
+    /// Text that a node logs when it is removed from the cluster. A process that has logged it may
+    /// exit with code 0.
+    pub removed: Option<String>,
+    /// Codes with which a node may exit after SIGTERM. Any, unless the built-in protocol restricts
+    /// them.
+    #[serde(skip)]
+    pub asked: Option<Vec<i32>>,
+}
+
+impl Exits {
+    /// Returns the explanation if this code indicates that the environment is to blame.
+    pub fn environment_cause(&self, code: i32) -> Option<&str> {
+        self.environment.get(&code.to_string()).map(String::as_str)
+    }
+
+    /// Returns whether a node may exit with this code after a disk error.
+    pub fn allows_disk_exit(&self, code: i32) -> bool {
+        self.disk.as_ref().is_none_or(|codes| codes.contains(&code))
+    }
+}
+
+impl Description {
+    /// Parses and validates a `system.toml`. `path` is used in errors.
+    pub fn parse(text: &str, path: &Path) -> Result<Description, ConfigError> {
+        Description::parse_with(text, path, &BTreeMap::new())
+    }
+
+    /// Like [`Description::parse`], for a description whose roles may be `shipped` systems: the
+    /// text of each one's description, by name.
+    pub fn parse_with(
+        text: &str,
+        path: &Path,
+        shipped: &BTreeMap<&str, &str>,
+    ) -> Result<Description, ConfigError> {
+        let mut description: Description = toml::from_str(text).map_err(|source| {
+            ConfigError::Malformed { path: path.to_owned(), source: Box::new(source) }
+        })?;
+        description
+            .complete_roles(shipped)
+            .map_err(|problem| ConfigError::System { path: path.to_owned(), problem })?;
+        description
+            .check()
+            .map_err(|problem| ConfigError::System { path: path.to_owned(), problem })?;
+        description.defaults.nodes = description.node_count().or(description.defaults.nodes);
+        Ok(description)
+    }
+
+    /// Returns the node program as written in `start`, or else that of the first role. Empty if all
+    /// nodes run images.
+    pub fn program(&self) -> &str {
+        let programs = self.programs();
+        let common = programs
+            .iter()
+            .find(|program| self.start.first().is_some_and(|first| first == *program));
+        common.or(programs.first()).copied().unwrap_or_default()
+    }
+
+    /// Returns the program of each role that does not run an image.
+    pub(super) fn programs(&self) -> Vec<&str> {
+        let roles = self.roles.values().filter(|role| role.image.is_none());
+        let mut lines: Vec<_> =
+            roles.map(|role| role.start.as_ref().unwrap_or(&self.start)).collect();
+        if self.image.is_some() {
+            return Vec::new();
+        }
+        if self.roles.is_empty() {
+            lines.push(&self.start);
+        }
+        lines.into_iter().filter_map(|line| line.first()).map(String::as_str).collect()
+    }
+
+    /// Rejects an unknown option or a disallowed value.
+    pub fn check_option(&self, name: &str, value: &str) -> Result<(), String> {
+        let Some(option) = self.options.get(name) else {
+            return match &self.other_options {
+                Some(_) => Ok(()),
+                None if self.options.is_empty() => {
+                    Err(format!("unknown option `{name}`: this system has none"))
+                }
+                None => {
+                    let known: Vec<&str> = self.options.keys().map(String::as_str).collect();
+                    Err(format!("unknown option `{name}`. Use {}", known.join(", ")))
+                }
+            };
+        };
+        if option.values.is_empty() || option.values.iter().any(|known| known == value) {
+            return Ok(());
+        }
+        Err(format!("`{name}` cannot be `{value}`. Use {}", option.values.join(", ")))
+    }
+
+    /// Returns the workloads in `workloads`, plus the built-in ones that use the same client
+    /// operations as one of those.
+    pub fn supported_workloads(&self) -> Vec<&str> {
+        let has = |name: &str| self.workloads.iter().any(|known| known == name);
+        let others =
+            WORKLOADS.iter().filter(|row| has(row.clients) && !has(row.name)).map(|row| row.name);
+        self.workloads.iter().map(String::as_str).chain(others).collect()
+    }
+
+    /// Returns whether the clients can read and write registers.
+    pub fn supports_register(&self) -> bool {
+        self.workloads.iter().any(|name| name == labrys_workloads::register::NAME)
+    }
+
+    /// Resolves the paths of workloads and models, which are relative to the description, against
+    /// `directory`.
+    pub fn anchor_paths(&mut self, directory: &Path) {
+        let names = self.workloads.iter_mut().chain(self.models.values_mut());
+        for path in names
+            .chain(&mut self.defaults.workload)
+            .chain(&mut self.defaults.model)
+            .filter(|name| is_path(name))
+        {
+            *path = directory.join(&path).to_string_lossy().into_owned();
+        }
+    }
+
+    fn check(&self) -> Result<(), String> {
+        if let Some(name) = self
+            .models
+            .keys()
+            .find(|name| is_path(name) || !self.supported_workloads().contains(&name.as_str()))
+        {
+            return Err(format!(
+                "`models`: `{name}` is not a built-in workload that is listed in `workloads`"
+            ));
+        }
+        if self.roles.is_empty() {
+            self.check_node(true)?;
+        }
+        if self.upgrade_to.is_some() && self.image.is_none() && self.program().is_empty() {
+            return Err("`upgrade-to` replaces the `image` at the top of the description, and \
+                        there is none. Move the image of the roles to upgrade there"
+                .to_owned());
+        }
+        if self.exits.removed.as_ref().is_some_and(|text| text.trim().is_empty()) {
+            return Err("`exits.removed` is empty, so every exit with code 0 would count as \
+                        expected. Give the text that a removed node logs"
+                .to_owned());
+        }
+        self.logs.check()?;
+        self.states.iter().try_for_each(|(name, state)| state.check(name))?;
+        self.check_roles()
+    }
+
+    /// Checks the description of one kind of node: a system without roles, or a single role merged
+    /// with the common fields.
+    pub(super) fn check_node(&self, serves_clients: bool) -> Result<(), String> {
+        if self.image.is_none() && self.program().is_empty() {
+            return Err("`start` has no program".to_owned());
+        }
+        if self.image.is_none() && self.container != ContainerOptions::default() {
+            return Err("`container` needs an `image`".to_owned());
+        }
+        if self.port == 0 && serves_clients && self.client != ClientKind::None {
+            return Err(
+                "`port` is missing: the port on which a node accepts connections".to_owned()
+            );
+        }
+        if self.versions.as_ref().is_some_and(|versions| versions.install.is_empty()) {
+            return Err("`versions`: `install` has no program".to_owned());
+        }
+        if let Some(time) = self.failover_time.as_ref()
+            && self.failover(&[]).is_none()
+        {
+            return Err(format!(
+                "`failover-time`: `{time}` is not a duration. Use e.g. `2s`, or the name of an \
+                 option with a default, as in `{{timeout}}ms`"
+            ));
+        }
+        let is_unknown =
+            |level: &&String| Level::named(level).is_none() && Guarantee::named(level).is_none();
+        if let Some(level) = self.consistency.iter().find(is_unknown) {
+            return Err(format!(
+                "`consistency`: unknown isolation level `{level}`. See docs/transactions.md"
+            ));
+        }
+        self.commands(&Variables::default())
+            .map_err(|error| format!("`commands`: {}", error.message()))?;
+        self.container
+            .shared
+            .values()
+            .try_for_each(|name| labrys_sanitize::fs::check_name(name))?;
+        let known = Variables::names_of(self);
+        let ContainerOptions { entrypoint, volumes, mounts, .. } = &self.container;
+        let mut of_container = entrypoint.iter().flatten().chain(volumes).chain(mounts.values());
+        of_container.try_for_each(|word| check_variables("container", word, &known))?;
+        self.start.iter().try_for_each(|word| check_variables("start", word, &known))?;
+        self.host_names.iter().try_for_each(|name| check_variables("host-names", name, &known))?;
+        self.check_requests(&known)?;
+        for (name, value) in &self.environment {
+            Variables::check_spelling(value, &known)
+                .map_err(|problem| format!("`environment.{name}`: {problem}"))?;
+        }
+        let lines = [
+            ("ready", self.ready.as_ref().and_then(Question::command)),
+            ("leads", self.leads.as_ref().and_then(Question::command)),
+            ("digest", self.digest.as_ref()),
+            ("other-client", self.other_client.as_ref()),
+        ];
+        let given = lines.into_iter().filter_map(|(field, line)| Some((field, line?)));
+        let prepare = self.prepare.iter().map(|line| ("prepare", line));
+        let form_cluster = self.form_cluster.iter().map(|line| ("form-cluster", line));
+        let client = match &self.client {
+            ClientKind::Program(line) => Some(("client", line)),
+            ClientKind::Protocol { .. } | ClientKind::None => None,
+        };
+        for (field, line) in given.chain(prepare).chain(form_cluster).chain(client) {
+            if line.is_empty() {
+                return Err(format!("`{field}`: a command has no program"));
+            }
+            line.iter().try_for_each(|word| check_variables(field, word, &known))?;
+        }
+        let ClientKind::Protocol { settings, .. } = &self.client else { return Ok(()) };
+        let known: BTreeSet<String> =
+            known.into_iter().chain(OPERATION_VARIABLES.map(str::to_owned)).collect();
+        strings_in(settings)
+            .into_iter()
+            .try_for_each(|text| check_variables("client", text, &known))
+    }
+
+    fn check_requests(&self, known: &BTreeSet<String>) -> Result<(), String> {
+        for (field, question) in [("ready", &self.ready), ("leads", &self.leads)] {
+            let Some(Question::Requests(requests)) = question else { continue };
+            for request in requests {
+                check_variables(field, &request.send, known)?;
+                regex::bytes::Regex::new(&request.expect)
+                    .map_err(|error| format!("`{field}`: {error}"))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the commands among `ready`, `leads` and `digest`.
+    pub(super) fn health_commands(&self) -> impl Iterator<Item = &Vec<String>> {
+        self.ready.iter().chain(&self.leads).filter_map(Question::command).chain(&self.digest)
+    }
+
+    /// Returns the failover time under these options (`NAME=VALUE`), or `None` if the description
+    /// does not state one.
+    pub fn failover(&self, options: &[String]) -> Option<Duration> {
+        let mut variables = Variables::default();
+        for (name, value) in all_options(self, options).ok()? {
+            variables.set(&name, value);
+        }
+        humantime::parse_duration(&variables.fill(self.failover_time.as_deref()?)).ok()
+    }
+
+    /// Returns whether nodes use files from the description's directory, which must then be
+    /// uploaded to remote machines.
+    pub fn needs_description_directory(&self) -> bool {
+        self.of_each_role().iter().any(Description::uses_own_files)
+    }
+
+    /// Returns whether any node keeps files in `{data}`.
+    pub fn has_data_directory(&self) -> bool {
+        let names_it = |role: &Description| {
+            let values = role.files.values().chain(role.environment.values());
+            role.start
+                .iter()
+                .chain(role.words.values().flatten())
+                .chain(values)
+                .any(|word| word.contains("{data}"))
+        };
+        self.faults.iter().any(|family| matches!(family, Family::Disk | Family::PowerCut))
+            || self.of_each_role().iter().any(names_it)
+    }
+
+    fn uses_own_files(&self) -> bool {
+        let is_relative_path = self.program().contains('/') && !self.program().starts_with('/');
+        is_relative_path || self.mentions("{system}")
+    }
+
+    /// Returns whether anything that runs on a node has this variable.
+    pub(super) fn mentions(&self, variable: &str) -> bool {
+        let single = self.health_commands().chain([&self.start]);
+        let lines =
+            single.chain(&self.prepare).chain(&self.form_cluster).chain(self.words.values());
+        let additions = self.clock_arguments.iter().flatten();
+        let mut words = lines
+            .flatten()
+            .chain(additions)
+            .chain(self.files.values())
+            .chain(self.environment.values());
+        words.any(|word| word.contains(variable))
+            || self
+                .commands
+                .as_ref()
+                .is_some_and(|commands| commands.to_string().contains(variable))
+    }
+
+    /// Returns the fault commands, expanded with a node's variables.
+    pub fn commands(&self, variables: &Variables) -> Result<Option<Commands>, toml::de::Error> {
+        let filled = self.commands.clone().map(|commands| variables.fill_all(commands, &["id"]));
+        filled.map(Commands::deserialize).transpose()
+    }
+}
+
+fn check_variables(field: &str, text: &str, known: &BTreeSet<String>) -> Result<(), String> {
+    let Some(unknown) = Variables::unknown_in(text, known) else { return Ok(()) };
+    let known = known.iter().cloned().collect::<Vec<_>>().join(", ");
+    Err(format!(
+        "`{field}`: unknown variable `{{{unknown}}}` in `{text}`. Known: {known}. To keep the \
+         braces, double them"
+    ))
+}
+
+fn strings_in(value: &toml::Value) -> Vec<&str> {
+    match value {
+        toml::Value::String(text) => vec![text.as_str()],
+        toml::Value::Array(items) => items.iter().flat_map(strings_in).collect(),
+        toml::Value::Table(fields) => fields.values().flat_map(strings_in).collect(),
+        _ => Vec::new(),
+    }
+}
+
+/// Returns the given options, with defaults for the rest.
+pub fn all_options(
+    description: &Description,
+    given: &[String],
+) -> Result<BTreeMap<String, String>, String> {
+    let defaults = description
+        .options
+        .iter()
+        .filter_map(|(name, option)| Some((name.clone(), option.default.clone()?)));
+    let mut options: BTreeMap<String, String> = defaults.collect();
+    for option in given {
+        let (name, value) = option
+            .split_once('=')
+            .ok_or_else(|| format!("--option: `{option}` is not NAME=VALUE"))?;
+        description.check_option(name, value)?;
+        options.insert(name.to_owned(), value.to_owned());
+    }
+    Ok(options)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const SMALLEST: &str =
+        "summary = 'a'\nport = 1\nclient = 'x'\nstart = ['db', '--name={node}']\n";
+
+    fn problem(text: &str) -> String {
+        Description::parse(text, Path::new("s.toml")).expect_err("refused").to_string()
+    }
+
+    #[test]
+    fn a_minimal_description_parses_and_mistakes_are_rejected() {
+        let smallest = Description::parse(SMALLEST, Path::new("s.toml")).expect("enough");
+        assert_eq!(
+            (smallest.program(), &smallest.workloads[..]),
+            ("db", &["register".to_owned()][..])
+        );
+        assert!(problem(&format!("{SMALLEST}prot = 1")).contains("unknown field `prot`"));
+        let typing_error = problem(&SMALLEST.replace("{node}", "{nod}"));
+        assert!(
+            typing_error.starts_with("s.toml: `start`: unknown variable `{nod}`"),
+            "{typing_error}"
+        );
+        assert!(
+            problem(&format!("{SMALLEST}prepare = [[]]"))
+                .contains("`prepare`: a command has no program")
+        );
+        assert!(
+            problem(&format!("{SMALLEST}exits.removed = ' '")).contains("`exits.removed` is empty")
+        );
+        let unknown_level = problem(&format!("{SMALLEST}consistency = ['serializable', 'chaos']"));
+        assert!(unknown_level.contains("unknown isolation level `chaos`"), "{unknown_level}");
+        let unknown_command =
+            problem(&format!("{SMALLEST}[commands.orders]\nflush = ['db-ctl', 'flush']"));
+        assert!(
+            unknown_command.contains("`commands`: unknown field `orders`"),
+            "{unknown_command}"
+        );
+    }
+
+    #[test]
+    fn the_description_directory_is_needed_only_if_a_command_uses_it() {
+        let needs = |from: &str, to: &str| {
+            let text = SMALLEST.replace(from, to);
+            Description::parse(&text, Path::new("s.toml"))
+                .expect("valid")
+                .needs_description_directory()
+        };
+        assert!(!needs("", "") && !needs("'db'", "'/usr/bin/db'"));
+        assert!(needs("'db'", "'./db'") && needs("{node}", "{system}/conf"));
+        assert!(!needs("'x'", "['sh', '{system}/client.sh']"), "clients are on this machine");
+    }
+
+    #[test]
+    fn a_client_is_a_protocol_with_or_without_settings_or_a_program() {
+        let client = |written: &str| {
+            let text = SMALLEST.replace("'x'", written);
+            Description::parse(&text, Path::new("s.toml")).map(|description| description.client)
+        };
+        let protocol = |settings: &str| ClientKind::Protocol {
+            name: "x".to_owned(),
+            settings: toml::Value::Table(settings.parse().expect("a table")),
+        };
+        assert_eq!(client("'x'").expect("a name"), protocol(""));
+        assert_eq!(
+            client("{ x = { get = '{node}/{key}' } }").expect("a table"),
+            protocol("get = '{node}/{key}'")
+        );
+        assert_eq!(client("['x']").expect("a command"), ClientKind::Program(vec!["x".to_owned()]));
+        for (wrong, expected) in [
+            ("{ x = {}, y = {} }", "`client` needs the settings of one protocol"),
+            ("1", "the name of a protocol, its name with settings, or a command"),
+            ("{ x = { get = ['{id}'] } }", "`client`: unknown variable `{id}` in `{id}`. Known: "),
+        ] {
+            let problem = client(wrong).expect_err(wrong).to_string();
+            assert!(problem.contains(expected), "{wrong}: {problem}");
+        }
+    }
+
+    #[test]
+    fn the_failover_time_can_depend_on_an_option() {
+        let options = "[options.timeout]\nhelp = 'x'\ndefault = '300'";
+        let of = |time: &str| {
+            let text = format!("{SMALLEST}failover-time = '{time}'\n{options}");
+            Description::parse(&text, Path::new("s.toml"))
+        };
+        let description = of("{timeout}ms").expect("a duration");
+        assert_eq!(description.failover(&[]), Some(Duration::from_millis(300)));
+        assert_eq!(
+            description.failover(&["timeout=2000".to_owned()]),
+            Some(Duration::from_secs(2))
+        );
+        let problem = of("{time}ms").expect_err("no such option").to_string();
+        assert!(problem.contains("`failover-time`: `{time}ms` is not a duration"), "{problem}");
+    }
+
+    #[test]
+    fn exit_codes_without_a_meaning_are_crashes_unless_the_disk_failed() {
+        let exits: Exits =
+            toml::from_str("environment = { 3 = 'no port' }\nordered = [14]").expect("exits");
+        assert_eq!(
+            (exits.environment_cause(3), exits.environment_cause(4)),
+            (Some("no port"), None)
+        );
+        assert!(exits.allows_disk_exit(1));
+        let exits = Exits { disk: Some(vec![6]), ..exits };
+        assert!(exits.allows_disk_exit(6) && !exits.allows_disk_exit(1));
+    }
+}

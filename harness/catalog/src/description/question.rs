@@ -1,0 +1,102 @@
+//! [`Question`]: how a description finds out whether a node is ready, or leads.
+
+use std::net::{IpAddr, SocketAddr};
+use std::time::Duration;
+
+use anyhow::{Context, Result, bail};
+use regex::bytes::Regex;
+use schemars::JsonSchema;
+use serde::Deserialize;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::TcpSocket;
+use tokio::time::timeout;
+
+/// A reply that has begun is complete after this long without further bytes. A longer time
+/// tolerates slower nodes, but delays each negative answer.
+const SILENCE: Duration = Duration::from_millis(200);
+/// Far more than a status needs. It bounds the memory if a node never stops sending.
+const MAX_REPLY_BYTES: u64 = 1 << 20;
+
+/// A question to a node, whose answer is yes or no.
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize, JsonSchema)]
+#[serde(
+    untagged,
+    expecting = "expected a command such as [\"my-ctl\", \"status\"], or requests: [{ send = \
+                 \"…\", expect = \"…\" }]"
+)]
+pub enum Question {
+    /// A command that must succeed on the node.
+    Command(Vec<String>),
+    /// Requests that must all get the expected reply. They start no process, and so cost far less.
+    Requests(Vec<Request>),
+}
+
+/// A request to a node over TCP.
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct Request {
+    /// The port. Default: the one for clients.
+    pub port: Option<u16>,
+    /// The text to send.
+    pub send: String,
+    /// A regular expression that must match somewhere in the reply. It has no variables.
+    pub expect: String,
+}
+
+impl Question {
+    /// Returns its command, if it is one.
+    pub fn command(&self) -> Option<&Vec<String>> {
+        match self {
+            Question::Command(words) => Some(words),
+            Question::Requests(_) => None,
+        }
+    }
+}
+
+impl Request {
+    /// Sends the request to the node at `address`, from the address `from` if given. Fails unless
+    /// the reply is as expected.
+    pub async fn perform(&self, address: &str, from: Option<IpAddr>) -> Result<()> {
+        let mut address = tokio::net::lookup_host(address).await?.next().context("no such host")?;
+        address.set_port(self.port.unwrap_or(address.port()));
+        let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
+        if let Some(from) = from {
+            socket.bind(SocketAddr::new(from, 0))?;
+        }
+        let mut stream = socket.connect(address).await?;
+        stream.write_all(self.send.as_bytes()).await?;
+        let expected = Regex::new(&self.expect)?;
+        let mut stream = stream.take(MAX_REPLY_BYTES);
+        let mut reply = Vec::with_capacity(4096);
+        stream.read_buf(&mut reply).await?;
+        while !expected.is_match(&reply) {
+            if !matches!(timeout(SILENCE, stream.read_buf(&mut reply)).await, Ok(Ok(1..))) {
+                bail!("the reply was `{}`", labrys_sanitize::text::line(reply.escape_ascii()));
+            }
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::net::TcpListener;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_reply_decides_although_the_connection_stays_open() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let port = Some(listener.local_addr().unwrap().port());
+        for (role, leads) in [("master", true), ("replica", false)] {
+            let echo = async {
+                let (mut reader, mut writer) = listener.accept().await.unwrap().0.into_split();
+                tokio::io::copy(&mut reader, &mut writer).await.unwrap();
+            };
+            let request =
+                Request { port, send: format!("role:{role}\n"), expect: ":master\n".to_owned() };
+            let (answer, ()) = tokio::join!(request.perform("127.0.0.1:1", None), echo);
+            assert_eq!(answer.is_ok(), leads, "{answer:?}");
+        }
+    }
+}

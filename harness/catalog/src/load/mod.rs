@@ -1,0 +1,235 @@
+//! Finds a system by its name or path, and installs what it needs.
+
+mod drivers;
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+use labrys_config::{ConfigError, NO_SYSTEM, NO_WORKLOAD, invalid};
+use labrys_seed::Seed;
+use labrys_simulator::places::real_path;
+use labrys_workloads::register;
+
+use crate::clients::protocol_of;
+use crate::description::{ClientKind, Description, Variables};
+use crate::embedded::{DESCRIPTION, DIRECTORIES, names, split_version};
+use crate::system::{System, find_program, find_programs};
+
+/// File name of the description of one plain node of a system, as a service would use it.
+const ROLE: &str = "role.toml";
+
+/// The description of [`NO_SYSTEM`]: one idle node, on which a command runs.
+const IDLE_NODE: &str =
+    "start = ['sleep', 'infinity']\ndefaults = { nodes = 1, nemesis = ['none'] }";
+
+/// Returns whether `name` is that of a built-in system or workload.
+pub fn is_built_in(name: &str) -> bool {
+    names().contains(&name) || labrys_workloads::entry(name).is_ok()
+}
+
+/// Loads a built-in system by name, or a description from a file or a directory with a
+/// `system.toml`. `NAME@VERSION` selects a version of a system that was installed with [`install`].
+///
+/// # Errors
+/// The system does not exist or its description is invalid.
+pub fn find(name: &str) -> Result<System, ConfigError> {
+    let Some((base_name, version)) = split_version(name) else { return find_unversioned(name) };
+    let system = find_unversioned(base_name)?;
+    let (program, directory) = program_of(&system, version)?;
+    if !program.exists() {
+        let directory = directory.display();
+        let problem =
+            format!("{name} is not installed in {directory}. Run `labrys system install {name}`");
+        return Err(invalid("--system", problem));
+    }
+    Ok(System { name: name.to_owned(), program: Some(program), ..system })
+}
+
+/// Returns the name by which the cache knows a system. Two descriptions in directories of the same
+/// name do not share their versions.
+fn name_in_cache(system: &System) -> String {
+    if names().contains(&system.name.as_str()) {
+        return system.name.clone();
+    }
+    let directory = system.directory.canonicalize().unwrap_or_else(|_| system.directory.clone());
+    let directory = real_path(&directory);
+    let name = directory.file_name().unwrap_or_default().to_string_lossy();
+    format!("{name}-{:016x}", Seed(0).fork(&directory.to_string_lossy()).0)
+}
+
+/// Returns the path of the node program in version `version`, and its installation directory.
+fn program_of(system: &System, version: &str) -> Result<(PathBuf, PathBuf), ConfigError> {
+    let Some(versions) = &system.description.versions else {
+        let problem =
+            format!("`{}` has no versions to choose from. Remove `@{version}`", system.name);
+        return Err(invalid("--system", problem));
+    };
+    labrys_sanitize::fs::check_name(version).map_err(|problem| invalid("--system", problem))?;
+    let directory = cache().join(format!("{}-{version}", name_in_cache(system)));
+    let variables = version_variables(version, &directory);
+    Ok((PathBuf::from(variables.fill(&versions.program)), directory))
+}
+
+/// Returns the cache directory, into which [`install`] puts versions and Python packages.
+pub fn cache() -> PathBuf {
+    let home = || std::env::var_os("HOME").map(|home| PathBuf::from(home).join(".cache"));
+    let cache = std::env::var_os("XDG_CACHE_HOME").map(PathBuf::from).or_else(home);
+    cache.unwrap_or_else(std::env::temp_dir).join("labrys")
+}
+
+fn version_variables(version: &str, directory: &Path) -> Variables {
+    let mut variables = Variables::default();
+    variables.set("version", version);
+    variables.set("directory", directory.to_string_lossy());
+    variables
+}
+
+/// Installs a system's Python packages and, for `NAME@VERSION`, that version, unless they are
+/// already installed. Returns the path of the node program, or an empty path if all nodes run from
+/// container images.
+///
+/// # Errors
+/// An installer failed, or another program that the system needs is missing.
+pub fn install(name: &str) -> Result<PathBuf, ConfigError> {
+    let failed = ConfigError::Install;
+    let versioned = split_version(name);
+    let system = find_unversioned(versioned.map_or(name, |(plain, _)| plain))?;
+    if let Some((_, version)) = versioned {
+        let (program, directory) = program_of(&system, version)?;
+        if let Some(versions) = system.description.versions.as_ref()
+            && !program.exists()
+        {
+            let files = directory.with_file_name(format!("{}-installer", name_in_cache(&system)));
+            let unpacked = system
+                .unpacked(&files)
+                .map_err(|error| failed(format!("{}: {error}", files.display())))?;
+            let mut variables = version_variables(version, &directory);
+            variables.set("system", unpacked.directory.to_string_lossy());
+            run(&variables.fill_line(&versions.install)).map_err(failed)?;
+        }
+        if !program.exists() {
+            return Err(failed(format!(
+                "the installer of {name} did not create {}",
+                program.display()
+            )));
+        }
+    }
+    drivers::install(&system.description).map_err(failed)?;
+    let system = find(name)?;
+    find_programs(&system)
+        .and_then(|_| find_program(&system))
+        .map_err(|error| failed(error.to_string()))
+}
+
+/// Runs an installer, whose output goes to the terminal.
+fn run(line: &[String]) -> Result<(), String> {
+    match std::process::Command::new(&line[0]).args(&line[1..]).status() {
+        Ok(status) if status.success() => Ok(()),
+        Ok(status) => Err(format!("`{}`: {status}", line[0])),
+        Err(error) => Err(format!("`{}`: {error}", line[0])),
+    }
+}
+
+fn find_unversioned(name: &str) -> Result<System, ConfigError> {
+    if name == NO_SYSTEM {
+        return system(
+            name,
+            Description::parse(IDLE_NODE, Path::new(name))?,
+            PathBuf::from("."),
+            Vec::new(),
+        );
+    }
+    let built_in = DIRECTORIES
+        .get_file(Path::new(name).join(DESCRIPTION))
+        .and_then(|file| file.contents_utf8());
+    if let Some(text) = built_in {
+        let path = Path::new("systems").join(name).join(DESCRIPTION);
+        let is_used = |name: &str| name != DESCRIPTION && !name.ends_with(".md");
+        let files = files(name)?.into_iter().filter(|(name, _)| is_used(name)).collect();
+        return system(name, Description::parse(text, &path)?, PathBuf::from("."), files);
+    }
+    let given = Path::new(name);
+    if !given.exists() {
+        return Err(unknown(name));
+    }
+    let path = if given.is_dir() { given.join(DESCRIPTION) } else { given.to_owned() };
+    let text = std::fs::read_to_string(&path)
+        .map_err(|source| ConfigError::Unreadable { path: path.clone(), source })?;
+    let directory =
+        path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    let absolute = std::path::absolute(directory)
+        .map_err(|source| ConfigError::Unreadable { path: directory.to_owned(), source })?;
+    let description = Description::parse_with(&text, &path, &shipped_roles())?;
+    Ok(System { text, ..system(name, description, absolute, Vec::new())? })
+}
+
+/// Returns the descriptions of the built-in systems that can be a role of another system, by name.
+pub(crate) fn shipped_roles() -> BTreeMap<&'static str, &'static str> {
+    let role =
+        |name| Some((name, DIRECTORIES.get_file(Path::new(name).join(ROLE))?.contents_utf8()?));
+    DIRECTORIES.dirs().filter_map(|directory| directory.path().to_str()).filter_map(role).collect()
+}
+
+/// Returns the names and contents of a built-in system's files.
+pub fn files(name: &str) -> Result<Vec<(&'static str, &'static [u8])>, ConfigError> {
+    if !names().contains(&name) {
+        return Err(unknown(name));
+    }
+    let directory = DIRECTORIES.get_dir(name).ok_or_else(|| unknown(name))?;
+    let file = |file: &'static include_dir::File<'static>| {
+        Some((file.path().file_name()?.to_str()?, file.contents()))
+    };
+    Ok(directory.files().filter_map(file).filter(|(name, _)| *name != ROLE).collect())
+}
+
+fn unknown(name: &str) -> ConfigError {
+    let known = names().join(", ");
+    invalid(
+        "--system",
+        format!(
+            "unknown system `{name}`. Use {known}, or the path of a description (docs/systems.md)"
+        ),
+    )
+}
+
+fn system(
+    name: &str,
+    mut description: Description,
+    directory: PathBuf,
+    files: Vec<(&'static str, &'static [u8])>,
+) -> Result<System, ConfigError> {
+    // A built-in system has no directory until a run unpacks it, so its paths start with the
+    // placeholder `{system}`.
+    description.anchor_paths(if files.is_empty() { &directory } else { Path::new("{system}") });
+    drivers::require(&mut description, name);
+    let protocol = match &description.client {
+        ClientKind::Program(_) | ClientKind::None => None,
+        ClientKind::Protocol { name: protocol, settings } => {
+            let made = protocol_of(&description, protocol, settings);
+            Some(made.map_err(|problem| invalid("--system", format!("`{name}`: {problem}")))?)
+        }
+    };
+    Ok(System {
+        name: name.to_owned(),
+        description,
+        text: String::new(),
+        directory,
+        files,
+        program: None,
+        protocol,
+    })
+}
+
+/// Returns `system` with the client that `workload` needs. If the description has an
+/// `other-client`, that program replaces the built-in client for every workload that needs more
+/// than register operations.
+pub fn for_workload(mut system: System, workload: &str) -> System {
+    let has_registers =
+        labrys_workloads::entry(workload).is_ok_and(|entry| entry.clients == register::NAME);
+    let is_other = !has_registers && workload != NO_WORKLOAD;
+    if is_other && let Some(command) = system.description.other_client.take() {
+        system.description.client = ClientKind::Program(command);
+        drivers::require(&mut system.description, &system.name);
+    }
+    system
+}

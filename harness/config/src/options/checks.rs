@@ -1,0 +1,195 @@
+//! Validates a configuration before anything is started.
+
+use std::time::Duration;
+
+use labrys_checker::{is_path, model_names};
+use labrys_workloads::{WORKLOADS, sessions};
+
+use super::faults::check_interval;
+use super::{
+    ConfigError, NO_WORKLOAD, TestConfig, TestbedKind, check, invalid, is_valid_consistency,
+};
+
+/// Maximum number of nodes: their addresses share one /24.
+const MAX_NODES: usize = 99;
+
+/// Plans and workloads count whole milliseconds, so a shorter duration would become 0.
+const MIN_DURATION: Duration = Duration::from_millis(1);
+
+/// A run records its seed in TOML, whose integers are signed 64-bit.
+pub(super) const MAX_TOML_SEED: u64 = i64::MAX as u64;
+
+impl TestConfig {
+    /// Returns the time at which a simulated run starts, if it is set.
+    pub fn date(&self) -> Option<std::time::SystemTime> {
+        // Clocks are 64-bit counts of nanoseconds. Leave room for faults to move them in both
+        // directions.
+        let after = |years: u64| std::time::UNIX_EPOCH + Duration::from_secs(years * 31_556_952);
+        humantime::parse_rfc3339(&self.date)
+            .ok()
+            .filter(|date| (after(1)..after(230)).contains(date))
+    }
+
+    pub(super) fn validate(&self) -> Result<(), ConfigError> {
+        labrys_sanitize::fs::check_name(&self.name)
+            .map_err(|problem| invalid("--name", problem))?;
+        check((1..=MAX_NODES).contains(&self.nodes), "--nodes", || {
+            format!("{} is not between 1 and {MAX_NODES}", self.nodes)
+        })?;
+        check(self.seed.0 <= MAX_TOML_SEED, "--seed", || {
+            format!(
+                "{} is too large. Use at most {MAX_TOML_SEED}, the largest TOML integer",
+                self.seed
+            )
+        })?;
+        check(self.date.is_empty() || self.date().is_some(), "date", || {
+            format!(
+                "`{}` is not a time between 1971 and 2200, such as 2027-01-01T00:00:00Z",
+                self.date
+            )
+        })?;
+        self.check_clients()?;
+        self.check_durations()?;
+        self.check_hosts()?;
+        self.check_out()?;
+        let malformed = self.option.iter().find(|option| !option.contains('='));
+        check(malformed.is_none(), "--option", || {
+            format!("`{}` is not NAME=VALUE", malformed.map_or("", String::as_str))
+        })?;
+        self.check_clock_by()?;
+        self.check_faults()?;
+        self.check_sweep()?;
+        check(
+            self.workload != NO_WORKLOAD || self.has_command() || self.has_faults()?,
+            "--workload",
+            || "a run without clients needs faults. Add --nemesis".to_owned(),
+        )?;
+        self.check_disk()?;
+        self.kind_intervals()?;
+        self.required_families()?;
+        self.check_commands()
+    }
+
+    fn check_clients(&self) -> Result<(), ConfigError> {
+        let workloads: Vec<&str> =
+            WORKLOADS.iter().map(|entry| entry.name).chain([NO_WORKLOAD]).collect();
+        if !is_path(&self.workload) {
+            one_of("--workload", &self.workload, &workloads)?;
+        }
+        check(!self.has_command() || self.workload == NO_WORKLOAD, "--workload", || {
+            "the command is the workload. Remove one of them".to_owned()
+        })?;
+        check(!self.has_command() || !self.has_machines(), "--testbed", || {
+            "a command runs only against nodes on this machine. Remove the option".to_owned()
+        })?;
+        self.check_model()?;
+        check(is_valid_consistency(&self.workload, &self.consistency), "--consistency", || {
+            let kind = if self.workload == sessions::NAME {
+                "session guarantee"
+            } else {
+                "isolation level"
+            };
+            format!("unknown {kind} `{}`. See docs/transactions.md", self.consistency)
+        })?;
+        check(self.threads() > 0, "--concurrency", || {
+            "at least one client thread is needed".to_owned()
+        })?;
+        check(self.rate.is_finite() && self.rate >= 0.0, "--rate", || {
+            format!(
+                "{} is not a rate. Use a number of operations per second, or 0 for no limit",
+                self.rate
+            )
+        })?;
+        check(self.key_count > 0, "--key-count", || "at least one key is needed".to_owned())?;
+        check(self.key_count <= self.threads(), "--key-count", || {
+            format!(
+                "{} keys need at least as many client threads, but --concurrency gives {}",
+                self.key_count,
+                self.threads()
+            )
+        })?;
+        check(self.ops_per_key > 0, "--ops-per-key", || {
+            "a key needs at least one operation".to_owned()
+        })
+    }
+
+    fn check_model(&self) -> Result<(), ConfigError> {
+        let has_clients = self.workload != NO_WORKLOAD || self.has_command();
+        check(has_clients || self.model.is_empty(), "--model", || {
+            "a run without clients has no operations to check".to_owned()
+        })?;
+        if self.model.is_empty() || is_path(&self.model) {
+            return Ok(());
+        }
+        one_of("--model", &self.model, &model_names().collect::<Vec<_>>())
+    }
+
+    fn check_durations(&self) -> Result<(), ConfigError> {
+        for (option, duration) in [
+            ("--time-limit", self.time_limit),
+            ("--operation-timeout", self.operation_timeout),
+            ("--recovery-timeout", self.recovery_timeout),
+            ("--check-time-limit", self.check_time_limit),
+        ] {
+            check(duration >= MIN_DURATION, option, || "must be at least 1ms".to_owned())?;
+        }
+        for (key, latency) in
+            [("link-latency", self.link_latency), ("sync-latency", self.sync_latency)]
+        {
+            check(latency <= Duration::from_secs(1), key, || "must be at most 1s".to_owned())?;
+        }
+        if !self.nemesis_interval.is_zero() {
+            check_interval("--nemesis-interval", self.nemesis_interval)?;
+        }
+        check_interval("--failover-time", self.failover_time)
+    }
+
+    fn check_out(&self) -> Result<(), ConfigError> {
+        check(self.out.to_str().is_some(), "--out", || {
+            format!("`{}` is not UTF-8. Use another directory", self.out.display())
+        })?;
+        let is_hidden = std::path::absolute(&self.out).is_ok_and(|out| out.starts_with("/dev/shm"));
+        check(self.testbed != TestbedKind::Netns || !is_hidden, "--out", || {
+            "a run has its own /dev/shm, which is deleted when it ends. Use another directory"
+                .to_owned()
+        })
+    }
+
+    /// Checks `--hosts`, the list of machines. The `ssh` and `attached` testbeds require it, and
+    /// the others reject it.
+    fn check_hosts(&self) -> Result<(), ConfigError> {
+        let count = self.hosts.machines.len();
+        check(count == 0 || self.has_machines(), "--hosts", || {
+            format!("machines are for --testbed ssh, not for `{}`", self.testbed)
+        })?;
+        check(count > 0 || !self.has_machines(), "--testbed", || {
+            format!("{} needs machines: add --hosts hosts.toml", self.testbed)
+        })?;
+        let with_port = self.hosts.machines.iter().find(|machine| machine.client_port().is_some());
+        check(with_port.is_none() || self.testbed == TestbedKind::Attached, "--hosts", || {
+            let address = with_port.map_or("", |machine| machine.address.as_str());
+            format!(
+                "`{address}`: remove the port. Nodes that Labrys starts use the port of their \
+                 description"
+            )
+        })?;
+        check(
+            self.hosts.process.is_none() || self.testbed == TestbedKind::Attached,
+            "--hosts",
+            || {
+                "`process` describes a cluster that is running. Remove it, or use --attach"
+                    .to_owned()
+            },
+        )?;
+        self.hosts.check().map_err(|problem| invalid("--hosts", problem))?;
+        check(count == 0 || count >= self.nodes, "--nodes", || {
+            format!("{} nodes need as many machines, but --hosts has {count}", self.nodes)
+        })
+    }
+}
+
+fn one_of(option: &'static str, name: &str, known: &[&str]) -> Result<(), ConfigError> {
+    check(known.contains(&name), option, || {
+        super::unknown_name(option.trim_start_matches("--"), name, known)
+    })
+}

@@ -1,0 +1,360 @@
+//! [`RunDirectory`]: the files of a run.
+//!
+//! A run lives in `OUT/NAME/YYYYMMDDTHHMMSSZ-SEED/`, and `OUT/latest` links to the newest one.
+//! Files that are written once are replaced atomically, so readers never see a partial one.
+//! `ARCHITECTURE.md` lists the contents.
+
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+use std::time::SystemTime;
+
+use anyhow::{Context, Result, anyhow, bail, ensure};
+use labrys_checker::CheckSpec;
+use labrys_checker::verdict::Verdict;
+use labrys_history::{History, ReadOptions, read_history};
+use labrys_seed::Seed;
+
+use crate::output::{self, Content};
+use crate::verdict::spec_of;
+use crate::{TestConfig, TestOptions};
+
+const HINT: &str = "Give a run directory, e.g. labrys-runs/latest";
+
+/// The path of a run directory.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RunDirectory {
+    path: PathBuf,
+}
+
+/// Defines one method per file, which returns its path.
+macro_rules! files {
+    ($($(#[$doc:meta])* $method:ident: $name:literal;)*) => {
+        #[allow(missing_docs, reason = "most names are self-explanatory")]
+        impl RunDirectory {
+            $($(#[$doc])* pub fn $method(&self) -> PathBuf { self.path.join($name) })*
+        }
+    };
+}
+
+files! {
+    config: "test.toml";
+    /// The options of a series of simulated runs, stored with the first violation.
+    campaign: "campaign.toml";
+    /// The settings with which the history is checked, such as the model.
+    spec: "internal/check.json";
+    history: "history.jsonl";
+    /// The faults that were injected.
+    schedule: "internal/schedule.jsonl";
+    /// The write-ahead journal of faults.
+    nemesis_journal: "internal/nemesis-journal.jsonl";
+    /// The nemesis process's setup.
+    nemesis_setup: "internal/nemesis.json";
+    nemesis_log: "internal/nemesis.log";
+    /// The harness's log.
+    log: "internal/labrys.log";
+    /// The files of a built-in system, if it has any besides its description. Test runners skip
+    /// hidden directories.
+    system: "internal/.system";
+    /// The standard error of client programs.
+    clients_log: "nodes/clients.log";
+    verdict: "verdict.json";
+    /// What `labrys shrink` has found to be the cause of the violation.
+    cause: "internal/cause.json";
+    /// The steps related to the violation of a simulated run.
+    story: "internal/story.json";
+    /// The verdicts of the controls without clock steps, if a simulated run with clock steps was
+    /// not valid.
+    steady_verdicts: "internal/verdicts-with-steady-clocks.json";
+    /// What the nodes did before the violation, one step on each line.
+    steps: "internal/steps.txt";
+    report: "report";
+    /// The user's own programs, saved for replaying a violation. They are archived, so that no tool
+    /// mistakes them for a part of the project.
+    programs: "internal/programs.tar";
+    /// What a replay of a simulated run restores, and is compared with.
+    recording: "internal/replay.json";
+    /// How often the simulator stopped each program, and how much time each took.
+    costs: "internal/costs.json";
+    /// The outcomes of the runs that `labrys shrink` has tried.
+    trials: "internal/shrunk.trials.jsonl";
+    /// The results for CI, which a series keeps even if it deletes the history.
+    suite: "internal/suite.json";
+    /// A marker that exists while remote machines may still hold files of the run.
+    unfetched: "internal/unfetched";
+    /// Labrys's own files.
+    internal: "internal";
+    /// A directory for each node.
+    nodes: "nodes";
+}
+
+/// Maximum number of runs with the same seed that start in the same second. It only bounds the
+/// search for an unused name.
+const MAX_RUNS_PER_SECOND: u32 = 1_000;
+
+impl RunDirectory {
+    /// Creates a run directory under `out`, and points `out/latest` to it. Runs that start in the
+    /// same second get distinct directories.
+    pub fn create(out: &Path, name: &str, started: SystemTime, seed: Seed) -> Result<RunDirectory> {
+        let parent = out.join(name);
+        labrys_sanitize::fs::check_name(name).map_err(anyhow::Error::msg)?;
+        output::create(out, Content::Tests).with_context(|| out.display().to_string())?;
+        let latest = out.join("latest");
+        let is_replaceable = match std::fs::read_link(&latest) {
+            Ok(path) => output::is_output(out) || !RunDirectory { path }.started().is_empty(),
+            Err(error) => error.kind() != ErrorKind::InvalidInput || output::is_output(out),
+        };
+        ensure!(
+            is_replaceable,
+            "{} is not a link to a run, so it is not replaced. Use another --out",
+            latest.display()
+        );
+        output::create(&parent, Content::Runs).with_context(|| parent.display().to_string())?;
+        // Paths passed to the nemesis must not depend on the working directory.
+        let out = std::fs::canonicalize(out).with_context(|| out.display().to_string())?;
+        let started =
+            humantime::format_rfc3339_seconds(started).to_string().replace(['-', ':'], "");
+        let stem = format!("{started}-{seed}");
+        for number in 1..=MAX_RUNS_PER_SECOND {
+            let leaf = if number == 1 { stem.clone() } else { format!("{stem}-{number}") };
+            let path = out.join(name).join(&leaf);
+            match std::fs::create_dir(&path) {
+                Ok(()) => {
+                    output::mark_run(&path).with_context(|| path.display().to_string())?;
+                    let directory = RunDirectory::in_empty(path)?;
+                    update_latest(&out, &Path::new(name).join(leaf))?;
+                    return Ok(directory);
+                }
+                Err(error) if error.kind() == ErrorKind::AlreadyExists => {}
+                Err(error) => return Err(error).with_context(|| path.display().to_string()),
+            }
+        }
+        bail!(
+            "{}: {MAX_RUNS_PER_SECOND} runs were started in this second",
+            out.join(name).join(stem).display()
+        )
+    }
+
+    /// Makes a run directory of an existing, empty directory.
+    pub fn in_empty(path: PathBuf) -> Result<RunDirectory> {
+        let directory = RunDirectory { path };
+        std::fs::create_dir(directory.internal())
+            .with_context(|| directory.internal().display().to_string())?;
+        Ok(directory)
+    }
+
+    /// Moves the run in `other` into the place of this new one.
+    pub fn replace_with(&self, other: &Path) -> std::io::Result<()> {
+        std::fs::remove_dir_all(&self.path)?;
+        std::fs::rename(other, &self.path)?;
+        output::mark_run(&self.path)
+    }
+
+    /// Deletes all that the run has written, so that it can begin again.
+    pub fn clear(&self) -> std::io::Result<()> {
+        std::fs::remove_dir_all(&self.path)?;
+        std::fs::create_dir_all(self.internal())?;
+        output::mark_run(&self.path)
+    }
+
+    /// Deletes the run, and `OUT/latest` if that has pointed to it.
+    pub fn remove(&self) -> Result<()> {
+        std::fs::remove_dir_all(&self.path).with_context(|| self.path.display().to_string())?;
+        let latest = self.path.ancestors().nth(2).context("a run lies in OUT/NAME")?.join("latest");
+        if !latest.exists() {
+            // Another run may have removed the link.
+            let _ = std::fs::remove_file(latest);
+        }
+        Ok(())
+    }
+
+    /// Returns the files with the messages of the two executions from which a sweep takes its
+    /// points.
+    pub fn messages(&self) -> [PathBuf; 2] {
+        ["messages-1.jsonl", "messages-2.jsonl"].map(|name| self.internal().join(name))
+    }
+
+    /// Points `OUT/latest` to this run, although later ones have begun.
+    pub fn make_latest(&self) -> Result<()> {
+        let out = self.path.ancestors().nth(2).context("a run lies in OUT/NAME")?;
+        update_latest(out, self.path.strip_prefix(out)?)
+    }
+
+    /// Returns whether `path` is a run directory.
+    pub fn is_at(path: &Path) -> bool {
+        RunDirectory { path: path.to_owned() }.config().is_file()
+    }
+
+    /// Opens an existing run directory.
+    pub fn open(path: &Path) -> Result<RunDirectory> {
+        let shown = path.display();
+        let canonical =
+            std::fs::canonicalize(path).map_err(|error| anyhow!("{shown}: {error}. {HINT}"))?;
+        let directory = RunDirectory { path: canonical };
+        let is_run = directory.config().is_file();
+        ensure!(is_run, "{shown} is not a run directory: test.toml is missing. {HINT}");
+        ensure!(
+            !directory.internal().is_symlink(),
+            "{shown}/internal is a symbolic link, which no run creates. Remove it"
+        );
+        Ok(directory)
+    }
+
+    /// Returns the directory's path.
+    pub fn path(&self) -> &Path {
+        &self.path
+    }
+
+    /// Returns the start time from the directory's name, such as `2026-11-21T03:33:56Z`. Empty if
+    /// the directory was renamed.
+    pub fn started(&self) -> String {
+        let name = self.path.file_name().unwrap_or_default().to_string_lossy().into_owned();
+        let stamp = name.split('-').next().unwrap_or_default();
+        let Some((date, time)) = stamp.strip_suffix('Z').and_then(|stamp| stamp.split_once('T'))
+        else {
+            return String::new();
+        };
+        if date.len() != 8
+            || time.len() != 6
+            || !(date.to_owned() + time).bytes().all(|byte| byte.is_ascii_digit())
+        {
+            return String::new();
+        }
+        let d = date;
+        let t = time;
+        format!("{}-{}-{}T{}:{}:{}Z", &d[..4], &d[4..6], &d[6..], &t[..2], &t[2..4], &t[4..])
+    }
+
+    /// Writes `test.toml` and `check.json`. With these, even a run that is killed can be checked
+    /// later with the intended settings.
+    pub fn write_config(&self, config: &TestConfig) -> Result<()> {
+        self.write_spec(&spec_of(config)?)?;
+        write_atomically(&self.config(), config.to_toml().as_bytes())
+    }
+
+    fn write_spec(&self, spec: &CheckSpec) -> Result<()> {
+        labrys_sanitize::fs::create_dir(&self.internal())
+            .with_context(|| self.internal().display().to_string())?;
+        write_atomically(&self.spec(), (serde_json::to_string_pretty(spec)? + "\n").as_bytes())
+    }
+
+    /// Reads `check.json`.
+    pub fn read_spec(&self) -> Result<CheckSpec> {
+        let path = self.spec();
+        ensure!(
+            path.is_file(),
+            "{} is missing, so it is unknown what the run must satisfy. Copy the history \
+             elsewhere to check it by itself",
+            path.display()
+        );
+        let read = || -> Result<CheckSpec> { Ok(serde_json::from_slice(&std::fs::read(&path)?)?) };
+        read().with_context(|| path.display().to_string())
+    }
+
+    /// Writes `campaign.toml`.
+    pub fn write_campaign(&self, options: &TestOptions) -> Result<()> {
+        write_atomically(&self.campaign(), options.to_toml().as_bytes())
+    }
+
+    /// Reads `test.toml`.
+    pub fn read_config(&self) -> Result<TestConfig> {
+        Ok(TestOptions::read(&self.config())?.resolve(Seed(0))?)
+    }
+
+    /// Writes `verdict.json`, and updates `check.json` with the check settings that produced the
+    /// verdict.
+    pub fn write_verdict(&self, verdict: &Verdict) -> Result<()> {
+        if verdict.spec.run.is_some() {
+            self.write_spec(&verdict.spec)?;
+        }
+        let mut text = serde_json::to_vec_pretty(verdict)?;
+        text.push(b'\n');
+        write_atomically(&self.verdict(), &text)
+    }
+
+    /// Overwrites secrets with asterisks in the files at or below `path`, except in the
+    /// configuration files and the nemesis's journal, which are written with placeholders for their
+    /// secrets.
+    pub fn mask_secrets(&self, path: &Path) -> Result<()> {
+        let concealed = [self.config(), self.campaign(), self.nemesis_journal()];
+        let masked = labrys_sanitize::secrets::mask_files(path, |file| {
+            concealed.iter().any(|other| other == file)
+        });
+        masked.context("secrets may remain in the run directory")
+    }
+
+    /// Reads `history.jsonl`.
+    pub fn read_history(&self) -> Result<History> {
+        Ok(read_history(self.history(), &ReadOptions::default())?.history)
+    }
+
+    /// Reads `verdict.json`, which is missing if the run was killed before its check.
+    pub fn read_verdict(&self) -> Result<Verdict> {
+        let path = self.verdict();
+        let read = || -> Result<Verdict> { Ok(serde_json::from_slice(&std::fs::read(&path)?)?) };
+        read().with_context(|| path.display().to_string())
+    }
+}
+
+fn write_atomically(path: &Path, content: &[u8]) -> Result<()> {
+    labrys_sanitize::fs::write(path, content).with_context(|| path.display().to_string())
+}
+
+/// Points `out/latest` to `target`, a path relative to `out`. The link is replaced atomically,
+/// because runs may race here.
+fn update_latest(out: &Path, target: &Path) -> Result<()> {
+    let link = out.join("latest");
+    let temporary = out.join(format!(".latest-{}", target.to_string_lossy().replace('/', "-")));
+    let pointed = std::os::unix::fs::symlink(target, &temporary)
+        .and_then(|()| std::fs::rename(&temporary, &link));
+    pointed.with_context(|| link.display().to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::{Duration, UNIX_EPOCH};
+
+    use labrys_checker::verdict::Validity;
+
+    use super::*;
+
+    fn moment() -> SystemTime {
+        UNIX_EPOCH + Duration::from_secs(1_795_232_036)
+    }
+
+    #[test]
+    fn simultaneous_runs_get_distinct_directories() {
+        let out = tempfile::tempdir().expect("a directory");
+        let first =
+            RunDirectory::create(out.path(), "register", moment(), Seed(7)).expect("the first");
+        let second =
+            RunDirectory::create(out.path(), "register", moment(), Seed(7)).expect("the second");
+        assert_ne!(first, second);
+        assert!(first.path().ends_with("register/20261121T033356Z-7"), "{first:?}");
+        assert_eq!(first.started(), "2026-11-21T03:33:56Z");
+        let latest = std::fs::canonicalize(out.path().join("latest")).expect("a link");
+        assert_eq!(latest, second.path());
+    }
+
+    #[test]
+    fn config_and_verdict_round_trip() {
+        let out = tempfile::tempdir().expect("a directory");
+        let directory = RunDirectory::create(out.path(), "x", moment(), Seed(1)).expect("made");
+        let config = TestOptions::default().resolve(Seed(5)).expect("valid");
+        directory.write_config(&config).expect("written");
+        directory.write_verdict(&Verdict::of(Vec::new())).expect("written");
+        let again = RunDirectory::open(directory.path()).expect("a run directory");
+        assert_eq!(again.read_config().expect("read"), config);
+        assert_eq!(again.read_verdict().expect("read").validity, Validity::Unknown);
+    }
+
+    #[test]
+    fn a_directory_without_a_run_is_rejected() {
+        let out = tempfile::tempdir().expect("a directory");
+        for (path, what) in
+            [(out.path().to_owned(), "test.toml"), (out.path().join("nowhere"), "nowhere")]
+        {
+            let error = RunDirectory::open(&path).expect_err("no run").to_string();
+            assert!(error.contains(what) && error.contains("labrys-runs/latest"), "{error}");
+        }
+    }
+}

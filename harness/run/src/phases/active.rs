@@ -1,0 +1,559 @@
+//! [`ActiveRun`]: the clients, the nemesis and the history of a run, and what each phase does with
+//! them.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::{Duration, Instant, SystemTime};
+
+use anyhow::{Context, Result};
+use labrys_checker::Checker as _;
+use labrys_checker::invariants::NO_CRASHES;
+use labrys_checker::observer::Observation;
+use labrys_checker::verdict::Validity;
+use labrys_config::run_directory::RunDirectory;
+use labrys_config::{InboundCut, Sweep, TestConfig, TestbedKind, interrupt};
+use labrys_faults::plan::Plan;
+use labrys_faults::types::{Fault, Schedule, Target};
+use labrys_history::{Event, MonotonicClock, Recorder};
+use labrys_programs::Session;
+use labrys_simulator::control::{self, Request};
+use labrys_workloads::generator::{BoxGenerator, GeneratorExt, any, from_iter};
+use labrys_workloads::{Workload, WorkloadOptions};
+use tokio::task::JoinHandle;
+
+use super::fail_fast::{OnlineCheckerFn, await_violation};
+use super::hosts::HostWatch;
+use crate::deployment::Deployment;
+use crate::faults::{
+    Action, FaultDriver, OutageBudget, PlannedFaults, SkippedFaults, kept_faults, start_nemesis,
+    step_of,
+};
+use crate::interpreter::{
+    Components, EventSink, Interpreter, InterpreterConfig, NemesisDriver, NoNemesis, Stop,
+};
+use crate::liveness::liveness;
+use crate::progress::Phase;
+use crate::suite::{FindSuite, Suite};
+use crate::under_test::{Cluster, Readiness, Unhealthy, wait_until_recovered, wait_until_stable};
+use crate::workload::{Generators, Source, after, ensure_healthy};
+
+/// Minimum timeout of the final reads once the system has recovered. The usual timeout is short, so
+/// that clients do not stall during faults. Final reads need longer: they can be large, and all
+/// clients start them at once. If they time out, the verdict is unknown.
+const FINAL_READ_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The function that `register` replaces by writes if the clients lack it.
+pub(super) const COMPARE_AND_SET: &str = "cas";
+
+/// How often observations are written to the history. It matches the interval at which the watcher
+/// makes them.
+const OBSERVE_EVERY: Duration = Duration::from_millis(100);
+
+/// The inputs of a run, which are fixed before the first node starts.
+#[derive(Clone, Copy)]
+pub(super) struct Test<'a> {
+    pub config: &'a TestConfig,
+    pub workload: &'a Source,
+    pub plan: &'a Plan,
+    pub directory: &'a RunDirectory,
+    pub online_checker: Option<&'a OnlineCheckerFn>,
+    pub find_suite: FindSuite,
+}
+
+/// The components of a running test.
+pub(super) struct ActiveRun {
+    recorder: Arc<Recorder>,
+    pub interpreter: Interpreter,
+    generator: BoxGenerator,
+    /// The process that runs the workload, if the workload is a file rather than built in.
+    session: Option<Session>,
+    skipped_faults: SkippedFaults,
+    again: BoxGenerator,
+    pub old_keys: BoxGenerator,
+    final_generator: BoxGenerator,
+    /// The task that records observations, and the token that stops it.
+    observer: Option<(JoinHandle<Result<()>>, Stop)>,
+    pub faults: Option<FaultDriver>,
+    commands: Option<Arc<dyn Suite>>,
+    hosts: Option<Arc<HostWatch>>,
+    /// The replicas' digests before the first operation.
+    pub first_digests: Vec<String>,
+}
+
+impl ActiveRun {
+    pub fn start(
+        test: Test<'_>,
+        deployment: &Deployment,
+        commands: Option<Arc<dyn Suite>>,
+        first_digests: Vec<String>,
+        stop: &Stop,
+    ) -> Result<ActiveRun> {
+        let Test { config, workload, plan: plan @ Plan { schedule, .. }, directory, .. } = test;
+        let compare_and_set = deployment.cluster.clients().offers(COMPARE_AND_SET);
+        let options = WorkloadOptions {
+            compare_and_set,
+            reads_after_outages: true,
+            nodes: deployment.cluster.client_nodes().len(),
+            ..config.workload_options()
+        };
+        let Generators {
+            setup,
+            workload: Workload { generator, again, old_keys, final_generator },
+            session,
+        } = workload.start(&options, stop)?;
+        let version =
+            if config.has_machines() { None } else { deployment.cluster.installed_version() };
+        let (recorder, clock) = begin_history(test, version)?;
+        let is_supervised = config.capabilities().has_virtual_time;
+        if config.testbed == TestbedKind::Attached {
+            recorder.record(
+                Observation::Attached { watches_processes: config.hosts.process.is_some() }.draft(),
+            )?;
+        }
+        let hosts = config.has_machines().then(|| {
+            HostWatch::start(deployment.testbed.machines.as_ref(), recorder.clone(), stop.clone())
+        });
+        commands.iter().try_for_each(|commands| commands.record_in(&recorder))?;
+        let faults = start_nemesis(config, directory, deployment, schedule, clock)?;
+        let driver: Arc<dyn NemesisDriver> = match &faults {
+            Some(driver) => Arc::new(driver.clone()),
+            None => Arc::new(NoNemesis),
+        };
+        let sink: Arc<dyn EventSink> = recorder.clone();
+        let end = Stop::new();
+        let observer = tokio::spawn(observe(
+            Arc::clone(&deployment.cluster),
+            faults.clone(),
+            Arc::clone(&sink),
+            end.clone(),
+        ));
+        let components = Components {
+            clients: deployment.cluster.clients(),
+            nemesis: driver,
+            sink,
+            clock: Arc::new(clock),
+        };
+        let interpreter_config = InterpreterConfig {
+            client_threads: config.threads(),
+            nodes: deployment
+                .cluster
+                .client_nodes()
+                .into_iter()
+                .map(|(name, address)| (name.into(), address))
+                .collect(),
+            operation_timeout: config.operation_timeout,
+            seed: config.seed.fork("interpreter"),
+        };
+        let cluster = Arc::clone(&deployment.cluster);
+        let disks = Arc::clone(&deployment.cluster);
+        let ends_ms = u64::try_from(config.time_limit.as_millis()).unwrap_or(u64::MAX);
+        // A sweep injects its faults itself, one for each execution of the tests.
+        let timed = if config.sweep == Sweep::OFF { schedule } else { &Schedule::default() };
+        let steps = PlannedFaults::new(timed, ends_ms, Arc::new(move || cluster.signals()))
+            // Preserving the spacing can skip faults, which is acceptable only for planned ones.
+            .preserve_spacing(config.faults.0.is_empty())
+            .closing_at(plan.closing_ms)
+            .waiting_for_points(Box::new(move |fault| disks.has_fired(fault)))
+            .with_due_times(
+                faults.as_ref().map(|driver| driver.due_times.clone()).unwrap_or_default(),
+            )
+            .within(OutageBudget::of(config))
+            .with_kept_faults(is_supervised.then_some(kept_faults));
+        let generator = match workload {
+            Source::BuiltIn(entry) => entry.reading_after_restarts(
+                generator,
+                &options,
+                ends_of_restarts(schedule, config.node_names()),
+            ),
+            Source::Program(_) | Source::None => generator,
+        };
+        let skipped_faults = steps.skipped_faults();
+        Ok(ActiveRun {
+            recorder,
+            interpreter: Interpreter::new(&interpreter_config, components),
+            generator: after(setup, any(vec![generator, steps.boxed()]).boxed()),
+            session,
+            skipped_faults,
+            again,
+            old_keys,
+            final_generator,
+            observer: Some((observer, end)),
+            faults,
+            commands,
+            hosts,
+            first_digests,
+        })
+    }
+
+    pub fn record(&self, observation: Observation) -> Result<()> {
+        self.recorder.record(observation.draft())?;
+        Ok(())
+    }
+
+    /// Runs the clients and the faults. If a violation stops them, records that.
+    pub async fn run_main_phase(
+        &mut self,
+        test: Test<'_>,
+        cluster: &Cluster,
+        stop: &Stop,
+    ) -> Result<()> {
+        let Test { config, .. } = test;
+        let recorder = Arc::clone(&self.recorder);
+        let violation = async {
+            match test.online_checker {
+                // A sweep already checks the system after each of its points.
+                Some(online_checker) if config.sweep == Sweep::OFF => {
+                    await_violation(
+                        online_checker,
+                        cluster,
+                        &recorder,
+                        config.capabilities().has_virtual_time,
+                    )
+                    .await
+                }
+                Some(_) | None => std::future::pending().await,
+            }
+        };
+        set_latency(config, config.link_latency, config.sync_latency)?;
+        let mut clients = std::pin::pin!(self.run_clients(test, stop));
+        tokio::select! {
+            biased;
+            ended = &mut clients => ended?,
+            found = violation => {
+                found?;
+                stop.request();
+                clients.await?;
+                let what =
+                    "stopped after a violation. To continue, add --fail-fast=false".to_owned();
+                recorder.record(Observation::StoppedEarly { what }.draft())?;
+            }
+        }
+        // Remove the added latency, which `--recovery-timeout` does not allow for.
+        set_latency(config, Duration::ZERO, Duration::ZERO)
+    }
+
+    async fn run_clients(&mut self, test: Test<'_>, stop: &Stop) -> Result<()> {
+        let driven = async {
+            let Some(commands) = &self.commands else { return Ok(None) };
+            if test.config.sweep == Sweep::OFF {
+                stop.unless_requested(Arc::clone(commands).drive()).await
+            } else if let Some(nemesis) = &self.faults {
+                stop.unless_requested(commands.sweep(
+                    &test.plan.schedule.faults,
+                    nemesis,
+                    &*self.recorder,
+                ))
+                .await
+            } else {
+                Ok(None)
+            }
+        };
+        tokio::try_join!(self.interpreter.run(&mut self.generator, stop), driven)?;
+        ensure_healthy(self.session.as_ref())?;
+        self.faults.as_ref().and_then(FaultDriver::failure).map_or(Ok(()), Err)
+    }
+
+    pub fn record_skipped_faults(&self) -> Result<()> {
+        self.skipped_faults
+            .faults()
+            .iter()
+            .try_for_each(|fault| self.record(SkippedFaults::describe(fault)))
+    }
+
+    /// Reports data that the run's disk faults could not reach. If a node has no other data, they
+    /// tested nothing there, which is recorded. Otherwise the report is returned as a warning.
+    pub fn record_unprotected_data(&self, cluster: &Cluster) -> Result<Option<String>> {
+        if !cluster.has_disk_faults() {
+            return Ok(None);
+        }
+        let Some(found) = cluster.unprotected_data() else { return Ok(None) };
+        if !found.is_all_data {
+            return Ok(Some(found.message));
+        }
+        self.record(Observation::check_result(
+            "data-in-volumes",
+            Validity::Unknown,
+            &found.message,
+        ))?;
+        Ok(None)
+    }
+
+    /// If the process was interrupted, records that and returns the message.
+    pub fn record_interrupt(
+        &self,
+        ran_for: Duration,
+        time_limit: Duration,
+    ) -> Result<Option<String>> {
+        let Some(interrupted) = interrupt::received() else { return Ok(None) };
+        let seconds = ran_for.as_secs_f64();
+        let limit = humantime::format_duration(time_limit);
+        // The simulator passes on every signal as SIGTERM.
+        let interrupted =
+            if control::is_inside() { "interrupted".to_owned() } else { interrupted.to_string() };
+        let reason = format!("{interrupted} after {seconds:.1} s of {limit}");
+        self.record(Observation::StoppedEarly { what: reason.clone() })?;
+        Ok(Some(reason))
+    }
+
+    /// Returns a warning for each fault that could not be undone on time.
+    pub fn undo_errors(&self) -> Vec<String> {
+        self.faults.iter().flat_map(|faults| faults.undo_errors()).collect()
+    }
+
+    /// Undoes all active faults.
+    fn heal(&self, config: &TestConfig) -> Result<Readiness> {
+        let Some(faults) = &self.faults else { return Ok(Ok(())) };
+        tokio::task::block_in_place(|| faults.heal(&*self.recorder, config.recovery_timeout))
+    }
+
+    /// Undoes the faults and waits for recovery. Returns whether the system recovered, how long the
+    /// wait took, and the nemesis's error, if any.
+    async fn heal_and_wait(
+        &mut self,
+        cluster: &Cluster,
+        config: &TestConfig,
+    ) -> Result<(Readiness, Duration, Option<anyhow::Error>)> {
+        let healed = self.heal(config);
+        let recovering = Instant::now();
+        let health = match &healed {
+            Ok(Err(missing)) => Err(missing.clone()),
+            Ok(Ok(())) | Err(_) => {
+                readiness(wait_until_recovered(cluster, config.recovery_timeout).await)?
+            }
+        };
+        Ok((health, recovering.elapsed(), healed.err()))
+    }
+
+    /// Undoes the faults, waits for recovery, checks liveness, and records the results. Returns
+    /// whether the system recovered, and the nemesis's error, if any.
+    pub async fn recover(
+        &mut self,
+        cluster: &Cluster,
+        config: &TestConfig,
+        stop: &Stop,
+        enter: &(dyn Fn(Phase) + Sync),
+    ) -> Result<(bool, Option<anyhow::Error>)> {
+        let (mut health, after, mut nemesis_error) = self.heal_and_wait(cluster, config).await?;
+        if config.inbound_cut != InboundCut::None
+            && health.is_ok()
+            && nemesis_error.is_none()
+            && !stop.is_requested()
+        {
+            enter(Phase::CheckingLiveness);
+            let seen = liveness(cluster, self.faults.as_ref(), config, stop).await;
+            (health, _, nemesis_error) = self.heal_and_wait(cluster, config).await?;
+            match seen {
+                // If a node has exited in the meantime, the others may have had no majority, so the
+                // liveness result is dropped.
+                Ok(Some(seen)) if health.is_ok() => self.record(seen)?,
+                Ok(_) => {}
+                Err(error) => nemesis_error = Some(error),
+            }
+        }
+        if health.is_ok() && !stop.is_requested() {
+            health = readiness(wait_until_stable(cluster, config.recovery_timeout).await)?;
+        }
+        let has_recovered = health.is_ok();
+        self.record(Observation::recovery(after.as_millis() as u64, health.err()))?;
+        Ok((has_recovered, nemesis_error))
+    }
+
+    /// Runs the workload again after the faults, and returns whether the system serves clients.
+    /// This is tried even if a node stays down, so that its crash does not hide data loss on the
+    /// others.
+    pub async fn run_again(
+        &mut self,
+        has_recovered: bool,
+        cluster: &Cluster,
+        stop: &Stop,
+    ) -> Result<bool> {
+        if !has_recovered && !cluster.is_half_alive().await? {
+            return Ok(false);
+        }
+        let [successes_before, ..] = self.interpreter.counters().now();
+        self.interpreter.raise_operation_timeout(FINAL_READ_TIMEOUT);
+        self.interpreter.run(&mut self.again, stop).await?;
+        let [successes, ..] = self.interpreter.counters().now();
+        Ok(has_recovered || successes > successes_before || self.session.is_some())
+    }
+
+    /// Performs the final reads.
+    pub async fn run_final_reads(
+        &mut self,
+        serves: bool,
+        has_recovered: bool,
+        stop: &Stop,
+    ) -> Result<()> {
+        let mut reads = std::mem::replace(&mut self.final_generator, from_iter([]).boxed());
+        // The run cannot be valid any more, so it does not wait long. The nodes that do answer may
+        // still show lost writes.
+        if !serves || stop.is_requested() {
+            reads = reads.patience(FINAL_READ_TIMEOUT).boxed();
+        }
+        self.record(Observation::FinalReads { is_custom: self.session.is_some() })?;
+        // Signals do not cancel the final reads, without which lost writes would go unnoticed.
+        self.interpreter.run(&mut reads, &Stop::new()).await?;
+        if let Some(commands) = &self.commands
+            && has_recovered
+        {
+            stop.unless_requested(commands.finish()).await?;
+        }
+        if let Some(why) = self.session.as_ref().and_then(Session::incomplete_final_phase) {
+            self.record(Observation::FinalPhaseAbandoned(why.to_owned()))?;
+        }
+        ensure_healthy(self.session.as_ref())
+    }
+
+    /// Records the last observations of the live nodes, and stops the observer and the nemesis.
+    /// Returns a warning if the nemesis did not stop cleanly.
+    pub async fn stop_observing(&mut self, cluster: &Cluster) -> Result<Option<String>> {
+        if let Some((observer, end)) = self.observer.take() {
+            end.request();
+            observer.await??;
+        }
+        for observation in cluster.final_observations().await? {
+            self.record(observation)?;
+        }
+        let Some(faults) = &self.faults else { return Ok(None) };
+        // Only a warning: undo failures were already reported, and the kernel removes any
+        // remaining faults along with the namespaces.
+        let finished = tokio::task::block_in_place(|| faults.finish());
+        Ok(finished.err().map(|error| format!("{error:#}")))
+    }
+
+    /// Records whether a process of an attached cluster has exited. Its status is not known, so a
+    /// crash cannot be distinguished from a stop by an operator.
+    pub fn record_external_exits(&self, deployment: &Deployment) -> Result<()> {
+        let Some(machines) = &deployment.testbed.machines else { return Ok(()) };
+        // This also waits until it is known whether each machine is still there.
+        let nodes = tokio::task::block_in_place(|| machines.vanished())?.join(", ");
+        if machines.config.inventory.process.is_none() {
+            return Ok(());
+        }
+        if nodes.is_empty() {
+            return self.record(Observation::check_result(NO_CRASHES.name(), Validity::Valid, ""));
+        }
+        let reason = format!(
+            "the process of {nodes} exited, although no fault had killed it. Its own log may say \
+             why. If it was only a launcher, let `pid` in hosts.toml read a PID file"
+        );
+        self.record(Observation::check_result(NO_CRASHES.name(), Validity::Unknown, &reason))
+    }
+
+    /// Closes the history of a run that `error` has ended, after recording the observations of the
+    /// nodes that are still reachable.
+    pub async fn abandon(&mut self, cluster: &Cluster, error: &anyhow::Error) -> Result<()> {
+        if let Some((observer, _)) = self.observer.take() {
+            observer.abort();
+        }
+        self.hosts.iter().try_for_each(|hosts| hosts.record())?;
+        let (observations, _of_lost_nodes) = cluster.remaining_observations().await?;
+        observations.into_iter().try_for_each(|observation| self.record(observation))?;
+        self.record(Observation::StoppedEarly { what: format!("{error:#}") })?;
+        self.end_history()
+    }
+
+    /// Records how the nodes exited, and closes the history. Call it after teardown.
+    pub async fn close(&mut self, cluster: &Cluster) -> Result<()> {
+        for observation in cluster.closing_observations().await? {
+            self.record(observation)?;
+        }
+        record_what_was_not_simulated(&self.recorder)?;
+        self.end_history()
+    }
+
+    fn end_history(&mut self) -> Result<()> {
+        self.hosts.take().iter().try_for_each(|hosts| hosts.record())?;
+        self.record(Observation::RunEnded)?;
+        self.recorder.finish()?;
+        Ok(())
+    }
+}
+
+/// Creates the history, whose clock starts now. `version` is that of the system.
+pub(super) fn begin_history(
+    test: Test<'_>,
+    version: Option<String>,
+) -> Result<(Arc<Recorder>, MonotonicClock)> {
+    let clock = MonotonicClock::start();
+    if test.config.capabilities().has_virtual_time {
+        control::request(&Request::Origin)
+            .context("telling the supervisor when the history begins")?;
+    }
+    let recorder = Arc::new(Recorder::create(test.directory.history(), clock)?);
+    // Reports use this to place the nodes' logs on the history's clock.
+    let unix_us = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_micros();
+    let unix_us = i64::try_from(unix_us).unwrap_or(i64::MAX);
+    recorder.record(Observation::RunStarted { unix_us, version }.draft())?;
+    Ok((recorder, clock))
+}
+
+pub(super) fn record_what_was_not_simulated(recorder: &Recorder) -> Result<()> {
+    // The request fails on real nodes.
+    if let Some(features) = control::missing().ok().filter(|all| !all.is_empty()) {
+        recorder.record(Observation::NotSimulated(features).draft())?;
+    }
+    Ok(())
+}
+
+fn set_latency(config: &TestConfig, link: Duration, sync: Duration) -> Result<()> {
+    if config.capabilities().has_virtual_time {
+        let link_us = link.as_micros().try_into()?;
+        let sync_us = sync.as_micros().try_into()?;
+        control::request(&Request::SetLatency { link_us, sync_us })
+            .context("setting the latencies")?;
+    }
+    Ok(())
+}
+
+/// Returns a function that tells whether an event is the end of a fault that has restarted all
+/// nodes.
+fn ends_of_restarts(schedule: &Schedule, nodes: Vec<String>) -> impl Fn(&Event) -> bool + use<> {
+    // A recorded fault list names each node instead of `all`.
+    let is_all = |target: &Target| {
+        nodes.len() == 1
+            || *target == Target::All
+            || nodes.iter().all(|node| target.names().contains(&node.as_str()))
+    };
+    let restarts = schedule.faults.iter().filter(|scheduled| {
+        matches!(
+            &scheduled.fault,
+            Fault::Kill { target } | Fault::PowerCut { target, .. } if is_all(target)
+        )
+    });
+    let ends: BTreeSet<_> = restarts.map(|scheduled| (scheduled.id, Action::Undo)).collect();
+    move |event| step_of(&event.value).is_some_and(|step| ends.contains(&step))
+}
+
+/// Converts the result of a wait: an unhealthy system becomes `Ok(Err(reason))`, and any other
+/// error stays an error.
+fn readiness(waited: Result<()>) -> Result<Readiness> {
+    match waited {
+        // Keep only the first line of the error. The rest quotes the node's log, which the exit
+        // event already contains.
+        Err(error) if error.is::<Unhealthy>() => {
+            Ok(Err(error.to_string().lines().next().unwrap_or_default().to_owned()))
+        }
+        other => other.map(Ok),
+    }
+}
+
+async fn observe(
+    cluster: Arc<Cluster>,
+    faults: Option<FaultDriver>,
+    sink: Arc<dyn EventSink>,
+    end: Stop,
+) -> Result<()> {
+    let mut ticker = tokio::time::interval(OBSERVE_EVERY);
+    ticker.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    loop {
+        tokio::select! {
+            () = end.requested() => return Ok(()),
+            _ = ticker.tick() => {}
+        }
+        cluster.follow_policies(faults.iter().flat_map(FaultDriver::held_down).collect()).await?;
+        for observation in cluster.observe().await? {
+            sink.record(observation.draft())?;
+        }
+    }
+}

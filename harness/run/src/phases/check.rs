@@ -1,0 +1,81 @@
+//! From the recorded history of a run to its verdict.
+
+use std::sync::Arc;
+
+use anyhow::{Context, Result};
+use labrys_catalog::system::System;
+use labrys_checker::Checker;
+use labrys_checker::invariants::environment_exit;
+use labrys_checker::verdict::{Validity, Verdict};
+use labrys_config::TestConfig;
+use labrys_config::error::Error;
+use labrys_config::run_directory::RunDirectory;
+use labrys_config::verdict::check_within_limits;
+use labrys_history::{ReadOptions, read_history};
+use labrys_programs::Model;
+use labrys_testbed::remove_data;
+use serde::{Deserialize, Serialize};
+
+/// The result of a run.
+#[derive(Clone, Debug)]
+pub struct RunOutcome {
+    /// The verdict, also stored in the run directory.
+    pub verdict: Verdict,
+    /// A message that names the signal that stopped the run early, if one did.
+    pub stopped_early: Option<String>,
+    /// Errors that do not affect the verdict, such as a failed teardown.
+    pub warnings: Vec<String>,
+}
+
+/// A run whose history has ended, but has not been checked.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Recorded {
+    pub(super) stopped_early: Option<String>,
+    pub(super) warnings: Vec<String>,
+    /// What has ended the run, or why faults could not be undone.
+    pub(super) error: Option<Error>,
+}
+
+/// Checks a run that [`run`](super::run) has left [unchecked](super::Ran::Unchecked), and writes
+/// its verdict.
+pub fn check_later(
+    config: &TestConfig,
+    system: &System,
+    directory: &RunDirectory,
+    recorded: Recorded,
+) -> Result<RunOutcome> {
+    let system = system
+        .unpacked(&directory.system())
+        .with_context(|| directory.system().display().to_string())?;
+    let Model { name, checkers } =
+        Model::load(&config.checked_by().replace("{system}", &system.directory.to_string_lossy()))?;
+    let outcome =
+        conclude(&TestConfig { model: name, ..config.clone() }, &checkers, directory, recorded)?;
+    if outcome.verdict.validity == Validity::Valid {
+        config.node_names().iter().for_each(|node| remove_data(&directory.nodes().join(node)));
+    }
+    Ok(outcome)
+}
+
+/// Checks the history, and writes the verdict.
+pub(super) fn conclude(
+    config: &TestConfig,
+    own_checkers: &[Arc<dyn Checker>],
+    directory: &RunDirectory,
+    recorded: Recorded,
+) -> Result<RunOutcome> {
+    let Recorded { stopped_early, mut warnings, error } = recorded;
+    let history = read_history(directory.history(), &ReadOptions::default())?.history;
+    let verdict = check_within_limits(config, own_checkers, &history)?;
+    let unwritten = directory.write_verdict(&verdict).err();
+    let mut errors = error.map(anyhow::Error::new).into_iter().chain(unwritten);
+    // A violation stands, whatever else has gone wrong.
+    if verdict.validity == Validity::Invalid {
+        warnings.extend(errors.map(|error| format!("{error:#}")));
+    } else if let Some(error) =
+        environment_exit(&history).map(anyhow::Error::msg).or_else(|| errors.next())
+    {
+        return Err(error);
+    }
+    Ok(RunOutcome { verdict, stopped_early, warnings })
+}

@@ -1,0 +1,469 @@
+//! [`run`]: executes one test, from building the testbed to the verdict.
+//!
+//! The phases are: build the testbed, start the system, run the clients and the nemesis, undo all
+//! faults, wait for recovery, check liveness, run the final phase, collect the last observations,
+//! tear down, and check the history. If a phase fails, the run ends with an error rather than a
+//! verdict, and keeps what it has recorded. Other machines can fail at any time, so there the
+//! history is checked all the same, and a violation wins over the error.
+
+mod active;
+mod check;
+mod fail_fast;
+mod hosts;
+mod standalone;
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, anyhow};
+use labrys_checker::Checker;
+use labrys_checker::invariants::{Available, COMMANDS_PASS, NO_CRASHES, RECOVERY};
+use labrys_checker::observer::Observation;
+use labrys_checker::verdict::{Validity, Verdict};
+use labrys_config::inventory::Obstacle;
+use labrys_programs::Model;
+use labrys_testbed::namespaces::TestNamespaces;
+use labrys_workloads::register;
+use tokio::sync::watch;
+
+use self::active::{ActiveRun, COMPARE_AND_SET, Test};
+use self::check::conclude;
+pub use self::check::{Recorded, RunOutcome, check_later};
+pub use self::fail_fast::OnlineCheckerFn;
+use labrys_catalog::system::System;
+use labrys_config::error::ErrorKind;
+use labrys_config::run_directory::RunDirectory;
+use labrys_config::{ClockControl, TestConfig, TestbedKind};
+
+use crate::deployment::{Deployment, blame_lost_host, only_steps_wall_clocks};
+use crate::faults::{FaultDriver, announce, planned, unplanned_faults};
+use crate::interpreter::{Counters, Stop};
+use crate::progress::{Phase, Progress};
+use crate::suite::FindSuite;
+use crate::under_test::{Cluster, python_directory, set_up_and_start};
+use crate::workload::Source;
+
+/// How far [`run`] has taken a run.
+#[derive(Clone, Debug)]
+#[allow(clippy::large_enum_variant, reason = "there is one for each run")]
+pub enum Ran {
+    /// The run has a verdict.
+    Checked(RunOutcome),
+    /// The run was simulated, and the checker's time limit would not work in virtual time. Call
+    /// [`check_later`] outside the simulator.
+    Unchecked(Recorded),
+}
+
+impl Ran {
+    /// Returns the errors that do not affect the verdict.
+    pub fn warnings(&mut self) -> &mut Vec<String> {
+        match self {
+            Ran::Checked(RunOutcome { warnings, .. })
+            | Ran::Unchecked(Recorded { warnings, .. }) => warnings,
+        }
+    }
+}
+
+const SLOW_CLIENTS_WARNING: &str = "not all client programs replied within --recovery-timeout, so \
+    the first operations may fail. Read nodes/clients.log, raise --recovery-timeout, or lower \
+    --concurrency";
+
+/// How often the progress is updated. It must divide one second, the window over which the rate is
+/// computed.
+const REPORT_EVERY: Duration = Duration::from_millis(200);
+
+/// Runs one test. An [interrupt] stops the clients early; the run is still checked, but cannot be
+/// valid. Only the testbed of network namespaces needs `namespaces`.
+pub async fn run(
+    config: &TestConfig,
+    system: &System,
+    namespaces: Option<&TestNamespaces>,
+    directory: &RunDirectory,
+    online_checker: Option<&OnlineCheckerFn>,
+    find_suite: FindSuite,
+    progress: watch::Sender<Progress>,
+) -> Result<Ran> {
+    let result =
+        run_unmasked(config, system, namespaces, directory, online_checker, find_suite, progress)
+            .await;
+    let package = python_directory(&directory.internal());
+    if package.exists()
+        && let Err(error) = std::fs::remove_dir_all(&package)
+    {
+        tracing::warn!("{}: {error}", package.display());
+    }
+    // Nodes and clients write their own logs, which can only be masked once they have stopped.
+    match (result, tokio::task::block_in_place(|| directory.mask_secrets(directory.path()))) {
+        (result, Ok(())) => result,
+        (Ok(mut outcome), Err(unmasked)) => {
+            outcome.warnings().push(format!("{unmasked:#}"));
+            Ok(outcome)
+        }
+        (Err(error), Err(unmasked)) => Err(error.context(format!("{unmasked:#}"))),
+    }
+}
+
+async fn run_unmasked(
+    config: &TestConfig,
+    system: &System,
+    namespaces: Option<&TestNamespaces>,
+    directory: &RunDirectory,
+    online_checker: Option<&OnlineCheckerFn>,
+    find_suite: FindSuite,
+    progress: watch::Sender<Progress>,
+) -> Result<Ran> {
+    tracing::info!("{}", Phase::SettingUp);
+    progress.send_modify(|progress| progress.phase = Phase::SettingUp);
+    let unpacked = system.unpacked(&directory.system());
+    let system = &unpacked.with_context(|| directory.system().display().to_string())?;
+    let located = |name: &str| name.replace("{system}", &system.directory.to_string_lossy());
+    let mut workload = tokio::task::block_in_place(|| Source::load(&located(&config.workload)))?;
+    let Model { name, checkers } =
+        tokio::task::block_in_place(|| Model::load(&located(config.checked_by())))?;
+    // A workload's file may name a built-in model.
+    let config = &TestConfig {
+        model: if config.has_command() { config.model.clone() } else { name },
+        ..config.clone()
+    };
+    let plan = planned(config)?;
+    let mut deployment = tokio::task::block_in_place(|| {
+        Deployment::build(config, system, &workload, &plan.schedule, namespaces, directory)
+    })?;
+    if let Source::Program(program) = &mut workload {
+        program.environment = deployment.cluster.workload_environment()?;
+    }
+    let stop = Stop::new();
+    let watcher = tokio::spawn(stop_on_interrupt(stop.clone()));
+    let test =
+        Test { config, workload: &workload, plan: &plan, directory, online_checker, find_suite };
+    let result = run_on(&mut deployment, test, checkers, progress, &stop).await;
+    watcher.abort();
+    let was_valid = result.as_ref().is_ok_and(
+        |ran| matches!(ran, Ran::Checked(outcome) if outcome.verdict.validity == Validity::Valid),
+    );
+    let result = tokio::task::block_in_place(|| attribute_to_lost_host(&deployment, result));
+    let problems = tokio::task::block_in_place(|| deployment.testbed.tear_down(was_valid));
+    problems.iter().for_each(|problem| tracing::warn!("{problem}"));
+    let mut ran = result?;
+    ran.warnings().extend(problems);
+    Ok(ran)
+}
+
+/// If a machine was unreachable, reports that as the cause of an error or of an unknown verdict.
+fn attribute_to_lost_host(deployment: &Deployment, result: Result<Ran>) -> Result<Ran> {
+    /// An older outage of a machine does not explain an unknown verdict. A series repeats the runs
+    /// that it blames on a machine, so too long a window would hide a system that hangs.
+    const RECENT: Duration = Duration::from_secs(120);
+    let outages = deployment
+        .testbed
+        .machines
+        .as_ref()
+        .map(|machines| machines.outages()())
+        .unwrap_or_default();
+    let is_explained = |verdict: &Verdict| {
+        // An unknown verdict from these checkers may indicate a bug, which repeating the seed could
+        // hide.
+        let of_system = [NO_CRASHES.name(), RECOVERY.name(), COMMANDS_PASS.name(), Available::NAME];
+        let may_be_bug = verdict.checks.iter().any(|check| {
+            of_system.contains(&&*check.checker) && check.validity == Validity::Unknown
+        });
+        if outages.iter().any(|outage| outage.is_final) {
+            return true;
+        }
+        !may_be_bug && outages.iter().any(|outage| outage.since.elapsed() < RECENT)
+    };
+    match result {
+        Ok(Ran::Checked(outcome))
+            if is_explained(&outcome.verdict)
+                && outcome.verdict.validity == Validity::Unknown
+                && outcome.stopped_early.is_none() =>
+        {
+            Err(blame_lost_host(&deployment.testbed, anyhow!("the verdict is unknown")))
+        }
+        Err(error) if ErrorKind::of(&error) != ErrorKind::Usage => {
+            Err(blame_lost_host(&deployment.testbed, error))
+        }
+        result => result,
+    }
+}
+
+async fn stop_on_interrupt(stop: Stop) {
+    let interrupted = crate::signals::wait().await;
+    tracing::info!("{interrupted}");
+    stop.request();
+}
+
+/// Runs all phases from the first start of the nodes to the verdict.
+async fn run_on(
+    deployment: &mut Deployment,
+    test: Test<'_>,
+    own_checkers: Vec<Arc<dyn Checker>>,
+    progress: watch::Sender<Progress>,
+    stop: &Stop,
+) -> Result<Ran> {
+    let Test { config, directory, .. } = test;
+    progress.send_modify(|progress| progress.time_limit = config.time_limit);
+    let recorded = if config.is_standalone_command() {
+        enter(&progress, Phase::Running);
+        standalone::record(&deployment.cluster, test, stop).await?
+    } else {
+        record_or_salvage(deployment, test, &progress, stop).await?
+    };
+    enter(&progress, Phase::Checking);
+    // Mask before the check: a verdict quotes shortened errors, and a secret that was cut short
+    // could no longer be recognized.
+    tokio::task::block_in_place(|| directory.mask_secrets(&directory.history()))?;
+    if config.capabilities().has_virtual_time {
+        return Ok(Ran::Unchecked(recorded));
+    }
+    let config = config.clone();
+    let directory = directory.clone();
+    let checked =
+        tokio::task::spawn_blocking(move || conclude(&config, &own_checkers, &directory, recorded));
+    Ok(Ran::Checked(checked.await??))
+}
+
+async fn record_or_salvage(
+    deployment: &mut Deployment,
+    test: Test<'_>,
+    progress: &watch::Sender<Progress>,
+    stop: &Stop,
+) -> Result<Recorded> {
+    let mut active = begin(deployment, test, progress, stop).await?;
+    match record(&mut active, deployment, test, progress, stop).await {
+        Err(error) if test.config.has_machines() && ErrorKind::of(&error) != ErrorKind::Usage => {
+            tokio::task::block_in_place(|| {
+                deployment.testbed.machines.iter().for_each(|machines| machines.settle())
+            });
+            let closed = active.abandon(&deployment.cluster, &error).await;
+            let warnings: Vec<_> = closed
+                .err()
+                .map(|error| format!("closing the history: {error:#}"))
+                .into_iter()
+                .collect();
+            Ok(Recorded { stopped_early: None, warnings, error: Some(error.into()) })
+        }
+        recorded => recorded,
+    }
+}
+
+fn enter(progress: &watch::Sender<Progress>, phase: Phase) {
+    tracing::info!("{phase}");
+    progress.send_modify(|progress| progress.phase = phase);
+}
+
+/// Starts the nodes and the clients, and begins the history.
+async fn begin(
+    deployment: &mut Deployment,
+    test: Test<'_>,
+    progress: &watch::Sender<Progress>,
+    stop: &Stop,
+) -> Result<ActiveRun> {
+    let Test { config, plan, .. } = test;
+    let mut warnings = unplanned_faults(plan);
+    // Show this warning now, because a missing file may keep a node from starting.
+    progress.send_modify(|progress| progress.warnings.extend(deployment.upload_warning.take()));
+    enter(progress, Phase::Starting);
+    let starting = Instant::now();
+    let show = |step| progress.send_modify(|progress| progress.slow_step = step);
+    let started = set_up_and_start(&deployment.cluster, config.recovery_timeout);
+    deployment.cluster.with_progress(started, |step| show(Some(step))).await.map_err(|error| {
+        // Somebody else may be about to start an attached cluster again.
+        if config.testbed == TestbedKind::Attached {
+            ErrorKind::Unavailable(Obstacle::Unready).wrap(error)
+        } else {
+            error
+        }
+    })?;
+    show(None);
+    let start_time = starting.elapsed();
+    tokio::select! {
+        // Check the deadline first. The probe of an unresponsive client program times out at the
+        // same moment, and must not suppress the warning.
+        biased;
+        () = tokio::time::sleep(config.recovery_timeout) => {
+            warnings.push(SLOW_CLIENTS_WARNING.to_owned());
+        }
+        () = deployment.cluster.start_clients(config.threads(), config.recovery_timeout) => {}
+        () = stop.requested() => {}
+    }
+    let first_digests = deployment.cluster.first_digests(config.recovery_timeout).await?;
+    if config.capabilities().sees_messages {
+        deployment.cluster.log_messages()?;
+    }
+    let commands =
+        config.has_command().then(|| (test.find_suite)(config, &deployment.cluster)).transpose()?;
+    if let Some(commands) = &commands
+        && stop.unless_requested(commands.begin(test.directory, &mut warnings)).await?
+            == Some(false)
+    {
+        stop.request();
+    }
+    tokio::task::block_in_place(|| deployment.prepare_machines())?;
+    let active = ActiveRun::start(test, deployment, commands, first_digests, stop)?;
+    let client_nodes =
+        deployment.cluster.client_nodes().into_iter().map(|(name, _)| name).collect();
+    active.record(announce(config, plan, client_nodes, start_time)?)?;
+    if config.clock_by == ClockControl::Libfaketime
+        || only_steps_wall_clocks(config, &deployment.cluster.system, &plan.schedule)
+    {
+        active.record(Observation::MonotonicClocksSpared)?;
+    }
+    if config.workload == register::NAME && deployment.cluster.lacks_unannounced(COMPARE_AND_SET) {
+        let system = &config.system;
+        warnings.push(format!(
+            "the clients of {system} have no `{COMPARE_AND_SET}`: registers are only read and \
+             written"
+        ));
+    }
+    // Report these now rather than with the outcome, which may be hours away.
+    warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
+    progress.send_modify(|progress| progress.warnings.append(&mut warnings));
+    Ok(active)
+}
+
+/// Runs the clients and the faults, and then the final phases. Completes the history.
+async fn record(
+    active: &mut ActiveRun,
+    deployment: &mut Deployment,
+    test: Test<'_>,
+    progress: &watch::Sender<Progress>,
+    stop: &Stop,
+) -> Result<Recorded> {
+    let Test { config, plan, .. } = test;
+    let enter = |phase| enter(progress, phase);
+    let mut warnings = Vec::new();
+    enter(Phase::Running);
+    tracing::info!(
+        seed = config.seed.0,
+        faults = plan.schedule.faults.len(),
+        "starting the clients"
+    );
+    // On virtual time, nobody reads the progress.
+    let reporter = (!config.capabilities().has_virtual_time).then(|| {
+        tokio::spawn(report_progress(
+            progress.clone(),
+            active.interpreter.counters(),
+            Arc::clone(&deployment.cluster),
+            active.faults.clone(),
+        ))
+    });
+    let started = Instant::now();
+    let result = active.run_main_phase(test, &deployment.cluster, stop).await;
+    let ran_for = started.elapsed();
+    reporter.inspect(|reporter| reporter.abort());
+    result?;
+    active.record_skipped_faults()?;
+    if let Some(count) = deployment.cluster.clients().retried_writes() {
+        active.record(Observation::RetriedWrites(count))?;
+    }
+
+    enter(Phase::Recovering);
+    warnings.extend(active.undo_errors());
+    let (has_recovered, nemesis_error) =
+        active.recover(&deployment.cluster, config, stop, &enter).await?;
+    enter(Phase::FinalReads);
+    let serves = active.run_again(has_recovered, &deployment.cluster, stop).await?;
+    if serves {
+        // Compare the replicas after new writes, which some need in order to catch up, but before
+        // the updates of old keys, which could repair a divergence.
+        if has_recovered && !stop.is_requested() {
+            let leaves_data = labrys_workloads::entry(&config.workload)
+                .is_ok_and(|entry| entry.clients == labrys_workloads::register::NAME);
+            let (digests, not_compared) = deployment
+                .cluster
+                .compare_replicas(&active.first_digests, leaves_data, config.recovery_timeout)
+                .await?;
+            warnings.extend(not_compared);
+            digests.into_iter().try_for_each(|digest| active.record(digest))?;
+        }
+        active.interpreter.run(&mut active.old_keys, stop).await?;
+    }
+    active.run_final_reads(serves, has_recovered, stop).await?;
+    enter(Phase::TearingDown);
+    warnings.extend(active.stop_observing(&deployment.cluster).await?);
+    active.record_external_exits(deployment)?;
+    warnings.extend(active.record_unprotected_data(&deployment.cluster)?);
+    warnings.extend(deployment.tear_down().await);
+    let stopped_early = active.record_interrupt(ran_for, config.time_limit)?;
+    if let Some(error) = &nemesis_error {
+        let reason = labrys_sanitize::secrets::mask(&format!("{error:#}"));
+        active.record(Observation::check_result("faults-undone", Validity::Unknown, &reason))?;
+    }
+    active.close(&deployment.cluster).await?;
+    let (states, statements) = deployment.cluster.reached().await?;
+    crate::reached::record(config, states, statements);
+
+    Ok(Recorded { stopped_early, warnings, error: nemesis_error.map(Into::into) })
+}
+
+async fn report_progress(
+    progress: watch::Sender<Progress>,
+    counters: Arc<Counters>,
+    cluster: Arc<Cluster>,
+    faults: Option<FaultDriver>,
+) {
+    let started = Instant::now();
+    let mut ticker = tokio::time::interval(REPORT_EVERY);
+    let mut before: Vec<u64> = Vec::new();
+    let window =
+        usize::try_from(Duration::from_secs(1).as_millis() / REPORT_EVERY.as_millis()).unwrap_or(1);
+    loop {
+        ticker.tick().await;
+        let counts = counters.now();
+        let completed: u64 = counts.iter().sum();
+        before.push(completed);
+        let second_ago = before[before.len().saturating_sub(window + 1)];
+        progress.send_modify(|progress| {
+            progress.elapsed = started.elapsed();
+            [progress.ok, progress.fail, progress.info] = counts;
+            progress.operations_per_s = completed - second_ago;
+            progress.leaders = cluster.primaries();
+            progress.faults = faults.as_ref().map(|faults| faults.active()).unwrap_or_default();
+        });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use labrys_config::TestOptions;
+    use labrys_seed::Seed;
+
+    use super::*;
+
+    fn config(toml: &str, seed: u64) -> TestConfig {
+        let options = TestOptions::parse(toml, std::path::Path::new("test.toml")).expect("options");
+        options.resolve(Seed(seed)).expect("a configuration")
+    }
+
+    #[test]
+    fn the_default_run_has_a_fault_of_each_kind_on_every_seed() {
+        for seed in 0..100 {
+            let config = config("", seed);
+            assert_eq!(
+                unplanned_faults(&planned(&config).expect("known kinds")),
+                Vec::<String>::new()
+            );
+            let faults = planned(&config).expect("known kinds").schedule.faults;
+            for kind in &config.nemesis {
+                let count =
+                    faults.iter().filter(|fault| fault.fault.family().to_string() == *kind).count();
+                assert!(count >= 2, "seed {seed}: {count} of {kind}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_fault_kind_that_cannot_be_injected_is_reported_with_the_reason() {
+        let unplanned =
+            |toml: &str| unplanned_faults(&planned(&config(toml, 1)).expect("known kinds"));
+        assert_eq!(
+            unplanned("nodes = 1\nnemesis = [\"partition\", \"kill\"]"),
+            ["no partition will happen in this run: the cluster is too small for one"]
+        );
+        assert_eq!(
+            unplanned("time-limit = \"10ms\"\nnemesis = [\"pause\"]"),
+            ["no pause will happen in this run: the time limit is too short for one"]
+        );
+    }
+}

@@ -1,0 +1,478 @@
+//! The outcome of one run.
+
+use std::fmt;
+use std::path::{Path, PathBuf};
+
+use labrys_checker::coverage::{ExcusedError, Gap};
+use labrys_checker::verdict::{CheckVerdict, Evidence, Validity, Verdict};
+use labrys_checker::violation::{Violation, ViolationId};
+use labrys_config::TestConfig;
+use labrys_config::error::{ErrorKind, chain};
+use labrys_config::files::from_here;
+use labrys_config::inventory::Obstacle;
+use labrys_config::run_directory::RunDirectory;
+use labrys_history::{History, ReadOptions, read_history};
+use labrys_reports::{Inputs, RunDescription, ci};
+use serde::{Deserialize, Serialize};
+
+/// The name of the check that decides whether a bug is fixed, once a replay no longer shows its
+/// violation.
+pub const FIXED: &str = "fixed";
+
+/// The name of the check that a run gets if it has listed the points of a sweep.
+pub const SWEEP: &str = "sweep";
+
+/// The name of the check that an invalid run gets if another attempt at the same seed is unknown or
+/// has failed.
+pub const ANOTHER_ATTEMPT: &str = "another-attempt";
+
+/// The progress of a sweep, or of one shard's part of it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SweepProgress {
+    /// The number of points at which the fault has fired.
+    pub tried: u64,
+    /// The number of points whose message was not sent again.
+    pub missed: u64,
+    /// The number of points that have not been tried yet.
+    pub left: u64,
+    /// The distinct errors of tests that were excused, because they ran under a fault.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub excused_errors: Vec<ExcusedError>,
+}
+
+/// For example `all 84 points tried`.
+impl fmt::Display for SweepProgress {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let SweepProgress { tried, missed, left, .. } = *self;
+        if [tried, missed, left] == [0; 3] {
+            return formatter.write_str("no point tried");
+        }
+        if missed == 0 && left == 0 {
+            return write!(formatter, "all {tried} points tried");
+        }
+        write!(
+            formatter,
+            "{tried} of {} points tried",
+            tried.saturating_add(missed).saturating_add(left)
+        )?;
+        if missed > 0 {
+            write!(formatter, ", {missed} not reached")?;
+        }
+        if left > 0 {
+            write!(formatter, ", {left} left")?;
+        }
+        Ok(())
+    }
+}
+
+/// The outcome of one run: a verdict or an error.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct RunResult {
+    /// The run's seed.
+    pub seed: u64,
+    /// The verdict; `None` if the run failed with an error.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub validity: Option<Validity>,
+    /// The checker that decided the verdict, and its reason. Empty for valid runs, unless they show
+    /// a fix or stand for a sweep.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub reason: String,
+    /// The run's distinct violations: [`Violation::all`].
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub violates: Vec<Violation>,
+    /// The checks of an invalid run that are unknown.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub undecided: Vec<Violation>,
+    /// What the run did not test, as sentences.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub not_covered: Vec<String>,
+    /// Time from the start of the run to the event that completes the first violation.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub detected_after_s: Option<f64>,
+    /// The checker that found the first violation.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub detected_by: Option<String>,
+    /// The run directory, if one was written and kept.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub run_directory: Option<PathBuf>,
+    /// The run that shows each violation, if the result stands for several runs.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub shown_in: Vec<(ViolationId, PathBuf)>,
+    /// Why there is no verdict.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub error: Option<String>,
+    /// The name of the first anomaly, e.g. `Stale read`.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub anomaly: String,
+    /// Whether the options caused `error`, rather than the environment.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_usage_error: bool,
+    /// What to wait for, if `error` may be temporary.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub obstacle: Option<Obstacle>,
+    /// Whether the run is unknown only because no fault overlapped an operation.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_missed_operations: bool,
+    /// Whether this run of a simulated campaign ran on real nodes instead.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_on_real_nodes: bool,
+    /// Whether the run was meant for real nodes, but could not start there and was simulated.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_not_started_on_real_nodes: bool,
+    /// What the sweep has tried, if the result stands for one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sweep: Option<SweepProgress>,
+}
+
+impl RunResult {
+    /// Returns the result of a run that has a verdict.
+    pub fn of_verdict(config: &TestConfig, verdict: &Verdict) -> RunResult {
+        let decides = |check: &&CheckVerdict| {
+            check.validity == verdict.validity
+                && (check.validity != Validity::Valid || [FIXED, SWEEP].contains(&&*check.checker))
+        };
+        let deciding = verdict.checks.iter().find(decides);
+        let is_invalid = verdict.validity == Validity::Invalid;
+        let undecided =
+            verdict.checks.iter().filter(|check| is_invalid && check.validity == Validity::Unknown);
+        let gaps: Vec<_> = verdict
+            .coverage
+            .iter()
+            .flat_map(|coverage| &coverage.gaps)
+            .filter(|gap| gap.is_decisive())
+            .collect();
+        let objections =
+            verdict.checks.iter().filter(|check| check.validity != Validity::Valid).count();
+        RunResult {
+            has_missed_operations: objections == 1
+                && matches!(gaps[..], [Gap::NoFaultDuringOperations { .. }]),
+            undecided: undecided.map(Violation::from).collect(),
+            not_covered: not_covered(verdict),
+            seed: config.seed.0,
+            validity: Some(verdict.validity),
+            reason: deciding.map(|check| Violation::from(check).to_string()).unwrap_or_default(),
+            violates: Violation::all(verdict),
+            anomaly: labrys_reports::runs::anomaly(verdict),
+            ..RunResult::default()
+        }
+    }
+
+    /// Returns the result of a run that ended with `error` instead of a verdict. One that was
+    /// interrupted is unknown.
+    pub fn failed(seed: u64, error: &anyhow::Error) -> RunResult {
+        let result = RunResult { seed, ..RunResult::default() };
+        match ErrorKind::of(error) {
+            ErrorKind::Undecided => {
+                RunResult { validity: Some(Validity::Unknown), reason: chain(error), ..result }
+            }
+            ErrorKind::Unavailable(obstacle) => {
+                RunResult { error: Some(chain(error)), obstacle: Some(obstacle), ..result }
+            }
+            kind => RunResult {
+                error: Some(chain(error)),
+                is_usage_error: kind == ErrorKind::Usage,
+                ..result
+            },
+        }
+    }
+
+    /// Opens the run's directory. Fails with the run's error, or with the reason why it has no
+    /// directory.
+    pub fn directory(&self) -> anyhow::Result<RunDirectory> {
+        let (kind, message) = match (&self.run_directory, &self.error) {
+            (Some(path), None) => return RunDirectory::open(path),
+            (_, Some(error)) if self.is_usage_error => (ErrorKind::Usage, error),
+            (_, Some(error)) => (ErrorKind::Environment, error),
+            (None, None) => (ErrorKind::Undecided, &self.reason),
+        };
+        Err(kind.wrap(anyhow::anyhow!("{message}")))
+    }
+
+    /// Returns the directory of the run that shows one of the violations, if it was kept.
+    pub fn directory_of(&self, violation: &ViolationId) -> Option<&Path> {
+        let own = self.shown_in.iter().find(|(id, _)| id == violation);
+        own.map(|(_, path)| path.as_path()).or(self.run_directory.as_deref())
+    }
+
+    /// Records a check that a violation has left undecided. This matters if the violation has a
+    /// waiver.
+    pub fn add_undecided(&mut self, check: &str, reason: &str) {
+        self.undecided
+            .push(Violation { id: ViolationId::of_checker(check), message: reason.to_owned() });
+    }
+
+    /// Combines two results of one run. The worse verdict counts, with the checks of both, since
+    /// only some may have a waiver. A verdict replaces an error, so that a failed run can be
+    /// retried.
+    pub fn merge(&mut self, mut other: RunResult) {
+        if (other.validity, other.violates.len()) > (self.validity, self.violates.len()) {
+            std::mem::swap(self, &mut other);
+        }
+        if other.validity.is_some() {
+            self.add_checks_of(&other);
+        }
+    }
+
+    /// Adds the violations and undecided checks of `other`, another result of this run, that this
+    /// one lacks. If this one is invalid and `other` is unknown or has failed, that becomes an
+    /// undecided check, so that a waiver does not hide it.
+    pub fn add_checks_of(&mut self, other: &RunResult) {
+        let is_hidden =
+            self.is(Validity::Invalid) && matches!(other.validity, None | Some(Validity::Unknown));
+        let doubt = is_hidden.then(|| Violation {
+            id: ViolationId::of_checker(ANOTHER_ATTEMPT),
+            message: other.to_string(),
+        });
+        for check in other.undecided.iter().chain(&doubt) {
+            if self.undecided.iter().all(|known| known.id != check.id) {
+                self.undecided.push(check.clone());
+            }
+        }
+        for violation in &other.violates {
+            if self.violates.iter().all(|known| known.id != violation.id) {
+                self.violates.push(violation.clone());
+                self.shown_in.extend(
+                    other
+                        .directory_of(&violation.id)
+                        .map(|path| (violation.id.clone(), path.to_owned())),
+                );
+            }
+        }
+    }
+
+    /// Returns whether the run has this verdict.
+    pub fn is(&self, validity: Validity) -> bool {
+        self.validity == Some(validity)
+    }
+}
+
+/// Each state, node and fault gets a sentence that is the same in all runs, so that a gate can list
+/// what none has covered.
+fn not_covered(verdict: &Verdict) -> Vec<String> {
+    let mut sentences = Vec::new();
+    for gap in verdict.coverage.iter().flat_map(|coverage| &coverage.gaps) {
+        if let Gap::StatesNotReached { states } = gap {
+            let alone =
+                |state: &String| Gap::StatesNotReached { states: vec![state.clone()] }.to_string();
+            sentences.extend(states.iter().map(alone));
+        } else if let Gap::IdleNodes { nodes } = gap {
+            sentences.extend(
+                nodes.iter().map(|node| Gap::IdleNodes { nodes: vec![node.clone()] }.to_string()),
+            );
+        } else if let Gap::Fault { name, .. } = gap {
+            sentences.push(format!("{name} had no effect"));
+        } else if !gap.is_decisive() {
+            sentences.push(gap.to_string());
+        }
+    }
+    sentences
+}
+
+impl fmt::Display for RunResult {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match (&self.error, self.validity) {
+            (Some(error), _) => write!(formatter, "failed: {error}"),
+            (None, None) => formatter.write_str("no verdict"),
+            (None, Some(Validity::Valid)) if self.reason.is_empty() => formatter.write_str("valid"),
+            (None, Some(Validity::Valid)) => write!(formatter, "valid, {}", self.reason),
+            (None, Some(Validity::Unknown)) => write!(formatter, "unknown: {}", self.reason),
+            (None, Some(Validity::Invalid)) => {
+                let after = self.detected_after_s.map(|seconds| format!(" after {seconds:.1} s"));
+                let violation = self.violates.first().map(|violation| format!(": {violation}"));
+                write!(
+                    formatter,
+                    "invalid{}{}",
+                    after.unwrap_or_default(),
+                    violation.unwrap_or_default()
+                )?;
+                if self.violates.len() > 1 {
+                    write!(formatter, " (and {} more)", self.violates.len() - 1)?;
+                }
+                Ok(())
+            }
+        }
+    }
+}
+
+/// Changes a valid verdict to unknown, until other runs decide the check [`FIXED`] or [`SWEEP`].
+/// Returns whether it changed the verdict.
+pub fn await_other_runs(
+    run: &RunDirectory,
+    result: &RunResult,
+    check: &str,
+    reason: &str,
+) -> anyhow::Result<bool> {
+    // In a shrunk run, often no fault overlaps an operation. That is acceptable here, because the
+    // other runs decide, and each of those needs such an overlap.
+    if !result.is(Validity::Valid) && !result.has_missed_operations {
+        return Ok(false);
+    }
+    let mut verdict = Verdict { validity: Validity::Unknown, ..run.read_verdict()? };
+    verdict.checks.retain(|check| check.validity == Validity::Valid);
+    if let Some(coverage) = &mut verdict.coverage {
+        coverage.gaps.retain(|gap| !gap.is_decisive());
+    }
+    verdict.checks.push(CheckVerdict::new(check, Validity::Unknown, reason.to_owned(), Vec::new()));
+    run.write_verdict(&verdict).map(|()| true)
+}
+
+/// Returns the verdict that a run had before [`await_other_runs`], if it is still waiting for this
+/// `check`.
+pub fn verdict_awaiting(run: &RunDirectory, check: &str) -> anyhow::Result<Option<Verdict>> {
+    let mut verdict = run.read_verdict()?;
+    let is_pending = verdict.checks.pop().is_some_and(|last| last.checker == check);
+    Ok((is_pending && verdict.checks.iter().all(|other| other.validity == Validity::Valid))
+        .then_some(verdict))
+}
+
+/// Formats the time to detection of each run, e.g. `2.0 s, –`.
+pub fn detection_times(runs: &[RunResult]) -> String {
+    let time = |run: &RunResult| {
+        run.detected_after_s.map_or("–".to_owned(), |after| format!("{after:.1} s"))
+    };
+    runs.iter().map(time).collect::<Vec<_>>().join(", ")
+}
+
+/// Returns the time of the event that completes a violation.
+pub fn completed_ns(evidence: &Evidence, history: &History) -> Option<u64> {
+    let index = match evidence {
+        Evidence::NonLinearizable(found) => found.prefix_end,
+        other => other.statement()?.1.into_iter().max()?,
+    };
+    Some(history.event(index)?.time_ns)
+}
+
+/// Returns the time, in nanoseconds, of the event that completes the earliest violation, and the
+/// checker that found it.
+pub fn first_violation(history: &History, verdict: &Verdict) -> Option<(u64, String)> {
+    let earliest_in_check = |check: &CheckVerdict| {
+        let time_ns =
+            check.violations().filter_map(|evidence| completed_ns(evidence, history)).min()?;
+        Some((time_ns, check.checker.clone()))
+    };
+    let invalid = verdict.checks.iter().filter(|check| check.validity == Validity::Invalid);
+    invalid.filter_map(earliest_in_check).min_by_key(|(time_ns, _)| *time_ns)
+}
+
+/// Returns the evidence for all violations, each with its identity.
+pub fn violations(verdict: &Verdict) -> impl Iterator<Item = (ViolationId, &Evidence)> {
+    let checks = verdict.checks.iter();
+    checks.flat_map(|check| {
+        check
+            .violations()
+            .map(move |evidence| (ViolationId::of_evidence(check, evidence), evidence))
+    })
+}
+
+/// Returns the counterexample for one of a run's violations as plain text, or `None` if the run is
+/// not on this machine.
+pub fn evidence(run_directory: &Path, violation: &ViolationId) -> Option<String> {
+    let directory = RunDirectory::open(run_directory).ok()?;
+    let verdict = directory.read_verdict().ok()?;
+    let history = read_history(directory.history(), &ReadOptions::default()).ok()?.history;
+    let run =
+        RunDescription { history: from_here(directory.history()), ..RunDescription::default() };
+    let (_, evidence) = violations(&verdict).find(|(id, _)| id == violation)?;
+    Some(ci::evidence(evidence, &Inputs { history: &history, verdict: &verdict, run: &run }))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::SystemTime;
+
+    use labrys_checker::CheckConfig;
+    use labrys_checker::verdict::{Anomaly, Broken, IsolationAnomaly};
+    use labrys_history::{Event, EventKind, Process, Value, write_json_lines};
+    use labrys_seed::Seed;
+
+    use super::*;
+
+    fn anomaly(name: Anomaly, is_allowed: bool) -> Evidence {
+        Evidence::Anomaly(IsolationAnomaly {
+            name,
+            violates: Vec::new(),
+            is_allowed,
+            what: format!("{name} of T1"),
+            transactions: Vec::new(),
+            dependencies: Vec::new(),
+            is_shortest: true,
+        })
+    }
+
+    /// Returns the names of the violations of a run whose only checker has this evidence.
+    fn names(evidence: Vec<Evidence>) -> Vec<String> {
+        let check =
+            CheckVerdict::new("isolation", Validity::Invalid, "wrong".to_owned(), Vec::new());
+        let violations = Violation::all(&Verdict::of(vec![CheckVerdict { evidence, ..check }]));
+        assert!(violations.iter().all(|violation| violation.id.checker == "isolation"));
+        violations.into_iter().map(|violation| violation.id.to_string()).collect()
+    }
+
+    #[test]
+    fn violations_list_their_operations() {
+        let out = tempfile::tempdir().expect("a directory");
+        let directory =
+            RunDirectory::create(out.path(), "a", SystemTime::UNIX_EPOCH, Seed(1)).expect("made");
+        directory.write_config(&TestConfig::defaults()).expect("written");
+        let event = |index: u64, kind, f: &str, value| {
+            Event::new(index, index * 1_000, Process::Client(0), kind, f, value)
+        };
+        let history = History::from_validated(vec![
+            event(0, EventKind::Invoke, "write", Value::Int(1)),
+            event(1, EventKind::Ok, "write", Value::Int(1)),
+            event(2, EventKind::Invoke, "read", Value::Nil),
+            event(3, EventKind::Ok, "read", Value::Int(0)),
+        ]);
+        let config = CheckConfig::linearizable("register", Some(Value::Int(0))).expect("a model");
+        let verdict = config.check(&history).expect("a history of a register");
+        directory.write_verdict(&verdict).expect("written");
+        let mut lines = Vec::new();
+        write_json_lines(&mut lines, history.events()).expect("written");
+        std::fs::write(directory.history(), lines).expect("written");
+        let id = |anomaly| ViolationId {
+            anomaly: Some(anomaly),
+            ..ViolationId::of_checker("linearizable")
+        };
+        let text = evidence(directory.path(), &id(Anomaly::StaleRead)).expect("evidence");
+        assert!(text.contains("├─────┤") && text.ends_with("read → 0"), "{text}");
+        assert_eq!(evidence(directory.path(), &id(Anomaly::VanishedObject)), None);
+        assert_eq!(evidence(Path::new("worker:/runs/a"), &id(Anomaly::StaleRead)), None);
+    }
+
+    #[test]
+    fn each_name_that_a_checker_gives_is_one_violation() {
+        let named = |name: Option<&str>| {
+            Evidence::Broken(Broken {
+                anomaly: Anomaly::BrokenInvariant,
+                name: name.map(str::to_owned),
+                is_named_by_user: true,
+                key: None,
+                what: "wrong".to_owned(),
+                events: Vec::new(),
+                context: Vec::new(),
+                follow: Vec::new(),
+            })
+        };
+        assert_eq!(
+            names([Some("a"), Some("a"), None, Some("b")].map(named).into()),
+            [
+                "isolation/broken-invariant/a",
+                "isolation/broken-invariant",
+                "isolation/broken-invariant/b"
+            ]
+        );
+    }
+
+    #[test]
+    fn each_forbidden_anomaly_is_one_violation() {
+        let lost = || anomaly(Anomaly::LostUpdate, false);
+        let other = Evidence::broken(Anomaly::NoValidOrder, "no order".to_owned(), Vec::new());
+        assert_eq!(names(Vec::new()), ["isolation"]);
+        let several = vec![anomaly(Anomaly::G0, false), lost(), lost(), anomaly(Anomaly::G2, true)];
+        assert_eq!(names(several), ["isolation/G0", "isolation/lost-update"]);
+        assert_eq!(
+            names(vec![other, lost()]),
+            ["isolation/no-valid-order", "isolation/lost-update"]
+        );
+    }
+}

@@ -1,0 +1,400 @@
+//! Describes runs for their reports, and finds the runs in a directory for its index.
+//!
+//! Each report has a small `summary.json`, so that the index need not read verdicts. Runs that
+//! leave no directory, such as the valid ones of a gate, are listed in `OUT/NAME/runs.json`, which
+//! the next series of that name replaces.
+
+use std::fs;
+use std::io::{Read, Seek, SeekFrom};
+use std::path::{Path, PathBuf};
+use std::time::{Duration, SystemTime};
+
+use anyhow::{Context, anyhow, ensure};
+use labrys_checker::observer::applied_faults;
+use labrys_checker::verdict::{CheckVerdict, Verdict};
+use labrys_config::error::usage;
+use labrys_config::files::{from_here, write_file};
+use labrys_config::run_directory::RunDirectory;
+use labrys_config::{RecordedViolation, TestConfig, TestbedKind};
+use labrys_history::History;
+use labrys_reports::ci::{Case, Suite};
+use labrys_reports::runs::{Links, RunSummary};
+use labrys_reports::{Inputs, NodeLog, RunDescription, report};
+use serde::de::DeserializeOwned;
+use walkdir::WalkDir;
+
+use crate::recorded::result::{RunResult, first_violation};
+use crate::recorded::violations;
+
+/// The summary of a run, relative to its directory.
+pub const SUMMARY: &str = "report/summary.json";
+/// The file that lists the runs without a directory.
+pub const LIST: &str = "runs.json";
+/// Runs are at most this deep in a directory: `SHARD/NAME/RUN`.
+const MAX_DEPTH: usize = 3;
+/// Maximum number of bytes that a report reads from the end of a log. It bounds the memory that a
+/// verbose node costs.
+const LOG_BYTES: u64 = 32 << 20;
+/// A run without a verdict is in progress if it has written to its directory within this time. A
+/// longer time tolerates quiet phases, but lists a killed run as running for longer.
+const IDLE_LIMIT: Duration = Duration::from_secs(60);
+
+/// A finished run, loaded from its directory.
+pub struct RecordedRun<'a> {
+    config: &'a TestConfig,
+    directory: &'a RunDirectory,
+    history: History,
+    /// What its reports say about it, besides the history and the verdict.
+    pub description: RunDescription,
+    /// Its verdict.
+    pub verdict: Verdict,
+}
+
+impl<'a> RecordedRun<'a> {
+    /// Loads the run of `config`.
+    pub fn read(
+        config: &'a TestConfig,
+        directory: &'a RunDirectory,
+    ) -> anyhow::Result<RecordedRun<'a>> {
+        Ok(RecordedRun {
+            config,
+            directory,
+            history: directory.read_history()?,
+            description: describe(config, directory),
+            verdict: directory.read_verdict()?,
+        })
+    }
+
+    /// Returns the results for CI.
+    pub fn suite(&self) -> Suite {
+        Suite::of(&self.inputs(), Some(&self.page()))
+    }
+
+    /// Returns what its reports are made from.
+    pub fn inputs(&self) -> Inputs<'_> {
+        Inputs { history: &self.history, verdict: &self.verdict, run: &self.description }
+    }
+
+    /// Returns the path of its report.
+    pub fn page(&self) -> PathBuf {
+        self.directory.report().join("index.html")
+    }
+
+    /// Writes its report.
+    pub fn write_report(&self) -> anyhow::Result<()> {
+        write_report(self.config, self.directory, &self.inputs()).map(drop)
+    }
+
+    /// Returns its outcome.
+    pub fn result(&self) -> RunResult {
+        let (detected_ns, detected_by) = first_violation(&self.history, &self.verdict).unzip();
+        RunResult {
+            run_directory: Some(self.directory.path().to_owned()),
+            detected_after_s: detected_ns.map(|time_ns| time_ns as f64 / 1e9),
+            detected_by,
+            ..RunResult::of_verdict(self.config, &self.verdict)
+        }
+    }
+}
+
+/// Adds a `check` that other runs have decided to the verdict and the report of a run that has
+/// `passed` all others.
+pub fn conclude(
+    config: &TestConfig,
+    directory: &RunDirectory,
+    passed: Verdict,
+    check: CheckVerdict,
+) -> anyhow::Result<RunResult> {
+    let mut verdict = Verdict { validity: check.validity, ..passed };
+    verdict.checks.push(check);
+    directory.write_verdict(&verdict)?;
+    let run = RecordedRun::read(config, directory)?;
+    run.write_report()?;
+    Ok(run.result())
+}
+
+/// Returns the description of a recorded run, without its logs.
+pub fn describe(config: &TestConfig, directory: &RunDirectory) -> RunDescription {
+    let table: toml::Table = config.to_toml().parse().unwrap_or_default();
+    let plain =
+        |value: &toml::Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+    let kernel = fs::read_to_string("/proc/sys/kernel/osrelease")
+        .as_deref()
+        .unwrap_or("unknown")
+        .trim()
+        .to_owned();
+    RunDescription {
+        history: from_here(directory.history()),
+        started: directory.started(),
+        story: read_json(&directory.story()),
+        violations: violations::of_run(config, directory),
+        command: repeat_command(config.testbed, &directory.config()),
+        configuration: table.iter().map(|(name, value)| (name.clone(), plain(value))).collect(),
+        versions: vec![
+            ("labrys".to_owned(), env!("CARGO_PKG_VERSION").to_owned()),
+            ("kernel".to_owned(), kernel),
+        ],
+        ..describe_config(config)
+    }
+}
+
+/// Returns what the configuration alone says about a run.
+pub fn describe_config(config: &TestConfig) -> RunDescription {
+    let testbed = match config.testbed {
+        TestbedKind::Sim => "simulated".to_owned(),
+        TestbedKind::Netns => "real".to_owned(),
+        TestbedKind::Ssh | TestbedKind::Attached => format!("real ({})", config.testbed),
+    };
+    let faults = if config.sweep != labrys_config::Sweep::OFF {
+        vec!["a sweep".to_owned()]
+    } else if config.faults.0.is_empty() {
+        config.nemesis.iter().filter(|kind| *kind != "none").cloned().collect()
+    } else {
+        vec!["a given schedule".to_owned()]
+    };
+    RunDescription {
+        name: config.name.clone(),
+        system: if config.system == "." { &config.name } else { &config.system }.clone(),
+        defects: config.defect.clone(),
+        workload: if config.has_command() {
+            labrys_sanitize::secrets::mask(&config.command.join(" "))
+        } else {
+            config.workload.clone()
+        },
+        nodes: config.node_names(),
+        groups: config
+            .groups
+            .iter()
+            .map(|group| (group.name.clone(), group.nodes.clone()))
+            .collect(),
+        seed: Some(config.seed.0),
+        concurrency: Some(config.threads() as u64),
+        testbed,
+        faults,
+        ..RunDescription::default()
+    }
+}
+
+/// Returns the command that repeats a run. The path in it is relative, so that the command also
+/// works in the downloaded artifacts of a CI job.
+pub fn repeat_command(testbed: TestbedKind, file: &Path) -> String {
+    format!("{} {}", testbed.command(), shlex::try_quote(&from_here(file)).unwrap_or_default())
+}
+
+/// Writes the report of a run, with the nodes' logs, and returns the path of its page.
+pub fn write_report(
+    config: &TestConfig,
+    directory: &RunDirectory,
+    inputs: &Inputs<'_>,
+) -> anyhow::Result<PathBuf> {
+    let run = RunDescription {
+        logs: node_logs(directory),
+        cause: read_optional(&directory.cause())?,
+        story: read_optional(&directory.story())?,
+        ..inputs.run.clone()
+    };
+    let page = report::write(&directory.report(), &Inputs { run: &run, ..*inputs })
+        .context("writing the report")?;
+    let duration_ms = inputs.history.events().last().map(|event| event.time_ns / 1_000_000);
+    let summary = RunSummary {
+        duration_ms,
+        fault_count: Some(applied_faults(inputs.history).len()),
+        ..with_result(RunSummary::of(run), &RunResult::of_verdict(config, inputs.verdict))
+    };
+    write_file(&directory.suite(), serde_json::to_vec(&Suite::of(inputs, Some(&page)))?)?;
+    write_file(&directory.path().join(SUMMARY), serde_json::to_vec(&summary)?)?;
+    Ok(page)
+}
+
+/// Returns the results for CI of a run of the campaign `name`. If its report is missing, they have
+/// only its verdict.
+pub fn suite(name: &str, run: &RunResult) -> Suite {
+    run.directory().ok().and_then(|directory| read_json(&directory.suite())).unwrap_or_else(|| {
+        let case = Case::new("the run", "", run.validity, &run.to_string(), "");
+        Suite { seed: run.seed.to_string(), ..Suite::of_campaign(name, vec![case]) }
+    })
+}
+
+/// Reads `nodes/*/*.log`. The nodes under test can write anything into these directories, so links
+/// and special files are skipped.
+pub(crate) fn node_logs(directory: &RunDirectory) -> Vec<NodeLog> {
+    let files = WalkDir::new(directory.nodes())
+        .follow_root_links(false)
+        .min_depth(2)
+        .max_depth(2)
+        .sort_by_file_name();
+    let read = |entry: walkdir::DirEntry| {
+        entry
+            .path()
+            .extension()
+            .filter(|extension| *extension == "log" && entry.file_type().is_file())?;
+        let mut file = fs::File::open(entry.path()).ok()?;
+        let mut bytes = Vec::new();
+        file.seek(SeekFrom::Start(entry.metadata().ok()?.len().saturating_sub(LOG_BYTES))).ok()?;
+        file.take(LOG_BYTES).read_to_end(&mut bytes).ok().filter(|length| *length > 0)?;
+        Some(NodeLog {
+            node: entry.path().parent()?.file_name()?.to_string_lossy().into_owned(),
+            path: format!("../{}", entry.path().strip_prefix(directory.path()).ok()?.display()),
+            text: String::from_utf8_lossy(&bytes).into_owned(),
+        })
+    };
+    files.into_iter().flatten().filter_map(read).collect()
+}
+
+/// Returns `summary` with the verdict or the error of `result`.
+pub fn with_result(summary: RunSummary, result: &RunResult) -> RunSummary {
+    // A violation without evidence has no anomaly.
+    let anomaly = match result.violates.first() {
+        Some(violation) if result.anomaly.is_empty() => violation.id.to_string(),
+        Some(_) | None => result.anomaly.clone(),
+    };
+    let reason = result.error.clone().unwrap_or_else(|| result.reason.clone());
+    RunSummary { validity: result.validity, anomaly, reason, ..summary }
+}
+
+/// Returns the runs below `root`, newest first. Follows no links.
+pub fn find(root: &Path) -> Vec<RunSummary> {
+    let mut runs: Vec<RunSummary> = Vec::new();
+    let mut entries = WalkDir::new(root).max_depth(MAX_DEPTH).sort_by_file_name().into_iter();
+    while let Some(entry) = entries.next() {
+        let Some(entry) =
+            entry.ok().filter(|entry| entry.file_type().is_dir() || entry.depth() == 0)
+        else {
+            continue;
+        };
+        let run = if entry.depth() > 0 { recorded(entry.path()) } else { None };
+        match run {
+            Some(run) => {
+                let path =
+                    entry.path().strip_prefix(root).unwrap_or(entry.path()).display().to_string();
+                runs.push(RunSummary { path, ..run });
+                entries.skip_current_dir();
+            }
+            None => runs
+                .extend(read_json::<Vec<RunSummary>>(&entry.path().join(LIST)).unwrap_or_default()),
+        }
+    }
+    runs.sort_by(|a, b| b.started.cmp(&a.started));
+    runs
+}
+
+/// Reads a JSON file that not every run has.
+pub fn read_optional<T: DeserializeOwned>(file: &Path) -> anyhow::Result<Option<T>> {
+    let read = || -> anyhow::Result<Option<T>> {
+        match fs::symlink_metadata(file) {
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
+            metadata => ensure!(metadata?.is_file(), "it is not a regular file"),
+        }
+        Ok(Some(serde_json::from_slice(&fs::read(file)?)?))
+    };
+    read().map_err(|error| {
+        usage(anyhow!(
+            "{}: {error}. Restore this file, or remove it to continue without it",
+            file.display()
+        ))
+    })
+}
+
+/// Reads a JSON file for an index, which lists damaged runs too. Returns `None` for a link, a
+/// special file or a malformed one.
+pub fn read_json<T: DeserializeOwned>(file: &Path) -> Option<T> {
+    serde_json::from_str(&read_text(file)?).ok()
+}
+
+/// Reads a file, unless it is a link or a special file.
+pub fn read_text(file: &Path) -> Option<String> {
+    fs::symlink_metadata(file).ok().filter(fs::Metadata::is_file)?;
+    fs::read_to_string(file).ok()
+}
+
+/// Returns the summary of the run in `path`, or `None` if it is not a run directory.
+pub fn recorded(path: &Path) -> Option<RunSummary> {
+    if let Some(summary) = read_json(&path.join(SUMMARY)) {
+        return Some(RunSummary {
+            has_report: path.join("report/index.html").is_file(),
+            ..summary
+        });
+    }
+    fs::symlink_metadata(path.join("test.toml")).ok().filter(fs::Metadata::is_file)?;
+    let directory = RunDirectory::open(path).ok()?;
+    let summary = match directory.read_config() {
+        Err(_) => {
+            RunSummary { reason: "test.toml cannot be read".to_owned(), ..RunSummary::default() }
+        }
+        Ok(config) => {
+            let summary = RunSummary::of(describe(&config, &directory));
+            match read_json(&directory.verdict()) {
+                Some(verdict) => with_result(summary, &RunResult::of_verdict(&config, &verdict)),
+                None => summary,
+            }
+        }
+    };
+    let is_running = summary.validity.is_none() && is_running(&directory);
+    Some(RunSummary {
+        has_report: directory.report().join("index.html").is_file(),
+        is_running,
+        ..summary
+    })
+}
+
+/// Returns whether a run has written to its directory recently.
+pub fn is_running(directory: &RunDirectory) -> bool {
+    let age = |file: &PathBuf| {
+        Some(
+            SystemTime::now()
+                .duration_since(fs::metadata(file).ok()?.modified().ok()?)
+                .unwrap_or_default(),
+        )
+    };
+    [directory.config(), directory.history(), directory.log()]
+        .iter()
+        .filter_map(age)
+        .any(|age| age < IDLE_LIMIT)
+}
+
+/// Writes `root/index.html` for `runs`, and returns its path.
+///
+/// # Errors
+/// The file cannot be written, or it exists and was not written by Labrys.
+pub fn write_index(root: &Path, runs: &[RunSummary]) -> anyhow::Result<PathBuf> {
+    let file = index_file(root)?;
+    write_file(&file, labrys_reports::runs::index(&title(root), runs, Links::Files))?;
+    Ok(file)
+}
+
+/// Returns the path of the index of `root`. Fails if the user has a page there.
+pub fn index_file(root: &Path) -> anyhow::Result<PathBuf> {
+    let file = root.join("index.html");
+    let mut start = Vec::new();
+    let exists = file.is_file()
+        && fs::File::open(&file).and_then(|old| old.take(1_000).read_to_end(&mut start)).is_ok();
+    let is_ours = String::from_utf8_lossy(&start).contains(r#"name="generator" content="Labrys"#);
+    ensure!(
+        !exists || is_ours,
+        "{} was not written by Labrys, so the index does not replace it",
+        file.display()
+    );
+    Ok(file)
+}
+
+/// Returns the name of a directory of runs.
+pub fn title(root: &Path) -> String {
+    let root = fs::canonicalize(root).unwrap_or_else(|_| root.to_owned());
+    root.file_name().unwrap_or_default().to_string_lossy().into_owned()
+}
+
+/// Moves a run from a temporary directory to the output directory of `config`, and writes its
+/// report. Returns its new path.
+pub fn keep(config: &TestConfig, result: &RunResult) -> anyhow::Result<std::path::PathBuf> {
+    let kept =
+        RunDirectory::create(&config.out, &config.name, std::time::SystemTime::now(), config.seed)?;
+    kept.replace_with(result.directory()?.path())
+        .with_context(|| format!("keeping a run that is {result}"))?;
+    let violation = result.violates.first().map(|first| RecordedViolation::of(&first.id));
+    write_file(
+        &kept.config(),
+        violation.map_or(config.to_toml(), |violation| violation.added_to(&config.to_toml())),
+    )?;
+    RecordedRun::read(config, &kept)?.write_report()?;
+    Ok(kept.path().to_owned())
+}

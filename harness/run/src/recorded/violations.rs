@@ -1,0 +1,96 @@
+//! Groups the violations of a run, with one [`ViolationSummary`] for each group. Nothing here
+//! changes a verdict.
+
+use labrys_catalog::bugs::{self, Bug};
+use labrys_checker::Checker as _;
+use labrys_checker::invariants::{RECOVERY, RUN_COMPLETED};
+use labrys_checker::verdict::{Anomaly, Validity, Verdict};
+use labrys_checker::violation::{Violation, ViolationId};
+use labrys_config::TestConfig;
+use labrys_config::output::MOVED_OUT;
+use labrys_config::run_directory::RunDirectory;
+use labrys_reports::ViolationSummary;
+
+use crate::recorded::runs::{node_logs, read_json, read_text};
+
+/// Returns the violations of a recorded run; none if it is valid or has no verdict.
+pub fn of_run(config: &TestConfig, directory: &RunDirectory) -> Vec<ViolationSummary> {
+    let verdict = read_json::<Verdict>(&directory.verdict())
+        .filter(|verdict| verdict.validity != Validity::Valid);
+    let Some(verdict) = verdict else { return Vec::new() };
+    // If the run was copied from another machine, the system's directory may be missing. No bug is
+    // known then.
+    let bugs = bugs::known(&config.system).unwrap_or_default();
+    // A known bug is recognized by patterns in the run's options, its faults and the nodes' logs.
+    let mut searched_texts = vec![config.to_toml()];
+    if !bugs.is_empty() {
+        searched_texts.extend(read_text(&directory.schedule()));
+        searched_texts.extend(node_logs(directory).into_iter().map(|log| log.text));
+    }
+    let violations_without_clock_steps = read_json::<Vec<Verdict>>(&directory.steady_verdicts())
+        .map(|all| all.iter().flat_map(of_verdict).collect::<Vec<_>>());
+    let own_path =
+        format!("{}/", std::path::absolute(directory.path()).unwrap_or_default().display());
+    let moved_path = format!(
+        "{MOVED_OUT}/{}/{}/",
+        config.name,
+        directory.path().file_name().unwrap_or_default().display()
+    );
+    let describe = |violation: &Violation| {
+        let plain = ViolationSummary {
+            needs_clock_step: violations_without_clock_steps
+                .as_ref()
+                .is_some_and(|all| !all.iter().any(|other| other.id.is_alike(&violation.id))),
+            is_undecided: verdict.validity == Validity::Unknown,
+            message: violation.to_string().replace(&own_path, "").replace(&moved_path, ""),
+            ..of_violation(violation)
+        };
+        match bugs.iter().find(|bug| bug.looks_like(&plain.message, &searched_texts)) {
+            Some(bug) => {
+                ViolationSummary { name: bug.name.clone(), known: Some(reference(bug)), ..plain }
+            }
+            None => plain,
+        }
+    };
+    distinct(of_verdict(&verdict).iter().map(describe))
+}
+
+/// Returns the summaries for a run whose directory was not kept.
+pub fn summarize(violations: &[Violation]) -> Vec<ViolationSummary> {
+    distinct(violations.iter().map(of_violation))
+}
+
+fn of_violation(violation: &Violation) -> ViolationSummary {
+    let name = ViolationId { anomaly: None, ..violation.id.clone() }.to_string();
+    ViolationSummary { name, message: violation.to_string(), ..ViolationSummary::default() }
+}
+
+fn distinct(violations: impl Iterator<Item = ViolationSummary>) -> Vec<ViolationSummary> {
+    let mut names = std::collections::BTreeSet::new();
+    violations.filter(|violation| names.insert(violation.name.clone())).collect()
+}
+
+/// Returns the violations, or else the first undecided check of a complete run. A crashed node that
+/// does not recover counts as one violation, not two.
+fn of_verdict(verdict: &Verdict) -> Vec<Violation> {
+    let mut violations = Violation::all(verdict);
+    if violations.iter().any(|violation| violation.id.anomaly == Some(Anomaly::NodeCrash)) {
+        violations.retain(|violation| violation.id.checker != RECOVERY.name());
+    }
+    let was_cut_short = verdict
+        .checks
+        .iter()
+        .any(|check| check.checker == RUN_COMPLETED.name() && check.validity != Validity::Valid);
+    if violations.is_empty() && !was_cut_short {
+        let undecided = verdict.checks.iter().find(|check| check.validity == Validity::Unknown);
+        violations.extend(undecided.map(Violation::from));
+    }
+    violations
+}
+
+/// `ZOOKEEPER-4394, fixed in 3.9.3 (https://…)`.
+fn reference(bug: &Bug) -> String {
+    let fix = bug.fixed_in.as_ref().map(|version| format!(", fixed in {version}"));
+    let more = if bug.report.is_empty() { &bug.summary } else { &bug.report };
+    format!("{}{} ({more})", bug.name, fix.unwrap_or_default())
+}

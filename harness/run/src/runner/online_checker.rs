@@ -1,0 +1,115 @@
+//! [`OnlineChecker`]: checks the history of a run while it grows, and stops the run after a
+//! violation.
+//!
+//! It uses the same checkers as the verdict. They report a violation in an incomplete history only
+//! if no later event could explain it. For a simulated run it works outside the sandbox, while
+//! virtual time stands still, so the seed determines when the run stops.
+
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::time::{Duration, Instant};
+
+use anyhow::Result;
+use labrys_checker::invariants::RUN_COMPLETED;
+use labrys_checker::verdict::Verdict;
+use labrys_checker::violation::{Violation, ViolationId};
+use labrys_checker::{Budget, Checker, is_path};
+use labrys_config::TestConfig;
+use labrys_config::memory::memory_budget_bytes;
+use labrys_config::run_directory::RunDirectory;
+use labrys_config::verdict::check_run_with;
+
+use super::{RunRequest, Until};
+
+/// Time limit of one check during a simulated run, which is paused meanwhile. Once a check reaches
+/// it, the run is only checked at its end. A higher limit would stop more runs early, but slow down
+/// valid ones.
+const MAX_WAIT: Duration = Duration::from_secs(5);
+
+pub(crate) struct OnlineChecker {
+    config: TestConfig,
+    request: RunRequest,
+    directory: RunDirectory,
+    has_given_up: AtomicBool,
+    questions: AtomicU32,
+    stopped_by: OnceLock<ViolationId>,
+}
+
+impl OnlineChecker {
+    pub fn new(
+        request: &RunRequest,
+        config: &TestConfig,
+        directory: &RunDirectory,
+    ) -> OnlineChecker {
+        OnlineChecker {
+            config: config.clone(),
+            request: request.clone(),
+            directory: directory.clone(),
+            has_given_up: (!config.fail_fast || request.until == Until::TimeLimit).into(),
+            questions: AtomicU32::new(0),
+            stopped_by: OnceLock::new(),
+        }
+    }
+
+    /// Returns the violation that stopped the run, if any.
+    pub fn stopped_by(&self) -> Option<ViolationId> {
+        self.stopped_by.get().cloned()
+    }
+
+    /// Returns the number of calls to `should_stop` so far.
+    pub fn questions(&self) -> u32 {
+        self.questions.load(Ordering::Relaxed)
+    }
+
+    pub fn should_stop(&self, is_cancelled: &AtomicBool) -> bool {
+        self.questions.fetch_add(1, Ordering::Relaxed);
+        if self.has_given_up.load(Ordering::Relaxed) {
+            return false;
+        }
+        // The check at the end reports any error.
+        let Ok(verdict) = self.check(is_cancelled) else { return false };
+        let ends_run = |violation: &Violation| match &self.request.until {
+            Until::NewViolation => {
+                !self.request.is_known(&violation.id) && !self.may_be_listed_bug(violation)
+            }
+            Until::Violation(wanted) => violation.id == *wanted,
+            Until::Recurrence(wanted) => wanted.is_alike(&violation.id),
+            Until::TimeLimit => false,
+        };
+        Violation::all(&verdict)
+            .into_iter()
+            .find(ends_run)
+            .is_some_and(|violation| self.stopped_by.set(violation.id).is_ok())
+    }
+
+    fn check(&self, is_cancelled: &AtomicBool) -> Result<Verdict> {
+        // A repetition gets the full time limit, because it must stop where the original did even
+        // on a busy machine.
+        let has_short_limit = self.config.capabilities().has_virtual_time
+            && self.request.until == Until::NewViolation;
+        let time_limit = if has_short_limit { MAX_WAIT } else { self.config.check_time_limit };
+        let started = Instant::now();
+        let clock = || started.elapsed();
+        let budget = Budget { cancelled: Some(is_cancelled), ..Budget::unlimited() }
+            .with_time_limit(&clock, time_limit)
+            .with_memory_limit_bytes(memory_budget_bytes() / 2);
+        // A user's checker may rely on the final reads, which have not happened yet. Replace it
+        // with one that ignores operations.
+        let own: &[Arc<dyn Checker>] =
+            if is_path(self.config.checked_by()) { &[Arc::new(RUN_COMPLETED)] } else { &[] };
+        let verdict = check_run_with(&self.config, own, &self.directory.read_history()?, budget);
+        self.has_given_up.store(started.elapsed() >= time_limit, Ordering::Relaxed);
+        verdict
+    }
+
+    /// Returns whether `violation` may be a known bug that the user's description lists. Those of
+    /// built-in systems do not count, because they are new to the user.
+    fn may_be_listed_bug(&self, violation: &Violation) -> bool {
+        let system = &self.config.system;
+        !labrys_catalog::load::is_built_in(system.split('@').next().unwrap_or(system))
+            && labrys_catalog::bugs::load(system)
+                .iter()
+                .flatten()
+                .any(|bug| bug.may_look_like(&violation.to_string()))
+    }
+}

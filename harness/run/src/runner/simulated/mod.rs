@@ -1,0 +1,396 @@
+//! A run in the simulator. If it has a new violation, it is executed again, to show that it replays
+//! and to tell its story.
+
+mod environment;
+mod execution;
+mod kept_programs;
+mod recording;
+mod second_opinion;
+mod steps;
+
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, bail};
+use labrys_catalog::system::System;
+use labrys_checker::verdict::{Validity, Verdict};
+use labrys_checker::violation::{Violation, ViolationId};
+use labrys_config::error::{Error, ErrorKind};
+use labrys_config::run_directory::RunDirectory;
+use labrys_config::{RecordedViolation, Sweep, TestConfig, interrupt};
+use labrys_reports::ViolationSummary;
+use labrys_reports::story::Subject;
+use labrys_seed::Seed;
+use labrys_simulator::Summary;
+use labrys_simulator::probe::{Branch, Effect, Probes};
+use labrys_simulator::trace::first_difference;
+
+use crate::deployment::only_steps_wall_clocks;
+use crate::faults::{note_of_kept, planned};
+use crate::phases;
+
+pub(crate) use self::execution::{Execution, explained};
+pub use self::execution::{SUPERVISED, SUPERVISOR, serve_supervised, serve_supervisor};
+use self::recording::Comparison;
+pub use self::recording::Recording;
+use labrys_config::files::write_file;
+
+use super::child::{Message, tell};
+use super::{Continuation, Purpose, RunRequest, Until, harness, unless_invalid};
+use crate::recorded::result::{FIXED, RunResult, SWEEP, await_other_runs};
+use crate::recorded::runs::RecordedRun;
+use crate::recorded::violations;
+
+/// A violation is attributed to a clock step if it occurs in none of this many runs with steady
+/// clocks. One run could pass by luck, and each further one costs a whole execution.
+const STEADY_RUNS: u32 = 4;
+
+/// Performs a run in `directory`, up to its verdict and its story. Returns its result only if the
+/// directory is not worth keeping.
+pub(super) fn perform(
+    request: &RunRequest,
+    config: &TestConfig,
+    system: &System,
+    directory: &RunDirectory,
+) -> Result<Option<RunResult>> {
+    let mut first = Execution::new(request, config, system, directory, &tell)?;
+    let experiment = request.experiment().cloned().unwrap_or_default();
+    first.supervision.probes.branch =
+        experiment.continuation.map(|continuation| branch(continuation, config.seed));
+    let old_programs = experiment
+        .programs
+        .map(|archive| kept_programs::unpack(&archive, &config.out))
+        .transpose()?;
+    if let Some(old) = &old_programs {
+        first.supervision.probes.substitutes =
+            kept_programs::substitutes(&first.supervision, system, old.path());
+    }
+    let (summary, recorded) = execute(&mut first, config, system)
+        .map_err(|error| with_second_opinion(error, request, &first, config))?;
+    crate::reached::move_records(directory.path(), &config.out);
+    let outcome = phases::check_later(config, system, directory, recorded)?;
+    let result = RunResult::of_verdict(config, &outcome.verdict);
+    let awaits_others = if request.options.violation.is_some() {
+        await_other_runs(
+            directory,
+            &result,
+            FIXED,
+            "not shown to be fixed: only the replay has passed",
+        )?
+    } else {
+        config.sweep == Sweep::WHOLE
+            && await_other_runs(
+                directory,
+                &result,
+                SWEEP,
+                "the sweep's points were only listed, not tried",
+            )?
+    };
+    harness::tell_notes_and_warnings(&outcome);
+    if request.is_one_of_many
+        && config.is_standalone_command()
+        && result.is(Validity::Valid)
+        && !awaits_others
+    {
+        return Ok(Some(result));
+    }
+    let run = Checked {
+        request,
+        config,
+        system,
+        first,
+        summary,
+        verdict: outcome.verdict,
+        awaits_others,
+    };
+    run.finish(experiment.story.as_ref()).map(|()| None)
+}
+
+/// Performs the execution that is recorded.
+fn execute(
+    first: &mut Execution,
+    config: &TestConfig,
+    system: &System,
+) -> Result<(Summary, phases::Recorded)> {
+    let started = Instant::now();
+    let (mut summary, mut recorded) = first.perform(&tell)?;
+    if summary.busy_loops.is_empty() {
+        first.supervision.busy_loops.get_or_insert_default();
+    } else if interrupt::received().is_none() {
+        let mut slowed = first.again(config, first.supervision.probes.clone())?;
+        slowed.supervision.busy_loops = Some(summary.busy_loops.clone());
+        let outcome = outcome_of(first, config, system, recorded.clone())?;
+        let when_slowed = slowed
+            .perform(&|_| ())
+            .and_then(|(_, recorded)| outcome_of(&slowed, config, system, recorded));
+        drop(slowed);
+        // A busy loop replays only if it is slowed down. But that can hide a bug that needs many
+        // iterations, or make a test miss its deadline, so use the slowed execution only if its
+        // outcome is the same.
+        if when_slowed.is_ok_and(|other| other == outcome) {
+            first.supervision.busy_loops = Some(summary.busy_loops);
+            first.directory.clear().context("emptying the run directory")?;
+            first.directory.write_config(config)?;
+            (summary, recorded) = first.perform(&|_| ())?;
+            let is_same = outcome_of(first, config, system, recorded.clone())? == outcome;
+            if !is_same && outcome.0 != Validity::Valid {
+                return Err(ErrorKind::Undecided.wrap(anyhow::anyhow!(
+                    "the command has busy loops, and its result changed after two attempts that \
+                     did not pass. Repeat the run"
+                )));
+            }
+        } else {
+            let warning = "the command ends differently if its busy loops are slowed down. The \
+                verdict is that at full speed";
+            tell(Message::Warning(warning.to_owned()));
+        }
+    }
+    tell(Message::Note(format!(
+        "simulated {:.1} s in {:.1} s: {} system calls",
+        summary.elapsed.as_secs_f64(),
+        started.elapsed().as_secs_f64(),
+        summary.calls
+    )));
+    Ok((summary, recorded))
+}
+
+fn outcome_of(
+    execution: &Execution,
+    config: &TestConfig,
+    system: &System,
+    recorded: phases::Recorded,
+) -> Result<(Validity, Vec<ViolationId>)> {
+    let verdict = phases::check_later(config, system, &execution.directory, recorded)?.verdict;
+    Ok((
+        verdict.validity,
+        Violation::all(&verdict).into_iter().map(|violation| violation.id).collect(),
+    ))
+}
+
+/// Returns whether the run looks for new violations, rather than reproducing one for a replay or
+/// for shrinking.
+fn is_searching(request: &RunRequest) -> bool {
+    matches!(request.purpose, Purpose::Test)
+        && !request.is_repetition
+        && request.until == Until::NewViolation
+        && interrupt::received().is_none()
+}
+
+fn with_second_opinion(
+    error: anyhow::Error,
+    request: &RunRequest,
+    first: &Execution,
+    config: &TestConfig,
+) -> anyhow::Error {
+    let has_had_faults = first.directory.schedule().metadata().is_ok_and(|file| file.len() > 0);
+    if ErrorKind::of(&error) != ErrorKind::Environment || has_had_faults || !is_searching(request) {
+        return error;
+    }
+    let Error { kind, message } = error.into();
+    Error {
+        kind,
+        message: format!("{message}\nNote: {}", second_opinion::ask(first, config, Duration::ZERO)),
+    }
+    .into()
+}
+
+fn branch(Continuation { at_ns, number, kept }: Continuation, seed: Seed) -> Branch {
+    Branch {
+        at: Duration::from_nanos(at_ns),
+        seed: number.map(|number| seed.fork("continuation").fork_index(at_ns).fork_index(number)),
+        note: note_of_kept(&kept),
+    }
+}
+
+/// A run whose first execution has been checked.
+struct Checked<'a> {
+    request: &'a RunRequest,
+    config: &'a TestConfig,
+    system: &'a System,
+    first: Execution,
+    summary: Summary,
+    verdict: Verdict,
+    /// Whether the run passed, but its verdict depends on a sweep or on the verification of a fix.
+    awaits_others: bool,
+}
+
+impl Checked<'_> {
+    /// Reports, records and, if needed, repeats the checked run. If `story` is set, always records
+    /// the story of that violation.
+    fn finish(&self, story: Option<&ViolationId>) -> Result<()> {
+        if let Purpose::Determinism = self.request.purpose {
+            return self.repeat(Probes::default()).map(drop).context("two runs of one seed differ");
+        }
+        let validity = self.verdict.validity;
+        unless_invalid(validity, self.keep_violation(), &tell)?;
+        unless_invalid(validity, self.announce(), &tell)?;
+        // An interrupted run cannot be replayed, because the seed does not determine when the
+        // signal came.
+        if interrupt::received().is_some() {
+            return Ok(());
+        }
+        unless_invalid(validity, self.record(story), &tell)
+    }
+
+    /// Returns the violation that has stopped the run, or else the first that is not known, or else
+    /// the first.
+    fn violation(&self) -> Option<Violation> {
+        let stopped_by = self.first.online_checker.stopped_by();
+        Violation::all(&self.verdict).into_iter().min_by_key(|violation| {
+            (Some(&violation.id) != stopped_by.as_ref(), self.request.is_known(&violation.id))
+        })
+    }
+
+    /// Reports a new violation at once, because the repetition takes as long as the run.
+    fn announce(&self) -> Result<()> {
+        let Some(violation) = self.violation() else { return Ok(()) };
+        if !is_searching(self.request)
+            || self.request.is_known(&violation.id)
+            || self.new_violations().is_empty()
+        {
+            return Ok(());
+        }
+        tell(Message::Violation(format!("found a violation. {}", violation.message)));
+        if let Some(after) = second_opinion::violation_before_faults(
+            &self.first.directory.read_history()?,
+            &self.verdict,
+        ) {
+            tell(Message::Violation(second_opinion::ask(&self.first, self.config, after)));
+        }
+        Ok(())
+    }
+
+    /// If the run has a violation, saves what is needed to verify a fix. Its `test.toml` is then a
+    /// regression test, wherever it is copied to.
+    fn keep_violation(&self) -> Result<()> {
+        let Execution { supervision, directory, .. } = &self.first;
+        let Some(violation) = self.violation() else { return Ok(()) };
+        write_file(
+            &directory.config(),
+            RecordedViolation::of(&violation.id).added_to(&self.config.to_toml()),
+        )?;
+        if self.request.experiment().is_some() {
+            return Ok(());
+        }
+        kept_programs::keep(supervision, &self.summary.programs, self.system, directory)
+            .context("the programs of this run could not be kept")
+    }
+
+    /// Writes the run's recording. If the run must be repeated, or the story of a violation is
+    /// `wanted`, repeats it.
+    fn record(&self, wanted: Option<&ViolationId>) -> Result<()> {
+        let Execution { supervision, directory, .. } = &self.first;
+        let mut recording = Recording::of(
+            self.request,
+            self.config,
+            supervision,
+            &self.summary,
+            directory,
+            &self.first.online_checker,
+        )?;
+        write_file(&directory.recording(), serde_json::to_vec(&recording)?)?;
+        write_file(&directory.costs(), serde_json::to_vec_pretty(&self.summary.costs)?)?;
+        let is_new = self.request.experiment().is_none()
+            && !self.awaits_others
+            && self.has_new_violation()?;
+        let is_invalid = self.verdict.validity == Validity::Invalid;
+        let comparison = self.compare(&recording);
+        let must_repeat = match comparison {
+            // Added logging can change the story even though the execution is identical.
+            Some(Comparison::Identical) => is_invalid,
+            Some(Comparison::Unexplained) => true,
+            Some(Comparison::Changed) | None => is_new || wanted.is_some(),
+        };
+        if !must_repeat {
+            return Ok(());
+        }
+        let run = RecordedRun::read(self.config, directory)?;
+        let subject = (is_invalid || wanted.is_some()).then(|| Subject::of(run.inputs(), wanted));
+        let effects = match self.repeat(subject.as_ref().map(steps::probes).unwrap_or_default()) {
+            Ok(effects) => effects,
+            Err(_) if interrupt::received().is_some() => return Ok(()),
+            Err(difference) => {
+                tell(Message::Warning(format!("this run does not replay: {difference:#}")));
+                recording.difference = Some(format!("{difference:#}"));
+                return write_file(&directory.recording(), serde_json::to_vec(&recording)?);
+            }
+        };
+        if comparison != Some(Comparison::Identical) {
+            tell(Message::Note("repeated: the second run was identical".to_owned()));
+        }
+        subject.map_or(Ok(()), |subject| {
+            steps::write_story(directory, &subject, &effects, &self.config.node_names())
+        })
+    }
+
+    /// Compares a replay with the recorded run, if that has the same options, and tells the result.
+    fn compare(&self, recording: &Recording) -> Option<Comparison> {
+        let Purpose::Replay(_) = self.request.purpose else { return None };
+        let earlier = self
+            .request
+            .recording
+            .as_ref()
+            .filter(|earlier| earlier.has_options_of(self.config))?;
+        let (comparison, message) = recording.compare(earlier);
+        tell(message);
+        Some(comparison)
+    }
+
+    /// Executes the run again, and returns what the `probes` recorded. Fails unless the execution
+    /// is identical.
+    fn repeat(&self, probes: Probes) -> Result<Vec<Effect>> {
+        let second = self.first.again(self.config, probes)?;
+        // Drop the warnings, which repeat those of the first execution.
+        let result = second.perform(&|_| ()).context("the second run has failed");
+        match (first_difference(&self.first.supervision.trace, &second.supervision.trace)?, result)
+        {
+            (None, result) => Ok(result?.0.effects),
+            (Some(difference), Ok(_)) => bail!("{difference}"),
+            (Some(difference), Err(error)) => bail!("{difference}; {error:#}"),
+        }
+    }
+
+    /// Returns the violations that the run is the first of its series to have.
+    fn new_violations(&self) -> Vec<ViolationSummary> {
+        let mut violations = violations::of_run(self.config, &self.first.directory);
+        violations.retain(|violation| self.request.is_new(violation));
+        violations
+    }
+
+    /// Returns whether the run has a new violation. Finds out first which violations need its clock
+    /// steps, unless all have been seen without.
+    fn has_new_violation(&self) -> Result<bool> {
+        if !self.new_violations().is_empty()
+            && only_steps_wall_clocks(self.config, self.system, &planned(self.config)?.schedule)
+            && let Err(error) = self.try_steady_clocks()
+        {
+            tell(Message::Warning(format!(
+                "it is not known whether this run needs its clock steps: {error:#}"
+            )));
+        }
+        Ok(!self.new_violations().is_empty())
+    }
+
+    /// Repeats the run, but the simulator ignores its clock steps. Unlike a run without those
+    /// faults, this one keeps all of its timing until a program acts on the time of day.
+    fn try_steady_clocks(&self) -> Result<()> {
+        let mut verdicts = Vec::new();
+        for number in 0..STEADY_RUNS {
+            tell(Message::Note("trying the same run with steady clocks".to_owned()));
+            let mut steady = self
+                .first
+                .again(self.config, Probes { has_steady_clocks: true, ..Probes::default() })?;
+            // A program that seeds its random choices with the time may pass by luck.
+            steady.supervision.date += number * Duration::from_secs(61);
+            let (_, recorded) = steady.perform(&|_| ())?;
+            verdicts.push(
+                phases::check_later(self.config, self.system, &steady.directory, recorded)?.verdict,
+            );
+            interrupt::check()?;
+            write_file(&self.first.directory.steady_verdicts(), serde_json::to_vec(&verdicts)?)?;
+            if !self.new_violations().iter().any(|violation| violation.needs_clock_step) {
+                break;
+            }
+        }
+        Ok(())
+    }
+}

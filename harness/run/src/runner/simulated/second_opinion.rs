@@ -1,0 +1,75 @@
+//! Repeats a simulated run on real nodes if it went wrong before any fault, because the simulator
+//! itself may be to blame.
+//!
+//! The outcome is reported, but does not change the verdict: the simulator is meant to find what
+//! real nodes seldom show.
+
+use std::time::Duration;
+
+use anyhow::Result;
+use labrys_checker::observer::applied_faults;
+use labrys_checker::verdict::{Validity, Verdict};
+use labrys_config::files::from_here;
+use labrys_config::{InboundCut, NO_WORKLOAD, Sweep, TestConfig, TestbedKind};
+use labrys_history::History;
+use labrys_simulator::probe::Probes;
+
+use super::Execution;
+use crate::recorded::result::{RunResult, first_violation};
+
+/// Bounds on the workload's duration on real nodes: long enough to do some work, and short enough
+/// to wait for. The upper bound also limits a start that hangs.
+const MIN_TIME: Duration = Duration::from_secs(1);
+const MAX_TIME: Duration = Duration::from_secs(10);
+
+/// Returns the time of a run's first violation, if no fault has come before it.
+pub fn violation_before_faults(history: &History, verdict: &Verdict) -> Option<Duration> {
+    let (violation_ns, _) = first_violation(history, verdict)?;
+    applied_faults(history)
+        .iter()
+        .all(|fault| fault.began_ns > violation_ns)
+        .then_some(Duration::from_nanos(violation_ns))
+}
+
+/// Repeats on real nodes a run that went wrong `after` this time, and describes the outcome in a
+/// sentence.
+pub fn ask(simulated: &Execution, config: &TestConfig, after: Duration) -> String {
+    // A run without clients must have faults.
+    let nemesis = if config.workload == NO_WORKLOAD && !config.has_command() {
+        "brief-pause=200ms"
+    } else {
+        "none"
+    };
+    let calm = TestConfig {
+        testbed: TestbedKind::Netns,
+        nemesis: vec![nemesis.to_owned()],
+        faults: Default::default(),
+        require_effect: Vec::new(),
+        outage_budget: 100,
+        sweep: Sweep::OFF,
+        inbound_cut: InboundCut::None,
+        time_limit: after.saturating_mul(2).clamp(MIN_TIME, MAX_TIME).min(config.time_limit),
+        recovery_timeout: config.recovery_timeout.min(MAX_TIME),
+        ..config.clone()
+    };
+    let result =
+        perform(simulated, &calm).unwrap_or_else(|error| RunResult::failed(config.seed.0, &error));
+    let outcome = result.to_string();
+    let outcome = outcome.lines().next().unwrap_or_default().trim_end_matches('.');
+    let command = format!("labrys test {}", from_here(simulated.directory.config()));
+    match result.validity {
+        Some(Validity::Valid) => "on real nodes, a short run passes. Either the violation is rare \
+            there, or the simulator differs from Linux"
+            .to_owned(),
+        Some(Validity::Invalid) => format!("on real nodes, it fails too: {}", result.reason),
+        Some(Validity::Unknown) | None => format!(
+            "on real nodes, a short run gives no answer ({outcome}). To look at one: {command}"
+        ),
+    }
+}
+
+fn perform(simulated: &Execution, config: &TestConfig) -> Result<RunResult> {
+    let real = simulated.again(config, Probes::default())?;
+    real.perform_on_real_nodes(&|_| ())?;
+    Ok(RunResult::of_verdict(config, &real.directory.read_verdict()?))
+}

@@ -1,0 +1,43 @@
+//! [`Suite`]: the user's own commands as a workload, seen from the phases of a run.
+
+use std::sync::Arc;
+
+use anyhow::Result;
+use async_trait::async_trait;
+use labrys_config::TestConfig;
+use labrys_config::run_directory::RunDirectory;
+use labrys_faults::types::Scheduled;
+use labrys_history::Recorder;
+
+use crate::faults::FaultDriver;
+use crate::interpreter::EventSink;
+use crate::under_test::Cluster;
+
+/// Finds the suite of a run that has a command, once its cluster is up.
+pub type FindSuite = fn(&TestConfig, &Arc<Cluster>) -> Result<Arc<dyn Suite>>;
+
+/// Commands that take part in a run. The run calls these methods in their order here, and either
+/// [`drive`](Suite::drive) or [`sweep`](Suite::sweep).
+#[async_trait]
+pub trait Suite: Send + Sync {
+    /// Runs the commands that precede the faults. Returns whether the run can go on.
+    async fn begin(&self, directory: &RunDirectory, warnings: &mut Vec<String>) -> Result<bool>;
+
+    /// Records what has happened so far, and all that follows, in the history.
+    fn record_in(&self, recorder: &Arc<Recorder>) -> Result<()>;
+
+    /// Starts commands at the run's rate until its time limit, and waits for their ends.
+    async fn drive(self: Arc<Self>) -> Result<()>;
+
+    /// Tries `faults` in turn. Stops after the first that makes a command fail, because its damage
+    /// would be blamed on the later ones too.
+    async fn sweep(
+        &self,
+        faults: &[Scheduled],
+        nemesis: &FaultDriver,
+        history: &dyn EventSink,
+    ) -> Result<()>;
+
+    /// Runs the commands that follow the recovery, one after another.
+    async fn finish(&self) -> Result<()>;
+}

@@ -1,0 +1,159 @@
+//! [`SystemCheck`]: tries a description step by step, for `labrys system check`.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+use labrys_catalog::clients::ClusterSettings;
+use labrys_catalog::system::{System, find_program, find_programs};
+use labrys_config::error::usage;
+use labrys_config::{Concurrency, TestOptions, TestbedKind, interrupt, invalid};
+use labrys_seed::Seed;
+use labrys_testbed::namespaces::TestNamespaces;
+use labrys_testbed::{NetnsTestbed, OBSERVER_ADDRESS};
+use serde::{Deserialize, Serialize};
+
+use crate::recorded::result::RunResult;
+use crate::runner::child::{self, tell};
+use crate::runner::{Listener, Message, Purpose, RunRequest, Runner};
+use crate::under_test::Cluster;
+use crate::under_test::trial::Trial;
+use crate::workload::Source;
+
+/// The hidden command that calls [`serve`].
+pub const COMMAND: &str = "system-check-process";
+
+/// The file with the standard error of client programs, in the directory of a check.
+pub const CLIENTS_LOG: &str = "clients.log";
+
+/// The settings of a check. Each field has the meaning of the run option with the same name.
+#[derive(Serialize, Deserialize)]
+#[allow(missing_docs, reason = "see `TestOptions`")]
+pub struct SystemCheck {
+    pub system: String,
+    pub nodes: Option<usize>,
+    pub workload: Option<String>,
+    pub option: Vec<String>,
+    pub recovery_timeout: Duration,
+}
+
+impl SystemCheck {
+    /// Starts the system on real nodes and uses it. `listener` gets each step. If one fails,
+    /// returns the directory with the logs.
+    pub fn on_real_nodes(
+        &self,
+        runner: &Runner,
+        listener: Listener<'_>,
+    ) -> Result<Option<PathBuf>> {
+        let directory = tempfile::Builder::new().prefix("labrys-check-").tempdir()?;
+        let works: bool =
+            child::call(&runner.program, COMMAND, &(self, directory.path()), None, listener)?;
+        interrupt::check()?;
+        Ok((!works).then(|| directory.keep()))
+    }
+
+    /// Has `run` simulate a short run twice. Fails if the system cannot be simulated, or the runs
+    /// differ.
+    pub fn in_simulator(&self, run: impl Fn(&RunRequest) -> RunResult) -> Result<()> {
+        let out = tempfile::tempdir().context("creating a temporary directory")?;
+        let options = TestOptions {
+            system: Some(self.system.clone()),
+            workload: Some(self.find()?.1),
+            nodes: self.nodes,
+            option: Some(self.option.clone()),
+            recovery_timeout: Some(self.recovery_timeout),
+            testbed: Some(TestbedKind::Sim),
+            out: Some(out.path().to_owned()),
+            nemesis: Some(vec!["none".to_owned()]),
+            time_limit: Some(Duration::from_secs(1)),
+            rate: Some(10.0),
+            concurrency: Some(Concurrency::Threads(4)),
+            key_count: Some(2),
+            swarm: Some(false),
+            ..TestOptions::default()
+        };
+        let request =
+            RunRequest { purpose: Purpose::Determinism, ..RunRequest::new(options).with_seed(1) };
+        run(&request).directory().map(drop)
+    }
+
+    /// Returns the system and the workload.
+    fn find(&self) -> Result<(System, String)> {
+        let system = labrys_catalog::load::find(&self.system)?;
+        for option in &self.option {
+            let (name, value) = option.split_once('=').unwrap_or((option, ""));
+            system
+                .description
+                .check_option(name, value)
+                .map_err(|problem| invalid("--option", problem))?;
+        }
+        let first = if system.description.supports_register() {
+            None
+        } else {
+            system.description.workloads.first()
+        };
+        let workload =
+            self.workload.as_ref().or(first).map_or("register", String::as_str).to_owned();
+        system.check_workload(&workload).map_err(|problem| invalid("--workload", problem))?;
+        Ok((system, workload))
+    }
+
+    /// Returns whether all steps work.
+    fn try_steps(
+        &self,
+        system: &System,
+        workload: &Source,
+        namespaces: &TestNamespaces,
+        directory: &Path,
+    ) -> Result<bool> {
+        let program = find_programs(system).and_then(|_| find_program(system))?;
+        let nodes = self.nodes.or(system.description.defaults.nodes).unwrap_or(3);
+        let testbed = NetnsTestbed::build(
+            namespaces,
+            &system.description.node_names(nodes),
+            &directory.join("nodes"),
+        )?;
+        let directories = testbed.config().nodes.iter().map(|node| node.directory.clone());
+        let settings = ClusterSettings {
+            options: self.option.clone(),
+            observer_address: Some(OBSERVER_ADDRESS.into()),
+            clients_log: directory.join(CLIENTS_LOG),
+            scratch: Some(directory.to_owned()),
+            ..workload.adapt(ClusterSettings::new(program, Seed(1)), &system.description)
+        };
+        let hosts = testbed.hosts().into_iter().zip(directories).collect();
+        let cluster = Cluster::new(system, hosts, &settings)?;
+        let trial =
+            Trial::new(&cluster, self.recovery_timeout).with_workload(workload).run(|step| {
+                tell(Message::Step(step.what.to_owned(), step.status.clone()));
+            });
+        let runtime = tokio::runtime::Runtime::new()?;
+        let works = runtime.block_on(
+            cluster
+                .with_progress(trial, |step| tell(Message::Note(format!("labrys: note: {step}")))),
+        );
+        // The nodes, and whatever waits for them, end with the namespaces.
+        runtime.shutdown_background();
+        Ok(works)
+    }
+}
+
+/// Performs the steps that [`SystemCheck::on_real_nodes`] has started this process for.
+pub fn serve() -> Result<()> {
+    child::serve(|(check, directory): (SystemCheck, PathBuf)| {
+        let (system, workload) = check.find()?;
+        child::in_namespaces(&system, |namespaces| {
+            let system = labrys_catalog::load::for_workload(
+                system.unpacked(&directory.join("system"))?,
+                &workload,
+            );
+            let workload = workload.replace("{system}", &system.directory.to_string_lossy());
+            check.try_steps(
+                &system,
+                &Source::load(&workload).map_err(usage)?,
+                &namespaces,
+                &directory,
+            )
+        })
+    })
+}

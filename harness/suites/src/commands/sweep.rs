@@ -1,0 +1,103 @@
+//! One run's part of a sweep. For each point, it runs the tests with one fault, waits for recovery,
+//! and checks the system.
+
+use std::path::PathBuf;
+use std::sync::OnceLock;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use anyhow::Result;
+use labrys_config::{Sweep, invalid};
+use labrys_faults::types::Scheduled;
+use labrys_run::faults::{Action, FaultDriver};
+use labrys_run::interpreter::EventSink;
+use labrys_run::under_test::{Unhealthy, wait_until_recovered};
+use labrys_simulator::control::{Request, request};
+use tokio::time::{Instant, sleep};
+
+use super::{Commands, Ended, Kind, POLL_INTERVAL};
+
+impl Commands {
+    /// Begins or ends a journal of messages, if this is the run that lists the points.
+    pub(super) fn log_messages_in(&self, journal: Option<PathBuf>) -> Result<()> {
+        if self.config.sweep == Sweep::WHOLE {
+            if let Some(file) = &journal {
+                std::fs::write(file, "")?;
+            }
+            request(&Request::Journal(journal))?;
+        }
+        Ok(())
+    }
+
+    /// Implements [`Suite::sweep`](labrys_run::suite::Suite::sweep).
+    pub(super) async fn try_in_turn(
+        &self,
+        faults: &[Scheduled],
+        nemesis: &FaultDriver,
+        history: &dyn EventSink,
+    ) -> Result<()> {
+        for (turn, fault) in faults.iter().enumerate() {
+            self.awaits_check.store(true, Ordering::Relaxed);
+            let ended = self.run_with(fault, turn, nemesis, history).await?;
+            self.is_over.fetch_or(ended.has_timed_out, Ordering::Relaxed);
+            match wait_until_recovered(&self.cluster, self.config.recovery_timeout).await {
+                // The final wait for the recovery reports that, or else `finish` does.
+                Err(error) if error.is::<Unhealthy>() => {
+                    self.has_recovery_timed_out.store(true, Ordering::Relaxed);
+                    break;
+                }
+                recovered => recovered?,
+            }
+            self.awaits_check.store(false, Ordering::Relaxed);
+            let is_left_to_check = self.check.is_some() && !ended.has_timed_out;
+            let has_withstood = ended.has_passed() || is_left_to_check;
+            if !self.judge(turn).await? || !has_withstood {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// Runs the tests once, and undoes `fault` when it has lasted its time, or can no longer be
+    /// expected to fire.
+    async fn run_with(
+        &self,
+        fault: &Scheduled,
+        turn: usize,
+        nemesis: &FaultDriver,
+        history: &dyn EventSink,
+    ) -> Result<Ended> {
+        let plain = self.of(&[Kind::Plain]).pop().ok_or_else(|| {
+            invalid("sweep", "the command is a template. Set it to false".to_owned())
+        })?;
+        let duration = Duration::from_millis(fault.duration_ms);
+        let ended_at = OnceLock::new();
+        nemesis.step(Action::Apply, fault, history).await?;
+        let tests = async {
+            let ended = self
+                .executor
+                .run(
+                    &plain,
+                    self.phase_under_faults(&plain),
+                    turn,
+                    self.config.time_limit + duration,
+                )
+                .await;
+            ended_at.get_or_init(Instant::now);
+            ended
+        };
+        let undoing = async {
+            // Keep waiting after the tests end, because a periodic job may send the message.
+            let may_still_fire =
+                || ended_at.get().is_none_or(|at| at.elapsed() < self.config.recovery_timeout);
+            while !self.cluster.has_fired(fault) && may_still_fire() {
+                sleep(POLL_INTERVAL).await;
+            }
+            if self.cluster.has_fired(fault) {
+                sleep(duration).await;
+            }
+            nemesis.step(Action::Undo, fault, history).await
+        };
+        Ok(tokio::try_join!(tests, undoing)?.0)
+    }
+}

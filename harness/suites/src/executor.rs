@@ -1,0 +1,285 @@
+//! [`Executor`]: runs the commands of a workload, and records how each execution ends.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use anyhow::Result;
+use labrys_checker::observer::{CommandFailure, CommandPhase, CommandProblem, Observation};
+use labrys_config::{TestConfig, invalid};
+use labrys_history::Recorder;
+use labrys_run::under_test::{Cluster, Executed, Execution};
+use labrys_simulator::places;
+use labrys_testbed::process::lock;
+use tokio::time::{Instant, sleep};
+
+use crate::judgement::{Circumstances, Judgement};
+use crate::template::{Command, Kind};
+
+/// Where observations go. The first commands run before the history begins, so that faults are
+/// timed from their end.
+enum Sink {
+    Waiting(Vec<Observation>),
+    History(Arc<Recorder>),
+}
+
+/// How an execution has ended.
+pub(super) struct Ended {
+    pub judgement: Judgement,
+    pub has_timed_out: bool,
+    took: Duration,
+    log_file: String,
+}
+
+impl Ended {
+    pub fn has_passed(&self) -> bool {
+        self.judgement.problems.is_empty() && self.judgement.shortfall.is_none()
+    }
+
+    pub fn has_bare_exit_code(&self) -> bool {
+        self.failures().any(|failure| matches!(failure, CommandFailure::Exit { .. }))
+    }
+
+    pub fn failures(&self) -> impl Iterator<Item = &CommandFailure> {
+        self.judgement.problems.iter().filter_map(|problem| match problem {
+            CommandProblem::Failed(failure) => Some(failure),
+            CommandProblem::Undecided(_) => None,
+        })
+    }
+}
+
+pub(super) struct Executor {
+    cluster: Arc<Cluster>,
+    config: TestConfig,
+    working_directory: PathBuf,
+    sink: Mutex<Sink>,
+    executions: AtomicUsize,
+    /// What has failed before any fault. It is reported once, so that the other tests can still run
+    /// under faults.
+    first_failures: Mutex<Vec<CommandFailure>>,
+    /// How many tests each command has skipped before any fault.
+    first_skips: Mutex<BTreeMap<String, usize>>,
+    /// The assumptions and the notes on what was not checked that are already in the history.
+    stated: Mutex<BTreeSet<String>>,
+}
+
+impl Executor {
+    pub fn new(
+        config: &TestConfig,
+        cluster: &Arc<Cluster>,
+        working_directory: PathBuf,
+    ) -> Executor {
+        Executor {
+            cluster: Arc::clone(cluster),
+            config: config.clone(),
+            working_directory,
+            sink: Mutex::new(Sink::Waiting(Vec::new())),
+            executions: AtomicUsize::new(1),
+            first_failures: Mutex::default(),
+            first_skips: Mutex::default(),
+            stated: Mutex::default(),
+        }
+    }
+
+    /// Returns why the commands cannot write to their working directory, if the simulator has
+    /// failed to copy it.
+    pub fn why_read_only(&self) -> Option<String> {
+        if self.working_directory == Path::new(places::COPY) { places::copy_error() } else { None }
+    }
+
+    /// Records what has happened so far, and all that follows, in the history.
+    pub fn record_in(&self, recorder: &Arc<Recorder>) -> Result<()> {
+        let former = std::mem::replace(&mut *lock(&self.sink), Sink::History(Arc::clone(recorder)));
+        if let Sink::Waiting(observations) = former { self.record(observations) } else { Ok(()) }
+    }
+
+    pub fn record(&self, observations: Vec<Observation>) -> Result<()> {
+        match &mut *lock(&self.sink) {
+            Sink::Waiting(waiting) => waiting.extend(observations),
+            Sink::History(recorder) => observations
+                .iter()
+                .try_for_each(|observation| recorder.record(observation.draft()).map(drop))?,
+        }
+        Ok(())
+    }
+
+    /// Records a reason why the commands have not tested the system, which no single execution
+    /// shows.
+    pub fn record_undecided(&self, name: String, phase: CommandPhase, how: String) -> Result<()> {
+        let problems = vec![CommandProblem::Undecided(how)];
+        self.record(vec![Observation::Command {
+            name,
+            phase,
+            problems,
+            took_ms: 0,
+            log_file: "nodes/clients".to_owned(),
+        }])
+    }
+
+    /// Runs a command once. It is killed when `time` and the recovery timeout have passed. For
+    /// `turn`, see [`Execution::turn`].
+    pub async fn run(
+        &self,
+        command: &Command,
+        phase: CommandPhase,
+        turn: usize,
+        time: Duration,
+    ) -> Result<Ended> {
+        let ended = self.attempt(command, phase, turn, time).await?;
+        self.record_end(command, phase, &ended)?;
+        Ok(ended)
+    }
+
+    /// Runs a command until it stops failing, for at most the recovery timeout. Queued work takes
+    /// its time, and a pool notices a lost connection only when that is used.
+    pub async fn run_with_retries(
+        &self,
+        command: &Command,
+        phase: CommandPhase,
+        turn: usize,
+    ) -> Result<Ended> {
+        let deadline = Instant::now() + self.config.recovery_timeout;
+        let mut pause = self.config.failover_time;
+        loop {
+            let is_last = Instant::now() >= deadline;
+            let mut ended = self.attempt(command, phase, turn, self.config.time_limit).await?;
+            if is_last || !ended.failures().any(CommandFailure::may_be_transient) {
+                self.record_end(command, phase, &ended)?;
+                return Ok(ended);
+            }
+            // Only the last attempt decides whether the command has tested enough.
+            ended.judgement.shortfall = None;
+            self.record_end(command, CommandPhase::Retried, &ended)?;
+            sleep(pause.min(deadline - Instant::now())).await;
+            pause = pause.saturating_mul(2);
+        }
+    }
+
+    async fn attempt(
+        &self,
+        command: &Command,
+        phase: CommandPhase,
+        turn: usize,
+        time: Duration,
+    ) -> Result<Ended> {
+        let began = Instant::now();
+        let within = time + self.config.recovery_timeout;
+        let executed = self.execute(command, turn, within).await?;
+        let took = began.elapsed();
+        let is_read_only = self.why_read_only().is_some();
+        let circumstances =
+            Circumstances { config: &self.config, command, phase, within, is_read_only };
+        let mut judgement = tokio::task::block_in_place(|| circumstances.judge(&executed));
+        self.compare_skips(command, phase, &mut judgement);
+        self.record(executed.results.assertions)?;
+        self.record_scope(judgement.assumptions.clone(), judgement.not_checked.clone())?;
+        judgement.problems.retain(|problem| {
+            !lock(&self.first_failures).iter().any(|first| is_repetition(problem, first))
+        });
+        Ok(Ended {
+            judgement,
+            has_timed_out: executed.exit_code.is_none(),
+            took,
+            log_file: executed.log_file,
+        })
+    }
+
+    /// Makes the result inconclusive if, without a fault, more tests are skipped than at first. A
+    /// test may skip itself because its data exists already, or because its service has not
+    /// recovered.
+    fn compare_skips(&self, command: &Command, phase: CommandPhase, judgement: &mut Judgement) {
+        let mut first_skips = lock(&self.first_skips);
+        let when = match phase {
+            CommandPhase::First => {
+                first_skips.insert(command.name.clone(), judgement.skipped_tests);
+                return;
+            }
+            CommandPhase::Repeated => "in its second execution",
+            CommandPhase::Final => "after the recovery",
+            CommandPhase::Main | CommandPhase::Driving | CommandPhase::Retried => return,
+        };
+        if first_skips.get(&command.name).is_some_and(|first| judgement.skipped_tests > *first) {
+            judgement.shortfall.get_or_insert(format!("skips tests {when} that it ran at first"));
+        }
+    }
+
+    fn record_end(&self, command: &Command, phase: CommandPhase, ended: &Ended) -> Result<()> {
+        if matches!(phase, CommandPhase::First | CommandPhase::Repeated)
+            && command.kind != Kind::First
+        {
+            lock(&self.first_failures).extend(ended.failures().cloned());
+        }
+        let mut problems = ended.judgement.problems.clone();
+        problems.extend(ended.judgement.shortfall.clone().map(CommandProblem::Undecided));
+        self.record(vec![Observation::Command {
+            name: command.name.clone(),
+            phase,
+            problems,
+            took_ms: ended.took.as_millis() as u64,
+            log_file: ended.log_file.clone(),
+        }])
+    }
+
+    /// Records the assumptions and the notes on what was not checked, without duplicates.
+    fn record_scope(
+        &self,
+        mut assumptions: Vec<String>,
+        mut not_checked: Vec<String>,
+    ) -> Result<()> {
+        for sentences in [&mut assumptions, &mut not_checked] {
+            sentences.retain(|sentence| lock(&self.stated).insert(sentence.clone()));
+        }
+        if assumptions.is_empty() && not_checked.is_empty() {
+            return Ok(());
+        }
+        self.record(vec![Observation::CommandScope { assumptions, not_checked }])
+    }
+
+    async fn execute(&self, command: &Command, turn: usize, within: Duration) -> Result<Executed> {
+        let cluster = Arc::clone(&self.cluster);
+        let execution = Execution {
+            number: self.executions.fetch_add(1, Ordering::Relaxed),
+            turn,
+            words: without_go_cache(command.words.clone()),
+            node: command.node,
+            working_directory: self.working_directory.clone(),
+            within,
+        };
+        let executed = tokio::task::spawn_blocking(move || cluster.execute(&execution)).await??;
+        match (executed.exit_code, &executed.log[..]) {
+            // The launcher of an image reports a missing program as a shell does.
+            (Some(126 | 127), [error]) if error.contains(&command.words[0]) => {
+                Err(invalid("command", format!("cannot run `{}`: {error}", command.name)).into())
+            }
+            _ => Ok(executed),
+        }
+    }
+}
+
+/// Returns a command in which `go test` does not report a cached success. `GOFLAGS` cannot do that,
+/// because it would replace the flags of `go env -w`, such as the tags that select the tests.
+fn without_go_cache(mut words: Vec<String>) -> Vec<String> {
+    if let Some(go) = words.windows(2).position(|pair| pair == ["go", "test"])
+        // Go accepts `-C` only as the first option.
+        && !words.get(go + 2).is_some_and(|option| option.starts_with("-C"))
+    {
+        words.insert(go + 2, "-count=1".to_owned());
+    }
+    words
+}
+
+fn is_repetition(problem: &CommandProblem, first: &CommandFailure) -> bool {
+    let CommandProblem::Failed(failure) = problem else { return false };
+    match first {
+        CommandFailure::Test { name: first_name, error: first_error, .. } => {
+            let CommandFailure::Test { name, error, .. } = failure else { return false };
+            name == first_name && error == first_error
+        }
+        CommandFailure::History { violates: first, .. } => {
+            matches!(failure, CommandFailure::History { violates, .. } if violates == first)
+        }
+        CommandFailure::Exit { .. } | CommandFailure::Deadlock { .. } => false,
+    }
+}

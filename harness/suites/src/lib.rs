@@ -1,0 +1,16 @@
+//! The user's own commands as a workload: a test suite, a template of commands, or a sweep.
+//!
+//! Within a run, [`find`] returns the commands as a [`Suite`](labrys_run::suite::Suite). The module
+//! `executor` runs each, and `judgement` and `junit` say how it went. Across runs, a [`sweep`]
+//! gives each execution one fault.
+
+#![cfg(target_os = "linux")]
+
+mod commands;
+mod executor;
+mod judgement;
+mod junit;
+pub mod sweep;
+mod template;
+
+pub use commands::find;

@@ -1,0 +1,546 @@
+//! A *sweep* gives each execution of a command one fault, at one message. See Filibuster
+//! (Meiklejohn et al., SoCC 2021) and Rainmaker (Chen et al., NSDI 2023).
+//!
+//! A first run has no faults, and its messages give the [`points`]. Further runs try them in
+//! *batches*, which share one start of the system. A batch ends at its first violation. Its last
+//! points are then tried alone, so that the run which is reported has a single fault, and the rest
+//! go to another batch. Only the first run and those that are reported are kept.
+
+mod points;
+
+use std::collections::VecDeque;
+use std::fs;
+use std::ops::RangeInclusive;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex};
+use std::time::Instant;
+
+use anyhow::{Context, Result};
+use labrys_checker::coverage::{self, Coverage, Gap};
+use labrys_checker::observer::applied_faults;
+use labrys_checker::verdict::{CheckVerdict, Validity, Verdict};
+use labrys_checker::violation::{Violation, ViolationId};
+use labrys_config::run_directory::RunDirectory;
+use labrys_config::shard::Shard;
+use labrys_config::{Sweep, TestConfig, interrupt};
+use labrys_faults::types::{SweepPoint, read_schedule};
+use labrys_run::faults::stall_time;
+use labrys_run::parallel::{in_parallel, job_count};
+use labrys_run::recorded::result::{
+    RunResult, SWEEP, SweepProgress, completed_ns, verdict_awaiting, violations,
+};
+use labrys_run::recorded::runs;
+use labrys_run::runner::{
+    Experiment, Listener, Message, Perform, Purpose, RunRequest, unless_invalid,
+};
+use labrys_seed::Seed;
+use labrys_testbed::process::lock;
+
+/// Number of points in the first batches. Starting a service costs as much as three or four points,
+/// which favours large batches. But most bugs show at the first points, and the other jobs' batches
+/// are then wasted.
+const FIRST_BATCH: usize = 8;
+/// Maximum number of points in a batch. At this size, the start is already a small part of the
+/// cost.
+const MAX_BATCH: usize = 24;
+
+/// Number of points at the end of an invalid batch that are retried alone, before the whole batch
+/// is reported. A violation may show a few points after the fault that caused it.
+const MAX_SUSPECTS: usize = 3;
+
+/// Which part of a sweep is performed, and how.
+#[derive(Clone)]
+pub struct SweepLimits {
+    /// The number of batches at a time. `None`: one for each core.
+    pub jobs: Option<u64>,
+    /// The part of the points that this machine tries.
+    pub shard: Shard,
+    /// No batch starts after this time, except for the first ones.
+    pub deadline: Option<Instant>,
+    /// Returns whether the sweep goes on after a violation.
+    pub goes_on_after: Arc<dyn Fn(&ViolationId) -> bool + Send + Sync>,
+}
+
+impl Default for SweepLimits {
+    /// All points, up to the first violation.
+    fn default() -> SweepLimits {
+        SweepLimits {
+            jobs: None,
+            shard: Shard::default(),
+            deadline: None,
+            goes_on_after: Arc::new(|_| false),
+        }
+    }
+}
+
+/// Makes the runs of one sweep.
+pub struct Sweeper<'a> {
+    /// The request of the first run.
+    pub request: &'a RunRequest,
+    /// The configuration of the first run.
+    pub config: &'a TestConfig,
+    /// The part of the sweep to perform.
+    pub limits: &'a SweepLimits,
+    /// Performs a single run, without a sweep or the verification of a fix.
+    pub perform: Perform<'a>,
+    /// Receives the progress, and the messages of the runs.
+    pub listener: Listener<'a>,
+}
+
+/// What the runs have shown so far.
+#[derive(Default)]
+struct State {
+    pending: VecDeque<SweepPoint>,
+    tried: u64,
+    missed: Vec<SweepPoint>,
+    /// The runs that are kept, because they are not valid.
+    reported: Vec<RunResult>,
+    /// The checks that were unknown beside a violation.
+    undecided: Vec<Violation>,
+    /// The verdicts of the batches.
+    verdicts: Vec<Verdict>,
+    /// Whether any shard has a point to try.
+    has_points: bool,
+    has_error: bool,
+}
+
+impl State {
+    fn violations(&self) -> impl Iterator<Item = &Violation> {
+        self.reported.iter().flat_map(|run| &run.violates)
+    }
+
+    fn shown_in(&self) -> Vec<(ViolationId, PathBuf)> {
+        let of_run = |run: &RunResult| {
+            run.violates
+                .iter()
+                .filter_map(|violation| Some((violation.id.clone(), run.run_directory.clone()?)))
+                .collect::<Vec<_>>()
+        };
+        self.reported.iter().flat_map(of_run).collect()
+    }
+
+    fn swept(&self) -> SweepProgress {
+        let mut excused_errors = Vec::new();
+        for coverage in self.verdicts.iter().filter_map(|verdict| verdict.coverage.as_ref()) {
+            coverage
+                .excused_errors
+                .iter()
+                .for_each(|error| error.clone().add_to(&mut excused_errors));
+        }
+        SweepProgress {
+            excused_errors,
+            tried: self.tried,
+            missed: self.missed.len() as u64,
+            left: self.pending.len() as u64,
+        }
+    }
+}
+
+impl Sweeper<'_> {
+    /// Returns the result of the worst run, with the violations of all.
+    pub fn sweep(&self) -> Result<RunResult> {
+        let first = (self.perform)(self.request, self.listener);
+        let Ok(directory) = first.directory() else { return Ok(first) };
+        let passed = verdict_awaiting(&directory, SWEEP)?;
+        let mut state = State::default();
+        if passed.is_none() {
+            state.undecided.clone_from(&first.undecided);
+            state.reported.push(first.clone());
+            if !self.goes_on(&state)
+                || first.violates.iter().any(|violation| violation.id.is_bare_exit_code())
+            {
+                let unswept = CheckVerdict::new(
+                    SWEEP,
+                    Validity::Unknown,
+                    "no point was tried".to_owned(),
+                    Vec::new(),
+                );
+                state.undecided.push(Violation::from(&unswept));
+                return Ok(RunResult {
+                    undecided: state.undecided,
+                    sweep: Some(SweepProgress::default()),
+                    ..first
+                });
+            }
+        }
+        let swept = self.try_all(&directory, &mut state);
+        state.has_error = swept.is_err();
+        let validity =
+            state.reported.iter().filter_map(|run| run.validity).max().unwrap_or(Validity::Valid);
+        unless_invalid(validity, swept, self.listener)?;
+        self.conclude(&directory, passed, &state)
+    }
+
+    /// Completes the verdict of the `first` run if that has `passed`, and returns the result of the
+    /// sweep.
+    fn conclude(
+        &self,
+        first: &RunDirectory,
+        passed: Option<Verdict>,
+        state: &State,
+    ) -> Result<RunResult> {
+        let check = self.check(state);
+        let concluded = passed.map(|passed| {
+            runs::conclude(self.config, first, self.summed_up(passed, state), check.clone())
+        });
+        let mut result = match state
+            .reported
+            .iter()
+            .rev()
+            .max_by_key(|run| (run.validity, self.is_final(run)))
+        {
+            Some(worst) => worst.clone(),
+            None => concluded.context("a first run that has not passed is reported")??,
+        };
+        for violation in state.violations() {
+            if result.violates.iter().all(|other| other.id != violation.id) {
+                result.violates.push(violation.clone());
+            }
+        }
+        result.violates.sort_by_key(|violation| (self.limits.goes_on_after)(&violation.id));
+        result.undecided = state.undecided.clone();
+        if result.is(Validity::Invalid) {
+            // No report has the gaps of such a sweep, but waivers may let it pass a gate.
+            let summed_up = self.summed_up(Verdict::of(Vec::new()), state);
+            result.not_covered = RunResult::of_verdict(self.config, &summed_up).not_covered;
+        }
+        if result.is(Validity::Invalid) && self.why_undecided(state).is_some() {
+            result.undecided.push(Violation::from(&check));
+        }
+        if let Err(error) = result.directory().and_then(|run| run.make_latest()) {
+            (self.listener)(Message::Warning(format!("{error:#}")));
+        }
+        Ok(RunResult { sweep: Some(state.swept()), shown_in: state.shown_in(), ..result })
+    }
+
+    /// Returns whether a run has a violation that ends the sweep.
+    fn is_final(&self, run: &RunResult) -> bool {
+        run.violates.iter().any(|violation| !(self.limits.goes_on_after)(&violation.id))
+    }
+
+    fn goes_on(&self, state: &State) -> bool {
+        interrupt::received().is_none()
+            && state.undecided.iter().all(|check| (self.limits.goes_on_after)(&check.id))
+            && state.reported.iter().all(|run| run.is(Validity::Invalid) && !self.is_final(run))
+    }
+
+    /// Tries this shard's points of the `first` run.
+    fn try_all(&self, first: &RunDirectory, state: &mut State) -> Result<()> {
+        let [earlier, later] = first.messages().map(read_messages);
+        let all = points::points(&earlier?, &later?);
+        state.has_points = !all.is_empty();
+        // Assign points to shards by name rather than by position, because two machines' lists may
+        // differ slightly.
+        let Shard { number, count } = self.limits.shard;
+        state.pending.extend(
+            all.iter()
+                .filter(|point| Seed(0).fork(&point.to_string()).0 % count == number - 1)
+                .cloned(),
+        );
+        fs::write(
+            first.path().join("points.txt"),
+            state.pending.iter().map(|point| format!("{point}\n")).collect::<String>(),
+        )?;
+        let out = tempfile::tempdir_in(first.internal())?;
+        self.try_pending(FIRST_BATCH..=MAX_BATCH, out.path(), state)?;
+        // Retry missed points alone, on a fresh system. Earlier points can prevent a message, e.g.
+        // by filling a cache.
+        if state.pending.is_empty()
+            && state.missed.len() as u64 <= state.tried
+            && self.goes_on(state)
+            && !self.is_out_of_time()
+        {
+            state.pending.extend(state.missed.drain(..));
+            self.try_pending(1..=1, out.path(), state)?;
+        }
+        Ok(())
+    }
+
+    /// Tries the pending points, in batches that grow through these `sizes`.
+    fn try_pending(
+        &self,
+        sizes: RangeInclusive<usize>,
+        out: &Path,
+        state: &mut State,
+    ) -> Result<()> {
+        let mut size = *sizes.start();
+        while !state.pending.is_empty() && self.goes_on(state) {
+            let jobs =
+                job_count(self.limits.jobs, state.pending.len().div_ceil(*sizes.start()) as u64)
+                    as usize;
+            let next: Vec<_> = state.pending.iter().take(size * jobs).cloned().collect();
+            let batches: Vec<_> = next.chunks(next.len().div_ceil(jobs)).collect();
+            for (batch, result) in batches.iter().zip(self.perform_batches(&batches, out, state)) {
+                // An interrupted batch may have ended before it was judged, so count it only if it
+                // is invalid.
+                if self.goes_on(state) || result.is(Validity::Invalid) {
+                    self.account_for(batch, &result, state)?;
+                }
+            }
+            size = (2 * size).min(*sizes.end());
+            if self.is_out_of_time() {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    fn is_out_of_time(&self) -> bool {
+        self.limits.deadline.is_some_and(|deadline| Instant::now() >= deadline)
+    }
+
+    fn request_for(&self, points: &[SweepPoint], out: PathBuf, purpose: Purpose) -> RunRequest {
+        self.request.related(
+            &TestConfig { sweep: Sweep::Points(points.to_vec()), out, ..self.config.clone() },
+            purpose,
+        )
+    }
+
+    /// Performs all `batches` at once, and tells their progress.
+    fn perform_batches(
+        &self,
+        batches: &[&[SweepPoint]],
+        out: &Path,
+        state: &State,
+    ) -> Vec<RunResult> {
+        let running = Mutex::new(Vec::new());
+        let listener = |message| match message {
+            Message::Began(_, directory) => lock(&running).push(directory),
+            Message::Progress(_) => {
+                let count = |run: &PathBuf| {
+                    let file = RunDirectory::open(run).ok()?.schedule();
+                    Some(read_schedule(&file).ok()?.len() as u64)
+                };
+                let done = state.tried + state.missed.len() as u64;
+                let now = done + lock(&running).iter().filter_map(count).sum::<u64>();
+                (self.listener)(Message::Progress(format!(
+                    "sweeping: {now} of {} points",
+                    done + state.pending.len() as u64
+                )));
+            }
+            // The first run has had the same warnings.
+            Message::Note(_) | Message::Violation(_) | Message::Warning(_) | Message::Step(..) => {}
+        };
+        in_parallel(batches.iter().enumerate(), batches.len() as u64, |(job, batch)| {
+            (self.perform)(
+                &self.request_for(
+                    batch,
+                    out.join(job.to_string()),
+                    Purpose::Experiment(Experiment::default()),
+                ),
+                &listener,
+            )
+        })
+    }
+
+    /// Counts the points that a batch has tried, and reports what is new in its `result`.
+    fn account_for(
+        &self,
+        batch: &[SweepPoint],
+        result: &RunResult,
+        state: &mut State,
+    ) -> Result<()> {
+        let run = result.directory()?;
+        let history = run.read_history()?;
+        let verdict = run.read_verdict()?;
+        let mut fired = Vec::new();
+        let faults = applied_faults(&history);
+        for (point, fault) in batch.iter().zip(&faults) {
+            state.pending.retain(|other| other != point);
+            if fault.took_effect == Some(true) {
+                state.tried += 1;
+                fired.push((point, fault.began_ns));
+            } else {
+                state.missed.push(point.clone());
+            }
+        }
+        let before = |end_ns: u64| {
+            fired
+                .iter()
+                .rev()
+                .filter(|(_, began_ns)| *began_ns <= end_ns)
+                .map(|(point, _)| *point)
+                .collect::<Vec<_>>()
+        };
+        for Violation { id, .. } in &result.violates {
+            let has_ended = state.reported.iter().any(|run| self.is_final(run));
+            if !has_ended && state.violations().all(|known| known.id != *id) {
+                let times_ns = violations(&verdict)
+                    .filter(|(other, _)| other == id)
+                    .filter_map(|(_, evidence)| completed_ns(evidence, &history));
+                let shows =
+                    |other: &RunResult| other.violates.iter().any(|violation| violation.id == *id);
+                self.report(
+                    &before(times_ns.min().unwrap_or(u64::MAX)),
+                    batch,
+                    result,
+                    &shows,
+                    state,
+                )?;
+            }
+        }
+        if result.is(Validity::Unknown) && !result.has_missed_operations {
+            self.report(
+                &before(u64::MAX),
+                batch,
+                result,
+                &|other| other.is(Validity::Unknown) && !other.has_missed_operations,
+                state,
+            )?;
+        }
+        // What a batch has not covered is left to the next one.
+        state.undecided.extend(
+            result.undecided.iter().filter(|check| check.id.checker != coverage::NAME).cloned(),
+        );
+        state.verdicts.push(verdict);
+        anyhow::ensure!(
+            !faults.is_empty() || !self.goes_on(state),
+            "a run of the sweep ended before its first fault: {result}"
+        );
+        if run.path().exists() {
+            fs::remove_dir_all(run.path())?;
+        }
+        Ok(())
+    }
+
+    /// Saves a run that reproduces a batch's `result`, as decided by `shows`: preferably a run of
+    /// just one of the `suspects`, otherwise the whole batch.
+    fn report(
+        &self,
+        suspects: &[&SweepPoint],
+        batch: &[SweepPoint],
+        result: &RunResult,
+        shows: &dyn Fn(&RunResult) -> bool,
+        state: &mut State,
+    ) -> Result<()> {
+        // Record the violation first, so that an error below cannot lose it.
+        state.reported.push(RunResult { run_directory: None, ..result.clone() });
+        let position = state.reported.len() - 1;
+        let alone = suspects.iter().take(MAX_SUSPECTS).map(|point| std::slice::from_ref(*point));
+        for points in alone.chain([batch]).take_while(|_| interrupt::received().is_none()) {
+            let what = if let [point] = points {
+                format!("trying alone: {point}")
+            } else {
+                format!("trying {} points again", points.len())
+            };
+            (self.listener)(Message::Note(what));
+            let listener = |message| {
+                if let Message::Progress(_) | Message::Warning(_) = message {
+                    (self.listener)(message)
+                }
+            };
+            let again = (self.perform)(
+                &self.request_for(points, self.config.out.clone(), Purpose::Test),
+                &listener,
+            );
+            // Accept a different violation if it also ends the sweep. An error's text often depends
+            // on data that earlier points left behind.
+            if shows(&again) || self.is_final(&again) {
+                state.reported[position] = again;
+                return Ok(());
+            }
+            if let Some(directory) = again.run_directory {
+                fs::remove_dir_all(directory)?;
+            }
+        }
+        let config = TestConfig { sweep: Sweep::Points(batch.to_vec()), ..self.config.clone() };
+        state.reported[position].run_directory = Some(runs::keep(&config, result)?);
+        Ok(())
+    }
+
+    fn why_undecided(&self, state: &State) -> Option<&'static str> {
+        if interrupt::received().is_some() {
+            Some("it was interrupted")
+        } else if !state.has_points {
+            Some(
+                "the roles have sent no messages over TCP at which to inject a fault. Choose \
+                 other faults with --nemesis",
+            )
+        } else if state.missed.len() as u64 > state.tried {
+            Some(
+                "most messages of the first run were not sent again, so their faults did not \
+                 fire. Make the tests do the same each time, or choose other faults with \
+                 --nemesis",
+            )
+        } else if !state.pending.is_empty() && self.is_out_of_time() {
+            Some("the budget is spent. Raise it, or add jobs or shards")
+        } else if state.has_error
+            || state.reported.iter().any(|run| !run.is(Validity::Invalid))
+            || !state.pending.is_empty()
+        {
+            Some("it has ended early")
+        } else {
+            None
+        }
+    }
+
+    /// Returns the check for the verdict of the first run, whose own history has no violation.
+    fn check(&self, state: &State) -> CheckVerdict {
+        let swept = state.swept();
+        let Shard { number, count } = self.limits.shard;
+        let (validity, reason) = match (state.reported.last(), self.why_undecided(state)) {
+            (Some(run), why) => (
+                Validity::Unknown,
+                format!("{swept}; {}. Another run is {run}", why.unwrap_or("not all have passed")),
+            ),
+            (None, Some(why)) if state.has_points => (Validity::Unknown, format!("{swept}; {why}")),
+            (None, Some(why)) => (Validity::Unknown, why.to_owned()),
+            (None, None) if count > 1 => {
+                (Validity::Valid, format!("shard {number}/{count}: {swept}"))
+            }
+            (None, None) => (Validity::Valid, swept.to_string()),
+        };
+        CheckVerdict::new(SWEEP, validity, reason, Vec::new())
+    }
+
+    /// Adds what the batches have covered, excused and assumed to the `verdict` of the first run.
+    fn summed_up(&self, mut verdict: Verdict, state: &State) -> Verdict {
+        let Coverage { faults, excused_errors, gaps, .. } =
+            verdict.coverage.get_or_insert_default();
+        for coverage in state.verdicts.iter().filter_map(|verdict| verdict.coverage.clone()) {
+            coverage.excused_errors.into_iter().for_each(|error| error.add_to(excused_errors));
+            for (family, more) in coverage.faults {
+                let sum = faults.entry(family).or_default();
+                sum.applied += more.applied;
+                sum.took_effect += more.took_effect;
+                sum.nodes.extend(more.nodes);
+            }
+        }
+        for group in self.config.groups.iter().filter(|group| group.nodes.len() > 1) {
+            gaps.push(Gap::NotChecked {
+                what: format!(
+                    "faults between the nodes of {} (add --test-count for random ones)",
+                    group.name
+                ),
+            });
+        }
+        let stall = humantime::format_duration(stall_time(self.config));
+        gaps.push(Gap::NotChecked {
+            what: format!("timeouts of {stall} or more (stalls grow with --failover-time)"),
+        });
+        if self.config.has_finally() {
+            let wait = humantime::format_duration(self.config.recovery_timeout);
+            gaps.push(Gap::NotChecked {
+                what: format!(
+                    "violations that appear more than {wait} after a recovery (--recovery-timeout)"
+                ),
+            });
+        }
+        gaps.extend(state.missed.iter().map(|point| Gap::NotChecked {
+            what: format!("`{point}`: the message was not sent again, so the fault did not fire"),
+        }));
+        for assumption in state.verdicts.iter().flat_map(|verdict| &verdict.assumptions) {
+            if !verdict.assumptions.contains(assumption) {
+                verdict.assumptions.push(assumption.clone());
+            }
+        }
+        verdict
+    }
+}
+
+fn read_messages(journal: PathBuf) -> Result<Vec<labrys_simulator::message::Message>> {
+    let text = fs::read_to_string(&journal).with_context(|| journal.display().to_string())?;
+    text.lines()
+        .map(|line| serde_json::from_str(line).with_context(|| journal.display().to_string()))
+        .collect()
+}
