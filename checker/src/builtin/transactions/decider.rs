@@ -205,7 +205,9 @@ impl AxiomCheck<'_> {
                 constraints.extend(seen::of_own_writes(&accesses));
                 constraints
             }
-            _ => seen::constraints(&accesses, SessionOrders::ALL, meter)?,
+            Axiom::Causal | Axiom::Snapshot | Axiom::ExclusiveSnapshot | Axiom::Serial => {
+                seen::constraints(&accesses, SessionOrders::ALL, meter)?
+            }
         };
         constraints.extend(self.assumed_order(transactions));
         let level = self.isolation.level;
@@ -409,11 +411,14 @@ fn order_of_appends(transactions: &Transactions<'_>, lists: &Lists) -> Vec<Const
 /// Returns the completion time of each transaction, preceded by its invocation time if they
 /// `are_split`.
 fn ends(transactions: &Transactions<'_>, are_split: bool) -> Vec<u64> {
-    let both = |operation: &Operation<'_>| {
-        let begin = are_split.then_some(operation.invoked_at());
-        begin.into_iter().chain([end_of(operation)])
-    };
-    transactions.operations.iter().flat_map(both).collect()
+    let mut ends = Vec::new();
+    for operation in &transactions.operations {
+        if are_split {
+            ends.push(operation.invoked_at());
+        }
+        ends.push(end_of(operation));
+    }
+    ends
 }
 
 /// Returns the constraints of atomic visibility. If T reads from another transaction, that

@@ -162,7 +162,10 @@ fn data_dependency<'t>(
     let (first, second) = match label {
         Dependency::WriteRead => (Action::Write, Action::Read),
         Dependency::ReadWrite => (Action::Read, Action::Write),
-        _ => (Action::Write, Action::Write),
+        Dependency::WriteWrite
+        | Dependency::UnconfirmedWriteWrite
+        | Dependency::Process
+        | Dependency::Realtime => (Action::Write, Action::Write),
     };
     let earlier = transactions.steps(from);
     let later = transactions.steps(to);
@@ -171,9 +174,12 @@ fn data_dependency<'t>(
         .filter(|step| step.action == first)
         .flat_map(move |earlier| later.iter().map(move |later| [earlier, later]))
         .filter(|[earlier, later]| later.action == second && later.key == earlier.key)
-        .find(|[earlier, later]| match label {
-            Dependency::WriteRead => earlier.version == later.version,
-            _ => order.precedes(earlier.version, later.version),
+        .find(|[earlier, later]| {
+            if label == Dependency::WriteRead {
+                earlier.version == later.version
+            } else {
+                order.precedes(earlier.version, later.version)
+            }
         })
 }
 

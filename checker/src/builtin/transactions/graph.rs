@@ -211,7 +211,8 @@ impl Edges {
                         self.add(before, junction, ORDER);
                     }
                     self.add(transaction, junction, ORDER);
-                    (latest, is_followed) = (Some(junction), false);
+                    latest = Some(junction);
+                    is_followed = false;
                 }
             }
         }

@@ -105,7 +105,8 @@ impl<'h> LongestRead<'h> {
     fn compare(&mut self, reader: u32, list: &'h [Value]) {
         self.is_contradicted |= list.iter().zip(self.list).any(|(one, other)| one != other);
         if list.len() > self.list.len() {
-            (self.reader, self.list) = (reader, list);
+            self.reader = reader;
+            self.list = list;
         }
     }
 }
@@ -211,7 +212,7 @@ impl<'h> Transactions<'h> {
             match action {
                 Action::Read if !is_committed => continue,
                 Action::Read if !is_list => return Err(wrong()),
-                _ => {}
+                Action::Read | Action::Write => {}
             }
             let key = self.number_of_key(key, initial);
             if action == Action::Read && self.data == DataModel::ListAppend {
@@ -397,7 +398,9 @@ impl<'h> Transactions<'h> {
             let operation = &self.operations[transaction as usize];
             moments.push((operation.invoked_at(), false, transaction));
             if self.is_committed(transaction) {
-                moments.extend(operation.completed_at().map(|at| (at, true, transaction)));
+                if let Some(at) = operation.completed_at() {
+                    moments.push((at, true, transaction));
+                }
             }
         }
         moments.sort_unstable();
@@ -443,7 +446,7 @@ impl<'h> Transactions<'h> {
 fn preload(operations: &[Operation<'_>]) {
     let results = operations.iter().map(|operation| match operation.completion() {
         Completion::Ok { value, .. } => value,
-        _ => operation.value(),
+        Completion::Fail { .. } | Completion::Info { .. } => operation.value(),
     });
     let results: Vec<&Value> = results.collect();
     let mut level: Vec<&[Value]> = results.into_iter().filter_map(Value::as_sequence).collect();
@@ -474,7 +477,7 @@ pub(super) fn sessions_of(operations: &[Operation<'_>]) -> (Vec<u32>, usize) {
 pub(super) fn end_of(operation: &Operation<'_>) -> u64 {
     match operation.completion() {
         Completion::Ok { .. } => operation.completed_at().unwrap_or(u64::MAX),
-        _ => u64::MAX,
+        Completion::Fail { .. } | Completion::Info { .. } => u64::MAX,
     }
 }
 

@@ -322,8 +322,8 @@ fn check_order_of_steps(
     results.add(transactions, anomaly, || {
         let key = transactions.keys[key as usize];
         let first = transactions.versions[previous as usize].value;
-        let (involved, subject) =
-            if reader == writer { (vec![writer], "") } else { (vec![writer, reader], "T2 ") };
+        let involved = if reader == writer { vec![writer] } else { vec![writer, reader] };
+        let subject = if reader == writer { "" } else { "T2 " };
         let what =
             format!("T1 appended {first} to key {key} and then {value}, but {subject}read a list");
         (involved, format!("{what} that has {value} without {first} before it{conclusion}"))
@@ -392,7 +392,7 @@ fn find_dirty_updates(versions: &[u32], transactions: &Transactions<'_>, results
                     (vec![failed, version.writer], what)
                 });
             }
-            _ => {}
+            Some(Outcome::Observed | Outcome::Unknown) | None => {}
         }
     }
 }

@@ -192,7 +192,7 @@ impl Isolation {
             {
                 Err(wrong_initial(self.data.name(), "nil, [] or unknown", value))
             }
-            _ => Ok(initial),
+            Initial::Value(_) | Initial::ByKey(_) | Initial::Unknown => Ok(initial),
         }
     }
 

@@ -148,8 +148,13 @@ impl Results {
         ]);
         // If the level forbids some cycles of a shape, the others are not listed as allowed.
         let is_repeated = |anomaly: Phenomenon| {
-            let is_like_violation = matches!(&self.violation, Some(Evidence::Anomaly(it)) if it.name == anomaly.into())
-                || self.among_updates.is_some() && matches!(anomaly, Phenomenon::Cycle(..));
+            let has_same_name = matches!(
+                &self.violation,
+                Some(Evidence::Anomaly(violation)) if violation.name == anomaly.into()
+            );
+            let is_also_cycle =
+                self.among_updates.is_some() && matches!(anomaly, Phenomenon::Cycle(..));
+            let is_like_violation = has_same_name || is_also_cycle;
             is_like_violation && !anomaly.violated().contains(level)
         };
         let cases: Vec<_> =
@@ -184,10 +189,11 @@ impl Results {
         let of_these =
             anomalies.map(|anomaly| anomaly.violated()).fold(Levels::default(), Levels::union);
         let weakest = of_these.weakest().names().join(" and ");
-        let refuted = Levels::of(
-            self.against_update_serializability()
-                .map(|_| Level::expect_named("update-serializable")),
-        );
+        let refuted = if self.against_update_serializability().is_some() {
+            Levels::of([Level::expect_named("update-serializable")])
+        } else {
+            Levels::default()
+        };
         let mut left = level
             .included()
             .without(violated.union(refuted))

@@ -58,7 +58,8 @@ impl Constraint {
     pub fn new(accesses: &Accesses, reader: u32, read: Read, before: u32) -> Option<Constraint> {
         let Read { key, writer } = read;
         let in_list = accesses.list_index(before, key);
-        if before == writer || (in_list.is_some() && accesses.list_index(writer, key) >= in_list) {
+        let is_in_list_read = in_list.is_some() && accesses.list_index(writer, key) >= in_list;
+        if before == writer || is_in_list_read {
             return None;
         }
         // A list that lacks a visible append is a contradiction.
@@ -293,9 +294,11 @@ impl Observer<'_> {
         seen.sort_unstable();
         let last =
             seen.chunk_by(|a, b| is_chain_ordered && a.0 == b.0).filter_map(<[(u32, u32)]>::last);
-        let last =
-            last.map(|(_, operation)| *operation).chain((latest < INITIAL).then_some(latest));
-        constraints
-            .extend(last.filter_map(|before| Constraint::new(accesses, reader, read, before)));
+        for &(_, before) in last {
+            constraints.extend(Constraint::new(accesses, reader, read, before));
+        }
+        if latest < INITIAL {
+            constraints.extend(Constraint::new(accesses, reader, read, latest));
+        }
     }
 }

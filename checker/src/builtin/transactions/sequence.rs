@@ -174,7 +174,8 @@ fn search(
     loop {
         order.place_safe(&mut pace)?;
         if order.placed.len() > longest {
-            (longest, failed_before) = (order.placed.len(), failed.len());
+            longest = order.placed.len();
+            failed_before = failed.len();
         }
         if order.placed.len() == order.number {
             return Ok(Some(order.placed));

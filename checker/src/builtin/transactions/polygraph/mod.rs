@@ -5,10 +5,8 @@
 //! or the reverse. Under snapshot isolation, `a` must also commit before `b` starts. An order
 //! exists if and only if these choices can be made without closing a cycle: the polygraph is
 //! acyclic (Papadimitriou, "The serializability of concurrent database updates", JACM 1979). Cobra
-//! (OSDI
-//! 2020) and PolySI (VLDB 2023) give all choices to an SMT solver. The number of choices is
-//!       quadratic, so this solver creates them
-//! lazily:
+//! (OSDI 2020) and PolySI (VLDB 2023) give all choices to an SMT solver. The number of choices is
+//! quadratic, so this solver creates them lazily:
 //!
 //! 1. Replay a topological order of the known edges, up to the first write that overwrites a value
 //!    too early.

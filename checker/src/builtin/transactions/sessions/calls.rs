@@ -234,7 +234,7 @@ fn found_instead(operation: &Operation<'_>) -> Option<Value> {
         Completion::Fail { value, .. } if !value.is_nil() && value.as_sequence().is_none() => {
             Some(value.clone())
         }
-        _ => None,
+        Completion::Ok { .. } | Completion::Fail { .. } | Completion::Info { .. } => None,
     }
 }
 
@@ -249,7 +249,7 @@ fn meanings(
 ) -> Result<Vec<SessionCall>, ModelError> {
     let held = match initial {
         Initial::Value(value) => value.clone(),
-        _ => Value::Nil,
+        Initial::ByKey(_) | Initial::Unknown => Value::Nil,
     };
     if model.keys == Keys::Independent {
         let register = Register::with_cas(held);

@@ -85,14 +85,15 @@ impl Sessions {
             if results.is_known(guarantee) {
                 continue;
             }
-            let decided = match guarantee {
-                Guarantee::Sequential => sequential_violation(calls, accesses, meter),
-                _ => contradiction_of(guarantee, accesses, meter).map(|found| {
+            let decided = if guarantee == Guarantee::Sequential {
+                sequential_violation(calls, accesses, meter)
+            } else {
+                contradiction_of(guarantee, accesses, meter).map(|found| {
                     let evidence = |found: Contradiction| {
                         found.evidence(accesses, guarantee.kept(), guarantee.name(), calls)
                     };
                     found.map(evidence).map(Evidence::Anomaly)
-                }),
+                })
             };
             match decided {
                 Ok(None) => results.holding.push(guarantee),
