@@ -24,7 +24,7 @@
 
 use std::mem::replace;
 
-use labrys_history::{Operation, Value};
+use labrys_history::Value;
 use labrys_search::budget::{Exhausted, Meter};
 
 use super::accesses::{Accesses, Read};
