@@ -1,7 +1,8 @@
 //! Finds and explains a cycle among the visibility [`relations`] and the write-order constraints.
 //!
 //! Detection takes O(nodes + edges). To find a short cycle, breadth-first searches then start from
-//! a limited number of writes in one strongly connected component.
+//! a limited number of writes in one strongly connected component. petgraph's `astar` finds the
+//! same paths, but is slower (see `docs/decisions/README.md`).
 
 use labrys_search::budget::{Exhausted, Meter};
 use rustc_hash::FxHashMap;

@@ -22,7 +22,8 @@
 //! found so far. That is O(transactions · edges) at worst, so the number of edges visited is
 //! limited. If the limit is reached, the best cycle so far is reported, marked as possibly not the
 //! shortest. The limit always suffices to find one cycle if any exists, except for G-single and
-//! G-update.
+//! G-update. petgraph's `astar` finds the same cycles, but is several times slower (see
+//! `docs/decisions/README.md`).
 
 use labrys_search::budget::{Exhausted, Meter, Pace};
 
@@ -421,4 +422,27 @@ fn anomaly_of(links: &[Link]) -> Phenomenon {
         Order::Data
     };
     Phenomenon::Cycle(shape, order)
+}
+
+#[cfg(test)]
+mod tests {
+    use labrys_search::budget::Budget;
+
+    use super::super::graph::Edges;
+    use super::*;
+
+    #[test]
+    fn a_cycle_through_very_many_transactions_does_not_overflow_the_stack() {
+        // A test's stack of 2 MiB leaves a recursive search 10 bytes for each transaction.
+        let transactions = 200_000;
+        let mut edges = Edges::new(transactions as usize);
+        for later in 1..transactions {
+            edges.add(later - 1, later, Dependency::WriteWrite);
+        }
+        edges.add(transactions - 1, 0, Dependency::WriteRead);
+        let meter = Meter::new(Budget::unlimited());
+        let found = find(&edges.into_graph(), &[Order::Data], Levels::default(), &meter);
+        assert_eq!(found.cycles[0].anomaly, Phenomenon::Cycle(Shape::G1c, Order::Data));
+        assert_eq!(found.cycles[0].links.len(), transactions as usize);
+    }
 }

@@ -6,12 +6,15 @@
 //! at any concurrency. The relation "each of these readers precedes each of these writers" also
 //! takes O(n) edges instead of O(n²).
 //!
-//! Strongly connected components use an iterative version of Tarjan's algorithm ("Depth-first
-//! search and linear graph algorithms", SIAM J. Comput. 1972), in O(nodes + edges). The
-//! implementations in `petgraph` recurse, or need reverse edges and a vector per component; the
-//! tests compare against them.
+//! petgraph's traversals run on the graph through its `visit` traits. Strongly connected components
+//! use an iterative version of Tarjan's algorithm ("Depth-first search and linear graph
+//! algorithms", SIAM J. Comput. 1972), in O(nodes + edges), because petgraph's `tarjan_scc`
+//! overflows the stack and its `kosaraju_scc` is slower (see `docs/decisions/README.md`).
+
+use std::{iter, slice};
 
 use labrys_history::Process;
+use petgraph::visit::{GraphBase, IntoNeighbors};
 use rustc_hash::FxHashMap;
 
 use super::history::{NONE, Transactions};
@@ -325,6 +328,19 @@ impl Graph {
     }
 }
 
+impl GraphBase for Graph {
+    type NodeId = u32;
+    type EdgeId = (u32, u32);
+}
+
+impl<'g> IntoNeighbors for &'g Graph {
+    type Neighbors = iter::Map<slice::Iter<'g, Edge>, fn(&Edge) -> u32>;
+
+    fn neighbors(self, node: u32) -> Self::Neighbors {
+        self.edges_of(node).iter().map(|edge| edge.to)
+    }
+}
+
 /// Returns the component ID of each node. `next(node, cursor)` returns the next successor and
 /// advances the cursor, or returns `None` at the end.
 pub(super) fn strongly_connected(
@@ -384,8 +400,6 @@ mod tests {
     use std::collections::BTreeSet;
 
     use labrys_seed::Seed;
-    use petgraph::algo::kosaraju_scc;
-    use petgraph::graph::{DiGraph, NodeIndex};
     use rand::Rng as _;
 
     use super::*;
@@ -400,29 +414,32 @@ mod tests {
         (edges.into_graph(), pairs)
     }
 
+    /// Returns the sets of nodes that reach each other, by Warshall's transitive closure.
+    fn cyclic_parts_by_brute_force(nodes: u32, pairs: &[(u32, u32)]) -> Vec<Vec<u32>> {
+        let mut paths: BTreeSet<(u32, u32)> = pairs.iter().copied().collect();
+        for middle in 0..nodes {
+            for from in 0..nodes {
+                for to in 0..nodes {
+                    if paths.contains(&(from, middle)) && paths.contains(&(middle, to)) {
+                        paths.insert((from, to));
+                    }
+                }
+            }
+        }
+        let are_connected = |a, b| paths.contains(&(a, b)) && paths.contains(&(b, a));
+        let part_of = |node| (0..nodes).filter(|&other| are_connected(node, other)).collect();
+        let parts: BTreeSet<Vec<u32>> = (0..nodes).map(part_of).collect();
+        parts.into_iter().filter(|part| part.len() > 1).collect()
+    }
+
     #[test]
-    fn components_match_petgraph() {
+    fn components_match_brute_force() {
         for number in 0..2_000 {
             let nodes = 1 + number % 12;
             let (graph, pairs) =
                 random(nodes, (number % 31) as usize, Seed(5).fork_index(u64::from(number)));
-            let mut other: DiGraph<(), ()> = DiGraph::new();
-            (0..nodes).for_each(|_| {
-                other.add_node(());
-            });
-            for (from, to) in pairs {
-                other.add_edge(NodeIndex::new(from as usize), NodeIndex::new(to as usize), ());
-            }
-            let sorted =
-                |part: Vec<NodeIndex>| part.into_iter().map(|node| node.index() as u32).collect();
-            let expected: BTreeSet<BTreeSet<u32>> = kosaraju_scc(&other)
-                .into_iter()
-                .filter(|part| part.len() > 1)
-                .map(sorted)
-                .collect();
-            let found: BTreeSet<BTreeSet<u32>> =
-                graph.cyclic_parts().into_iter().map(|part| part.into_iter().collect()).collect();
-            assert_eq!(expected, found, "graph {number}");
+            let expected = cyclic_parts_by_brute_force(nodes, &pairs);
+            assert_eq!(graph.cyclic_parts(), expected, "graph {number}");
         }
     }
 

@@ -9,6 +9,7 @@
 //! O(n log n); with linearizable keys, O(n · c) for concurrency c on a key.
 
 use labrys_history::{Process, TRANSACTION_ORDER};
+use petgraph::visit::Dfs;
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use super::anomalies::Phenomenon;
@@ -241,24 +242,23 @@ fn across_unknown_outcomes(
 ) -> Vec<(u32, u32)> {
     let is_committed =
         |version: u32| transactions.writer(version).map(|writer| transactions.is_committed(writer));
-    let mut before: FxHashMap<u32, Vec<u32>> = FxHashMap::default();
+    // Edges lead from each indeterminate version to those that directly precede it.
+    let mut edges = Edges::new(transactions.versions.len());
     for &(earlier, later) in pairs.iter().filter(|(_, later)| is_committed(*later) == Some(false)) {
-        before.entry(later).or_default().push(earlier);
+        edges.add(later, earlier, Dependency::WriteWrite);
     }
+    let before = edges.into_graph();
     let mut across = Vec::new();
     for &(unknown, later) in pairs {
-        if !before.contains_key(&unknown) || is_committed(later) != Some(true) {
+        if before.edges_of(unknown).is_empty() || is_committed(later) != Some(true) {
             continue;
         }
-        let mut open = vec![unknown];
-        let mut seen = FxHashSet::default();
-        while let Some(version) = open.pop() {
+        // These walks are many and short, so a bit for every version would cost too much.
+        let mut walk = Dfs::from_parts(vec![unknown], FxHashSet::default());
+        while let Some(version) = walk.next(&before) {
             if is_committed(version) == Some(true) {
                 across.push((version, later));
             }
-            open.extend(
-                before.get(&version).into_iter().flatten().filter(|earlier| seen.insert(**earlier)),
-            );
         }
     }
     across

@@ -11,6 +11,7 @@
 //! operations).
 
 use labrys_search::budget::{Exhausted, Meter, Pace};
+use petgraph::visit::{Dfs, VisitMap};
 
 use super::accesses::{Accesses, Read};
 use super::graph::{Dependency, Edges, Graph};
@@ -175,10 +176,12 @@ pub(super) fn constraints(
     let graph = edges.into_graph();
     let mut observer = Observer {
         accesses,
-        seen_by: vec![NONE; graph.nodes() as usize],
+        walk: Dfs::from_parts(
+            Vec::new(),
+            SeenBy { session: NONE, last: vec![NONE; graph.nodes() as usize] },
+        ),
         graph,
         by_key: vec![Progress { session: NONE, seen: Vec::new(), latest: NONE }; accesses.keys],
-        open: Vec::new(),
     };
     let mut constraints = Vec::new();
     let mut pace = Pace::new(meter);
@@ -235,21 +238,38 @@ struct Progress {
 struct Observer<'a> {
     accesses: &'a Accesses,
     graph: Graph,
-    /// Visited marks: the last session that reached each node.
-    seen_by: Vec<u32>,
+    walk: Dfs<u32, SeenBy>,
     by_key: Vec<Progress>,
-    /// The traversal's stack.
-    open: Vec<u32>,
+}
+
+/// The nodes that one session has seen. Unlike a bit set, it need not be cleared for the next
+/// session, which would take quadratic time if there are many short sessions.
+struct SeenBy {
+    session: u32,
+    /// The last session that reached each node.
+    last: Vec<u32>,
+}
+
+impl VisitMap<u32> for SeenBy {
+    fn visit(&mut self, node: u32) -> bool {
+        std::mem::replace(&mut self.last[node as usize], self.session) != self.session
+    }
+
+    fn is_visited(&self, node: &u32) -> bool {
+        self.last[*node as usize] == self.session
+    }
+
+    fn unvisit(&mut self, node: u32) -> bool {
+        std::mem::replace(&mut self.last[node as usize], NONE) == self.session
+    }
 }
 
 impl Observer<'_> {
     /// Makes `node` and everything reachable from it visible to `session`.
     fn see(&mut self, session: u32, node: u32, pace: &mut Pace<'_>) -> Result<(), Exhausted> {
-        self.open.push(node);
-        while let Some(node) = self.open.pop() {
-            if std::mem::replace(&mut self.seen_by[node as usize], session) == session {
-                continue;
-            }
+        self.walk.discovered.session = session;
+        self.walk.move_to(node);
+        while let Some(node) = self.walk.next(&self.graph) {
             let accesses = self.accesses;
             if let Some(operation) =
                 operation_of(node).filter(|operation| write_of(*operation) == node)
@@ -259,9 +279,7 @@ impl Observer<'_> {
                     self.progress(session, key).seen.push((chain, operation));
                 }
             }
-            let edges = self.graph.edges_of(node);
-            pace.work(1 + edges.len())?;
-            self.open.extend(edges.iter().map(|edge| edge.to));
+            pace.work(1 + self.graph.edges_of(node).len())?;
         }
         Ok(())
     }
