@@ -397,10 +397,10 @@ impl<'h> Transactions<'h> {
         for transaction in transactions {
             let operation = &self.operations[transaction as usize];
             moments.push((operation.invoked_at(), false, transaction));
-            if self.is_committed(transaction) {
-                if let Some(at) = operation.completed_at() {
-                    moments.push((at, true, transaction));
-                }
+            if self.is_committed(transaction)
+                && let Some(at) = operation.completed_at()
+            {
+                moments.push((at, true, transaction));
             }
         }
         moments.sort_unstable();
