@@ -9,6 +9,7 @@ mod dist;
 mod packages;
 mod tests;
 mod tools;
+mod width;
 
 use std::env;
 use std::path::{Path, PathBuf};
@@ -76,6 +77,7 @@ fn run() -> Result<ExitCode> {
 
 fn lint() -> Result<()> {
     succeed(&mut cargo(&["fmt", "--all", "--check"]))?;
+    width::check()?;
     book::build()?;
     succeed(
         tools::actionlint()?
