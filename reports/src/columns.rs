@@ -10,6 +10,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use labrys_history::{Completion, Operation, OrderBy};
+use labrys_sort::InsertAll as _;
 use serde::Serialize;
 use serde_json::{Value, json};
 
@@ -190,7 +191,7 @@ pub(crate) fn json(facts: &Facts<'_>, logs: &Logs<'_>, held: &Held) -> String {
     let functions: Vec<&str> = facts.functions.keys().map(String::as_str).collect();
     let keys = facts.keys.iter().map(|key| key.text.as_str());
     let keys: Vec<&str> = keys.filter(|key| held.keys.contains(*key)).collect();
-    let key_positions: BTreeMap<&str, i64> = keys.iter().copied().zip(0..).collect();
+    let key_positions: BTreeMap<&str, i64> = keys.iter().copied().zip(0..).insert_all();
     let violations = facts.violations.iter().take(VIOLATIONS_LIMIT);
     let violations =
         violations.map(|violation| violation_row(facts, held, &key_positions, violation));

@@ -4,7 +4,7 @@
 //! The diagram preserves only the order of invocations and completions. Adjacent events are equally
 //! spaced, whether a microsecond or a minute separates them.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
 use labrys_checker::transactions::Counterexample;
@@ -12,6 +12,8 @@ use labrys_checker::verdict::{
     Evidence, MinimalHistory, MinimalOperation, NonLinearizable, Verdict,
 };
 use labrys_history::{Event, EventKind, History, Notation, Value, write_edn, write_json_lines};
+use labrys_sort::SharedSort as _;
+use rustc_hash::FxHashMap;
 
 use crate::ci::evidence_text;
 use crate::ci::markdown::{code_block, escape};
@@ -92,7 +94,7 @@ pub(crate) fn abridged(proof: &NonLinearizable, history: &History) -> Option<(St
 struct Columns {
     /// Column of each event, keyed by (time, is completion), so that invocations precede
     /// completions at the same time.
-    of_event: BTreeMap<(u64, bool), usize>,
+    of_event: FxHashMap<(u64, bool), usize>,
     width: usize,
 }
 
@@ -154,7 +156,7 @@ pub fn standalone(minimal: &MinimalHistory, history: &History) -> std::io::Resul
             None => open.push(info),
         }
     }
-    events.sort_by_key(|event| event.index);
+    events.shared_sort_by_key(|event| event.index);
     let (index, time_ns) = events.last().map_or((0, 0), |event| (event.index, event.time_ns));
     events.extend((1..).zip(open).map(|(number, info)| Event {
         index: index.saturating_add(number),

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use labrys_checker::coverage::{Coverage, FaultCoverage, Tally};
 use labrys_checker::observer::{AssertionOutcome, CommandProblem, Observation, observations};
+use labrys_sort::SharedSort as _;
 
 use crate::describe::{count, display_name, plural};
 use crate::facts::Facts;
@@ -56,7 +57,7 @@ pub(crate) fn excused_errors(facts: &Facts<'_>) -> Vec<String> {
         .iter()
         .flat_map(|coverage| &coverage.excused_errors)
         .collect();
-    errors.sort_by_key(|error| error.count);
+    errors.shared_sort_by_key(|error| error.count);
     errors
         .iter()
         .map(|error| {

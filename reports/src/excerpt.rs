@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use labrys_history::{Operation, Value};
+use labrys_sort::SharedSort as _;
 
 use crate::columns::VIOLATIONS_LIMIT;
 use crate::facts::Facts;
@@ -87,9 +88,9 @@ impl Focus {
         interval: impl Fn(&T) -> Interval,
     ) -> Excerpt<T> {
         let mut items: Vec<(usize, T)> = items.into_iter().enumerate().collect();
-        items.sort_by_cached_key(|(_, item)| self.distance(interval(item)));
+        items.shared_sort_by_key(|(_, item)| self.distance(interval(item)));
         let omitted = items.split_off(limit.min(items.len()));
-        items.sort_by_key(|(position, _)| *position);
+        items.shared_sort_by_key(|(position, _)| *position);
         // One gap covers all that is omitted between two neighbouring points.
         let mut gaps: BTreeMap<usize, Interval> = BTreeMap::new();
         for (from, to) in omitted.iter().map(|(_, item)| interval(item)) {
@@ -182,7 +183,7 @@ pub(crate) fn ranked_operations(facts: &Facts<'_>) -> (Vec<usize>, usize) {
         leading: Vec::new(),
         all: ranked.iter().filter(|at| is_proof[**at]).map(|at| *at as u64).collect(),
     };
-    ranked.sort_by_cached_key(|&at| {
+    ranked.shared_sort_by_key(|&at| {
         (!is_proof[at], distances[at], in_order.distance((at as u64, at as u64)))
     });
     let in_proofs = ranked.partition_point(|at| is_proof[*at]);

@@ -5,6 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use labrys_checker::observer::{Observation, groups, observations};
 use labrys_history::{Completion, Event, History, Operation, Value};
+use labrys_sort::SharedSort as _;
+use rustc_hash::{FxHashMap, FxHashSet};
 
 use crate::describe::display_name;
 use crate::faults::{Family, Fault, Leader, unquoted};
@@ -106,20 +108,20 @@ impl Nodes {
         let groups = groups(sources.history);
         let mut nodes = Nodes { list: list.collect(), groups, ..Nodes::default() };
         let position = |value| Some((value, nodes.position(&unquoted(value))? as u8));
-        let positions: BTreeMap<&Value, u8> = distinct.into_iter().filter_map(position).collect();
+        let positions: FxHashMap<&Value, u8> = distinct.into_iter().filter_map(position).collect();
         nodes.of_operation = served.iter().map(|value| positions.get((*value)?).copied()).collect();
         nodes.add_faults(sources);
         nodes.add_crashes(sources);
         nodes.add_leaders(sources);
         for node in &mut nodes.list {
-            node.spans.sort_by_key(|span| (span.state, span.from_ns));
+            node.spans.shared_sort_by_key(|span| (span.state, span.from_ns));
         }
         nodes
     }
 
     /// Returns the observations in `leaders` that follow an earlier one of the same group.
     pub fn leader_changes<'a>(&self, leaders: &'a [Leader]) -> Vec<&'a Leader> {
-        let mut led = BTreeSet::new();
+        let mut led = FxHashSet::default();
         leaders.iter().filter(|leader| !led.insert(self.groups.get(&leader.node))).collect()
     }
 
@@ -132,7 +134,7 @@ impl Nodes {
     /// down`. Empty if nothing is known.
     pub fn describe(&self, node: &Node, from_ns: u64, to_ns: u64) -> String {
         let mut spans: Vec<&Span> = node.during(from_ns, to_ns).take(6).collect();
-        spans.sort_by_key(|span| span.from_ns.max(from_ns));
+        spans.shared_sort_by_key(|span| span.from_ns.max(from_ns));
         let is_role = |span: &&Span| {
             span.from_ns <= from_ns && matches!(span.state, State::Leader | State::Down)
         };
@@ -306,14 +308,13 @@ fn names(sources: &Sources<'_>, served: &BTreeSet<&Value>) -> Vec<String> {
         .chain(in_faults)
         .chain(leader_names)
         .map(display_name);
-    let others: BTreeSet<(usize, String)> = others.map(|name| (name.len(), name)).collect();
+    let mut others: Vec<String> = others.collect();
+    others.shared_sort_by_key(|name| (name.len(), name.clone()));
     // The options of a recorded run do not say what its roles are called.
     let of_groups: Vec<_> = groups(sources.history).into_keys().collect();
     let are_known = of_groups.iter().all(|name| sources.names.contains(name));
-    let all = (if are_known { sources.names } else { &of_groups })
-        .iter()
-        .map(display_name)
-        .chain(others.into_iter().map(|(_, name)| name));
+    let all =
+        (if are_known { sources.names } else { &of_groups }).iter().map(display_name).chain(others);
     let mut seen = BTreeSet::from([CLIENTS.to_owned()]);
     all.filter(|name| seen.insert(name.clone())).take(NODES_LIMIT).collect()
 }

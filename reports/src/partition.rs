@@ -3,6 +3,7 @@
 
 use std::f64::consts::TAU;
 
+use labrys_sort::SharedSort as _;
 use maud::{Markup, html};
 
 use crate::describe::shortened;
@@ -29,7 +30,7 @@ pub(crate) fn svg(fault: &Fault, nodes: &Nodes) -> Option<Markup> {
     // Nodes with the same peers become neighbours on the circle, so that the sides of a partition
     // do not interleave.
     let all = names.clone();
-    names.sort_by_cached_key(|name| {
+    names.shared_sort_by_key(|name| {
         all.iter().map(|other| fault.drops(name, other)).collect::<Vec<_>>()
     });
     let centre = |position: usize| {

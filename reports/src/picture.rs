@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use labrys_checker::verdict::Validity;
 use labrys_history::{Completion, Operation};
 use maud::{Markup, PreEscaped, html};
+use rustc_hash::FxHashMap;
 
 use crate::describe::{self, Times, clean, display_key, display_name, shortened, wrapped};
 use crate::excerpt::{self, FAULTS_LIMIT};
@@ -162,8 +163,8 @@ fn beginning_ns(facts: &Facts<'_>) -> u64 {
     }
 }
 
-fn roles(facts: &Facts<'_>, violation: &Violation<'_>) -> BTreeMap<usize, Role> {
-    let mut roles = BTreeMap::new();
+fn roles(facts: &Facts<'_>, violation: &Violation<'_>) -> FxHashMap<usize, Role> {
+    let mut roles = FxHashMap::default();
     let proof = violation.proof;
     for (number, step) in (1..).zip(&proof.longest_linearization) {
         if let Some(position) = find(&facts.operations, step.operation) {

@@ -8,6 +8,7 @@ use labrys_checker::verdict::{
     CheckVerdict, Evidence, MinimalHistory, MinimalOperation, NonLinearizable, Validity, Verdict,
 };
 use labrys_history::{History, Operation};
+use labrys_sort::SharedSort as _;
 
 use crate::describe::{count, display_name, sentence, shortened};
 use crate::violations::find;
@@ -116,7 +117,7 @@ impl Proof {
         };
         let mut shown: Vec<Shown> =
             wanted.into_iter().filter_map(show).take(OPERATIONS_LIMIT).collect();
-        shown.sort_by_key(|shown| shown.position);
+        shown.shared_sort_by_key(|shown| shown.position);
         let from_ns = shown
             .first()
             .map_or(at_ns, |first| operations[first.position].invoke_time_ns().min(at_ns));
@@ -152,7 +153,7 @@ pub(crate) fn abridge(
     let culprit = found.operation;
     let named: BTreeSet<_> = found.named.iter().copied().collect();
     let mut ranked: Vec<&MinimalOperation> = minimal.operations.iter().collect();
-    ranked.sort_by_key(|operation| {
+    ranked.shared_sort_by_key(|operation| {
         let index = operation.operation;
         std::cmp::Reverse((index == culprit, named.contains(&index), operation.completed_at, index))
     });
@@ -184,7 +185,7 @@ pub(crate) fn abridge(
     if groups.len() > 6 {
         parts.push("others".to_owned());
     }
-    kept.sort_by_key(|operation| (operation.invoked_at, operation.operation));
+    kept.shared_sort_by_key(|operation| (operation.invoked_at, operation.operation));
     let operations = kept.iter().map(|operation| (*operation).clone()).collect();
     let omitted = format!("Not shown: {}.", parts.join(", "));
     (MinimalHistory { operations, ..minimal.clone() }, Some(omitted))
@@ -220,7 +221,7 @@ pub(crate) fn statements<'a>(
         .iter()
         .flat_map(|check| check.all_evidence().map(move |found| (check, found)))
         .collect();
-    all.sort_by_cached_key(|(check, evidence)| !is_violation(check, evidence));
+    all.shared_sort_by_key(|(check, evidence)| !is_violation(check, evidence));
     let statement = |(check, evidence): (&'a CheckVerdict, &'a Evidence)| {
         let (what, events) = evidence.statement()?;
         let time_of =

@@ -1,8 +1,8 @@
 //! Plots throughput over time, by outcome and by function, with faults shaded. O(n).
 
-use std::collections::BTreeMap;
-
+use labrys_sort::SharedSort as _;
 use plotters::coord::types::RangedCoordf64;
+use rustc_hash::FxHashMap;
 
 use crate::describe::{count, shortened};
 use crate::facts::{Facts, OK, OUTCOMES, outcome_index};
@@ -62,7 +62,7 @@ fn rate(facts: &Facts<'_>, wanted: impl Fn(&labrys_history::Operation) -> bool) 
     let window = window(facts);
     let duration = seconds_range(facts).end;
     let windows = (duration / window).round().max(1.0) as usize;
-    let mut numbers: BTreeMap<usize, u64> = BTreeMap::new();
+    let mut numbers: FxHashMap<usize, u64> = FxHashMap::default();
     for operation in facts.operations.iter().filter(|operation| wanted(operation)) {
         if let Some(time_ns) = operation.completion().time_ns() {
             *numbers.entry(((seconds(time_ns) / window) as usize).min(windows - 1)).or_default() +=
@@ -92,7 +92,7 @@ fn by_outcome(facts: &Facts<'_>) -> Vec<Line> {
 
 fn by_function(facts: &Facts<'_>) -> Vec<Line> {
     let mut functions: Vec<_> = facts.functions.iter().collect();
-    functions.sort_by_key(|(_, function)| std::cmp::Reverse(function.outcomes[0]));
+    functions.shared_sort_by_key(|(_, function)| std::cmp::Reverse(function.outcomes[0]));
     let line =
         |(position, (name, function)): (usize, (&String, &crate::facts::FunctionFacts))| Line {
             name: format!("{} ({})", shortened(name, 16), count(function.outcomes[0])),

@@ -226,5 +226,5 @@ pub fn peers(machine: Ipv4Addr) -> io::Result<Vec<Ipv4Addr>> {
 
 fn reply_to<T: DeserializeOwned>(request: &Request) -> io::Result<T> {
     let reply = std::fs::read_link(format!("{PREFIX}{}", serde_json::to_string(request)?))?;
-    Ok(serde_json::from_str(&reply.to_string_lossy())?)
+    Ok(serde_json::from_slice(reply.to_string_lossy().as_bytes())?)
 }

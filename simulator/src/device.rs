@@ -54,7 +54,7 @@ pub fn next_notice(errno: i32) -> io::Result<Option<Notice>> {
     // Standard input is a socket.
     File::from(io::stdin().as_fd().try_clone_to_owned()?).write_all(&errno.to_le_bytes())?;
     let line = io::stdin().lock().lines().next().transpose()?;
-    Ok(line.map(|line| serde_json::from_str(&line)).transpose()?)
+    Ok(line.map(|line| serde_json::from_slice(line.as_bytes())).transpose()?)
 }
 
 /// Virtual time, as a device sees it.

@@ -15,8 +15,9 @@ const ARCHITECTURE: &str = std::env::consts::ARCH;
 const PROGRAMS: [&str; 2] = ["labrys", "labrys-store"];
 
 /// The Rust library, and what it needs.
-const CRATES: [&str; 6] = [
+const CRATES: [&str; 7] = [
     "labrys-sanitize",
+    "labrys-sort",
     "labrys-history",
     "labrys-search",
     "labrys-checker",

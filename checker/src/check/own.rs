@@ -5,6 +5,7 @@ use std::sync::Arc;
 use labrys_history::{
     Completion, Details, EventKind, History, Operation, Outcome, Value, argument, code, is_read,
 };
+use labrys_sort::SharedSort as _;
 
 use super::question::{Judge, Question};
 use super::{
@@ -96,7 +97,7 @@ fn unexplained_absence(
             absent.push((index, operation.f(), code(error)));
         }
     }
-    absent.sort_unstable();
+    absent.shared_sort();
     let (_, f, error) = absent.first()?;
     let mut events = history.events().to_vec();
     for event in &mut events {

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use labrys_history::{History, MicroOp, Operation, Value, argument, read_value};
+use labrys_sort::InsertAll as _;
 use rustc_hash::FxHashMap;
 
 use super::{CheckConfig, CheckSpec, detection, is_run, unfit, usage};
@@ -343,8 +344,9 @@ fn matching<'h>(
     let text = |key: &Value| key.as_text().map_or_else(|| key.to_string(), str::to_owned);
     let by_text: FxHashMap<String, &Value> =
         entries.iter().map(|(key, value)| (text(key), value)).collect();
-    let matched: BTreeMap<Value, Value> =
-        keys.filter_map(|key| Some((key.clone(), (*by_text.get(&text(key))?).clone()))).collect();
+    let matched: BTreeMap<Value, Value> = keys
+        .filter_map(|key| Some((key.clone(), (*by_text.get(&text(key))?).clone())))
+        .insert_all();
     let unmatched = entries
         .iter()
         .filter(|(key, _)| !matched.keys().any(|known| text(known) == text(key)))

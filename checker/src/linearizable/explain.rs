@@ -15,6 +15,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use labrys_history::{Completion, Operation, Value};
 use labrys_search::budget::{Budget, Exhausted, Meter, Pace};
 use labrys_search::differing;
+use labrys_sort::SharedSort as _;
 use rustc_hash::FxHashSet;
 
 use super::anomaly;
@@ -231,7 +232,7 @@ pub(super) fn blame_failed_write(
         ),
         reason::operation(blocked, describe(blocked)),
     ];
-    shown.sort_by_key(|shown| (shown.invoked_at, shown.operation));
+    shown.shared_sort_by_key(|shown| (shown.invoked_at, shown.operation));
     evidence.minimal =
         Some(MinimalHistory { operations: shown, is_minimal: true, ..MinimalHistory::default() });
     set_reason(evidence, reason, &intervals, key);

@@ -15,6 +15,7 @@
 use std::collections::BTreeMap;
 
 use labrys_history::{Completion, EventKind, History, Operation, Value, is_lost_result};
+use labrys_sort::{InsertAll as _, SharedSort as _};
 use serde::Serialize;
 use serde_json::json;
 
@@ -68,7 +69,7 @@ fn vacuity(functions: &BTreeMap<&str, Counts>, operations: &[Operation<'_>]) -> 
     let must_succeed = |name: &str| none_succeeded || !MAY_ALWAYS_FAIL.contains(&name);
     let never_ok = functions.iter().filter(|(name, counts)| counts.ok == 0 && must_succeed(name));
     let mut attempts: BTreeMap<&str, Vec<Operation<'_>>> =
-        never_ok.map(|(&name, _)| (name, Vec::new())).collect();
+        never_ok.map(|(&name, _)| (name, Vec::new())).insert_all();
     if attempts.is_empty() {
         return None;
     }
@@ -102,7 +103,7 @@ fn client_bug(operations: &[Operation<'_>]) -> Option<String> {
 fn most_frequent_error(operations: &[Operation<'_>]) -> String {
     let mut errors: Vec<String> =
         operations.iter().filter_map(error_of).map(Value::to_string).collect();
-    errors.sort_unstable();
+    errors.shared_sort();
     match errors.chunk_by(|a, b| a == b).max_by_key(|equal| equal.len()) {
         Some(most) => format!("; the most frequent error, {} times: {}", most.len(), most[0]),
         None => String::new(),

@@ -7,6 +7,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use labrys_sort::InsertAll as _;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -221,7 +222,7 @@ pub struct PartitionVerdict {
 pub(crate) fn statistics(
     named: Vec<(&str, serde_json::Value)>,
 ) -> BTreeMap<String, serde_json::Value> {
-    named.into_iter().map(|(name, value)| (name.to_owned(), value)).collect()
+    named.into_iter().map(|(name, value)| (name.to_owned(), value)).insert_all()
 }
 
 /// The evidence of a violation.

@@ -2,6 +2,8 @@
 
 use std::sync::{Mutex, PoisonError};
 
+use labrys_sort::SharedSort as _;
+
 /// Each job is a thread, so an absurd `--jobs` must not be taken literally.
 const MAX_JOBS: u64 = 1024;
 
@@ -36,7 +38,7 @@ pub fn in_parallel<T, R: Send>(
             .map(|worker| worker.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)));
         joined.flatten().collect()
     });
-    done.sort_by_key(|(position, _)| *position);
+    done.shared_sort_by_key(|(position, _)| *position);
     done.into_iter().map(|(_, result)| result).collect()
 }
 

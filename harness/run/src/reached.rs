@@ -69,7 +69,8 @@ pub fn describe(runs: &[TestConfig], description: &Description) -> Vec<String> {
     let Some(first) = runs.first() else { return Vec::new() };
     let seeds: BTreeSet<u64> = runs.iter().map(|run| run.seed.0).collect();
     let text = std::fs::read_to_string(first.out.join(FILE)).unwrap_or_default();
-    let lines = text.lines().filter_map(|line| serde_json::from_str::<Line>(line).ok());
+    let lines =
+        text.lines().filter_map(|line| serde_json::from_slice::<Line>(line.as_bytes()).ok());
     let mut lines: Vec<Line> =
         lines.filter(|line| line.system == first.system && seeds.contains(&line.seed)).collect();
     // Earlier series may have used the same seeds.

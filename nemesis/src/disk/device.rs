@@ -9,6 +9,7 @@ use labrys_faults::types::{PointAction, PowerLoss};
 use labrys_seed::Seed;
 use nix::errno::Errno;
 use nix::libc::{FALLOC_FL_KEEP_SIZE, FALLOC_FL_PUNCH_HOLE, FALLOC_FL_ZERO_RANGE};
+use rustc_hash::FxHashMap;
 
 use super::corruption::CorruptedRange;
 use super::faults::{ActiveFaults, Failure, Operation};
@@ -46,7 +47,7 @@ pub(super) struct Disk {
     pub mapped: BTreeSet<Ino>,
     pub held_pages: HeldPages,
     /// Snapshots of open directories, by handle.
-    pub listings: BTreeMap<u64, Vec<DirectoryEntry>>,
+    pub listings: FxHashMap<u64, Vec<DirectoryEntry>>,
     /// The newest handle of a file or directory.
     pub last_handle: u64,
     /// On virtual time: the syncs that have not ended yet, and when they do. The supervisor holds
@@ -79,7 +80,7 @@ impl Disk {
             power_cuts: 0,
             mapped: BTreeSet::new(),
             held_pages: HeldPages::default(),
-            listings: BTreeMap::new(),
+            listings: FxHashMap::default(),
             last_handle: 0,
             held_syncs: Vec::new(),
         }

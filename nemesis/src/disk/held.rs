@@ -10,6 +10,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
+use labrys_sort::InsertAll as _;
+use rustc_hash::FxHashMap;
+
 use super::names::Ino;
 use super::unsynced::PAGE_BYTES;
 
@@ -19,7 +22,7 @@ pub(super) type Pages = BTreeMap<u64, Vec<u8>>;
 #[derive(Debug, Default)]
 pub(super) struct HeldPages {
     files: BTreeMap<Ino, Pages>,
-    failures: BTreeMap<Ino, Failure>,
+    failures: FxHashMap<Ino, Failure>,
     /// Whether a page could not be written since the last `syncfs`, which reports that.
     pub has_failed: bool,
 }
@@ -84,7 +87,7 @@ impl HeldPages {
     pub fn take(&mut self, ino: Ino, range: &Range<u64>) -> Pages {
         let Some(pages) = self.files.get_mut(&ino) else { return Pages::new() };
         let offsets: Vec<u64> = pages.range(page_offsets(range)).map(|(start, _)| *start).collect();
-        offsets.iter().filter_map(|start| pages.remove_entry(start)).collect()
+        offsets.iter().filter_map(|start| pages.remove_entry(start)).insert_all()
     }
 
     /// Notes that a page could not be written.

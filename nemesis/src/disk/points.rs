@@ -14,6 +14,7 @@ use labrys_faults::types::PointAction;
 use labrys_host::ProcessIdentity;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
+use rustc_hash::FxHashMap;
 
 use super::time::Time;
 use crate::connections::Connections;
@@ -41,7 +42,7 @@ pub(super) struct Armed {
 #[derive(Debug)]
 pub(super) struct Points {
     /// When each point was last logged.
-    logged_at: BTreeMap<String, Duration>,
+    logged_at: FxHashMap<String, Duration>,
     /// The log of reached points. A point is logged repeatedly, so that a reader can tell which
     /// points are still in use.
     file: File,
@@ -53,7 +54,7 @@ pub(super) struct Points {
 
 impl Points {
     pub fn new(file: File, daemon_file: PathBuf) -> Points {
-        Points { logged_at: BTreeMap::new(), file, daemon_file, armed: BTreeMap::new() }
+        Points { logged_at: FxHashMap::default(), file, daemon_file, armed: BTreeMap::new() }
     }
 
     fn log(&mut self, point: &str, now: Duration) {

@@ -8,6 +8,7 @@ use std::time::Duration;
 use labrys_faults::types::DiskKind;
 use labrys_host::{Host, HostError, ProcessState};
 use labrys_simulator::control::{Request, request};
+use labrys_sort::InsertAll as _;
 
 use super::command::{
     DiskAction, DiskCommand, DiskError, DiskResponse, errors_file, image_file, store_directory,
@@ -151,7 +152,7 @@ impl DiskClient<'_> {
         let content = read(self.host, &errors_file(&self.command_file))?.unwrap_or_default();
         let lines = content.split(|byte| *byte == b'\n');
         let errors = lines.filter_map(|line| serde_json::from_slice::<DiskError>(line).ok());
-        Ok(errors.filter(|error| error.fault_id == fault_id).map(|error| error.pid).collect())
+        Ok(errors.filter(|error| error.fault_id == fault_id).map(|error| error.pid).insert_all())
     }
 
     pub fn answer(&self) -> Result<Option<DiskResponse>, HostError> {

@@ -13,6 +13,7 @@ use std::io;
 use std::os::unix::fs::{MetadataExt, PermissionsExt, lchown, symlink};
 use std::path::{Path, PathBuf};
 
+use labrys_sort::SharedSort as _;
 use nix::errno::Errno;
 use nix::fcntl::AT_FDCWD;
 use nix::libc::{S_IFDIR, S_IFLNK, S_IFMT, S_IFREG, S_ISGID};
@@ -90,11 +91,12 @@ impl Tree {
         let mut tree = Tree {
             root: root.to_owned(),
             store: store.to_owned(),
-            nodes: BTreeMap::from([(ROOT, Node { format: S_IFDIR, ..Node::default() })]),
+            nodes: BTreeMap::new(),
             nameless: BTreeSet::new(),
             open: BTreeMap::new(),
             last: ROOT,
         };
+        tree.nodes.insert(ROOT, Node { format: S_IFDIR, ..Node::default() });
         tree.load(ROOT, &mut BTreeMap::new())?;
         Ok(tree)
     }
@@ -103,7 +105,7 @@ impl Tree {
     /// stay one file.
     fn load(&mut self, directory: Ino, loaded: &mut BTreeMap<u64, Ino>) -> io::Result<()> {
         let mut found = fs::read_dir(self.path(directory)?)?.collect::<io::Result<Vec<_>>>()?;
-        found.sort_by_key(fs::DirEntry::file_name);
+        found.shared_sort_by_key(fs::DirEntry::file_name);
         for entry in found {
             let metadata = entry.metadata()?;
             let ino = *loaded.entry(metadata.ino()).or_insert_with(|| self.add(metadata.mode()));

@@ -21,6 +21,7 @@ use std::os::unix::fs::FileExt;
 
 use labrys_faults::types::PowerLoss;
 use labrys_seed::Rng;
+use labrys_sort::InsertAll as _;
 use rand::Rng as _;
 use rustix::fs::{FallocateFlags, SeekFrom, fallocate, seek};
 use rustix::io::Errno;
@@ -424,7 +425,7 @@ impl Unsynced {
             .flat_map(Overwrite::sectors);
         let sectors =
             torn.filter(|sector| *sector < end / SECTOR_BYTES).map(|sector| (sector, number + 1));
-        Survivors { resizes, length, before: number, before_in_sector: sectors.collect() }
+        Survivors { resizes, length, before: number, before_in_sector: sectors.insert_all() }
     }
 
     fn random_prefix(&self, visible_length: u64, rng: &mut Rng) -> Survivors {
@@ -461,7 +462,7 @@ impl Unsynced {
         let first_lost = |(sector, numbers): (u64, Vec<u64>)| {
             (sector, numbers.get(rng.random_range(0..=numbers.len())).copied().unwrap_or(limit))
         };
-        let before_in_sector = changes.into_iter().map(first_lost).collect();
+        let before_in_sector = changes.into_iter().map(first_lost).insert_all();
         Survivors {
             resizes,
             length: self.length_after(resizes, visible_length),

@@ -11,8 +11,10 @@ use std::time::Duration;
 
 use labrys_faults::types::{Lost, PowerLoss};
 use labrys_seed::Rng;
+use labrys_sort::InsertAll as _;
 use nix::errno::Errno;
 use rand::Rng as _;
+use rustc_hash::FxHashMap;
 
 use super::names::{Change, Ino, Names, Update};
 use super::tree::{NewNode, Tree};
@@ -69,7 +71,7 @@ pub(super) struct Volume {
     pub is_journaled: bool,
     /// When [`Volume::write_back`] first saw unsynced names, and unsynced data in each file.
     names_dirty_since: Option<Duration>,
-    dirty_since: BTreeMap<Ino, Duration>,
+    dirty_since: FxHashMap<Ino, Duration>,
 }
 
 impl Volume {
@@ -77,12 +79,12 @@ impl Volume {
     pub fn open(root: &Path, store: &Path) -> io::Result<Volume> {
         let tree = Tree::open(root, store)?;
         Ok(Volume {
-            logs: tree.files().map(|ino| (ino, Unsynced::for_existing_file())).collect(),
+            logs: tree.files().map(|ino| (ino, Unsynced::for_existing_file())).insert_all(),
             tree,
             names: Names::default(),
             is_journaled: false,
             names_dirty_since: None,
-            dirty_since: BTreeMap::new(),
+            dirty_since: FxHashMap::default(),
         })
     }
 

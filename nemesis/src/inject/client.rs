@@ -86,7 +86,7 @@ impl<R: BufRead, W: Write> NemesisClient<R, W> {
         if self.reader.read_line(&mut response)? == 0 {
             return Err(ClientError::NemesisExited);
         }
-        let outcome: Outcome = serde_json::from_str(&response)
+        let outcome: Outcome = serde_json::from_slice(response.as_bytes())
             .map_err(|error| ClientError::MalformedResponse(format!("{error} in {response:?}")))?;
         outcome.map_err(ClientError::Refused)
     }

@@ -171,7 +171,7 @@ fn listed(node: &Node<'_>) -> Result<FailpointStatus, StepError> {
     let listed = commands
         .list
         .find(&output)
-        .and_then(|list| serde_json::from_str::<Vec<FailpointStatus>>(&list).ok());
+        .and_then(|list| serde_json::from_slice::<Vec<FailpointStatus>>(list.as_bytes()).ok());
     let found =
         listed.and_then(|listed| listed.into_iter().find(|listed| listed.name == failpoint.at));
     Ok(found.ok_or_else(|| format!("the daemon has no failpoint `{}`", failpoint.at))?)

@@ -13,6 +13,7 @@ use std::net::IpAddr;
 use labrys_faults::types::{Cut, Link, PartitionShape, Quantity, Target, largest_minority};
 use labrys_host::CLIENTS;
 use labrys_seed::Rng;
+use labrys_sort::SharedSort as _;
 use rand::Rng as _;
 
 use super::firewall::{Payload, Rule};
@@ -156,7 +157,7 @@ fn sides(shape: &PartitionShape, view: &View, rng: &mut Rng) -> Sides {
                     view,
                     rng,
                 );
-                order.sort_by_key(|position| !leader.contains(position));
+                order.shared_sort_by_key(|position| !leader.contains(position));
             }
             let largest = largest_minority(count);
             split(&order, rng.random_range(largest.min(2)..=largest))

@@ -9,6 +9,7 @@ use std::net::IpAddr;
 
 use labrys_faults::types::Link;
 use labrys_host::{CLIENTS, SharedNetwork};
+use labrys_sort::InsertAll as _;
 
 use super::firewall::{End, MAX_PORTS, Ports, Protocol, Rule};
 use super::injector::{Node, StepError};
@@ -109,7 +110,7 @@ pub(super) fn own(
 /// Returns each address of the clients, with that of the node where it matters: a tunnel may end on
 /// the node's machine, whose `address` alone would match packets to its peers too.
 fn client_ends(network: &SharedNetwork, address: IpAddr) -> BTreeSet<(IpAddr, Option<IpAddr>)> {
-    let mut ends: BTreeSet<_> = network.clients.iter().map(|client| (*client, None)).collect();
+    let mut ends: BTreeSet<_> = network.clients.iter().map(|client| (*client, None)).insert_all();
     if ends.remove(&(address, None)) {
         let own = network
             .addresses
@@ -167,7 +168,7 @@ fn ports(run: &RunState, protocol: Protocol) -> BTreeSet<u16> {
         Protocol::Tcp => &network.tcp_ports,
         Protocol::Udp => &network.udp_ports,
     });
-    ports.copied().collect()
+    ports.copied().insert_all()
 }
 
 /// Limits a rule to the system's ports.

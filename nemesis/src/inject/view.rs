@@ -8,6 +8,7 @@ use labrys_faults::types::{
 };
 use labrys_host::{Failpoint, NodeCommandName};
 use labrys_seed::Rng;
+use labrys_sort::SharedSort as _;
 use rand::Rng as _;
 use rand::seq::{IndexedRandom, SliceRandom};
 
@@ -66,7 +67,7 @@ impl View {
         let mut order: Vec<usize> = (0..count).map(|offset| (first + offset) % count).collect();
         let mut groups = self.groups.iter().map(|group| self.positions(group));
         if let Some(group) = groups.find(|group| group.contains(&first)) {
-            order.sort_by_key(|position| !group.contains(position));
+            order.shared_sort_by_key(|position| !group.contains(position));
         }
         order
     }

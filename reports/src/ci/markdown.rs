@@ -6,6 +6,7 @@ use std::fmt::Write as _;
 
 use labrys_checker::verdict::Validity;
 use labrys_sanitize::text;
+use labrys_sort::SharedSort as _;
 
 use super::{Case, Suite, definition};
 use crate::describe::{clean, plural};
@@ -25,7 +26,7 @@ pub fn markdown(suites: &[Suite]) -> String {
     let is_valid = |suite: &Suite| suite.validity() == Some(Validity::Valid);
     let (valid, mut others): (Vec<&Suite>, Vec<&Suite>) =
         suites.iter().partition(|suite| is_valid(suite) && !suite.has_known_violations());
-    others.sort_by_key(|suite| is_valid(suite));
+    others.shared_sort_by_key(|suite| is_valid(suite));
     let mut text = String::new();
     for suite in others.iter().take(SUITES_SHOWN) {
         section(&mut text, suite);

@@ -14,6 +14,7 @@ mod rows;
 
 use std::collections::BTreeMap;
 
+use labrys_sort::SharedSort as _;
 use maud::{Markup, PreEscaped, html};
 
 use self::rows::{Moments, PAUSE_NS, PAUSE_PX, ROW_PX, Rows, TOP_PX};
@@ -286,7 +287,7 @@ impl<'a> Scene<'a> {
     fn spans(&self) -> Markup {
         let mut kinds: Vec<&str> =
             self.diagram.spans.iter().map(|span| span.label.as_str()).collect();
-        kinds.sort_unstable();
+        kinds.shared_sort();
         kinds.dedup();
         html! {
             @for span in &self.spans {

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 
+use labrys_sort::SharedSort as _;
 use maud::{Markup, html};
 
 use super::operation_link;
@@ -42,7 +43,7 @@ fn two_leaders(facts: &Facts<'_>, proof: &Proof) -> Markup {
             node.during(proof.from_ns, proof.at_ns).filter(|span| span.state == State::Leader);
         leaderships.extend(spans.map(|span| (node.name.as_str(), span)));
     }
-    leaderships.sort_by_key(|(_, span)| span.from_ns);
+    leaderships.shared_sort_by_key(|(_, span)| span.from_ns);
     let overlap =
         leaderships.iter().enumerate().rev().take(100).find_map(|(position, (new, second))| {
             let group = |node: &str| facts.nodes.groups.get(node);

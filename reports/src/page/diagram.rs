@@ -5,11 +5,12 @@
 //! widens the columns until every label fits, which warps time as Porcupine does: the order of
 //! events is exact, and distances mean nothing.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use labrys_checker::verdict::NonLinearizable;
 use labrys_history::{Completion, Operation, Process};
 use maud::{Markup, html};
+use rustc_hash::FxHashMap;
 
 use crate::describe::{display_name, shortened};
 use crate::facts::{Facts, OUTCOMES, outcome_index};
@@ -65,7 +66,7 @@ struct Dot {
 }
 
 /// The grid line of each point.
-struct Columns(BTreeMap<Point, usize>);
+struct Columns(FxHashMap<Point, usize>);
 
 impl Columns {
     fn style(&self, row: usize, from: Point, to: Point) -> String {

@@ -3,6 +3,8 @@
 
 use std::collections::BTreeMap;
 
+use labrys_sort::SharedSort as _;
+
 use super::RunSummary;
 use crate::ViolationSummary;
 
@@ -27,8 +29,9 @@ pub fn groups(runs: &[RunSummary]) -> Vec<Group<'_>> {
         *totals.entry((&run.system, &run.defects)).or_insert(0) += 1;
     }
     let mut by_size: Vec<_> = runs.iter().enumerate().collect();
-    by_size
-        .sort_by_key(|(_, run)| (run.fault_count.unwrap_or(usize::MAX), run.duration_ms, run.seed));
+    by_size.shared_sort_by_key(|(_, run)| {
+        (run.fault_count.unwrap_or(usize::MAX), run.duration_ms, run.seed)
+    });
     let mut groups = BTreeMap::new();
     for (position, run) in by_size {
         let subject = (&run.system, &run.defects);
@@ -40,7 +43,7 @@ pub fn groups(runs: &[RunSummary]) -> Vec<Group<'_>> {
         }
     }
     let mut groups: Vec<_> = groups.into_values().collect();
-    groups.sort_by_key(|group| {
+    groups.shared_sort_by_key(|group| {
         (group.violation.is_undecided, std::cmp::Reverse(group.members.len()))
     });
     groups

@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 
 use labrys_checker::violation::slug;
+use labrys_sort::SharedSort as _;
 
 use super::pattern::Pattern;
 use super::{Access, CLIENTS, StepKind, StoryStep};
@@ -45,7 +46,7 @@ pub(super) fn ranked(steps: &[StoryStep], patterns: &[Pattern]) -> Vec<usize> {
     let mut others = if followed.is_empty() { requests } else { followed };
     others.retain(|at| !ranking.contains(at));
     // What follows a fault is its effect, so it counts for more than what came before.
-    others.sort_by_key(|at| if *at > anchor { at - anchor } else { 3 * (anchor - at) });
+    others.shared_sort_by_key(|at| if *at > anchor { at - anchor } else { 3 * (anchor - at) });
     let mut counts = BTreeMap::new();
     let mut ranks = Vec::new();
     for at in others {
@@ -57,7 +58,7 @@ pub(super) fn ranked(steps: &[StoryStep], patterns: &[Pattern]) -> Vec<usize> {
             ranks.push((access(at), ranks.len(), at));
         }
     }
-    ranks.sort();
+    ranks.shared_sort();
     ranking.extend(ranks.into_iter().map(|(.., at)| at));
     ranking
 }

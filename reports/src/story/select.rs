@@ -10,6 +10,7 @@ use labrys_checker::observer::{CommandPhase, Observation};
 use labrys_checker::verdict::Evidence;
 use labrys_checker::violation::{ViolationId, slug};
 use labrys_history::{EventKind, Operation};
+use labrys_sort::SharedSort as _;
 
 use super::pattern::{Pattern, find_word};
 use super::{CLIENTS, StepKind, Story, StoryStep};
@@ -332,8 +333,9 @@ impl Selector<'_> {
             .iter()
             .zip(0..)
             .filter(|(step, _)| step.node != CLIENTS && step.receiver() != Some(CLIENTS));
-        let ranks: BTreeSet<(Rank, usize)> =
+        let mut ranks: Vec<(Rank, usize)> =
             of_nodes.filter_map(|(step, at)| Some((rank(step)?, at))).collect();
+        ranks.shared_sort();
         ranks.into_iter().map(|(_, at)| at).collect()
     }
 
@@ -532,7 +534,7 @@ impl Selector<'_> {
             };
             carried.iter().chain([&proof.from_ns, &proof.at_ns]).map(distance_ns).min()
         };
-        faults.sort_by_key(|fault| distance_ns(fault));
+        faults.shared_sort_by_key(|fault| distance_ns(fault));
         for fault in faults.into_iter().take(max_faults) {
             let step = |time_ns, verb| StoryStep {
                 kind: StepKind::Fault(fault.nodes.clone()),
@@ -556,7 +558,7 @@ impl Selector<'_> {
         {
             told.push(event(leader.time_ns, &leader.node, "is seen to lead".to_owned()));
         }
-        told.sort_by_key(|step| step.time_ns);
+        told.shared_sort_by_key(|step| step.time_ns);
         told
     }
 

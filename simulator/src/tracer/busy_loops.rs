@@ -13,6 +13,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use rustc_hash::FxHashMap;
+
 use super::clock::MICROSECOND;
 use crate::BusyLoop;
 
@@ -39,7 +41,7 @@ pub struct BusyLoops {
     /// See [`Config::busy_loops`](crate::Config::busy_loops).
     known: Option<BTreeMap<String, BusyLoop>>,
     /// The loops of the programs that have started, keyed by the program's index in `World::costs`.
-    active: BTreeMap<usize, Active>,
+    active: FxHashMap<usize, Active>,
     found: BTreeMap<String, BusyLoop>,
 }
 
@@ -53,7 +55,7 @@ struct Active {
 
 impl BusyLoops {
     pub fn new(known: Option<BTreeMap<String, BusyLoop>>) -> BusyLoops {
-        BusyLoops { known, active: BTreeMap::new(), found: BTreeMap::new() }
+        BusyLoops { known, active: FxHashMap::default(), found: BTreeMap::new() }
     }
 
     pub fn is_searching(&self) -> bool {

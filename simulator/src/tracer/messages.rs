@@ -7,6 +7,8 @@ use std::io::{self, Write as _};
 use std::net::{Ipv4Addr, SocketAddrV4};
 use std::path::PathBuf;
 
+use rustc_hash::FxHashMap;
+
 use super::clock::SECOND;
 use super::sys::Tid;
 use crate::control::{Trap, TrapAction};
@@ -19,11 +21,11 @@ const MAX_KINDS: usize = 10_000;
 #[derive(Default)]
 pub struct Messages {
     /// The role and the log of each address.
-    roles: BTreeMap<Ipv4Addr, (String, Option<PathBuf>)>,
+    roles: FxHashMap<Ipv4Addr, (String, Option<PathBuf>)>,
     /// A kind is logged only once it recurs, since random bytes sometimes form a word.
     seen: BTreeSet<String>,
     /// When each machine last logged a kind.
-    logged_ns: BTreeMap<(Ipv4Addr, String), i64>,
+    logged_ns: FxHashMap<(Ipv4Addr, String), i64>,
     pub journal: Option<PathBuf>,
     pub traps: Vec<Trap>,
     /// The daemon that each trap has hit, and how.

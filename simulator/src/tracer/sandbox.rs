@@ -14,6 +14,7 @@ use std::os::unix::net::{SocketAddr, UnixDatagram, UnixStream};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use labrys_sort::SharedSort as _;
 use rand::Rng as _;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::fs::{
@@ -216,7 +217,7 @@ impl Views {
         let mut hidden: Vec<&PathBuf> = config.visible.iter().chain([&config.program]).collect();
         hidden.retain(|path| path.parent().is_some_and(is_replaced) && path.exists());
         // A directory then comes before its content.
-        hidden.sort();
+        hidden.shared_sort();
         hidden.dedup_by(|path, earlier| path.starts_with(earlier));
         let mut views = Views { mounts: config.moved.clone(), ..Views::default() };
         views.mounts.extend(hidden.into_iter().map(|path| (path.clone(), path.clone())));

@@ -31,6 +31,7 @@ use std::ops::RangeInclusive;
 
 use labrys_seed::Seed;
 use rand::Rng as _;
+use rustc_hash::FxHashMap;
 
 use super::clock::MILLISECOND;
 use super::instruction::{Instruction, Stepped, step};
@@ -109,7 +110,7 @@ const FARTHEST_MOVE_BYTES: u64 = 2048;
 
 /// A location in a program. It includes the stack offset, to distinguish the many callers of one
 /// libc function.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
 enum Location {
     Call { number: u64, address: u64, stack_offset: u64 },
     Breakpoint { hits_since_call: u32, address: u64, stack_offset: u64 },
@@ -137,10 +138,10 @@ struct Point {
 /// gap](super::layout::Layout::without_gap).
 struct Program {
     seed: Seed,
-    locations: BTreeMap<Location, LocationStats>,
+    locations: FxHashMap<Location, LocationStats>,
     /// The number of known sites of each system call.
     sites: BTreeMap<u64, u64>,
-    known: BTreeMap<u64, Instruction>,
+    known: FxHashMap<u64, Instruction>,
     /// The addresses for breakpoints, in order of discovery.
     candidates: Vec<u64>,
     random: CheapRng,
@@ -209,7 +210,7 @@ fn signature_at(tid: Tid, address: u64) -> Option<u64> {
 struct Programs {
     seed: Seed,
     steps: u32,
-    by_file: BTreeMap<FileId, Program>,
+    by_file: FxHashMap<FileId, Program>,
 }
 
 impl Programs {
@@ -217,9 +218,9 @@ impl Programs {
         let process = &world.processes[&world.threads[&tid].process];
         self.by_file.entry(process.program).or_insert_with(|| Program {
             seed: self.seed.fork(&world.costs[process.cost_index].0),
-            locations: BTreeMap::new(),
+            locations: FxHashMap::default(),
             sites: BTreeMap::new(),
-            known: BTreeMap::new(),
+            known: FxHashMap::default(),
             candidates: Vec::new(),
             points: Default::default(),
             random: CheapRng(self.seed),
@@ -252,7 +253,7 @@ pub struct SlowPoints {
     modules: Modules,
     /// The token bucket that limits each machine's stalls, stored as the true time at which it is
     /// full again.
-    bucket_full_at_ns: BTreeMap<Ipv4Addr, i64>,
+    bucket_full_at_ns: FxHashMap<Ipv4Addr, i64>,
 }
 
 impl SlowPoints {
@@ -269,9 +270,9 @@ impl SlowPoints {
             exits: 0,
             has_slow_calls: (1..5).contains(&kinds),
             has_breakpoints: kinds >= 3,
-            programs: Programs { seed, steps, by_file: BTreeMap::new() },
+            programs: Programs { seed, steps, by_file: FxHashMap::default() },
             modules: Modules::default(),
-            bucket_full_at_ns: BTreeMap::new(),
+            bucket_full_at_ns: FxHashMap::default(),
         }
     }
 

@@ -13,7 +13,9 @@ use addr2line::gimli::{
     BaseAddresses, CfaRule, DebugFrame, Dwarf, EhFrame, EndianSlice, LittleEndian, RegisterRule,
     UnwindContext, UnwindSection, X86_64,
 };
+use labrys_sort::InsertAll as _;
 use object::{Object, ObjectSection, ObjectSegment, ReadCache, SymbolMap, SymbolMapName};
+use rustc_hash::FxHashMap;
 use rustix::fs::{FileType, fstat};
 
 use super::memory::Memory;
@@ -28,7 +30,7 @@ const MAX_FRAMES: usize = 16;
 /// The executables and libraries that have been read, by their device, inode and path. `None` for
 /// one that cannot be read.
 #[derive(Default)]
-pub struct Stacks(BTreeMap<String, Option<Module>>);
+pub struct Stacks(FxHashMap<String, Option<Module>>);
 
 impl Stacks {
     /// Returns the innermost frames of a thread, as far as they can be found.
@@ -134,7 +136,7 @@ struct Module {
     bases: BaseAddresses,
     eh_frame: &'static [u8],
     debug_frame: &'static [u8],
-    known: BTreeMap<u64, (Vec<Frame>, Layout)>,
+    known: FxHashMap<u64, (Vec<Frame>, Layout)>,
 }
 
 impl Module {
@@ -162,11 +164,11 @@ impl Module {
             segments: file
                 .segments()
                 .map(|segment| (segment.file_range().0, segment.address()))
-                .collect(),
+                .insert_all(),
             bases: BaseAddresses::default().set_eh_frame(eh_frame_address),
             eh_frame: content(".eh_frame"),
             debug_frame: content(".debug_frame"),
-            known: BTreeMap::new(),
+            known: FxHashMap::default(),
         })
     }
 

@@ -19,7 +19,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use labrys_sort::SharedSort as _;
 use rand::Rng as _;
+use rustc_hash::FxHashMap;
 use rustix::time::{ClockId, clock_gettime};
 use xxhash_rust::xxh3::Xxh3;
 
@@ -87,7 +89,7 @@ pub enum Stop {
 #[derive(Default)]
 pub struct Watchdog {
     /// The addresses of the tight spin loops of each program, the latest first.
-    spin_points: BTreeMap<FileId, Vec<u64>>,
+    spin_points: FxHashMap<FileId, Vec<u64>>,
     /// The supervisor's CPU time and the real time when SIGTERM or SIGINT came.
     interrupted_at: Option<(Duration, Duration)>,
     has_time_sliced: bool,
@@ -468,7 +470,9 @@ impl Stepper {
         }
         // A loop may poll under a lock that another thread needs, as MongoDB does during shutdown.
         // The lock is free before one of the loop's atomic instructions, so try each in turn.
-        path.sort_by_key(|(place, instruction)| (*instruction != Instruction::Atomic, *place));
+        path.shared_sort_by_key(|(place, instruction)| {
+            (*instruction != Instruction::Atomic, *place)
+        });
         let atomics =
             path.iter().filter(|(_, instruction)| *instruction == Instruction::Atomic).count();
         let ((_, fixed), _) = path[world.thread(self.tid).watch.spins % atomics.max(1)];

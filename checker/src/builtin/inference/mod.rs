@@ -20,6 +20,7 @@ pub(crate) mod preexisting;
 use std::collections::BTreeMap;
 
 use labrys_history::{History, Operation, Value};
+use labrys_sort::InsertAll as _;
 
 pub(crate) use open::{Belief, Open, open};
 
@@ -241,7 +242,7 @@ impl FromInitial {
         }
         let keys = self.partitions(history)?.into_keys();
         let positions: BTreeMap<String, u64> =
-            keys.map(|key| json_of(key.as_ref()).to_string()).zip(0..).collect();
+            keys.map(|key| json_of(key.as_ref()).to_string()).zip(0..).insert_all();
         sort_by_numbers(&mut partitions, |partition| {
             (positions.get(&partition.key.to_string()).copied().unwrap_or(u64::MAX), 0)
         });
@@ -345,7 +346,7 @@ impl EarlierState {
                         .into_iter()
                         .find(|value| is_plausible(&operations, value))
                 };
-                history.by_key().into_iter().filter_map(likeliest).collect()
+                history.by_key().into_iter().filter_map(likeliest).insert_all()
             }
         };
         Ok(match values.split_first() {

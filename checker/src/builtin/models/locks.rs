@@ -469,7 +469,8 @@ fn open_fenced_lock(operations: &[Operation<'_>]) -> Linearizable {
 /// Returns the checker for a reentrant mutex without a limit that is free at first, or held any
 /// number of times by any client.
 fn open_reentrant_mutex(operations: &[Operation<'_>]) -> Linearizable {
-    let mut by_caller = BTreeMap::from([(never_observed(), Vec::new())]);
+    let mut by_caller = BTreeMap::new();
+    by_caller.insert(never_observed(), Vec::new());
     for operation in operations {
         by_caller.entry(shape::caller(operation)).or_default().push(*operation);
     }

@@ -33,6 +33,7 @@
 use std::collections::BTreeMap;
 
 use labrys_history::{Completion, Operation, Value};
+use labrys_sort::InsertAll as _;
 use rustc_hash::FxHashSet;
 
 use super::{ModelChoiceError, shape};
@@ -98,7 +99,7 @@ impl Log {
         let (first, base, earlier) = match initial {
             Value::Nil => (0, 0, BTreeMap::new()),
             Value::Vector(records) | Value::List(records) => {
-                (0, records.len() as u64, (0..).zip(records.iter().cloned()).collect())
+                (0, records.len() as u64, (0..).zip(records.iter().cloned()).insert_all())
             }
             Value::Map(_) => {
                 let records = initial

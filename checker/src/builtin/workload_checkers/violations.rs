@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use labrys_history::Operation;
+use labrys_sort::SharedSort as _;
 
 use crate::types::verdict::{Anomaly, Broken, CheckVerdict, Evidence, Validity};
 
@@ -153,7 +154,7 @@ impl Violations {
     /// Returns the verdict. Its reason is the violation whose operations completed first, because
     /// later ones often follow from it.
     pub fn verdict(mut self, name: &str) -> CheckVerdict {
-        self.kinds.sort_by_key(|kind| kind.examples.first().map(|(at, _)| *at));
+        self.kinds.shared_sort_by_key(|kind| kind.examples.first().map(|(at, _)| *at));
         let count = |kind: &Kind| format!("{} × {}", kind.count, kind.anomaly);
         let totals = match self.kinds.iter().map(|kind| kind.count).sum() {
             1 => String::new(),

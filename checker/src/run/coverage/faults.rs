@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use labrys_history::{MicroOp, Operation, is_read, is_update};
+use rustc_hash::FxHashMap;
 
 use super::run::{Run, count, is_ok};
 use crate::support::spans::{merged, overlaps, span};
@@ -39,7 +40,7 @@ pub(super) fn tallies(run: &Run<'_>) -> BTreeMap<String, FaultCoverage> {
 }
 
 pub(super) fn gaps(run: &Run<'_>) -> Vec<Gap> {
-    let applied: BTreeMap<u64, &AppliedFault> =
+    let applied: FxHashMap<u64, &AppliedFault> =
         run.faults.iter().filter_map(|fault| Some((fault.id?, fault))).collect();
     let gap = |requested: &RequestedFaults| {
         let why = missed(run, requested, &applied)?;
@@ -116,7 +117,7 @@ fn took_effect(fault: &AppliedFault) -> bool {
 fn missed(
     run: &Run<'_>,
     requested: &RequestedFaults,
-    applied: &BTreeMap<u64, &AppliedFault>,
+    applied: &FxHashMap<u64, &AppliedFault>,
 ) -> Option<Missed> {
     let applied: Vec<&AppliedFault> =
         requested.ids.iter().filter_map(|id| applied.get(id).copied()).collect();

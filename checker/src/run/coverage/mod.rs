@@ -20,10 +20,12 @@ mod outages;
 mod run;
 mod scramble;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use labrys_history::{EventKind, History};
+use labrys_sort::SharedSort as _;
+use rustc_hash::FxHashSet;
 
 use self::run::Run;
 pub use crate::types::account::{
@@ -79,7 +81,7 @@ pub fn of(history: &History) -> Option<Coverage> {
         gaps,
     };
     coverage.gaps.extend(missed_situations(&run, &coverage));
-    coverage.gaps.sort_by_key(|gap| !gap.is_decisive());
+    coverage.gaps.shared_sort_by_key(|gap| !gap.is_decisive());
     Some(coverage)
 }
 
@@ -131,7 +133,7 @@ fn not_simulated(history: &History) -> Option<String> {
 fn leader_changes(run: &Run<'_>, history: &History) -> Option<u64> {
     let groups = groups(history);
     let mut leaders = 0;
-    let mut led_groups = BTreeSet::new();
+    let mut led_groups = FxHashSet::default();
     for seen in &run.observations {
         if let Observation::Leader { node, .. } | Observation::Primary { node } = seen {
             leaders += 1;

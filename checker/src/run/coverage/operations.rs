@@ -3,6 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use labrys_history::{Completion, Operation, Value, is_lost_result, shows_final_state};
+use labrys_sort::InsertAll as _;
+use rustc_hash::FxHashMap;
 
 use super::run::{Run, attempts, count, is_answered, is_ok, keys_of, kind_of, node_of};
 use crate::run::statistics::error_of;
@@ -35,7 +37,7 @@ pub(super) fn tallies(run: &Run<'_>) -> BTreeMap<String, FunctionCoverage> {
     for operation in last {
         count(&mut functions.entry(kind_of(operation)).or_default().after, operation);
     }
-    functions.into_iter().map(|(name, function)| (name.to_owned(), function)).collect()
+    functions.into_iter().map(|(name, function)| (name.to_owned(), function)).insert_all()
 }
 
 pub(super) fn gaps(run: &Run<'_>, functions: &BTreeMap<String, FunctionCoverage>) -> Vec<Gap> {
@@ -166,7 +168,7 @@ fn final_reads(run: &Run<'_>) -> Option<Gap> {
 fn failing_nodes(run: &Run<'_>, functions: &BTreeMap<String, FunctionCoverage>) -> Vec<Gap> {
     let Some((_, last_ns)) = run.fault_span_ns() else { return Vec::new() };
     // The number of failures by function and node, or `None` once there is an answer.
-    let mut failures: BTreeMap<(&str, &str), Option<u64>> = BTreeMap::new();
+    let mut failures: FxHashMap<(&str, &str), Option<u64>> = FxHashMap::default();
     for operation in run.operations.iter().filter(|operation| operation.invoke_time_ns() >= last_ns)
     {
         let Some(node) = node_of(operation) else { continue };

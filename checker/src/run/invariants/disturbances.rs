@@ -1,6 +1,7 @@
 //! [`Disturbances`]: the periods in which faults excuse a lease or a lock from keeping time.
 
 use labrys_history::{History, Process, Value};
+use labrys_sort::SharedSort as _;
 
 use crate::types::observer::{Observation, applied_faults, observations};
 
@@ -52,7 +53,7 @@ impl Disturbances {
             };
             periods.push(period(&step.f, step.time_ns, to_ns));
         }
-        periods.sort_by_key(|period| period.from_ns);
+        periods.shared_sort_by_key(|period| period.from_ns);
         periods.dedup_by(|next, last| {
             let overlaps = next.from_ns <= last.to_ns;
             if overlaps {

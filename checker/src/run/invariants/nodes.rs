@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use labrys_history::History;
+use labrys_sort::SharedSort as _;
 
 use super::{crash, verdict};
 use crate::support::slug::slug;
@@ -96,7 +97,7 @@ fn check_agreement(
     mut seen: Vec<(u64, Claim<'_>)>,
     describe: fn(u64, &[&str]) -> String,
 ) -> CheckVerdict {
-    seen.sort_by_key(|(_, (number, ..))| *number);
+    seen.shared_sort_by_key(|(_, (number, ..))| *number);
     let mut violations = Vec::new();
     for equal in seen.chunk_by(|(_, a), (_, b)| a.0 == b.0) {
         let mut first: Vec<&(u64, Claim<'_>)> = Vec::new();

@@ -22,6 +22,7 @@ use anyhow::Context;
 use labrys_checker::verdict::Validity;
 use labrys_checker::violation::Violation;
 use labrys_config::{TestOptions, interrupt};
+use labrys_sort::{InsertAll as _, SharedSort as _};
 
 use self::campaign::{Campaign, run_and_prune};
 pub use self::file::{GateFile, RawGateFile};
@@ -124,7 +125,7 @@ impl Gate {
             file.campaigns.keys().map(campaign).collect::<anyhow::Result<Vec<_>>>()?;
         // Sweeps go last, so that they can use whatever time is left after each other campaign's
         // first batch.
-        campaigns.sort_by_key(|campaign| campaign.sweep_seed.is_some());
+        campaigns.shared_sort_by_key(|campaign| campaign.sweep_seed.is_some());
         let results = Results {
             schema: Results::SCHEMA,
             seed,
@@ -132,7 +133,7 @@ impl Gate {
             shard_count: settings.shard.count,
             shards: BTreeSet::from([settings.shard.number]),
             interrupted: true,
-            campaigns: file.campaigns.keys().map(|name| (name.clone(), Vec::new())).collect(),
+            campaigns: file.campaigns.keys().map(|name| (name.clone(), Vec::new())).insert_all(),
             waivers: file.waivers,
             reproductions: BTreeMap::new(),
         };
@@ -197,7 +198,7 @@ impl Gate {
             earlier[&run.campaign].binary_search_by_key(&run.seed, |done| done.seed).is_err()
         });
         // All campaigns use the same seeds, so this interleaves them.
-        runs.sort_by_key(|run| run.seed);
+        runs.shared_sort_by_key(|run| run.seed);
         log(&format!("queued {} runs for `labrys gate worker`", runs.len()));
         let add_to_ledger = |campaign: &str, run: &RunResult| {
             self.ledger.add(campaign, &RunResult { run_directory: None, ..run.clone() });
@@ -256,7 +257,7 @@ impl Gate {
             // The ledger adds the runs from before a resume, the runs that have not been reproduced
             // yet, and the repetitions.
             runs.extend(self.ledger.results(name));
-            runs.sort_by_key(|run| {
+            runs.shared_sort_by_key(|run| {
                 (
                     run.seed,
                     Reverse((run.is(Validity::Invalid), run.validity.is_none(), run.validity)),

@@ -9,6 +9,7 @@ use labrys_checker::violation::ViolationId;
 use labrys_config::files::write_file;
 use labrys_config::shard::MAX_SHARDS;
 use labrys_run::recorded::result::RunResult;
+use labrys_sort::SharedSort as _;
 use serde::{Deserialize, Serialize};
 
 use super::summary::{Report, Summary};
@@ -146,7 +147,7 @@ impl Results {
         for (name, runs) in other.campaigns {
             let all = self.campaigns.entry(name).or_default();
             all.extend(runs);
-            all.sort_by_key(|run| run.seed);
+            all.shared_sort_by_key(|run| run.seed);
             all.dedup_by(|later, kept| {
                 let is_same_run = later.seed == kept.seed;
                 if is_same_run {

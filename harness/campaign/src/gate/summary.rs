@@ -12,6 +12,7 @@ use labrys_config::run_directory::RunDirectory;
 use labrys_reports::ci::{Case, Suite};
 use labrys_reports::summary::word;
 use labrys_run::recorded::result::{SweepProgress, evidence};
+use labrys_sort::{InsertAll as _, SharedSort as _};
 use serde::Serialize;
 
 use super::results::{Reproduction, Results, Status};
@@ -208,7 +209,7 @@ impl<'a> Summary<'a> {
                 .campaigns
                 .iter()
                 .map(|(name, runs)| (name.as_str(), never_covered(runs)))
-                .collect(),
+                .insert_all(),
             runs_on_real_nodes: count_runs(results, |run| run.is_on_real_nodes),
             not_started_on_real_nodes: count_runs(results, |run| run.has_not_started_on_real_nodes),
             missing_shards,
@@ -381,7 +382,7 @@ fn sweeps(results: &Results) -> BTreeMap<&str, SweepProgress> {
                 .iter()
                 .for_each(|error| error.clone().add_to(&mut sum.excused_errors));
             // A wrong result is rarer than a lost connection, and should be shown first.
-            sum.excused_errors.sort_by_key(|error| error.count);
+            sum.excused_errors.shared_sort_by_key(|error| error.count);
         }
     }
     sums

@@ -178,7 +178,10 @@ fn refuse_other_series(out: &Path, prefix: &str) -> Result<()> {
 
 fn is_finished(file: &Path) -> bool {
     let text = labrys_run::recorded::runs::read_text(file).unwrap_or_default();
-    matches!(text.lines().last().map(serde_json::from_str), Some(Ok(Entry::Finished)))
+    matches!(
+        text.lines().last().map(str::as_bytes).map(serde_json::from_slice),
+        Some(Ok(Entry::Finished))
+    )
 }
 
 fn checksum(subject: &Subject<'_>) -> Result<u32> {

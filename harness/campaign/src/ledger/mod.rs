@@ -26,6 +26,7 @@ use labrys_config::output::{self, Content};
 use labrys_config::{TestOptions, interrupt};
 use labrys_run::recorded::result::RunResult;
 use labrys_run::runner::{Message, RunRequest};
+use labrys_sort::SharedSort as _;
 use labrys_testbed::process::{free_mib, lock, wait_for};
 
 use self::file::{Entry, LedgerFile};
@@ -223,7 +224,7 @@ impl Ledger {
                 .filter(|((name, _), _)| name == campaign)
                 .map(|(_, result)| result.clone()),
         );
-        results.sort_by_key(|result| result.seed);
+        results.shared_sort_by_key(|result| result.seed);
         for result in &mut results {
             result.run_directory.take_if(|directory| !directory.is_dir());
         }

@@ -14,6 +14,7 @@ use labrys_checker::verdict::Validity;
 use labrys_checker::violation::Violation;
 use labrys_config::run_directory::RunDirectory;
 use labrys_run::recorded::runs::{self, SUMMARY};
+use labrys_sort::InsertAll as _;
 use labrys_testbed::remove_data;
 use walkdir::WalkDir;
 
@@ -66,7 +67,7 @@ impl Retention {
         let violations = summary.violations.iter().map(|violation| violation.identity());
         let mut kinds: BTreeSet<_> = violations
             .map(|(name, clock, undecided)| Kind::InSeries(name.to_owned(), clock, undecided))
-            .collect();
+            .insert_all();
         if summary.validity == Some(Validity::Invalid) {
             kinds.extend(
                 Violation::all(&directory.read_verdict()?)

@@ -18,6 +18,7 @@ use std::collections::BTreeMap;
 
 use labrys_reports::cause::{Cause, Rate, Suspect};
 use labrys_run::runner::Continuation;
+use labrys_sort::InsertAll as _;
 
 const MILLISECOND_NS: u64 = 1_000_000;
 /// The bisection stops at this width, because a run takes this long to notice that its faults must
@@ -177,7 +178,7 @@ fn bisect(cause: &mut Cause, perform: Perform<'_>) {
 /// Runs continuations from `at_ns` until that point of `curve` has `runs` of them. Returns whether
 /// any was added.
 fn measure(curve: &mut Vec<(u64, Rate)>, at_ns: u64, runs: u64, perform: Perform<'_>) -> bool {
-    let mut rates: BTreeMap<u64, Rate> = curve.iter().copied().collect();
+    let mut rates: BTreeMap<u64, Rate> = curve.iter().copied().insert_all();
     let rate = rates.entry(at_ns).or_default();
     let before = rate.runs;
     extend(rate, runs, (at_ns, &[]), perform);

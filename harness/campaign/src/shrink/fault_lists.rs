@@ -7,6 +7,7 @@ use labrys_faults::types::{
     Fault, InjectedFault, PartitionShape, Quantity, Scheduled, Target, read_schedule,
 };
 use labrys_host::NodeCommandName;
+use labrys_sort::SharedSort as _;
 
 use super::with_faults;
 
@@ -58,7 +59,7 @@ pub(super) fn explicit(config: &TestConfig, schedule: Vec<InjectedFault>) -> Tes
         Some(planned)
     });
     let mut faults: Vec<Scheduled> = faults.collect();
-    faults.sort_by_key(|fault| fault.id);
+    faults.shared_sort_by_key(|fault| fault.id);
     with_faults(config, faults.into_iter().map(TimedFault::from).collect())
 }
 

@@ -139,7 +139,9 @@ impl<'a> Shrinker<'a> {
         let mut recorded: BTreeMap<String, VecDeque<_>> = BTreeMap::new();
         // Skip lines that do not parse, e.g. because a crash cut them short. Their runs are
         // executed again.
-        for entry in text.lines().filter_map(|line| serde_json::from_str::<Entry>(line).ok()) {
+        for entry in
+            text.lines().filter_map(|line| serde_json::from_slice::<Entry>(line.as_bytes()).ok())
+        {
             recorded.entry(entry.config).or_default().push_back(entry.violations);
         }
         // Put the run directories next to the journal, because the system's temporary directory is

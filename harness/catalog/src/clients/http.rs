@@ -227,8 +227,8 @@ impl Http {
 
     fn value_in(&self, body: &[u8]) -> Result<Value, String> {
         let text = String::from_utf8_lossy(body).trim().to_owned();
-        let whole =
-            serde_json::from_str(&text).unwrap_or_else(|_| serde_json::Value::String(text.clone()));
+        let whole = serde_json::from_slice(text.as_bytes())
+            .unwrap_or_else(|_| serde_json::Value::String(text.clone()));
         match whole.pointer(&self.value) {
             Some(serde_json::Value::Null) => Ok(Value::Nil),
             Some(serde_json::Value::String(value)) if value.is_empty() => Ok(Value::Nil),

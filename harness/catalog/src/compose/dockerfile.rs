@@ -39,7 +39,7 @@ impl Dockerfile {
 
     fn apply(&mut self, instruction: &str, rest: &str) {
         let command = || {
-            serde_json::from_str(rest)
+            serde_json::from_slice(rest.as_bytes())
                 .unwrap_or_else(|_| ["sh", "-c", rest].map(String::from).to_vec())
         };
         match instruction {

@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use labrys_sort::InsertAll as _;
 use serde_yaml_ng::Value as Yaml;
 
 /// A function that looks up the value of an environment variable.
@@ -86,7 +87,7 @@ pub(super) fn parse_env_file(text: &str) -> BTreeMap<String, String> {
         let value = quoted.unwrap_or_else(|| value.split(" #").next().unwrap_or(value).trim());
         Some((name.trim_start_matches("export ").trim().to_owned(), value.to_owned()))
     };
-    text.lines().filter_map(variable).collect()
+    text.lines().filter_map(variable).insert_all()
 }
 
 #[cfg(test)]

@@ -18,6 +18,7 @@ use std::fmt::Write as _;
 use std::path::Path;
 
 use labrys_faults::types::is_reserved;
+use labrys_sort::SharedSort as _;
 use serde_yaml_ng::Value as Yaml;
 use toml::{Table, Value};
 
@@ -215,7 +216,7 @@ fn roles_of(services: Vec<Service>, notes: &mut Vec<String>) -> Vec<Role> {
         roles.push(Role { name, services, fields });
     };
     for (stem, mut services) in by_stem {
-        services.sort_by_key(|service| (service.name.len(), service.name.clone()));
+        services.shared_sort_by_key(|service| (service.name.len(), service.name.clone()));
         match merge::merge(&services) {
             Ok(fields) if services.len() == 1 => add(&services[0].name.clone(), services, fields),
             Ok(fields) => add(&stem, services, fields),
@@ -262,7 +263,7 @@ fn set_order(roles: &mut [Role]) {
     for (role, order) in roles.iter_mut().zip(orders).filter(|(_, order)| *order > 0) {
         role.fields.insert("order".to_owned(), Value::Integer(order));
     }
-    roles.sort_by_key(|role| (role.number("order"), role.name.clone()));
+    roles.shared_sort_by_key(|role| (role.number("order"), role.name.clone()));
 }
 
 /// Marks the role that clients connect to. Prefers roles that publish a port and, among those, the

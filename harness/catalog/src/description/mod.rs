@@ -17,6 +17,7 @@ use labrys_checker::transactions::consistency::Level;
 use labrys_checker::transactions::sessions::Guarantee;
 use labrys_faults::types::Family;
 use labrys_host::Commands;
+use labrys_sort::InsertAll as _;
 use schemars::JsonSchema;
 use serde::Deserialize;
 
@@ -699,7 +700,7 @@ pub fn all_options(
         .options
         .iter()
         .filter_map(|(name, option)| Some((name.clone(), option.default.clone()?)));
-    let mut options: BTreeMap<String, String> = defaults.collect();
+    let mut options: BTreeMap<String, String> = defaults.insert_all();
     for option in given {
         let (name, value) = option
             .split_once('=')

@@ -9,6 +9,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use labrys_faults::types::{Group, is_reserved};
+use labrys_sort::{InsertAll as _, SharedSort as _};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
@@ -200,7 +201,7 @@ impl Description {
                 members.extend(std::iter::repeat_n(member, role.count));
             }
         }
-        members.sort_by_key(|member| member.order);
+        members.shared_sort_by_key(|member| member.order);
         let (role, group) = Default::default();
         let plain = Member {
             role,
@@ -266,7 +267,7 @@ impl Description {
     /// Checks that no name of a node, group, role or job is ambiguous.
     fn check_names(&self) -> Result<(), String> {
         let mut roles: BTreeMap<_, _> =
-            self.jobs.keys().map(|job| (job.clone(), format!("jobs.{job}"))).collect();
+            self.jobs.keys().map(|job| (job.clone(), format!("jobs.{job}"))).insert_all();
         for Group { name, role, nodes } in self.groups(&self.node_names(0)) {
             let own = format!("roles.{role}");
             for name in nodes.into_iter().chain([name, role]).collect::<BTreeSet<_>>() {

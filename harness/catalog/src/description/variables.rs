@@ -37,6 +37,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use labrys_history::Value;
 use labrys_host::{expand, variables_in};
+use labrys_sort::InsertAll as _;
 use labrys_workloads::register::RegisterOp;
 
 use super::Description;
@@ -102,7 +103,7 @@ impl Variables {
     /// another.
     pub fn set_words(&mut self, words: &BTreeMap<String, Vec<String>>) {
         let fill = |line: &[String]| line.iter().map(|word| self.fill(word)).collect();
-        self.words = words.iter().map(|(name, line)| (name.clone(), fill(line))).collect();
+        self.words = words.iter().map(|(name, line)| (name.clone(), fill(line))).insert_all();
     }
 
     /// Returns the names and values of all variables that expand to one argument.
@@ -153,7 +154,7 @@ impl Variables {
             toml::Value::Table(fields) => {
                 let fields =
                     fields.into_iter().map(|(name, field)| (name, self.fill_all(field, later)));
-                toml::Value::Table(fields.collect())
+                toml::Value::Table(fields.insert_all())
             }
             other => other,
         }

@@ -22,7 +22,10 @@ impl TestOptions {
         if revealed == original {
             return Ok(self);
         }
-        revealed.try_into().map_err(|error| invalid("--secret", error.to_string()))
+        // Through text, because reading from a `toml::Value` would compile a second deserializer.
+        // Report only the message, since the whole error quotes a line, with its secret.
+        let text = toml::to_string(&revealed).expect("the options are a table");
+        toml::from_str(&text).map_err(|error| invalid("--secret", error.message().to_owned()))
     }
 }
 

@@ -17,6 +17,7 @@ use labrys_faults::types::{
 use labrys_history::{Clock, Draft, EventKind, Process, Value};
 use labrys_nemesis::{ClientError, Resolver, RunTag, View};
 use labrys_seed::Seed;
+use labrys_sort::InsertAll as _;
 use labrys_testbed::process::lock;
 use labrys_testbed::{FaultLink, NetnsTestbedConfig};
 use labrys_workloads::Op;
@@ -160,7 +161,7 @@ impl FaultDriver {
             steps: Arc::default(),
             state: Arc::new(Mutex::new(state)),
             planned: Arc::new(
-                schedule.faults.iter().map(|fault| (fault.id, fault.clone())).collect(),
+                schedule.faults.iter().map(|fault| (fault.id, fault.clone())).insert_all(),
             ),
             view: Arc::new(view),
             update_view,

@@ -17,6 +17,7 @@ use labrys_faults::types::{
     Family, Fault, InjectedFault, MessageAction, MessagePoint, Nodes, PointAction,
 };
 use labrys_seed::Seed;
+use labrys_sort::InsertAll as _;
 use labrys_testbed::process::lock;
 use serde::{Deserialize, Serialize};
 
@@ -73,7 +74,7 @@ impl IoPoints {
     pub fn new(config: &TestConfig, reached: Reached) -> IoPoints {
         let setup_lengths =
             config.node_names().into_iter().map(|node| (reached(Family::Disk, &node).len(), node));
-        let setup_lengths = setup_lengths.map(|(length, node)| (node, length)).collect();
+        let setup_lengths = setup_lengths.map(|(length, node)| (node, length)).insert_all();
         let ring_start =
             config.capabilities().replays.then(|| config.seed.0.wrapping_mul(GOLDEN_STEP));
         IoPoints {
@@ -250,7 +251,7 @@ fn is_rare(points: &BTreeMap<String, usize>, point: &str) -> bool {
 fn read(file: &Path, system: &str) -> impl Iterator<Item = Line> {
     let text = std::fs::read_to_string(file).unwrap_or_default();
     let lines: Vec<Line> =
-        text.lines().filter_map(|line| serde_json::from_str(line).ok()).collect();
+        text.lines().filter_map(|line| serde_json::from_slice(line.as_bytes()).ok()).collect();
     lines.into_iter().filter(move |line| line.system == system)
 }
 

@@ -8,6 +8,7 @@ use labrys_faults::plan::{FaultKind, LeftOut, Plan, PlanConfig, plan};
 use labrys_faults::types::{
     Fault, MessageAction, Schedule, Scheduled, SweepAction, SweepPoint, Target,
 };
+use labrys_sort::InsertAll as _;
 
 /// Returns the run's plan: the explicit faults if there are any, otherwise a plan from the seed.
 pub fn planned(config: &TestConfig) -> Result<Plan, ConfigError> {
@@ -186,7 +187,7 @@ fn plan_config(config: &TestConfig) -> Result<PlanConfig, ConfigError> {
     Ok(PlanConfig {
         interval_ms,
         failover_ms,
-        intervals_ms: config.kind_intervals()?.into_iter().map(own_interval).collect(),
+        intervals_ms: config.kind_intervals()?.into_iter().map(own_interval).insert_all(),
         fault_period_ms: if config.fault_free.is_zero() {
             0
         } else {

@@ -10,6 +10,7 @@ use labrys_faults::types::{Family, Fault, Request, Schedule};
 use labrys_history::MonotonicClock;
 use labrys_host::{FailpointCommands, NodeCommandName};
 use labrys_nemesis::View;
+use labrys_sort::InsertAll as _;
 use labrys_testbed::FaultLink;
 
 use super::driver::{FaultDriver, NemesisSetup};
@@ -42,7 +43,7 @@ pub(crate) fn start_nemesis(
             );
             (name, daemon)
         });
-    let daemons: BTreeMap<_, _> = daemons.collect();
+    let daemons: BTreeMap<_, _> = daemons.insert_all();
     let known = daemons.values().find_map(|daemon| daemon.commands.as_ref()?.failpoints.as_deref());
     let is_supported = |name: &NodeCommandName| {
         daemons

@@ -1,7 +1,6 @@
 //! [`ActiveRun`]: the clients, the nemesis and the history of a run, and what each phase does with
 //! them.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
@@ -521,7 +520,7 @@ fn ends_of_restarts(schedule: &Schedule, nodes: Vec<String>) -> impl Fn(&Event) 
             Fault::Kill { target } | Fault::PowerCut { target, .. } if is_all(target)
         )
     });
-    let ends: BTreeSet<_> = restarts.map(|scheduled| (scheduled.id, Action::Undo)).collect();
+    let ends: Vec<_> = restarts.map(|scheduled| (scheduled.id, Action::Undo)).collect();
     move |event| step_of(&event.value).is_some_and(|step| ends.contains(&step))
 }
 

@@ -298,7 +298,7 @@ pub fn read_optional<T: DeserializeOwned>(file: &Path) -> anyhow::Result<Option<
 /// Reads a JSON file for an index, which lists damaged runs too. Returns `None` for a link, a
 /// special file or a malformed one.
 pub fn read_json<T: DeserializeOwned>(file: &Path) -> Option<T> {
-    serde_json::from_str(&read_text(file)?).ok()
+    serde_json::from_slice(read_text(file)?.as_bytes()).ok()
 }
 
 /// Reads a file, unless it is a link or a special file.

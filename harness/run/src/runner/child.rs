@@ -103,7 +103,7 @@ pub(crate) fn serve<R: DeserializeOwned, T: Serialize>(
     let read = || -> Result<R> {
         let mut input = File::from(io::stdin().as_fd().try_clone_to_owned()?);
         input.rewind()?;
-        Ok(serde_json::from_str(&io::read_to_string(input)?)?)
+        Ok(serde_json::from_slice(io::read_to_string(input)?.as_bytes())?)
     };
     let request = read().context("reading the request, which only another labrys process sends");
     let Some(result) = request.and_then(work).transpose() else { return Ok(()) };

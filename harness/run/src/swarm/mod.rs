@@ -25,6 +25,7 @@ use labrys_config::{
 use labrys_faults::plan::{FaultKind, MINIMUM_INTERVAL_MS, Window};
 use labrys_faults::types::{DiskKind, Family};
 use labrys_seed::{Rng, Seed};
+use labrys_sort::SharedSort as _;
 use labrys_workloads::{lease, lock, register, watch};
 use rand::Rng as _;
 use rand::seq::{IndexedRandom as _, SliceRandom as _};
@@ -202,7 +203,7 @@ fn in_turn<T: Copy>(choices: &[(u32, T)], turn: u64) -> Option<T> {
         (0..weight).map(move |time| ((u64::from(time) << 32) / u64::from(weight), choice))
     };
     let mut round: Vec<(u64, T)> = choices.iter().flat_map(of_choice).collect();
-    round.sort_by_key(|(position, _)| *position);
+    round.shared_sort_by_key(|(position, _)| *position);
     Some(round[turn.checked_rem(round.len() as u64)? as usize].1)
 }
 

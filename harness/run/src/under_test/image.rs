@@ -8,6 +8,7 @@ use anyhow::{Context, Result};
 use labrys_catalog::description::oracles::ASSERTION_FILES;
 use labrys_catalog::description::{Description, Variables};
 use labrys_host::{ClockMechanism, DaemonSpec};
+use labrys_sort::InsertAll as _;
 use labrys_testbed::image::{Container, Image, Launcher, Mount, OwnMounts, User};
 
 use super::NodeProcess;
@@ -88,7 +89,7 @@ impl ImageNode {
         let usual = usual.map(|(name, value)| (name.to_owned(), value.to_owned()));
         let env =
             usual.into_iter().chain(image.environment.clone()).chain(self.environment.clone());
-        let env = env.collect::<BTreeMap<_, _>>().into_iter().collect();
+        let env = env.insert_all::<BTreeMap<_, _>>().into_iter().collect();
         // Only the daemon gets a faulty clock.
         let clock = if launcher == Launcher::Exec { None } else { process.spec.clock.clone() };
         Ok(Container {

@@ -4,6 +4,7 @@ use std::time::{Duration, Instant, SystemTime};
 
 use anyhow::Result;
 use labrys_catalog::description::Role;
+use labrys_sort::SharedSort as _;
 use thiserror::Error;
 
 use super::cluster::CHECK_TIMEOUT;
@@ -31,7 +32,7 @@ pub async fn set_up_and_start(cluster: &Cluster, within: Duration) -> Result<()>
         cluster.shared_directory()?;
     }
     let mut jobs: Vec<_> = cluster.system.description.jobs.iter().collect();
-    jobs.sort_by_key(|(_, job)| job.order);
+    jobs.shared_sort_by_key(|(_, job)| job.order);
     for (node, member) in cluster.members.iter().enumerate() {
         if node == 0 || cluster.members[node - 1].order < member.order {
             let due = jobs.extract_if(.., |(_, job)| job.order <= member.order).collect();

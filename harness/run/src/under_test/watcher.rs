@@ -14,6 +14,7 @@ use anyhow::Result;
 use labrys_catalog::clients::{NodeStatus, StatusSource};
 use labrys_checker::observer::Observation;
 use labrys_host::ProcessIdentity;
+use labrys_sort::SharedSort as _;
 use labrys_testbed::process::lock;
 use tokio::task::{JoinError, JoinSet};
 
@@ -257,7 +258,7 @@ fn primaries_among(views: &[Option<View>], names: &[String], now: Instant) -> Ve
     let known = views.iter().zip(names).filter_map(|(view, name)| Some((view.as_ref()?, name)));
     let mut leading: Vec<(&View, &String)> =
         known.filter(|(view, _)| view.leads && is_fresh(view)).collect();
-    leading.sort_by_key(|(view, name)| (std::cmp::Reverse(view.term), *name));
+    leading.shared_sort_by_key(|(view, name)| (std::cmp::Reverse(view.term), *name));
     leading.into_iter().map(|(_, name)| name.clone()).collect()
 }
 

@@ -34,6 +34,7 @@ use labrys_run::runner::{
     Experiment, Listener, Message, Perform, Purpose, RunRequest, unless_invalid,
 };
 use labrys_seed::Seed;
+use labrys_sort::SharedSort as _;
 use labrys_testbed::process::lock;
 
 /// Number of points in the first batches. Starting a service costs as much as three or four points,
@@ -197,7 +198,7 @@ impl Sweeper<'_> {
                 result.violates.push(violation.clone());
             }
         }
-        result.violates.sort_by_key(|violation| (self.limits.goes_on_after)(&violation.id));
+        result.violates.shared_sort_by_key(|violation| (self.limits.goes_on_after)(&violation.id));
         result.undecided = state.undecided.clone();
         if result.is(Validity::Invalid) {
             // No report has the gaps of such a sweep, but waivers may let it pass a gate.
@@ -541,6 +542,8 @@ impl Sweeper<'_> {
 fn read_messages(journal: PathBuf) -> Result<Vec<labrys_simulator::message::Message>> {
     let text = fs::read_to_string(&journal).with_context(|| journal.display().to_string())?;
     text.lines()
-        .map(|line| serde_json::from_str(line).with_context(|| journal.display().to_string()))
+        .map(|line| {
+            serde_json::from_slice(line.as_bytes()).with_context(|| journal.display().to_string())
+        })
         .collect()
 }

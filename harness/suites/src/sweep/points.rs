@@ -11,6 +11,7 @@ use labrys_faults::types::SweepAction::{self, Cut, Delay, Kill, Stall};
 use labrys_faults::types::{MessagePoint, SweepPoint};
 use labrys_host::CLIENTS;
 use labrys_simulator::message::{ANY_WORDS, Intent, Message, matches};
+use labrys_sort::{InsertAll as _, SharedSort as _};
 
 /// Up to this size, a request without words is taken for a length, a greeting, a heartbeat or a
 /// goodbye. AMQP's heartbeat has eight bytes.
@@ -146,7 +147,7 @@ pub(super) fn points(first: &[Message], second: &[Message]) -> Vec<SweepPoint> {
             }
         }
     }
-    points.sort_by_key(|(order, _)| *order);
+    points.shared_sort_by_key(|(order, _)| *order);
     let mut listed = BTreeSet::new();
     points
         .into_iter()
@@ -168,7 +169,7 @@ fn sites<'a>(first: &'a [Message], second: &'a [Message]) -> Vec<Site<'a>> {
         if is_framing { Intent::Housekeeping } else { Intent::of(&message.kind) }
     };
     let mut last_on: BTreeMap<_, _> =
-        first.iter().map(|message| (message.connection, message)).collect();
+        first.iter().map(|message| (message.connection, message)).insert_all();
     let mut writes_of: BTreeMap<&str, [String; 2]> = BTreeMap::new();
     let mut counts: BTreeMap<String, u32> = BTreeMap::new();
     let mut sites = Vec::new();
@@ -250,7 +251,7 @@ fn stable_names(first: &[Message], second: &[Message]) -> BTreeMap<String, Strin
             Some(_) | None => name.clone(),
         }
     };
-    now.iter().map(|name| (name.clone(), stable(name))).collect()
+    now.iter().map(|name| (name.clone(), stable(name))).insert_all()
 }
 
 #[cfg(test)]

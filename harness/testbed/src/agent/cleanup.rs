@@ -212,7 +212,7 @@ pub fn serve_healing(
         output.write_all(line(&response)?.as_bytes())?;
         output.flush()?;
         let Some(request) = read_line(&mut input, MAX_LINE_BYTES)? else { return Ok(()) };
-        response = match serde_json::from_str(&request)? {
+        response = match serde_json::from_slice(request.as_bytes())? {
             Work::Host(work) if !work.is_mutating() => {
                 Response::Host(machine::on_machine(&files, work).map_err(HostFailure::from))
             }
@@ -244,7 +244,7 @@ fn stop_agent(directory: &Path, force: bool) -> Result<CleanupReport> {
     stream.set_read_timeout(Some(EXIT_TIMEOUT)).context("asking the agent to exit")?;
     let sent = line(&ToAgent::Heal { force }).and_then(|line| stream.write_all(line.as_bytes()));
     let reply_line = sent.and_then(|()| read_line(&mut BufReader::new(&stream), MAX_LINE_BYTES));
-    match reply_line.ok().flatten().and_then(|text| serde_json::from_str(&text).ok()) {
+    match reply_line.ok().flatten().and_then(|text| serde_json::from_slice(text.as_bytes()).ok()) {
         Some(FromAgent::Healed(report)) => Ok(report),
         Some(FromAgent::Refused { reason }) => bail!("{}: {reason}", directory.display()),
         // No valid reply: the agent is paused or stuck, or has exited in the meantime.

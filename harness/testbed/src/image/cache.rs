@@ -68,7 +68,8 @@ impl Image {
             let Current { id, .. } = current(&cache).context("it has not been fetched")?;
             let file = File::open(cache.join(&id).join(CONFIG))?;
             file.lock_shared()?;
-            let ConfigFile { config } = serde_json::from_reader(std::io::BufReader::new(&file))?;
+            let ConfigFile { config } =
+                serde_json::from_slice(std::io::read_to_string(&file)?.as_bytes())?;
             std::mem::forget(file);
             let config = config.unwrap_or_default();
             let variable =
@@ -125,7 +126,8 @@ fn add_version(source: &Source, cache: &Path, fingerprint: String) -> Result<()>
     remove(&draft);
     fs::create_dir(&draft).with_context(|| draft.display().to_string())?;
     let config = source.unpack(&draft)?;
-    serde_json::from_str::<ConfigFile>(&config).context("its configuration is malformed")?;
+    serde_json::from_slice::<ConfigFile>(config.as_bytes())
+        .context("its configuration is malformed")?;
     let id = sha256(&config);
     if !cache.join(&id).exists() {
         fs::write(draft.join(CONFIG), config)?;

@@ -147,7 +147,7 @@ impl Container {
 
     pub(super) fn read(launcher: &Path) -> Result<Container> {
         let text = fs::read_to_string(launcher).with_context(|| launcher.display().to_string())?;
-        Ok(serde_json::from_str(text.lines().nth(1).unwrap_or_default())?)
+        Ok(serde_json::from_slice(text.lines().nth(1).unwrap_or_default().as_bytes())?)
     }
 
     /// Returns the path of the file or directory `name` in the directory of the container's

@@ -14,6 +14,7 @@ use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context, Result, anyhow, ensure};
+use labrys_sort::SharedSort as _;
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use nix::sched::{CloneFlags, unshare};
 use nix::sys::statvfs::{FsFlags, statvfs};
@@ -153,7 +154,7 @@ fn mount_all(container: &Container, root: &Root) -> Result<()> {
         opened.push((source, Path::new("/").join(volume), true));
     }
     // Mount a parent directory before the mounts below it, which it would otherwise hide.
-    opened.sort_by_key(|(_, target, _)| target.components().count());
+    opened.shared_sort_by_key(|(_, target, _)| target.components().count());
     // Ignore a failure to mount `/sys`. If Labrys itself runs in a container whose `/sys` is partly
     // masked, the kernel refuses.
     if let Ok(sys) = root

@@ -215,7 +215,7 @@ impl Healer<'_> {
         let text = read_line(&mut *self.reader.borrow_mut(), MAX_LINE_BYTES)?
             .ok_or(ErrorKind::ConnectionAborted)?;
         self.watchdog.record_activity();
-        Ok(serde_json::from_str(&text)?)
+        Ok(serde_json::from_slice(text.as_bytes())?)
     }
 }
 

@@ -26,6 +26,7 @@ use anyhow::{Result, bail, ensure};
 use labrys_config::inventory::{Inventory, Obstacle, Unavailable};
 use labrys_host::{Host, ProcessIdentity, SharedNetwork};
 use labrys_nemesis::{Journal, RunTag};
+use labrys_sort::InsertAll as _;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -166,7 +167,7 @@ impl SshRequest<'_> {
                 .nodes
                 .iter()
                 .map(|node| (node.name.clone(), node.address))
-                .collect(),
+                .insert_all(),
             directory: node.directory.clone(),
             silence_ms: HEARTBEAT_TIMEOUT_MS,
             real_clock: self.config.inventory.real_clock,

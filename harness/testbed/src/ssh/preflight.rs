@@ -10,6 +10,7 @@ use std::net::SocketAddr;
 use anyhow::{Result, bail};
 use labrys_config::inventory::{Obstacle, Unavailable};
 use labrys_host::{Host, HostError};
+use labrys_sort::SharedSort as _;
 
 use super::Remote;
 use crate::TestbedNode;
@@ -104,7 +105,7 @@ pub(super) fn perform(
     if checks.failures().all(|check| check.obstacle.is_none()) {
         examine_network(&remotes, &mut checks);
     }
-    checks.0.sort_by_key(|check| nodes.iter().position(|node| node.name == check.node));
+    checks.0.shared_sort_by_key(|check| nodes.iter().position(|node| node.name == check.node));
     (remotes, checks)
 }
 

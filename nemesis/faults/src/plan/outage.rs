@@ -18,6 +18,8 @@
 //! Pure. O(n²) per fault and group, where n is the number of faults that are active at the same
 //! time.
 
+use labrys_sort::SharedSort as _;
+
 use super::config::{NO_LIMIT, PlanConfig};
 use super::timing::MINIMUM_INTERVAL_MS;
 use crate::types::{
@@ -283,7 +285,7 @@ impl Budget<'_> {
     /// at that time.
     fn majority_is_back_ms(&self, at_ms: u64) -> u64 {
         let mut losses = self.active.clone();
-        losses.sort_by_key(|loss| (loss.ends_ms, loss.nodes));
+        losses.shared_sort_by_key(|loss| (loss.ends_ms, loss.nodes));
         // Of faults that hit the same nodes, only the longest counts.
         let counts = |(position, loss): &(usize, &Loss)| {
             loss.nodes_key.is_none()

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use labrys_host::CLIENTS;
+use labrys_sort::{InsertAll as _, SharedSort as _};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -105,7 +106,7 @@ impl FaultList {
     /// Skips those that were never applied. Those that had no effect are optional.
     fn from_record(mut faults: Vec<InjectedFault>) -> FaultList {
         // `schedule.jsonl` is ordered by end time, but a list numbers its faults by position.
-        faults.sort_by_key(|fault| fault.id);
+        faults.shared_sort_by_key(|fault| fault.id);
         let timed = faults.into_iter().filter_map(|fault| {
             let applied_ms = fault.applied_at_ms?;
             let planned_ms = fault.planned.as_ref().map_or(1, |planned| planned.duration_ms);
@@ -161,7 +162,7 @@ impl FaultList {
 
     /// Returns the families of the faults.
     pub fn families(&self) -> BTreeSet<Family> {
-        self.0.iter().map(|timed| timed.fault.family()).collect()
+        self.0.iter().map(|timed| timed.fault.family()).insert_all()
     }
 
     /// Returns the largest node number in any target; 0 if there is none.
@@ -201,7 +202,7 @@ impl From<FaultList> for Schedule {
             sequence_at_ms: None,
         };
         let mut faults: Vec<Scheduled> = (1..).zip(timed).map(number).collect();
-        faults.sort_by_key(|fault| fault.at_ms);
+        faults.shared_sort_by_key(|fault| fault.at_ms);
         Schedule { faults }
     }
 }

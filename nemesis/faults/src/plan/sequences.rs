@@ -11,6 +11,7 @@
 //! within the window. There are at most [`MAX_STEPS`].
 
 use labrys_seed::Rng;
+use labrys_sort::SharedSort as _;
 use rand::Rng as _;
 use rand::seq::SliceRandom;
 
@@ -74,7 +75,7 @@ pub(crate) fn kills_in_election(rng: &mut Rng, window: Window) -> Vec<SequenceSt
         let target = targets[rng.random_range(0..targets.len())].clone();
         parts.push(part(offset_ms, brief_ms, Fault::Kill { target }));
     }
-    parts.sort_by_key(|part| part.offset_ms);
+    parts.shared_sort_by_key(|part| part.offset_ms);
     parts
 }
 

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use labrys_host::{Failpoint, ProcessIdentity, ProcessState};
+use labrys_sort::InsertAll as _;
 use serde::{Deserialize, Serialize};
 
 use super::disk::{DiskKind, Lost};
@@ -282,7 +283,7 @@ impl Evidence {
             | Effect::ClockStillWrong { offset_us } => Some((observation.node.as_str(), offset_us)),
             _ => None,
         });
-        offsets.collect()
+        offsets.insert_all()
     }
 
     /// Returns the number of dropped packets over all links.

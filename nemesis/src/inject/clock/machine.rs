@@ -166,6 +166,6 @@ fn run_clock_program<T: DeserializeOwned>(node: &Node<'_>, words: &[&str]) -> Re
         first.iter().map(String::as_str).chain(words.iter().copied()).collect();
     let output = node.host.run_within(PROGRAM_TIMEOUT, program, &arguments)?;
     let response = output.trim();
-    Ok(serde_json::from_str(response)
+    Ok(serde_json::from_slice(response.as_bytes())
         .map_err(|error| format!("`{program}` printed `{response}`: {error}"))?)
 }

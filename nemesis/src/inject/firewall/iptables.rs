@@ -5,6 +5,7 @@
 //! `--noflush`, so the chain is declared only if it is missing.
 
 use labrys_host::HostError;
+use labrys_sort::InsertAll as _;
 
 use super::{Action, Counter, Listing, PREFIX, Payload, Rule, Rules, Table, word_after};
 
@@ -80,7 +81,7 @@ impl<'a> Saved<'a> {
                 .then(|| format!("*{}\n{}\nCOMMIT\n", self.table.stage.name(), commands.join("\n")))
         };
         Listing {
-            counters: self.own().map(|(position, line)| (position, line.counter)).collect(),
+            counters: self.own().map(|(position, line)| (position, line.counter)).insert_all(),
             to_install: input(self.to_install()),
             to_remove: input(self.to_remove()),
         }

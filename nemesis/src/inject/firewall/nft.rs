@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use labrys_host::HostError;
+use labrys_sort::InsertAll as _;
 
 use super::{Action, Counter, Listing, PREFIX, Payload, Rule, Rules, Stage, Table, word_after};
 
@@ -17,7 +18,7 @@ pub(super) fn list(rules: &Rules<'_>, table: Table) -> Result<Listing, HostError
     );
     let exists = rules.host.run("nft", &["list", "tables"])?.lines().any(|line| line == name);
     let text = if exists { rules.host.run("nft", &["list", &name])? } else { String::new() };
-    let counters: BTreeMap<_, _> = text.lines().filter_map(counter).collect();
+    let counters: BTreeMap<_, _> = text.lines().filter_map(counter).insert_all();
     let is_complete = rules.of_table(table).all(|(position, _)| counters.contains_key(&position));
     Ok(Listing {
         counters,

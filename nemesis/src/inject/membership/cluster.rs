@@ -7,6 +7,7 @@ use std::sync::PoisonError;
 
 use labrys_faults::types::{ActiveFault, Effect, Family};
 use labrys_host::{CommandLine, DaemonSpec, MembershipCommands};
+use labrys_sort::SharedSort as _;
 
 use super::steps::{self, Change, Members, MembershipStep, Role};
 use crate::inject::application::run;
@@ -193,7 +194,7 @@ impl<'a> Cluster<'a> {
         let run = self.node.run;
         let fault = self.node.fault;
         let list = |name: &str, commands: &MembershipCommands| {
-            serde_json::from_str(&query((run, fault), name, &commands.list)?).ok()
+            serde_json::from_slice(query((run, fault), name, &commands.list)?.as_bytes()).ok()
         };
         std::thread::scope(|threads| {
             let queries = self
@@ -214,7 +215,7 @@ impl<'a> Cluster<'a> {
         let named =
             leader_lists.filter_map(|members| Some((self.name_of(members)?, members.clone())));
         let mut leaders: Vec<(String, Members)> = named.collect();
-        leaders.sort_by_key(|(_, members)| Reverse((members.committed, members.index)));
+        leaders.shared_sort_by_key(|(_, members)| Reverse((members.committed, members.index)));
         let mut seen = BTreeSet::new();
         leaders.retain(|(name, _)| seen.insert(name.clone()));
         leaders

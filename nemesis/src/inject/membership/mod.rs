@@ -30,6 +30,7 @@ use std::collections::BTreeMap;
 
 use labrys_faults::types::{ActiveFault, Effect, Fault, MembershipChange};
 use labrys_host::CLIENTS;
+use labrys_sort::InsertAll as _;
 
 use self::cluster::{ChangeMode, Cluster};
 use self::steps::Role;
@@ -141,7 +142,7 @@ fn has_effect(fault: &ActiveFault, matches: fn(&Effect) -> bool) -> bool {
 /// Returns the role of each node under the other active faults. The result does not depend on the
 /// order of those faults.
 fn wanted(node: &Node<'_>) -> BTreeMap<String, Role> {
-    let mut wanted = cluster_nodes(node.run).map(|node| (node.clone(), Role::Voter)).collect();
+    let mut wanted = cluster_nodes(node.run).map(|node| (node.clone(), Role::Voter)).insert_all();
     for other in node.run.active_except(node.fault_id()).filter(|other| !was_refused(other)) {
         match &other.resolved {
             Fault::Membership { target, change: MembershipChange::Remove } => {

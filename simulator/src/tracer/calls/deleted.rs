@@ -1,11 +1,12 @@
 //! [`DeletedFiles`]: tracks freed inode numbers, to emulate their reuse. ext4 gives a freed number
 //! to the next new file, but the sandbox's tmpfs never does.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::mem::MaybeUninit;
 use std::os::fd::OwnedFd;
 use std::path::Path;
 
+use rustc_hash::{FxHashMap, FxHashSet};
 use rustix::fs::inotify::{self, CreateFlags, ReadFlags, WatchFlags};
 use rustix::io::Result;
 
@@ -16,10 +17,10 @@ use crate::tracer::world::FileId;
 #[derive(Default)]
 pub struct DeletedFiles {
     notices: Option<OwnedFd>,
-    watched: BTreeMap<i32, FileId>,
+    watched: FxHashMap<i32, FileId>,
     /// The files that have had several hard links. Their numbers are never reused, because some
     /// kernels report their deletion while they are still open through another link.
-    linked: BTreeSet<FileId>,
+    linked: FxHashSet<FileId>,
     /// The freed real inode numbers, by device.
     gone: BTreeMap<u64, Vec<u64>>,
 }

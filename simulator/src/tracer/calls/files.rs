@@ -6,7 +6,9 @@ use std::mem::offset_of;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
+use labrys_sort::SharedSort as _;
 use rand::Rng as _;
+use rustc_hash::FxHashMap;
 use rustix::fs::{FileType, Mode, OFlags, Timespec, fstatfs, makedev};
 use rustix::io::Errno;
 
@@ -39,13 +41,13 @@ pub struct Files {
     pub stamps: Stamps,
     devices: BTreeMap<u64, u64>,
     /// The virtual inode numbers of the run's files, and of the host's.
-    inodes: [BTreeMap<(u64, u64), u64>; 2],
+    inodes: [FxHashMap<(u64, u64), u64>; 2],
     /// `None` if this run does not reuse inode numbers, which holds for half of the seeds.
     pub deleted: Option<DeletedFiles>,
     /// The file that the running thread's call creates, if it may get the number of a deleted one.
     creating: Option<PathBuf>,
-    cookies: BTreeMap<u32, u32>,
-    file_systems: BTreeMap<u64, FileSystem>,
+    cookies: FxHashMap<u32, u32>,
+    file_systems: FxHashMap<u64, FileSystem>,
     /// The paths in the replaced directories that lead to files of the host.
     views: Vec<PathBuf>,
     /// A descriptor that was copied to classify the current call, cached for its emulation.
@@ -63,7 +65,7 @@ impl Files {
             views.cloned().chain([places::MOVED.into(), places::HERE.into()]).collect();
         let of_machine =
             views.iter().map(PathBuf::as_path).chain(["/", "/usr", "/etc"].map(Path::new));
-        let mut file_systems: BTreeMap<_, _> =
+        let mut file_systems: FxHashMap<_, _> =
             of_machine.filter_map(device_of).map(|device| (device, FileSystem::Machine)).collect();
         file_systems.extend(
             REPLACED
@@ -78,7 +80,7 @@ impl Files {
             inodes: Default::default(),
             deleted: config.seed.fork("inodes").rng().random::<bool>().then(DeletedFiles::default),
             creating: None,
-            cookies: BTreeMap::new(),
+            cookies: FxHashMap::default(),
             file_systems,
             views,
             kept: None,
@@ -360,7 +362,7 @@ pub fn getdents(call: &mut Call<'_>, fd: Fd, entries: Address) -> Outcome {
         if call.files.is_machine(device) {
             // The order differs between two checkouts.
             let name = offset_of!(libc::dirent64, d_name);
-            records.sort_by(|one, other| one[name..].cmp(&other[name..]));
+            records.shared_sort_by(|one, other| one[name..].cmp(&other[name..]));
         }
         for record in &mut records {
             let inode = u64::from_bytes(record).ok_or(Errno::IO)?;

@@ -4,6 +4,7 @@
 use std::net::{SocketAddr, SocketAddrV4};
 
 use labrys_seed::Seed;
+use labrys_sort::SharedSort as _;
 use rand::Rng as _;
 use rustix::fs::{SeekFrom, seek};
 use rustix::io::Errno;
@@ -220,7 +221,7 @@ fn of_network(call: &mut Call<'_>, name: &str) -> Result<String, Errno> {
     let mut sockets = call.world.network.open_sockets(call.machine);
     sockets.retain(|(id, ..)| call.world.network.sockets[id].is_ipv6 == is_ipv6);
     // The real inode numbers differ from run to run.
-    sockets.sort_by_key(|&(_, own, peer)| (peer, own));
+    sockets.shared_sort_by_key(|&(_, own, peer)| (peer, own));
     for (number, (id, own, peer)) in sockets.into_iter().enumerate() {
         let program_address =
             |address| hexadecimal(call.world.network.sockets[&id].program_address(address));

@@ -5,11 +5,12 @@
 //! in the file, with that time. A change through a mapping needs no call, and gets the time at
 //! which it is first seen.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::os::fd::{AsFd, AsRawFd, OwnedFd};
 use std::path::PathBuf;
 use std::time::{Duration, SystemTime};
 
+use rustc_hash::FxHashMap;
 use rustix::fs::{
     AtFlags, CWD, Mode, OFlags, Timespec, Timestamps, fstat, fstatfs, openat, utimensat,
 };
@@ -25,10 +26,10 @@ pub struct Stamps {
     /// The real time before which no file of the run was modified.
     started: Timespec,
     /// By file system and inode, the wall time of the last write that has not been seen yet.
-    written_ns: BTreeMap<(u64, u64), i64>,
+    written_ns: FxHashMap<(u64, u64), i64>,
     /// Likewise, the wall time of the last write, or change of a mode, an owner or the times
     /// themselves.
-    changed_ns: BTreeMap<(u64, u64), i64>,
+    changed_ns: FxHashMap<(u64, u64), i64>,
     /// The virtual timestamps assigned so far. Their value alone cannot tell them from real ones,
     /// because a replay may run at the very time that its virtual clocks show.
     given_ns: BTreeSet<i64>,
@@ -54,8 +55,8 @@ impl Stamps {
         let since = started.duration_since(SystemTime::UNIX_EPOCH + LAG).unwrap_or_default();
         Stamps {
             started: timespec(since.as_nanos() as i64),
-            written_ns: BTreeMap::new(),
-            changed_ns: BTreeMap::new(),
+            written_ns: FxHashMap::default(),
+            changed_ns: FxHashMap::default(),
             given_ns: BTreeSet::new(),
             changing: Vec::new(),
         }

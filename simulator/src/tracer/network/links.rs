@@ -6,6 +6,7 @@ use std::ops::Range;
 
 use labrys_seed::{Rng, Seed};
 use rand::Rng as _;
+use rustc_hash::FxHashMap;
 
 use crate::control::{Degradation, Impairment};
 use crate::tracer::clock::MICROSECOND;
@@ -72,7 +73,7 @@ pub struct Links {
     seed: Seed,
     /// Each link has its own random numbers, so that traffic on one does not change the latencies
     /// on another.
-    random: BTreeMap<Link, Rng>,
+    random: FxHashMap<Link, Rng>,
 }
 
 impl Links {
@@ -83,7 +84,7 @@ impl Links {
             nodes: Vec::new(),
             added_us: 0,
             seed,
-            random: BTreeMap::new(),
+            random: FxHashMap::default(),
         }
     }
 
@@ -198,7 +199,7 @@ fn nanoseconds(latency_us: u64) -> i64 {
     i64::from(u32::try_from(latency_us).unwrap_or(u32::MAX)) * MICROSECOND
 }
 
-fn stream(streams: &mut BTreeMap<Link, Rng>, seed: Seed, link: Link) -> &mut Rng {
+fn stream(streams: &mut FxHashMap<Link, Rng>, seed: Seed, link: Link) -> &mut Rng {
     streams.entry(link).or_insert_with(|| {
         seed.fork_index(link.0.to_bits().into()).fork_index(link.1.to_bits().into()).rng()
     })

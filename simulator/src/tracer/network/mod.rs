@@ -15,6 +15,7 @@ use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, SocketAddrV4};
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 
 use labrys_seed::Seed;
+use rustc_hash::FxHashMap;
 use rustix::buffer::spare_capacity;
 use rustix::event::{Timespec, epoll};
 use rustix::io::{Errno, Result};
@@ -43,7 +44,7 @@ const CALLER: &str = "labrys-connection-";
 /// The inode number of a program's socket.
 pub type SocketId = u64;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Protocol {
     Tcp,
     Udp,
@@ -61,7 +62,7 @@ pub struct Socket {
     /// Whether its addresses are those of IPv6.
     pub is_ipv6: bool,
     /// The options that were set and that the Unix socket lacks, by level and name.
-    pub options: BTreeMap<(i32, i32), i32>,
+    pub options: FxHashMap<(i32, i32), i32>,
     /// The index of its connection, and its side.
     end: Option<(usize, usize)>,
 }
@@ -74,7 +75,7 @@ impl Socket {
             bound: None,
             peer: None,
             is_ipv6,
-            options: BTreeMap::new(),
+            options: FxHashMap::default(),
             end: None,
         }
     }
@@ -131,7 +132,7 @@ struct Entry {
 
 pub struct Network {
     /// The machine of each address.
-    pub machines: BTreeMap<Ipv4Addr, Ipv4Addr>,
+    pub machines: FxHashMap<Ipv4Addr, Ipv4Addr>,
     pub sockets: BTreeMap<SocketId, Socket>,
     /// All connections so far.
     connections: Vec<Entry>,
@@ -157,7 +158,7 @@ impl Network {
         net::bind(&switch, &name(SWITCH)?)?;
         net::listen(&switch, 1)?;
         Ok(Network {
-            machines: BTreeMap::new(),
+            machines: FxHashMap::default(),
             sockets: BTreeMap::new(),
             connections: Vec::new(),
             links: Links::new(seed),

@@ -1,12 +1,13 @@
 //! [`Ports`]: which socket is bound to which address. The name of its Unix socket says so, and the
 //! kernel frees that on close.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, SocketAddrV4};
 use std::os::fd::BorrowedFd;
 
 use labrys_seed::Seed;
 use rand::Rng as _;
+use rustc_hash::FxHashMap;
 use rustix::io::{Errno, Result};
 use rustix::net::{self, SocketAddrUnix};
 
@@ -30,15 +31,15 @@ type Space = (Protocol, Ipv4Addr);
 
 pub struct Ports {
     seed: Seed,
-    last_ephemeral: BTreeMap<Ipv4Addr, u16>,
+    last_ephemeral: FxHashMap<Ipv4Addr, u16>,
     /// The peak number of `SO_REUSEPORT` sockets on each address. They use the slots from 1 up; an
     /// exclusive socket uses slot 0.
-    sharers: BTreeMap<(Space, SocketAddrV4), usize>,
+    sharers: FxHashMap<(Space, SocketAddrV4), usize>,
 }
 
 impl Ports {
     pub fn new(seed: Seed) -> Ports {
-        Ports { seed, last_ephemeral: BTreeMap::new(), sharers: BTreeMap::new() }
+        Ports { seed, last_ephemeral: FxHashMap::default(), sharers: FxHashMap::default() }
     }
 
     pub fn next_ephemeral(&mut self, machine: Ipv4Addr) -> u16 {

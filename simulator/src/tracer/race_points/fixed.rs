@@ -12,6 +12,7 @@ use std::collections::BTreeMap;
 
 use labrys_seed::Seed;
 use rand::Rng;
+use rustc_hash::FxHashMap;
 
 use super::functions::Function;
 use super::patches::Patches;
@@ -59,7 +60,7 @@ struct Point {
 
 #[derive(Default)]
 pub struct FixedPoints {
-    points: BTreeMap<Address, Point>,
+    points: FxHashMap<Address, Point>,
     /// The breakpoint at which each thread has stalled, and which it has yet to step over.
     waiting: BTreeMap<Tid, Address>,
     stalled_ns: i64,

@@ -1,13 +1,13 @@
 //! Lists the functions of a process, from the symbols of its files or from the table that each Go
 //! program has.
 
-use std::collections::BTreeMap;
 use std::fs::File;
 use std::ops::Range;
 use std::os::fd::AsRawFd as _;
 use std::path::Path;
 
 use object::{Object, ObjectSection, ObjectSymbol, ReadCache, ReadRef as _, SymbolKind};
+use rustc_hash::FxHashMap;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::patches::BREAKPOINT;
@@ -91,7 +91,7 @@ fn has_code(tid: Tid, address: Address, expected: &[u8]) -> bool {
 
 /// The executables and libraries of a run, by device and inode. Each is read once.
 #[derive(Default)]
-pub struct Modules(BTreeMap<String, Option<Module>>);
+pub struct Modules(FxHashMap<String, Option<Module>>);
 
 impl Modules {
     pub fn code_of(&mut self, tid: Tid) -> Code {

@@ -5,11 +5,12 @@
 //! get one-shot breakpoints. A breakpoint on a rare path stays until it is hit, so rare paths get
 //! their share of the stalls. See DataCollider (Erickson et al., OSDI 2010).
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use rand::Rng as _;
 use rand::seq::{IndexedRandom as _, SliceRandom as _};
+use rustc_hash::FxHashMap;
 
 use super::functions::{Code, Function};
 use super::instructions;
@@ -46,7 +47,7 @@ pub struct SampledPoints {
     reached: BTreeSet<usize>,
     /// The reached functions as (cumulative size, index), for sampling weighted by size.
     ends: Vec<(u64, usize)>,
-    places: BTreeMap<usize, Rc<[Address]>>,
+    places: FxHashMap<usize, Rc<[Address]>>,
     rounds: u32,
     next_round_ns: i64,
 }
@@ -61,7 +62,7 @@ impl SampledPoints {
             unsearched,
             reached: BTreeSet::new(),
             ends: Vec::new(),
-            places: BTreeMap::new(),
+            places: FxHashMap::default(),
             rounds: 0,
             next_round_ns: 0,
         }

@@ -15,7 +15,9 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant, SystemTime};
 
 use labrys_seed::{Rng, Seed};
+use labrys_sort::InsertAll as _;
 use rand::Rng as _;
+use rustc_hash::{FxHashMap, FxHashSet};
 use rustix::io::Errno;
 use rustix::process::{Pid, PidfdFlags, pidfd_open};
 
@@ -98,7 +100,7 @@ pub struct World {
     pub threads: BTreeMap<Tid, Thread>,
     pub processes: BTreeMap<Tid, Process>,
     /// The true time at which each thread was created, also of those that have ended.
-    pub started_ns: BTreeMap<Tid, i64>,
+    pub started_ns: FxHashMap<Tid, i64>,
     pub machines: BTreeMap<Ipv4Addr, Machine>,
     pub network: Network,
     pub devices: Devices,
@@ -122,7 +124,7 @@ pub struct World {
     pub unreported_stops: BTreeSet<Tid>,
     pub trace: trace::Writer,
     /// The exit codes of the processes that have ended.
-    pub exit_codes: BTreeMap<Tid, u8>,
+    pub exit_codes: FxHashMap<Tid, u8>,
     pub messages: Messages,
     /// See [`Request::StandaloneCommand`](crate::control::Request::StandaloneCommand).
     pub is_standalone_command: bool,
@@ -145,7 +147,7 @@ pub struct World {
     pub effects: effects::Effects,
     pub seed: Seed,
     /// Threads whose end has been reported, but which are still in `threads`.
-    ended: BTreeMap<Tid, u8>,
+    ended: FxHashMap<Tid, u8>,
     /// New threads whose first stop was reported before their creation.
     newborn: BTreeSet<Tid>,
     /// Whether the last wait for a thread has ended without an event.
@@ -183,7 +185,7 @@ impl World {
             timers: BTreeMap::new(),
             threads: BTreeMap::new(),
             processes: BTreeMap::new(),
-            started_ns: BTreeMap::new(),
+            started_ns: FxHashMap::default(),
             machines: BTreeMap::new(),
             network: Network::new(config.seed.fork("network")).doing("creating the network")?,
             devices: Devices::default(),
@@ -199,7 +201,7 @@ impl World {
             missing: BTreeSet::new(),
             unreported_stops: BTreeSet::new(),
             trace,
-            exit_codes: BTreeMap::new(),
+            exit_codes: FxHashMap::default(),
             messages: Messages::default(),
             is_standalone_command: false,
             watches_for_deadlock_since_ns: None,
@@ -213,7 +215,7 @@ impl World {
             note: Vec::new(),
             effects: effects::Effects::default(),
             seed: config.seed,
-            ended: BTreeMap::new(),
+            ended: FxHashMap::default(),
             newborn: BTreeSet::new(),
             has_waited_in_vain: false,
             spin_limit: config.spin_limit,
@@ -229,7 +231,7 @@ impl World {
             layout: Layout::default(),
             trap_action: None,
             breakpoint_source: BreakpointSource::Unknown,
-            synced: BTreeSet::new(),
+            synced: FxHashSet::default(),
             cost_index: 0,
             has_had_threads: false,
             has_received_sigterm: false,
@@ -405,7 +407,7 @@ impl World {
                 is_fork: true,
                 had_io_signal: None,
                 breakpoint_source: inherited.breakpoint_source.clone(),
-                synced: BTreeSet::new(),
+                synced: FxHashSet::default(),
                 signal_files: inherited.signal_files.clone(),
                 ..*inherited
             };
@@ -701,7 +703,7 @@ impl World {
     fn live_threads(&self) -> BTreeMap<Tid, Tid> {
         let live =
             self.threads.iter().rev().filter(|(_, thread)| !matches!(thread.state, State::Exited));
-        live.map(|(&tid, thread)| (thread.process, tid)).collect()
+        live.map(|(&tid, thread)| (thread.process, tid)).insert_all()
     }
 
     /// Wakes the threads of `process` that wait for a child.

@@ -1,8 +1,10 @@
 //! A [`Process`], as the supervisor and as the kernel know it.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::os::fd::OwnedFd;
 use std::time::Duration;
+
+use rustc_hash::FxHashSet;
 
 use crate::tracer::layout::Layout;
 use crate::tracer::race_points::BreakpointSource;
@@ -41,7 +43,7 @@ pub struct Process {
     pub trap_action: Option<[u8; 32]>,
     pub breakpoint_source: BreakpointSource,
     /// The files that it has synced.
-    pub synced: BTreeSet<FileId>,
+    pub synced: FxHashSet<FileId>,
     /// Its position in [`super::World::costs`].
     pub cost_index: usize,
     pub has_had_threads: bool,

@@ -10,6 +10,7 @@ use labrys_faults::types::{
     Condition, Fault, PointAction, Schedule, Scheduled, Trigger, TriggerEvent,
 };
 use labrys_history::{Event, EventKind, Process, Value};
+use labrys_sort::{InsertAll as _, SharedSort as _};
 use labrys_testbed::process::lock;
 use labrys_workloads::Op;
 use labrys_workloads::generator::{
@@ -176,7 +177,7 @@ impl PlannedFaults {
             steps.push((fault.at_ms, Action::Apply, fault));
             steps.push((fault.at_ms.saturating_add(fault.duration_ms), Action::Undo, fault));
         }
-        steps.sort_by_key(|(at_ms, action, fault)| (*at_ms, *action, fault.id));
+        steps.shared_sort_by_key(|(at_ms, action, fault)| (*at_ms, *action, fault.id));
         let operation = |(at_ms, action, fault): (u64, Action, &Scheduled)| {
             (at_ms.saturating_mul(NANOSECONDS_PER_MILLISECOND), operation(action, fault))
         };
@@ -186,10 +187,10 @@ impl PlannedFaults {
         };
         let waiting: Vec<ArmedFault> = schedule.faults.iter().filter_map(waits).collect();
         let skipped_faults =
-            waiting.iter().map(|waiting| (waiting.fault.id, waiting.fault.clone())).collect();
+            waiting.iter().map(|waiting| (waiting.fault.id, waiting.fault.clone())).insert_all();
         PlannedFaults {
             steps: steps.into_iter().map(operation).collect(),
-            all: schedule.faults.iter().map(|fault| (fault.id, fault.clone())).collect(),
+            all: schedule.faults.iter().map(|fault| (fault.id, fault.clone())).insert_all(),
             begun: 0,
             retries: BTreeMap::new(),
             waiting,
@@ -274,7 +275,7 @@ impl PlannedFaults {
             // A corruption does not wait for its point, and a delay hits no process.
             !has_fixed_end && (action.kills() || action == PointAction::Error)
         };
-        let armed = self.all.values().filter(waits).map(|fault| (fault.id, None)).collect();
+        let armed = self.all.values().filter(waits).map(|fault| (fault.id, None)).insert_all();
         PlannedFaults { has_fired: Some(has_fired), armed, ..self }
     }
 
@@ -361,7 +362,7 @@ impl PlannedFaults {
         }
         // The sort must be stable: undoing a membership change may depend on an earlier partition
         // having ended.
-        self.steps.make_contiguous().sort_by_key(|(at_ns, _)| *at_ns);
+        self.steps.make_contiguous().shared_sort_by_key(|(at_ns, _)| *at_ns);
     }
 
     /// Suspends or resumes faults according to the budget. Returns when to check again.

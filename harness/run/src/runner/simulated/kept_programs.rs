@@ -11,6 +11,7 @@ use labrys_catalog::system::System;
 use labrys_config::archive::Extractor;
 use labrys_config::run_directory::RunDirectory;
 use labrys_simulator::Config;
+use labrys_sort::SharedSort as _;
 use tempfile::TempDir;
 use walkdir::WalkDir;
 
@@ -64,7 +65,8 @@ pub fn keep(
         .map(|program| supervision.outside(program))
         .filter(|file| is_code(file))
         .chain(description);
-    let smallest_first: BTreeSet<(u64, PathBuf)> = others.filter_map(sized).collect();
+    let mut smallest_first: Vec<(u64, PathBuf)> = others.filter_map(sized).collect();
+    smallest_first.shared_sort();
     let mut left_bytes = MAX_BYTES;
     for (bytes, program) in smallest_first {
         let copy =

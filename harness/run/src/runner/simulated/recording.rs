@@ -9,6 +9,7 @@ use labrys_config::run_directory::RunDirectory;
 use labrys_config::{TestConfig, TestOptions};
 use labrys_sanitize::secrets;
 use labrys_simulator::{BusyLoop, Config, Stall, Summary, places};
+use labrys_sort::InsertAll as _;
 use serde::{Deserialize, Serialize};
 
 use super::environment::{PATHS, Variables};
@@ -79,7 +80,7 @@ impl Recording {
         run: &RunDirectory,
         online_checker: &OnlineChecker,
     ) -> Result<Recording> {
-        let mut environment: BTreeMap<_, _> = supervision.environment.iter().cloned().collect();
+        let mut environment: BTreeMap<_, _> = supervision.environment.iter().cloned().insert_all();
         environment.retain(|name, value| {
             let is_wanted = PATHS.contains(&name.as_str()) || name == "RUST_LOG";
             is_wanted && secrets::mask(value) == *value
@@ -214,10 +215,10 @@ impl Inputs {
             // The programs that the run itself has written are gone.
             files_crc32c: files
                 .filter_map(|file| Some((file.clone(), checksum(supervision, file)?)))
-                .collect(),
+                .insert_all(),
             variables_crc32c: variables
                 .map(|(name, value)| (name.clone(), crc32c::crc32c(value.as_bytes())))
-                .collect(),
+                .insert_all(),
             system: system.iter().filter(|name| *name != ".").collect(),
             machine: BTreeMap::new(),
         }

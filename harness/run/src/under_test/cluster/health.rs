@@ -9,6 +9,7 @@ use labrys_catalog::clients::{NodeStatus, StatusSource};
 use labrys_catalog::description::Member;
 use labrys_catalog::description::oracles::Circumstances;
 use labrys_checker::observer::Observation;
+use labrys_sort::InsertAll as _;
 use labrys_testbed::process::lock;
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
@@ -181,7 +182,7 @@ impl Cluster {
                     .signals
                     .iter()
                     .map(|(state, signal)| (state, signal.count))
-                    .collect();
+                    .insert_all();
                 for (state, pattern) in &state_patterns {
                     counts.insert(state, states::count_matches(pattern, &log));
                 }

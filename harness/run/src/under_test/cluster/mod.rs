@@ -338,6 +338,8 @@ impl Cluster {
         work: impl FnOnce(&Processes) -> Result<T> + Send + 'static,
     ) -> Result<T> {
         let processes = Arc::clone(&self.processes);
-        tokio::task::spawn_blocking(move || work(&processes)).await?
+        // Boxed, so that tokio's task is compiled once for each `T`, not for each caller.
+        let work: Box<dyn FnOnce() -> Result<T> + Send> = Box::new(move || work(&processes));
+        tokio::task::spawn_blocking(work).await?
     }
 }

@@ -64,7 +64,7 @@ impl Shared {
             .ok()
             .cloned()
             .flatten()
-            .and_then(|text| serde_json::from_str(&text).ok());
+            .and_then(|text| serde_json::from_slice(text.as_bytes()).ok());
         let (incarnation, undone) = match read {
             Some(FromAgent::Welcome { incarnation, boot, undone }) => {
                 self.check_boot(boot)?;
@@ -230,7 +230,7 @@ impl Shared {
                     false,
                 );
             }
-            match serde_json::from_str(&text) {
+            match serde_json::from_slice(text.as_bytes()) {
                 Ok(FromAgent::Response { id, answer }) => self.record_response(id, answer),
                 Ok(FromAgent::Refused { reason }) => {
                     return self.record_outage(

@@ -489,7 +489,7 @@ const SHUTTING_DOWN: &str =
 fn next(reader: &mut impl BufRead) -> Option<ToAgent> {
     let text = read_line(reader, MAX_LINE_BYTES)
         .inspect_err(|error| tracing::warn!(%error, "cannot read a message"));
-    serde_json::from_str(&text.ok()??)
+    serde_json::from_slice(text.ok()??.as_bytes())
         .inspect_err(|error| tracing::warn!(%error, "malformed message"))
         .ok()
 }

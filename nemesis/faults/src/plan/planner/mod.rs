@@ -49,6 +49,7 @@
 use std::fmt;
 
 use labrys_seed::Seed;
+use labrys_sort::SharedSort as _;
 
 use super::config::{NO_LIMIT, PlanConfig};
 use super::episodes::{Episodes, episodes};
@@ -167,9 +168,11 @@ fn plan_kinds(seed: Seed, config: &PlanConfig) -> (Vec<(usize, Scheduled)>, Opti
             }
         }
     }
-    windows.sort_by_key(|(position, window)| (window.first().map(|fault| fault.at_ms), *position));
+    windows.shared_sort_by_key(|(position, window)| {
+        (window.first().map(|fault| fault.at_ms), *position)
+    });
     faults.extend(within_budget(windows, config));
-    faults.sort_by_key(|(position, fault)| (fault.at_ms, *position));
+    faults.shared_sort_by_key(|(position, fault)| (fault.at_ms, *position));
     (faults, last_ms)
 }
 
