@@ -1,22 +1,22 @@
 //! Fault injection: injectors, and the nemesis process, which undoes all faults even if the
 //! harness dies.
 //!
-//! Faults as data and their planner are re-exported from [`labrys_faults`]. The module `inject`
+//! Faults as data and their planner are in [`labrys_faults`]. The module `inject`
 //! decides on which nodes they happen, and how. Injectors control helper processes, which have
 //! modules of their own: `disk`, `packets`, `cpu_limiter` and [`machine_clock`].
 //!
 //! The life of a fault:
 //!
-//! 1. The user selects a [`FaultKind`].
-//! 2. [`plan`](fn@plan) schedules [`Fault`]s with symbolic targets such as "the leader".
+//! 1. The user selects a [`FaultKind`](labrys_faults::plan::FaultKind).
+//! 2. [`plan`](labrys_faults::plan::plan) schedules faults with symbolic targets such as "the leader".
 //! 3. [`resolve`] maps a target to nodes and links when the fault starts.
 //! 4. [`NemesisClient`] sends the resolved fault from the harness to [`serve`] in the nemesis
 //!    process.
 //! 5. [`Engine`] journals the fault, applies it through an injector and a
 //!    [`Host`](labrys_host::Host), and verifies that it is applied. Later the engine undoes the
 //!    fault and verifies that it is gone.
-//! 6. The [`Evidence`] returns to the harness, which records an [`InjectedFault`] in
-//!    `schedule.jsonl`.
+//! 6. The [`Evidence`](labrys_faults::types::Evidence) returns to the harness, which records the
+//!    fault in `schedule.jsonl`.
 //!
 //! [`heal`] undoes faults from the journal alone.
 //!

@@ -183,7 +183,7 @@ pub(crate) fn ranked_operations(facts: &Facts<'_>) -> (Vec<usize>, usize) {
         leading: Vec::new(),
         all: ranked.iter().filter(|at| is_proof[**at]).map(|at| *at as u64).collect(),
     };
-    ranked.shared_sort_by_key(|&at| {
+    ranked.sort_by_cached_key(|&at| {
         (!is_proof[at], distances[at], in_order.distance((at as u64, at as u64)))
     });
     let in_proofs = ranked.partition_point(|at| is_proof[*at]);

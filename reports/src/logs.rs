@@ -12,7 +12,6 @@ use jiff::fmt::strtime::BrokenDownTime;
 use labrys_checker::observer::{Observation, observations};
 use labrys_history::{Event, History, Process};
 use labrys_sanitize::secrets;
-use labrys_sort::SharedSort as _;
 
 use crate::describe::{display_name, shortened};
 use crate::facts::Facts;
@@ -313,10 +312,10 @@ impl Anchors {
         let mut order: Vec<usize> = (0..lines.len()).collect();
         let mut reserved = 0;
         if !self.violations_ns.is_empty() {
-            order.shared_sort_by_key(|&at| distance(&self.violations_ns, lines[at].0));
+            order.sort_by_cached_key(|&at| distance(&self.violations_ns, lines[at].0));
             reserved = limit / 2;
         }
-        order[reserved..].shared_sort_by_key(|&at| distance(&self.faults_ns, lines[at].0));
+        order[reserved..].sort_by_cached_key(|&at| distance(&self.faults_ns, lines[at].0));
         let kept: BTreeSet<usize> = order[..limit].iter().copied().collect();
         lines
             .into_iter()

@@ -47,7 +47,7 @@ fn schema_of<T: JsonSchema>() -> Value {
         schema = generator.root_schema_for::<T>().to_value();
         let settings: serde_json::Map<_, _> = settings.into_iter().collect();
         schema["definitions"]["ClientKind"]["anyOf"][0]["examples"] =
-            json!(Vec::from_iter(settings.keys()));
+            json!(settings.keys().collect::<Vec<_>>());
         schema["definitions"]["ClientKind"]["anyOf"][2]["properties"] = settings.into();
     }
     keys::adapt_to_toml(&mut schema);

@@ -506,12 +506,15 @@ fn a_node_program_for_maelstrom_is_tested_unchanged() {
     assert_eq!(validity("LOCAL_READS=1", "--time-limit 60s --fail-fast"), "invalid");
 }
 
-/// Collects the lines of code below a directory, without comments.
+/// Collects the lines of code below a directory, without comments and files of tests.
 fn code(directory: &Path, lines: &mut Vec<(String, String)>) {
     for entry in fs::read_dir(directory).unwrap() {
         let path = entry.unwrap().path();
         if path.is_dir() {
             code(&path, lines);
+            continue;
+        }
+        if path.ends_with("tests.rs") {
             continue;
         }
         let text = fs::read_to_string(&path).unwrap();

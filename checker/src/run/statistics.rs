@@ -15,7 +15,7 @@
 use std::collections::BTreeMap;
 
 use labrys_history::{Completion, EventKind, History, Operation, Value, is_lost_result};
-use labrys_sort::{InsertAll as _, SharedSort as _};
+use labrys_sort::InsertAll as _;
 use serde::Serialize;
 use serde_json::json;
 
@@ -103,7 +103,7 @@ fn client_bug(operations: &[Operation<'_>]) -> Option<String> {
 fn most_frequent_error(operations: &[Operation<'_>]) -> String {
     let mut errors: Vec<String> =
         operations.iter().filter_map(error_of).map(Value::to_string).collect();
-    errors.shared_sort();
+    errors.sort_unstable();
     match errors.chunk_by(|a, b| a == b).max_by_key(|equal| equal.len()) {
         Some(most) => format!("; the most frequent error, {} times: {}", most.len(), most[0]),
         None => String::new(),

@@ -225,7 +225,7 @@ mod tests {
     #[test]
     fn seeds_never_exceed_the_largest_one() {
         let from = |first, count| {
-            Seeds::consecutive(first, count, Shard::default()).map(Vec::from_iter).ok()
+            Seeds::consecutive(first, count, Shard::default()).map(Iterator::collect::<Vec<_>>).ok()
         };
         assert_eq!(from(MAX_SEED - 1, None), Some(vec![MAX_SEED - 1, MAX_SEED]));
         assert_eq!((from(MAX_SEED, Some(2)), from(u64::MAX, None)), (None, None));

@@ -2,7 +2,7 @@
 //! the history, and has it checked.
 //!
 //! The door is `runner::Runner::run`, which takes a request and returns a result, on any testbed.
-//! The modules form layers. Each one imports only those listed before it.
+//! From the bottom up, the main modules are:
 //!
 //! - [`recorded`]: the result and the report of a run that is over. Only this module compiles on
 //!   every platform, for `labrys report`.
@@ -61,4 +61,4 @@ pub mod system_check;
 #[cfg(target_os = "linux")]
 pub mod under_test;
 #[cfg(target_os = "linux")]
-pub mod workload;
+mod workload;

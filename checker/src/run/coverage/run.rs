@@ -1,7 +1,6 @@
 //! [`Run`]: a history, divided into the phases of the run that recorded it.
 
 use labrys_history::{Completion, History, Operation, Value, operation_kind};
-use labrys_sort::SharedSort as _;
 
 use crate::run::statistics::error_of;
 use crate::support::spans::merged;
@@ -153,7 +152,7 @@ pub(super) fn attempts<'a, 'h: 'a>(
     let mut errors: Vec<Option<&Value>> = operations.into_iter().map(error_of).collect();
     let count = errors.len() as u64;
     errors.retain(|error| error.is_some_and(|error| !error.is_nil()));
-    errors.shared_sort();
+    errors.sort_unstable();
     let most = errors.chunk_by(|a, b| a == b).max_by_key(|equal| equal.len());
     Attempts { count, error: most.and_then(|most| most[0]).map(Value::to_string) }
 }

@@ -230,7 +230,7 @@ mod tests {
                 .take_while(|file| out.path().join(format!("{seed}/{file}")).exists())
                 .count()
         };
-        assert_eq!(Vec::from_iter((0..runs.len()).map(left)), [4, 2, 2, 4, 4, 2, 3]);
+        assert_eq!((0..runs.len()).map(left).collect::<Vec<_>>(), [4, 2, 2, 4, 4, 2, 3]);
         assert!(
             retention.summary().starts_with(
                 "deleted the nodes' data of 4, and the history, logs and report of 3 of"

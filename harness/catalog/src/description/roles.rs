@@ -227,7 +227,7 @@ impl Description {
     }
 
     /// Returns one description for each role, or this one if there are no roles.
-    pub fn of_each_role(&self) -> Vec<Description> {
+    pub(crate) fn of_each_role(&self) -> Vec<Description> {
         if self.roles.is_empty() {
             vec![self.clone()]
         } else {

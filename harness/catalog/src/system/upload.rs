@@ -27,7 +27,7 @@ use super::{System, is_our_own};
 const MAX_MIB: u64 = 64;
 
 /// The extensions of code that other code names without them, as in `import store`.
-pub const MODULES: [&str; 14] = [
+pub(super) const MODULES: [&str; 14] = [
     "py", "pyc", "js", "mjs", "cjs", "ts", "lua", "rb", "pm", "class", "java", "jar", "beam", "so",
 ];
 

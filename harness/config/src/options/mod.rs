@@ -2,7 +2,7 @@
 //!
 //! [`TestOptions`] declares each option once, for both flags and TOML files. Flags override the
 //! file, and the file overrides the defaults. Unset options can also be randomized from the seed,
-//! which is called swarm testing (module `swarm`).
+//! which is called swarm testing (see `labrys-run`).
 //!
 //! [`TestConfig`] is the resolved configuration. A run records it as `test.toml`, which is itself a
 //! valid campaign file (a TOML file of test options): `labrys test RUN_DIR/test.toml` repeats the

@@ -4,9 +4,10 @@ use std::path::PathBuf;
 
 use labrys_config::files::write_file;
 use labrys_history::History;
+use labrys_raft::Defect;
 use labrys_reports::lamport::{Window, svg};
 use labrys_store_simulator::diagram::{self, Run};
-use labrys_store_simulator::explore::{Bounds, Defect, Explored, Found, explore};
+use labrys_store_simulator::explore::{Bounds, Explored, Found, explore};
 
 use crate::{Outcome, print_json, usage};
 

@@ -48,7 +48,7 @@ use std::hash::BuildHasher;
 
 use anyhow::ensure;
 use hashbrown::HashTable;
-pub use labrys_raft::{Defect, Defects};
+use labrys_raft::{Defect, Defects};
 use rustc_hash::FxBuildHasher;
 use serde::Serialize;
 

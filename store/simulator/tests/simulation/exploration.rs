@@ -4,7 +4,8 @@
 use std::fs;
 use std::path::Path;
 
-use labrys_store_simulator::explore::{Bounds, Defect, Defects, Explored, explore};
+use labrys_raft::{Defect, Defects};
+use labrys_store_simulator::explore::{Bounds, Explored, explore};
 
 fn bounds(nodes: usize, highest_term: u64, restarts: u8) -> Bounds {
     Bounds { nodes, highest_term, restarts, ..Bounds::default() }

@@ -67,6 +67,7 @@ pub fn keep(
         .chain(description);
     let mut smallest_first: Vec<(u64, PathBuf)> = others.filter_map(sized).collect();
     smallest_first.shared_sort();
+    smallest_first.dedup();
     let mut left_bytes = MAX_BYTES;
     for (bytes, program) in smallest_first {
         let copy =
