@@ -30,6 +30,12 @@ fn value(number: u64) -> String {
     key(number).repeat(256)
 }
 
+/// Starts a node that returns large buffers to the kernel when it frees them. By default, glibc
+/// keeps them in its heap, which adds 30 to 130 MB to the peak, depending on the threads' timing.
+fn start_without_heap_slack(arguments: &[String]) -> Node {
+    Node::start_in_shell(&[], "MALLOC_MMAP_THRESHOLD_=262144 exec \"$@\"", arguments)
+}
+
 /// The peak of all resident memory, which includes the program's code.
 fn assert_small(node: &Node) {
     let status = std::fs::read_to_string(format!("/proc/{}/status", node.child.id())).unwrap();
@@ -103,7 +109,7 @@ fn a_client_that_takes_no_replies_cannot_fill_the_memory() {
     let step = RequestOp { range: Some(get.clone()), ..RequestOp::default() };
     let txn = TxnRequest { success: vec![step.encode_to_vec().into()], ..TxnRequest::default() };
     block_on(async {
-        let node = Node::start(&single_node_arguments(&address, directory.path()), false);
+        let node = start_without_heap_slack(&single_node_arguments(&address, directory.path()));
         client(&address).put("large", vec![7; 1 << 20], TIMEOUT).await.unwrap();
         let endpoint = Channel::from_shared(format!("http://{address}")).unwrap();
         // Without a window it receives no data, only errors.
@@ -158,7 +164,7 @@ fn watchers_that_take_no_events_only_delay_another() {
         responses
     };
     block_on(async {
-        let node = Node::start(&single_node_arguments(&address, directory.path()), false);
+        let node = start_without_heap_slack(&single_node_arguments(&address, directory.path()));
         client(&address).put("large", vec![7; 1 << 20], TIMEOUT).await.unwrap();
         let endpoint = Channel::from_shared(format!("http://{address}")).unwrap();
         let narrow = endpoint.clone().initial_stream_window_size(1024).connect().await.unwrap();
@@ -184,7 +190,7 @@ fn flip_a_bit_of(text: &str, file: &Path) {
 fn a_node_exits_when_it_reads_a_damaged_value_or_has_lost_its_log() {
     let directory = tempfile::tempdir().unwrap();
     let address = free_address();
-    let start = || Node::start(&single_node_arguments(&address, directory.path()), false);
+    let start = || start_without_heap_slack(&single_node_arguments(&address, directory.path()));
     let ctl = |words: &[&str]| {
         crate::common::process::run(&[&["ctl", "--endpoints", &address], words].concat())
             .status
