@@ -56,7 +56,7 @@ fn fail_fast_stops_at_the_first_violation_and_records_it() {
     // The run stops long before its time limit: with this defect any node serves reads, so a stale
     // read occurs within seconds. With a single key, the first violation is unambiguous.
     let options = "--defect follower-read --fail-fast --time-limit 600s --nemesis none \
-        --key-count 1 --ops-per-key 1000000";
+        --key-count 1 --ops-per-key 1000000 --nodes 3 --rate 200";
     let finished = run(directory.path(), &format!("{DEFAULT_TEST} {options}")).expect_code(INVALID);
     let run = finished.expect_words(&["stopped after a violation"]).run_directory();
     let history = fs::read_to_string(run.join("history.jsonl")).unwrap();
