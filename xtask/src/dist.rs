@@ -64,7 +64,10 @@ fn build_wheel(out: &Path) -> Result<PathBuf> {
     let target = format!("{ARCHITECTURE}-unknown-linux-gnu");
     let mut maturin = Command::new(environment.join("bin/maturin"));
     crate::forget_this_package(&mut maturin);
-    maturin.env("RUSTFLAGS", "-C target-feature=+crt-static");
+    // The release profile saves build time, but these programs are built once for everybody. A
+    // profile of its own would inherit the release profile's exceptions for single packages.
+    maturin.env("RUSTFLAGS", "-C target-feature=+crt-static -C opt-level=3");
+    maturin.env("CARGO_PROFILE_RELEASE_OPT_LEVEL", "3").env("CARGO_PROFILE_RELEASE_LTO", "thin");
     maturin.args([
         "build",
         "--release",
