@@ -8,7 +8,7 @@
 //! The life of a fault:
 //!
 //! 1. The user selects a [`FaultKind`](labrys_faults::plan::FaultKind).
-//! 2. [`plan`](labrys_faults::plan::plan) schedules faults with symbolic targets such as "the leader".
+//! 2. [`plan`](labrys_faults::plan::plan) schedules faults with targets such as "the leader".
 //! 3. [`resolve`] maps a target to nodes and links when the fault starts.
 //! 4. [`NemesisClient`] sends the resolved fault from the harness to [`serve`] in the nemesis
 //!    process.
