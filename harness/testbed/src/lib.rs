@@ -5,7 +5,7 @@
 //! - [`NetnsTestbed`]: one network namespace per node, joined by a bridge. It lives inside the
 //!   namespaces that [`namespaces::enter`] creates, so the kernel removes it however the run ends.
 //! - [`SshTestbed`]: machines reached by ssh, each with an [`agent`].
-//! - [`Testbed::attached`]: a cluster that is already running. [`RunningProcess`] says how to find
+//! - [`Testbed::attached`]: a cluster that is already running. The inventory says how to find
 //!   its processes.
 //!
 //! [`image`] runs container images on local nodes. [`disks`] mounts fault-injecting disks,

@@ -72,7 +72,7 @@ const SLOW_CLIENTS_WARNING: &str = "not all client programs replied within --rec
 /// computed.
 const REPORT_EVERY: Duration = Duration::from_millis(200);
 
-/// Runs one test. An [interrupt] stops the clients early; the run is still checked, but cannot be
+/// Runs one test. An interrupt stops the clients early; the run is still checked, but cannot be
 /// valid. Only the testbed of network namespaces needs `namespaces`.
 pub async fn run(
     config: &TestConfig,

@@ -1,7 +1,7 @@
 //! A *sweep* gives each execution of a command one fault, at one message. See Filibuster
 //! (Meiklejohn et al., SoCC 2021) and Rainmaker (Chen et al., NSDI 2023).
 //!
-//! A first run has no faults, and its messages give the [`points`]. Further runs try them in
+//! A first run has no faults, and its messages give the *points*. Further runs try them in
 //! *batches*, which share one start of the system. A batch ends at its first violation. Its last
 //! points are then tried alone, so that the run which is reported has a single fault, and the rest
 //! go to another batch. Only the first run and those that are reported are kept.
