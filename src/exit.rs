@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use labrys_checker::verdict::Validity;
+use labrys_checker::verdict::{UnknownKind, Validity};
 use labrys_config::error::{ErrorKind, chain};
 use labrys_reports::summary::Colour;
 
@@ -18,7 +18,7 @@ pub fn of(validity: Validity) -> u8 {
     match validity {
         Validity::Valid => 0,
         Validity::Invalid => 1,
-        Validity::Unknown => 2,
+        Validity::Unknown(_) => 2,
     }
 }
 
@@ -47,7 +47,7 @@ impl Failure {
         let received = labrys_config::interrupt::received();
         let error =
             received.map_or_else(|| anyhow::anyhow!("interrupted by a signal"), anyhow::Error::new);
-        Failure { code: of(Validity::Unknown), error }
+        Failure { code: of(Validity::Unknown(UnknownKind::Interrupted)), error }
     }
 
     /// Takes the exit code from the kind of `error`.
@@ -56,7 +56,7 @@ impl Failure {
         let code = match ErrorKind::of(&error) {
             ErrorKind::Usage => USAGE,
             ErrorKind::Environment | ErrorKind::Unavailable(_) => ENVIRONMENT,
-            ErrorKind::Undecided => of(Validity::Unknown),
+            ErrorKind::Undecided(kind) => of(Validity::Unknown(kind)),
         };
         Failure { code, error }
     }

@@ -88,7 +88,7 @@ fn main() {
             let partitions = verdict.checks[0].partitions.iter();
             partitions.filter_map(|partition| partition.statistics.get(name)?.as_u64()).sum()
         };
-        let validity = format!("{:?}", verdict.validity);
+        let validity = verdict.validity.name();
         println!(
             "{name:<28} {validity:<8} {ms:>10.2} {:>15} {:>8}",
             total("configurations"),

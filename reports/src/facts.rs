@@ -220,7 +220,7 @@ impl<'a> Facts<'a> {
         let verdict = self.inputs.verdict;
         match verdict.validity {
             Validity::Valid => "No violation found".to_owned(),
-            Validity::Unknown => "Not decided".to_owned(),
+            Validity::Unknown(_) => "Not decided".to_owned(),
             Validity::Invalid => crate::runs::anomaly(verdict),
         }
     }
@@ -248,10 +248,10 @@ impl<'a> Facts<'a> {
                 format!("Every check passed: {}.", names.join(", "))
             }
             (_, Some(check)) => check.reason.clone(),
-            (Validity::Unknown, None) if verdict.checks.is_empty() => {
+            (Validity::Unknown(_), None) if verdict.checks.is_empty() => {
                 "Nothing was checked.".to_owned()
             }
-            (Validity::Unknown, None) => {
+            (Validity::Unknown(_), None) => {
                 "A check could not be decided and gave no reason.".to_owned()
             }
             (Validity::Invalid, None) => self.violations.first().map_or_else(

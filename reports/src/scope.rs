@@ -19,7 +19,7 @@ pub(crate) fn entries(verdict: &Verdict) -> Vec<(&'static str, String)> {
     for reading in verdict.readings.iter().take(LINES_LIMIT) {
         let label = match reading.validity {
             Validity::Valid => "valid with",
-            Validity::Unknown => "unknown with",
+            Validity::Unknown(_) => "unknown with",
             Validity::Invalid => "invalid with",
         };
         entries.push((label, text::line(&reading.command)));

@@ -7,14 +7,13 @@ use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::path::Path;
 
-use labrys_checker::invariants::RUN_COMPLETED;
+use labrys_checker::coverage;
 use labrys_checker::statistics::Statistics;
 use labrys_checker::verdict::{
-    Broken, CheckVerdict, Evidence, ExplanationPart, IsolationAnomaly, NonLinearizable, Validity,
-    Verdict,
+    Broken, CheckVerdict, Evidence, ExplanationPart, IsolationAnomaly, NonLinearizable,
+    UnknownKind, Validity, Verdict,
 };
 use labrys_checker::violation::{self, ViolationId};
-use labrys_checker::{Checker as _, coverage};
 use labrys_history::Operation;
 use labrys_sanitize::text;
 
@@ -94,7 +93,7 @@ pub fn brief(inputs: &Inputs<'_>, report: Option<&Path>, colour: Colour) -> Stri
 pub fn word(validity: Validity) -> &'static str {
     match validity {
         Validity::Valid => "✓ VALID",
-        Validity::Unknown => "? UNKNOWN",
+        Validity::Unknown(_) => "? UNKNOWN",
         Validity::Invalid => "✗ INVALID",
     }
 }
@@ -123,7 +122,7 @@ impl Colour {
     fn validity(self, validity: Validity, text: &str) -> String {
         match validity {
             Validity::Valid => self.with(GREEN, text),
-            Validity::Unknown => self.with(YELLOW, text),
+            Validity::Unknown(_) => self.with(YELLOW, text),
             Validity::Invalid => self.with(RED, text),
         }
     }
@@ -161,13 +160,13 @@ fn listed_checks(verdict: &Verdict) -> Vec<&CheckVerdict> {
     let was_stopped = verdict
         .checks
         .iter()
-        .any(|check| check.checker == RUN_COMPLETED.name() && check.validity != Validity::Valid);
+        .any(|check| check.validity == Validity::Unknown(UnknownKind::Interrupted));
     // The statistics check is only worth a line when it fails. Violations have their own lines, and
     // then passed checks do not matter.
     let is_shown = |check: &&CheckVerdict| match check.validity {
         Validity::Valid => !is_invalid && check.checker != Statistics::NAME,
         // Incomplete coverage is expected if the run stopped at its violation.
-        Validity::Unknown => !(is_invalid && was_stopped && check.checker == coverage::NAME),
+        Validity::Unknown(_) => !(is_invalid && was_stopped && check.checker == coverage::NAME),
         Validity::Invalid => false,
     };
     let checks: Vec<&CheckVerdict> = verdict.checks.iter().filter(is_shown).collect();

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::anyhow;
-use labrys_checker::verdict::{Validity, Verdict};
+use labrys_checker::verdict::{UnknownKind, Validity, Verdict};
 use labrys_config::TestConfig;
 use labrys_config::files::from_here;
 use labrys_config::run_directory::RunDirectory;
@@ -56,7 +56,11 @@ pub fn run(Arguments { directory }: &Arguments) -> Outcome {
 
 fn index(root: &Path) -> Outcome {
     let all = runs::find(root);
-    let Some(worst) = all.iter().map(|run| run.validity.unwrap_or(Validity::Unknown)).max() else {
+    let Some(worst) = all
+        .iter()
+        .map(|run| run.validity.unwrap_or(Validity::Unknown(UnknownKind::Disturbed)))
+        .max()
+    else {
         let hint = "Give a run directory with a test.toml, e.g. labrys-runs/latest, or a \
                     directory of runs";
         return Err(Failure::usage(anyhow!("{} has no runs. {hint}", root.display())));

@@ -11,7 +11,7 @@ use labrys_catalog::description::Description;
 use labrys_checker::transactions::consistency::{LEVELS, Level};
 use labrys_checker::transactions::sessions::Guarantee;
 use labrys_checker::transactions::{Order, Phenomenon, Shape};
-use labrys_checker::verdict::{Anomaly, Verdict};
+use labrys_checker::verdict::{Anomaly, UnknownKind, Verdict};
 use labrys_config::inventory::Inventory;
 use labrys_config::{TestConfig, TestOptions};
 use schemars::JsonSchema;
@@ -214,6 +214,20 @@ fn anomalies() -> String {
     page("Anomalies", &text.replace("### ", "## "))
 }
 
+fn unknown_kinds() -> String {
+    let mut text = "An unknown verdict (exit code 2) is neither a pass nor a violation. Its \
+        `reason` says what happened, and its `unknown_kind` in `verdict.json` and in the output \
+        of `--json` is one of these. If several apply, the last one counts, because it may have \
+        caused the others.\n\n| kind | what it means | what to do |\n| --- | --- | --- |\n"
+        .to_owned();
+    for (name, comment) in keys::values(&schema_of::<UnknownKind>()) {
+        let (meaning, remedy) = comment.split_once("\n\n").expect("two paragraphs");
+        let row = format!("| `{name}` | {meaning} | {remedy} |");
+        writeln!(text, "{}", row.replace('\n', " ")).unwrap();
+    }
+    page("Unknown verdicts", &text)
+}
+
 #[test]
 fn the_committed_references_are_current() {
     let mut generated = vec![
@@ -221,6 +235,7 @@ fn the_committed_references_are_current() {
         ("reference/commands.md".to_owned(), commands()),
         ("reference/levels.md".to_owned(), levels()),
         ("reference/anomalies.md".to_owned(), anomalies()),
+        ("reference/unknown.md".to_owned(), unknown_kinds()),
     ];
     for (name, title, introduction, schema) in files() {
         let editors = format!(

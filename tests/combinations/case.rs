@@ -173,7 +173,7 @@ pub fn exit_code(text: &str, spec: &CheckSpec) -> i32 {
     verdict.map_or(USAGE, |verdict| match verdict.validity {
         Validity::Valid => 0,
         Validity::Invalid => INVALID,
-        Validity::Unknown => UNKNOWN,
+        Validity::Unknown(_) => UNKNOWN,
     })
 }
 

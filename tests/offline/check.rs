@@ -395,6 +395,21 @@ fn allow_vacuous_is_not_suggested_if_no_operation_succeeded() {
     );
 }
 
+#[test]
+fn an_unknown_verdict_has_its_kind_in_json() {
+    let directory = tempfile::tempdir().unwrap();
+    for (operations, kind) in [
+        ("0 write! 1; 1 read! nil", Some("nothing-tested")),
+        ("0 read nil → 7; 0 write 1; 1 read nil → 1", Some("ambiguous")),
+        ("0 write 1; 1 read nil → 1", None),
+    ] {
+        fs::write(directory.path().join("history.edn"), edn(operations)).unwrap();
+        let finished = run(directory.path(), "check history.edn --json");
+        let rows = finished.expect_code(if kind.is_some() { UNKNOWN } else { 0 }).json();
+        assert_eq!(rows[0]["verdict"]["unknown_kind"].as_str(), kind, "{operations}");
+    }
+}
+
 /// The first table of `docs/formats.md` has a command for each kind of file, and a link to an
 /// example of such a file.
 #[test]

@@ -17,7 +17,7 @@ use crate::types::checker::{CheckError, Checker, Context, bug_report};
 use crate::types::initial::Initial;
 use crate::types::model::ModelChoiceError;
 use crate::types::observer::{Observation, observations};
-use crate::types::verdict::{CheckVerdict, Validity, Verdict};
+use crate::types::verdict::{CheckVerdict, UnknownKind, Validity, Verdict};
 
 /// The checkers to run, in order, and their context.
 #[derive(Default)]
@@ -133,7 +133,7 @@ impl<'a> CheckConfig<'a> {
                 Ok(verdict) => verdict?,
                 Err(panic) => CheckVerdict::new(
                     checker.name(),
-                    Validity::Unknown,
+                    Validity::Unknown(UnknownKind::Limit),
                     bug_report(&*panic),
                     Vec::new(),
                 ),
@@ -174,7 +174,7 @@ mod tests {
     #[test]
     fn a_panic_in_a_checker_is_unknown_and_a_bug_report() {
         let verdict = CheckConfig::default().with(Panics).check(&History::default()).unwrap();
-        assert_eq!(verdict.validity, Validity::Unknown);
+        assert_eq!(verdict.validity, Validity::Unknown(UnknownKind::Limit));
         assert_eq!(
             verdict.checks[0].reason,
             "bug in the checker, please report it with the history: on purpose, in a test"
@@ -184,7 +184,7 @@ mod tests {
     #[test]
     fn a_check_without_checkers_is_unknown() {
         let verdict = CheckConfig::default().check(&History::default()).unwrap();
-        assert_eq!(verdict.validity, Validity::Unknown);
+        assert_eq!(verdict.validity, Validity::Unknown(UnknownKind::NothingTested));
     }
 
     #[test]

@@ -42,7 +42,7 @@ use crate::types::checker::{CheckError, Context};
 use crate::types::model::ModelError;
 use crate::types::observer::observations;
 use crate::types::spec::{Availability, CheckSpec, Compare, NilRead};
-use crate::types::verdict::{CheckVerdict, Validity, Verdict};
+use crate::types::verdict::{CheckVerdict, UnknownKind, Validity, Verdict};
 pub use config::{CheckConfig, inside_of};
 pub use input::require_parts;
 pub use notes::{is_only_vacuous, notes};
@@ -161,8 +161,12 @@ fn judge(
         let reason = "this check needs to know which operations are those of one client, and the \
             input does not say. Record a `client` that has one operation in flight and is unique \
             across files, or choose another --consistency or --model";
-        let check =
-            CheckVerdict::new(COMPLETE_INPUT, Validity::Unknown, reason.to_owned(), Vec::new());
+        let check = CheckVerdict::new(
+            COMPLETE_INPUT,
+            Validity::Unknown(UnknownKind::Incomplete),
+            reason.to_owned(),
+            Vec::new(),
+        );
         return Ok((question, Verdict { spec, ..Verdict::of(vec![check]) }));
     }
     match readings::check(history, &spec, &question, context) {
@@ -207,9 +211,11 @@ fn complete(
     let others = CheckConfig { context: *context, ..other_checkers(history, spec) };
     let others = others.check(history)?.checks;
     let gap_under = |spec: &CheckSpec| {
-        let reason =
-            scope::gap(history, question).or_else(|| scope::vacuity(history, spec, question))?;
-        Some(CheckVerdict::new(COMPLETE_INPUT, Validity::Unknown, reason, Vec::new()))
+        let (kind, reason) = match scope::gap(history, question) {
+            Some(reason) => (UnknownKind::Incomplete, reason),
+            None => (UnknownKind::NothingTested, scope::vacuity(history, spec, question)?),
+        };
+        Some(CheckVerdict::new(COMPLETE_INPUT, Validity::Unknown(kind), reason, Vec::new()))
     };
     for reading in &mut verdict.readings {
         for check in others.iter().chain(&gap_under(&reading.spec)) {
@@ -218,13 +224,12 @@ fn complete(
     }
     let gap = gap_under(spec);
     verdict.checks.extend(others);
-    verdict.validity =
-        verdict.checks.iter().map(|check| check.validity).max().unwrap_or(Validity::Unknown);
+    verdict.validity = Verdict::worst(&verdict.checks);
     if let Some(gap) = gap
         && verdict.validity == Validity::Valid
     {
+        verdict.validity = gap.validity;
         verdict.checks.insert(0, gap);
-        verdict.validity = Validity::Unknown;
     }
     verdict.assumptions = scope::assumptions(history, question, &verdict);
     verdict.not_checked = scope::not_checked(history, question, &verdict);

@@ -12,7 +12,9 @@ use crate::linearizable::Linearizable;
 use crate::run::statistics::Statistics;
 use crate::types::checker::Context;
 use crate::types::spec::CheckSpec;
-use crate::types::verdict::{Anomaly, CheckVerdict, Evidence, LevelsVerdict, Validity, Verdict};
+use crate::types::verdict::{
+    Anomaly, CheckVerdict, Evidence, LevelsVerdict, UnknownKind, Validity, Verdict,
+};
 
 /// For a history with more events, the note on which isolation levels hold is omitted: it needs one
 /// check per level, which would take too long.
@@ -80,7 +82,7 @@ fn converging(history: &History, spec: &CheckSpec, budget: Budget<'_>) -> Option
     let advice = format!("Use --model {name} if the system promises only that reads converge");
     match check.validity {
         Validity::Valid => Some(format!("the weaker check {name} found no violation. {advice}")),
-        Validity::Unknown => {
+        Validity::Unknown(_) => {
             Some(format!("{name} finds no violation, but {}. {advice}", check.reason))
         }
         Validity::Invalid => None,
@@ -179,10 +181,10 @@ fn satisfied_levels(
             continue;
         }
         match check_at(level.name(), Isolation::NAME, history, spec, budget)
-            .map_or(Validity::Unknown, |check| check.validity)
+            .map_or(Validity::Unknown(UnknownKind::Limit), |check| check.validity)
         {
             Validity::Valid => satisfied = satisfied.union(level.included()),
-            Validity::Unknown => undecided = undecided.union(Levels::of([level])),
+            Validity::Unknown(_) => undecided = undecided.union(Levels::of([level])),
             Validity::Invalid => {}
         }
     }

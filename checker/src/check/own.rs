@@ -12,7 +12,7 @@ use super::{
     COMPLETE_INPUT, CheckSpec, Compare, NilRead, complete, has_operations, is_run, readings, usage,
 };
 use crate::types::checker::{CheckError, Checker, Context};
-use crate::types::verdict::{CheckVerdict, Validity, Verdict};
+use crate::types::verdict::{CheckVerdict, UnknownKind, Validity, Verdict};
 
 /// Like [`check`](super::check), but the checkers in `own` judge the operations, and `spec.model`
 /// is only the name under which they are reported. If `own` is empty or `spec.model` is unset, this
@@ -70,10 +70,9 @@ pub fn check_with(
     if verdict.validity == Validity::Valid
         && let Some(reason) = unexplained_absence(history, spec, own, context)
     {
-        verdict
-            .checks
-            .insert(0, CheckVerdict::new(COMPLETE_INPUT, Validity::Unknown, reason, Vec::new()));
-        verdict.validity = Validity::Unknown;
+        verdict.validity = Validity::Unknown(UnknownKind::Ambiguous);
+        let check = CheckVerdict::new(COMPLETE_INPUT, verdict.validity, reason, Vec::new());
+        verdict.checks.insert(0, check);
     }
     Ok(verdict)
 }

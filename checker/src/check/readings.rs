@@ -29,7 +29,7 @@ use crate::builtin::declaration::DataModel;
 use crate::builtin::inference::EarlierState;
 use crate::types::checker::{CheckError, Context};
 use crate::types::initial::Initial;
-use crate::types::verdict::{CheckVerdict, Reading, Validity, Verdict};
+use crate::types::verdict::{CheckVerdict, Reading, UnknownKind, Validity, Verdict};
 
 /// Checks one history under all readings that share an event order and a way of comparing keys.
 struct Readings<'a> {
@@ -275,7 +275,7 @@ pub(super) fn with_or_without_keys(
     mut as_read: Verdict,
     spec: &CheckSpec,
 ) -> Verdict {
-    if with_keys.validity == as_read.validity {
+    if with_keys.validity.agrees_with(as_read.validity) {
         return as_read;
     }
     as_read.spec.read.independent = Some(false);
@@ -294,7 +294,7 @@ pub fn joined_or_separate(
     spec: &CheckSpec,
     files: &str,
 ) -> Option<Verdict> {
-    if joined.validity == separate && joined.readings.is_empty() {
+    if joined.validity.agrees_with(separate) && joined.readings.is_empty() {
         return None;
     }
     let reading = |choice: &str, validity, reason| {
@@ -316,7 +316,7 @@ pub fn joined_or_separate(
 fn undecided(reason: &str) -> Verdict {
     Verdict::of(vec![CheckVerdict::new(
         Reading::CHECKER,
-        Validity::Unknown,
+        Validity::Unknown(UnknownKind::Ambiguous),
         reason.to_owned(),
         Vec::new(),
     )])
@@ -339,7 +339,7 @@ pub(super) fn is_empty(initial: &Initial) -> bool {
 fn combine(mut verdicts: Vec<Verdict>, spec: &CheckSpec) -> Verdict {
     let readings: Vec<Reading> = verdicts.iter().map(reading).collect();
     let last = verdicts.pop().unwrap_or_else(|| Verdict::of(Vec::new()));
-    if readings.iter().all(|reading| reading.validity == last.validity) {
+    if readings.iter().all(|reading| reading.validity.agrees_with(last.validity)) {
         return last;
     }
     let differ = |is_same: fn(&CheckSpec, &CheckSpec) -> bool| {

@@ -18,7 +18,9 @@ use super::{ALGORITHM, AlgorithmResult, Linearizable, Outcome, answer, explained
 use crate::support::json::to_json;
 use crate::types::checker::{Context, bug_report};
 use crate::types::model::ModelError;
-use crate::types::verdict::{Anomaly, CheckVerdict, Evidence, PartitionVerdict, Validity};
+use crate::types::verdict::{
+    Anomaly, CheckVerdict, Evidence, PartitionVerdict, UnknownKind, Validity,
+};
 
 /// Returns the verdict, and the number of partitions.
 pub(super) fn check_operations(
@@ -107,7 +109,9 @@ fn check_parts(model: &dyn AnyModel, parts: &[Part<'_>], context: &Context<'_>) 
         // `unknown`.
         let checked =
             catch_unwind(AssertUnwindSafe(|| part.check_operations(context, &meter, turn)));
-        checked.unwrap_or_else(|panic| Some(part.verdict(Validity::Unknown, bug_report(&*panic))))
+        checked.unwrap_or_else(|panic| {
+            Some(part.verdict(Validity::Unknown(UnknownKind::Limit), bug_report(&*panic)))
+        })
     };
     let decided = turns.run(check, |verdict| verdict.validity == Validity::Invalid);
     combine(decided.into_iter().map(|(_, verdict)| verdict).collect(), parts.len())
@@ -263,7 +267,9 @@ impl Part<'_> {
                             ..self.verdict(Validity::Valid, String::new())
                         }
                     }
-                    Err(problem) => self.verdict(Validity::Unknown, problem.to_string()),
+                    Err(problem) => {
+                        self.verdict(Validity::Unknown(UnknownKind::Limit), problem.to_string())
+                    }
                 }
             }
             Outcome::NonLinearizable(impasse) => {
@@ -279,7 +285,7 @@ impl Part<'_> {
                     std::iter::once(first).chain(others).map(Evidence::NonLinearizable).collect();
                 PartitionVerdict { evidence, ..verdict }
             }
-            Outcome::Unknown(reason) => self.verdict(Validity::Unknown, reason),
+            Outcome::Unknown(reason) => self.verdict(Validity::Unknown(UnknownKind::Limit), reason),
             Outcome::TurnIsOver => return None,
         };
         result.algorithm.clone_into(&mut verdict.algorithm);

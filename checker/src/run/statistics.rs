@@ -20,7 +20,7 @@ use serde::Serialize;
 use serde_json::json;
 
 use crate::types::checker::{CheckError, Checker, Context};
-use crate::types::verdict::{CheckVerdict, Validity};
+use crate::types::verdict::{CheckVerdict, UnknownKind};
 
 /// Functions that may never succeed in a run, even if the system is correct.
 const MAY_ALWAYS_FAIL: [&str; 4] = ["cas", "crash", "debug-topic-partitions", "revoke"];
@@ -123,11 +123,12 @@ impl Checker for Statistics {
     fn check(&self, history: &History, _: &Context<'_>) -> Result<CheckVerdict, CheckError> {
         let operations = history.operations();
         let functions = functions(&operations);
-        let mut vacuity = vacuity(&functions, &operations);
-        if vacuity.is_none()
+        let mut doubt =
+            vacuity(&functions, &operations).map(|why| (UnknownKind::NothingTested, why));
+        if doubt.is_none()
             && history.detailed_events().any(|event| event.error().is_some_and(is_lost_result))
         {
-            vacuity = client_bug(&operations);
+            doubt = client_bug(&operations).map(|why| (UnknownKind::Incomplete, why));
         }
         let mut total = Counts::default();
         let mut statistics = BTreeMap::new();
@@ -138,11 +139,6 @@ impl Checker for Statistics {
             statistics.insert(format!("f.{name}"), json!(counts));
         }
         statistics.insert("total".to_owned(), json!(total));
-        let validity = if vacuity.is_some() { Validity::Unknown } else { Validity::Valid };
-        let reason = vacuity.unwrap_or_default();
-        Ok(CheckVerdict {
-            statistics,
-            ..CheckVerdict::new(self.name(), validity, reason, Vec::new())
-        })
+        Ok(CheckVerdict { statistics, ..CheckVerdict::unknown_if(self.name(), doubt) })
     }
 }

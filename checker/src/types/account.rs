@@ -7,6 +7,8 @@ use std::fmt;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::types::verdict::UnknownKind;
+
 /// What a run tested, and what it did not.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Coverage {
@@ -182,30 +184,38 @@ impl Gap {
     /// Returns whether a run with this gap cannot be valid.
     #[must_use]
     pub fn is_decisive(&self) -> bool {
+        self.unknown_kind().is_some()
+    }
+
+    /// Returns the kind of `unknown` that this gap causes, if it is decisive.
+    pub(crate) fn unknown_kind(&self) -> Option<UnknownKind> {
         match self {
             Gap::NoOperations
-            | Gap::LostResults { .. }
             | Gap::NeverSucceeded { .. }
-            | Gap::StoppedWorking { .. }
-            | Gap::NoFinalPhase
-            | Gap::FinalPhaseAbandoned { .. }
+            | Gap::NotTriedAgain { is_common: true, .. }
+            | Gap::Fault { is_required: true, .. }
+            | Gap::NoFaultDuringOperations { .. }
+            | Gap::BlindChecker { .. } => Some(UnknownKind::NothingTested),
+            Gap::LostResults { .. } | Gap::NoFinalPhase | Gap::FinalPhaseAbandoned { .. } => {
+                Some(UnknownKind::Incomplete)
+            }
+            Gap::StoppedWorking { .. }
+            | Gap::FailsOnKey { is_certain: true, .. }
             | Gap::KeysNotRead { .. }
             | Gap::Down { .. }
-            | Gap::OftenDown { .. }
-            | Gap::NoFaultDuringOperations { .. }
-            | Gap::BlindChecker { .. } => true,
-            Gap::NotTriedAgain { is_common, .. } => *is_common,
-            Gap::Fault { is_required, .. } => *is_required,
-            Gap::FailsOnKey { is_certain, .. } => *is_certain,
+            | Gap::OftenDown { .. } => Some(UnknownKind::Unavailable),
             // A replica may refuse what only the primary serves.
             Gap::FailsOnNodes { .. }
+            | Gap::NotTriedAgain { is_common: false, .. }
+            | Gap::Fault { is_required: false, .. }
+            | Gap::FailsOnKey { is_certain: false, .. }
             | Gap::NoFinalReads
             | Gap::IdleNodes { .. }
             | Gap::NoLeaderChange
             | Gap::NoUnknownOutcome
             | Gap::NoRetriedWrite
             | Gap::StatesNotReached { .. }
-            | Gap::NotChecked { .. } => false,
+            | Gap::NotChecked { .. } => None,
         }
     }
 }

@@ -11,5 +11,6 @@ pub(crate) mod interval;
 pub mod model;
 pub mod observer;
 pub mod spec;
+mod validity;
 pub mod verdict;
 pub mod violation;

@@ -19,7 +19,7 @@ use super::violation::ViolationId;
 use serde_json::{Value as Json, json};
 
 use crate::types::checker::CheckError;
-use crate::types::verdict::Validity;
+use crate::types::verdict::{UnknownKind, Validity};
 
 /// The index of an [`Observation::Digest`] that was taken at the end of a run, after the replicas
 /// had had time to converge.
@@ -144,7 +144,12 @@ pub enum Observation {
     // Unknown events are ignored, so without the alias an older invalid history could be called
     // valid.
     #[serde(alias = "finding")]
-    CheckResult { check: String, validity: Validity, reason: String },
+    CheckResult {
+        check: String,
+        #[serde(flatten)]
+        validity: Validity,
+        reason: String,
+    },
     /// A signal or `--fail-fast` stopped the run before its time limit.
     StoppedEarly { what: String },
     /// A node's machine has been out of reach or out of order for `age_ms`, which no fault had
@@ -184,7 +189,7 @@ pub enum CommandPhase {
 #[serde(rename_all = "kebab-case")]
 pub enum CommandProblem {
     /// It was cut off, has tested nothing, or has left results that could not be decided.
-    Undecided(String),
+    Undecided(UnknownKind, String),
     /// It has failed.
     Failed(CommandFailure),
 }
@@ -530,7 +535,7 @@ mod tests {
                 age_ms: Some(2),
             },
             Observation::recovery(8, None),
-            Observation::check_result("oracles", Validity::Unknown, "why"),
+            Observation::check_result("oracles", Validity::Unknown(UnknownKind::Limit), "why"),
         ] {
             assert_eq!(Observation::of(&event(seen.draft())), Ok(seen));
         }

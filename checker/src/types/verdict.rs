@@ -14,22 +14,7 @@ use serde::{Deserialize, Serialize};
 use crate::types::account::Coverage;
 pub use crate::types::anomaly::Anomaly;
 use crate::types::spec::CheckSpec;
-
-/// The result of a check. `unknown` is not a pass.
-///
-/// Values are ordered by severity, and several checks combine to their maximum.
-#[derive(
-    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema,
-)]
-#[serde(rename_all = "lowercase")]
-pub enum Validity {
-    /// The check was complete and found no violation.
-    Valid,
-    /// The check hit a limit, or the history exercised too little.
-    Unknown,
-    /// The check found a violation.
-    Invalid,
-}
+pub use crate::types::validity::{UnknownKind, Validity};
 
 /// The verdict on a run or a history file.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -40,6 +25,7 @@ pub struct Verdict {
     /// The version of Labrys that produced the verdict.
     pub labrys_version: String,
     /// The worst validity of all checks; unknown if there are none.
+    #[serde(flatten)]
     pub validity: Validity,
     /// One verdict per checker, in the order in which they ran.
     pub checks: Vec<CheckVerdict>,
@@ -68,6 +54,7 @@ pub struct Reading {
     /// The specification, with the open points settled.
     pub spec: CheckSpec,
     /// The verdict under this reading.
+    #[serde(flatten)]
     pub validity: Validity,
     /// Why it is invalid or unknown.
     #[serde(default, skip_serializing_if = "String::is_empty")]
@@ -89,11 +76,10 @@ impl Verdict {
     /// Combines the verdicts of several checkers.
     #[must_use]
     pub fn of(checks: Vec<CheckVerdict>) -> Verdict {
-        let validity = checks.iter().map(|check| check.validity).max().unwrap_or(Validity::Unknown);
         Verdict {
             schema: Self::SCHEMA,
             labrys_version: env!("CARGO_PKG_VERSION").to_owned(),
-            validity,
+            validity: Verdict::worst(&checks),
             checks,
             spec: CheckSpec::default(),
             assumptions: Vec::new(),
@@ -101,6 +87,12 @@ impl Verdict {
             not_checked: Vec::new(),
             readings: Vec::new(),
         }
+    }
+
+    /// Returns the worst result of `checks`. Without any, nothing was tested.
+    pub(crate) fn worst(checks: &[CheckVerdict]) -> Validity {
+        let worst = checks.iter().map(|check| check.validity).max();
+        worst.unwrap_or(Validity::Unknown(UnknownKind::NothingTested))
     }
 
     /// Fills in, for each of the `readings`, the command that checks that reading alone. `files` is
@@ -119,6 +111,7 @@ pub struct CheckVerdict {
     /// The checker's name, e.g. `linearizable` or `one-leader-per-term`.
     pub checker: String,
     /// Its result.
+    #[serde(flatten)]
     pub validity: Validity,
     /// Why the result is invalid or unknown, in one sentence. Usually empty if it is valid.
     #[serde(default, skip_serializing_if = "String::is_empty")]
@@ -166,6 +159,15 @@ impl CheckVerdict {
         }
     }
 
+    /// Creates a verdict that is unknown if there is a `doubt`, and otherwise valid.
+    pub(crate) fn unknown_if(checker: &str, doubt: Option<(UnknownKind, String)>) -> CheckVerdict {
+        let (validity, reason) = match doubt {
+            Some((kind, reason)) => (Validity::Unknown(kind), reason),
+            None => (Validity::Valid, String::new()),
+        };
+        CheckVerdict::new(checker, validity, reason, Vec::new())
+    }
+
     /// Returns the evidence for the whole history, followed by that of each partition.
     pub fn all_evidence(&self) -> impl Iterator<Item = &Evidence> {
         self.evidence.iter().chain(self.partitions.iter().flat_map(|partition| &partition.evidence))
@@ -198,6 +200,7 @@ pub struct PartitionVerdict {
     /// The key as JSON; null if the history has no keys.
     pub key: serde_json::Value,
     /// The result for this partition.
+    #[serde(flatten)]
     pub validity: Validity,
     /// Why the result is invalid or unknown, in one sentence.
     #[serde(default, skip_serializing_if = "String::is_empty")]

@@ -323,10 +323,10 @@ fn an_unknown_initial_value_is_any_that_explains_the_history() {
             let is_correct = match validity {
                 Validity::Valid => is_explained,
                 Validity::Invalid => !is_explained,
-                Validity::Unknown => is_explained && initial.is_none(),
+                Validity::Unknown(_) => is_explained && initial.is_none(),
             };
             assert!(is_correct, "seed {seed}, {initial:?}: {validity:?} {ops:#?}");
-            doubtful += u64::from(validity == Validity::Unknown);
+            doubtful += u64::from(validity.is_unknown());
         }
     }
     assert!(doubtful * 100 > histories, "{doubtful} of {histories}");

@@ -8,7 +8,9 @@ use std::time::Duration;
 use labrys_checker::initial::Initial;
 use labrys_checker::linearizable::Algorithm;
 use labrys_checker::models::{List, Map, Queue};
-use labrys_checker::verdict::{CheckVerdict, CutShort, Evidence, ExplanationPart, Validity};
+use labrys_checker::verdict::{
+    CheckVerdict, CutShort, Evidence, ExplanationPart, UnknownKind, Validity,
+};
 use labrys_checker::{Budget, CheckConfig, Linearizable, Model};
 use labrys_history::{Event, EventKind, History, Process, Value};
 use labrys_synthetic::histories;
@@ -49,7 +51,7 @@ fn the_time_limit_is_measured_by_the_injected_clock() {
     let clock = || Duration::from_millis(readings.fetch_add(1, Ordering::Relaxed));
     let verdict =
         linearizable_within(Budget::unlimited().with_time_limit(&clock, Duration::from_millis(50)));
-    assert_eq!(verdict.validity, Validity::Unknown);
+    assert_eq!(verdict.validity, Validity::Unknown(UnknownKind::Limit));
     let begin = "Key 0: the time limit of 50ms ran out after linearizing ";
     let end = " of 261 completed operations; up to 261 were concurrent and 0 crashed";
     assert!(
@@ -64,7 +66,7 @@ fn the_time_limit_is_measured_by_the_injected_clock() {
 fn the_memory_limit_is_enforced() {
     let limit = 8 << 20;
     let verdict = linearizable_within(Budget::unlimited().with_memory_limit_bytes(limit));
-    assert_eq!(verdict.validity, Validity::Unknown);
+    assert_eq!(verdict.validity, Validity::Unknown(UnknownKind::Limit));
     assert!(
         verdict.reason.starts_with("Key 0: the memory limit of 8 MiB was reached"),
         "{}",
@@ -89,7 +91,7 @@ fn heap_memory_of_states_counts_towards_the_limit() {
     };
     assert_eq!(
         verdict_within(Budget::unlimited().with_memory_limit_bytes(8 << 20)),
-        Validity::Unknown
+        Validity::Unknown(UnknownKind::Limit)
     );
     assert_eq!(verdict_within(Budget::unlimited()), Validity::Invalid);
 }
@@ -99,7 +101,7 @@ fn a_cancelled_check_is_unknown() {
     let cancelled = AtomicBool::new(true);
     let verdict =
         linearizable_within(Budget { cancelled: Some(&cancelled), ..Budget::unlimited() });
-    assert_eq!(verdict.validity, Validity::Unknown);
+    assert_eq!(verdict.validity, Validity::Unknown(UnknownKind::Limit));
     assert!(verdict.reason.contains("the check was cancelled"), "{}", verdict.reason);
 }
 
@@ -118,7 +120,7 @@ fn a_violation_that_another_initial_value_may_explain_is_unknown() {
     };
     let found: Vec<Validity> = (0..1_000).map(validity_within).collect();
     assert!(!found.contains(&Validity::Invalid), "{found:?}");
-    assert_eq!((found[0], found[999]), (Validity::Unknown, Validity::Valid));
+    assert_eq!((found[0], found[999]), (Validity::Unknown(UnknownKind::Limit), Validity::Valid));
 }
 
 #[test]
@@ -198,7 +200,7 @@ fn assert_time_limit_holds<M: Model + 'static>(
             assert!(work <= limit + limit / 10 + SLACK, "{name}, {algorithm:?}: {work} of {limit}");
             assert_eq!(
                 verdict.validity,
-                Validity::Unknown,
+                Validity::Unknown(UnknownKind::Limit),
                 "{name}, {algorithm:?}, {limit}: {}",
                 verdict.reason
             );

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use labrys_checker::coverage::{self, Coverage, Gap};
 use labrys_checker::observer::{Observation, Planned, RequestedFaults};
-use labrys_checker::verdict::{CheckVerdict, Validity};
+use labrys_checker::verdict::{CheckVerdict, UnknownKind, Validity};
 use labrys_checker::{CheckError, CheckSpec, Checker, Context, check, check_with};
 use labrys_history::{Draft, Event, EventKind, History, Process, Value};
 use labrys_synthetic::in_order;
@@ -310,7 +310,10 @@ fn an_imported_history_is_not_held_to_the_conditions_of_a_run() {
         |history: &History| check(history, &CheckSpec::default(), &Context::default()).unwrap();
     let imported = checked(&in_order(run().events));
     assert_eq!((imported.validity, imported.coverage), (Validity::Valid, None));
-    assert_eq!(checked(&run().ended().history()).validity, Validity::Unknown);
+    assert_eq!(
+        checked(&run().ended().history()).validity,
+        Validity::Unknown(UnknownKind::Unavailable)
+    );
 }
 
 /// Requires that the function with this name returns 7.
@@ -339,7 +342,7 @@ fn a_checker_of_the_users_must_object_to_scrambled_results() {
     let history = healthy().ended().history();
     assert_eq!(checked(&history, "read").validity, Validity::Valid);
     let blind = checked(&history, "get");
-    assert_eq!(blind.validity, Validity::Unknown);
+    assert_eq!(blind.validity, Validity::Unknown(UnknownKind::NothingTested));
     assert_eq!(blind.coverage.unwrap().gaps[0], Gap::BlindChecker { checker: "mine".to_owned() });
     assert_eq!(
         checked(&in_order(healthy().events), "get").validity,

@@ -3,7 +3,7 @@
 use labrys_checker::CheckConfig;
 use labrys_checker::models::LeaseTtl;
 use labrys_checker::verdict::Validity::{self, Invalid, Valid};
-use labrys_checker::verdict::{Broken, CheckVerdict, Evidence};
+use labrys_checker::verdict::{Broken, CheckVerdict, Evidence, UnknownKind};
 use labrys_history::{Event, EventKind, History, Process, Value};
 use labrys_seed::{Rng, Seed};
 use rand::Rng as _;
@@ -304,7 +304,7 @@ fn a_lease_may_come_from_a_grant_that_timed_out_but_not_from_another_key() {
     assert_eq!(config.check(&put_after(End::Fail)).unwrap().validity, Invalid);
     let verdict = config.check(&put_after(End::Info)).unwrap();
     assert_eq!((verdict.validity, verdict.checks[1].not_checked.len()), (Valid, 1));
-    for (at_ms, validity) in [(400, Validity::Unknown), (TTL_MS, Valid)] {
+    for (at_ms, validity) in [(400, Validity::Unknown(UnknownKind::Incomplete)), (TTL_MS, Valid)] {
         let lost = [
             op("grant", 0, 10, End::Info),
             op("put", 20, 30, OK),

@@ -90,7 +90,7 @@ fn external_corpus_has_its_linearizability_verdicts() {
         let verdict = verdict(row);
         let word = match verdict.validity {
             Validity::Valid => "valid",
-            Validity::Unknown => "unknown",
+            Validity::Unknown(_) => "unknown",
             Validity::Invalid => "invalid",
         };
         if word != row.verdict {

@@ -3,7 +3,7 @@
 use labrys_checker::invariants::{
     NO_CRASHES, NODE_INVARIANTS, ONE_LEADER_PER_TERM, RECOVERY, REPLICAS_AGREE,
 };
-use labrys_checker::verdict::{Broken, CheckVerdict, Evidence, Validity};
+use labrys_checker::verdict::{Broken, CheckVerdict, Evidence, UnknownKind, Validity};
 use labrys_checker::violation::Violation;
 use labrys_checker::{CheckConfig, Checker};
 use labrys_history::{Event, EventKind, History, Process, Value};
@@ -101,7 +101,10 @@ fn a_system_that_did_not_recover_makes_a_run_unknown() {
     assert_eq!((back.validity, back.reason.as_str()), (Validity::Valid, ""));
     assert_eq!(back.statistics["recovery_ms"], 7);
     let lost = checked(&recovery(false, "n3 is not there"), RECOVERY);
-    assert_eq!((lost.validity, lost.reason.as_str()), (Validity::Unknown, "n3 is not there"));
+    assert_eq!(
+        (lost.validity, lost.reason.as_str()),
+        (Validity::Unknown(UnknownKind::NotRecovered), "n3 is not there")
+    );
 }
 
 #[test]
@@ -162,7 +165,7 @@ fn a_node_killed_by_its_environment_makes_a_run_unknown_and_a_crash_makes_it_inv
         (f, Value::Map(fields.iter().cloned().chain(environment).collect()))
     };
     let by_the_disk = checked(&observed([exited("n1", Some("its disk is full"))]), NO_CRASHES);
-    assert_eq!(by_the_disk.validity, Validity::Unknown);
+    assert_eq!(by_the_disk.validity, Validity::Unknown(UnknownKind::Disturbed));
     assert_eq!(
         by_the_disk.reason,
         "n1 exited because of its environment (exit code 6: its disk is full); its log says: no \

@@ -1,6 +1,7 @@
 //! What a verdict presumes: that keys are independent, that an update was observed, and that the
 //! types fit the detected model.
 
+use labrys_checker::verdict::UnknownKind;
 use labrys_checker::verdict::Validity::{self, Invalid, Unknown, Valid};
 use labrys_checker::{CheckSpec, Context};
 use labrys_history::{Event, EventKind, History, Process, Value, read_value};
@@ -105,18 +106,26 @@ fn a_key_that_separates_only_some_operations_is_refused() {
 #[test]
 fn a_history_is_unknown_if_no_result_can_show_an_update() {
     for (model, text, expected) in [
-        ("set", "[0 add nil 1] [0 contains nil 2 false]", Unknown),
-        ("set", "[0 add :a 1] [0 contains :b 1 false] [0 read :b nil []]", Unknown),
+        ("set", "[0 add nil 1] [0 contains nil 2 false]", Unknown(UnknownKind::NothingTested)),
+        (
+            "set",
+            "[0 add :a 1] [0 contains :b 1 false] [0 read :b nil []]",
+            Unknown(UnknownKind::NothingTested),
+        ),
         ("set", "[0 add nil 1] [0 contains nil 2 true]", Invalid),
         ("set", "[0 add nil 1] [0 contains nil 1 true]", Valid),
         ("set", "[0 add nil 1] [0 read nil nil [1]]", Valid),
-        ("register", "[0 read nil nil] [0 write nil 1]", Unknown),
-        ("register", "[0 write :a 1] [0 read :b nil] [0 write :b 1]", Unknown),
+        ("register", "[0 read nil nil] [0 write nil 1]", Unknown(UnknownKind::NothingTested)),
+        (
+            "register",
+            "[0 write :a 1] [0 read :b nil] [0 write :b 1]",
+            Unknown(UnknownKind::NothingTested),
+        ),
         ("register", "[0 read nil nil 1] [0 write nil 1]", Invalid),
         ("register", "[0 read nil nil] [0 write nil 1] [0 read nil nil 1] [0 write nil 2]", Valid),
-        ("queue", "[0 dequeue nil nil] [0 enqueue nil 1]", Unknown),
+        ("queue", "[0 dequeue nil nil] [0 enqueue nil 1]", Unknown(UnknownKind::NothingTested)),
         // The model checks no offset if every one may be an echo.
-        ("log", "[0 send nil 0 0] [0 send nil 1 1]", Unknown),
+        ("log", "[0 send nil 0 0] [0 send nil 1 1]", Unknown(UnknownKind::NothingTested)),
         ("log", "[0 send nil 0 0] [0 send nil 5 1]", Valid),
         ("unique-ids", "[0 generate nil nil 1] [0 generate nil nil 2]", Valid),
     ] {

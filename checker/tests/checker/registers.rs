@@ -2,7 +2,7 @@
 
 use labrys_checker::CheckSpec;
 use labrys_checker::models::{PRECONDITION_FAILED, Register, RegisterCall};
-use labrys_checker::verdict::Validity;
+use labrys_checker::verdict::{UnknownKind, Validity};
 use labrys_checker::{CheckConfig, Meaning, Model, ModelError};
 use labrys_history::{Event, History, Value};
 
@@ -117,7 +117,7 @@ fn the_value_of_a_failed_write_is_not_taken_for_the_initial_value() {
     assert_eq!(visible.validity, Validity::Invalid, "{visible:#?}");
     assert!(visible.checks[0].reason.contains("That operation failed"), "{visible:#?}");
     let before = verdict("1 inv r; 1 ok 1; 0 inv w1; 0 fail timed-out");
-    assert_eq!(before.validity, Validity::Unknown, "{before:#?}");
+    assert_eq!(before.validity, Validity::Unknown(UnknownKind::Ambiguous), "{before:#?}");
 }
 
 #[test]
@@ -128,7 +128,10 @@ fn the_element_of_a_failed_append_is_not_taken_for_an_initial_one() {
             .validity
     };
     assert_eq!(validity("0 inv append 1; 0 fail; 1 inv read; 1 ok [1]"), Validity::Invalid);
-    assert_eq!(validity("0 inv append 2; 0 fail; 1 inv read; 1 ok [1]"), Validity::Unknown);
+    assert_eq!(
+        validity("0 inv append 2; 0 fail; 1 inv read; 1 ok [1]"),
+        Validity::Unknown(UnknownKind::Ambiguous)
+    );
 }
 
 #[test]
@@ -138,16 +141,26 @@ fn a_history_that_needs_an_initial_value_is_valid_only_with_initial_unknown() {
             "register",
             "0 inv r; 0 ok 0; 0 inv w3; 0 ok; 0 inv w0; 0 ok",
             Validity::Valid,
-            Validity::Unknown,
+            Validity::Unknown(UnknownKind::Ambiguous),
         ),
         ("register", "0 inv w3; 0 ok; 0 inv r; 0 ok 0", Validity::Invalid, Validity::Invalid),
-        ("cas-register", "0 inv c2>2; 0 ok", Validity::Valid, Validity::Unknown),
-        ("cas-register", "0 inv c0>1; 0 info; 1 inv r; 1 ok 1", Validity::Valid, Validity::Unknown),
+        (
+            "cas-register",
+            "0 inv c2>2; 0 ok",
+            Validity::Valid,
+            Validity::Unknown(UnknownKind::Ambiguous),
+        ),
+        (
+            "cas-register",
+            "0 inv c0>1; 0 info; 1 inv r; 1 ok 1",
+            Validity::Valid,
+            Validity::Unknown(UnknownKind::Ambiguous),
+        ),
         (
             "list",
             "0 inv append 1; 0 ok; 1 inv read; 1 ok [5 1]",
             Validity::Valid,
-            Validity::Unknown,
+            Validity::Unknown(UnknownKind::Ambiguous),
         ),
     ] {
         for (initial, expected) in

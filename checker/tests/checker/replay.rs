@@ -3,7 +3,7 @@
 
 use labrys_checker::linearizable::{Algorithm, Decision, decide, interval_of};
 use labrys_checker::models::{Register, RegisterCall};
-use labrys_checker::verdict::Validity;
+use labrys_checker::verdict::{UnknownKind, Validity};
 use labrys_checker::{Class, Context, Linearizable, Meaning, Model, ModelError, Role};
 use labrys_history::{Operation, Value};
 
@@ -78,7 +78,11 @@ fn a_false_hint_gives_unknown_with_a_bug_report() {
         let context = Context { algorithm, ..Context::default() };
         let operations = history.operations();
         let verdict = Linearizable::new(model()).check_operations(&operations, &context).unwrap();
-        assert_eq!(verdict.validity, Validity::Unknown, "{hint:?}, {algorithm:?}: {verdict:#?}");
+        assert_eq!(
+            verdict.validity,
+            Validity::Unknown(UnknownKind::Limit),
+            "{hint:?}, {algorithm:?}: {verdict:#?}"
+        );
         assert!(verdict.reason.contains("bug in the checker"), "{verdict:#?}");
         assert!(verdict.reason.contains("is illegal in the linearization"), "{verdict:#?}");
 

@@ -2,7 +2,7 @@
 
 use labrys_checker::CheckConfig;
 use labrys_checker::statistics::Statistics;
-use labrys_checker::verdict::{CheckVerdict, Validity};
+use labrys_checker::verdict::{CheckVerdict, UnknownKind, Validity};
 use labrys_history::{Event, EventKind, History, Process, Value};
 use serde_json::json;
 
@@ -45,7 +45,7 @@ fn a_run_that_exercised_nothing_is_unknown() {
         let verdict = statistics_of(text);
         assert_eq!(
             (verdict.validity, verdict.reason.as_str()),
-            (Validity::Unknown, reason),
+            (Validity::Unknown(UnknownKind::NothingTested), reason),
             "{text}"
         );
     }

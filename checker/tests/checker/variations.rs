@@ -197,7 +197,7 @@ fn joined_logs_have_the_verdict_of_the_history_or_are_refused() {
             Ok(report) => {
                 let validity = verdict(&report.history);
                 assert_ne!(validity, expected(!is_valid), "seed {seed}:\n{text}");
-                *(if validity == Validity::Unknown { &mut refused } else { &mut read }) += 1;
+                *(if validity.is_unknown() { &mut refused } else { &mut read }) += 1;
             }
             Err(error) => {
                 assert!(error.to_string().contains("--order-by"), "{error}");

@@ -8,7 +8,7 @@ use std::path::Path;
 
 use labrys_checker::CheckConfig;
 use labrys_checker::initial::Initial;
-use labrys_checker::verdict::{CheckVerdict, Validity};
+use labrys_checker::verdict::{CheckVerdict, UnknownKind, Validity};
 use labrys_history::{
     Event, EventKind, History, OrderBy, Process, ReadOptions, Value, read_bytes, read_history,
     read_value,
@@ -245,7 +245,7 @@ fn total_queue_requires_every_value_to_be_dequeued() {
     let undrained = format!("1 dequeue → nil\n {values}\n 1 dequeue → 2");
     assert_eq!(
         check_operations("total-queue", None, &parse(&undrained)).validity,
-        Validity::Unknown
+        Validity::Unknown(UnknownKind::Incomplete)
     );
     assert_found("total-queue", &format!("{values}\n 1 dequeue → 2\n 2 dequeue → info"), "");
     assert_found(
@@ -409,7 +409,7 @@ fn records_at_the_end_of_a_log_that_were_never_polled_may_be_lost() {
     let poll = |records: &str| format!("{sent}\n 1 poll [[:poll]] → [[:poll {{0 {records}}}]]");
     assert_found("kafka", &poll("[[0 5] [1 6]]"), "");
     let verdict = check_operations("kafka", None, &parse(&poll("[[0 5]]")));
-    assert_eq!(verdict.validity, Validity::Unknown, "{verdict:#?}");
+    assert_eq!(verdict.validity, Validity::Unknown(UnknownKind::Incomplete), "{verdict:#?}");
     assert!(
         verdict.reason.contains("nor later ones of their logs were polled: 1."),
         "{verdict:#?}"
@@ -658,7 +658,11 @@ fn an_element_added_between_the_final_reads_and_never_read_leaves_convergence_un
     for text in [text.to_owned(), text.replace("{:process 3 :type :invoke", seen)] {
         let history = read_bytes(text.as_bytes(), "h.edn", &Default::default()).unwrap().history;
         let config = CheckConfig::linearizable("set-full", None).unwrap();
-        assert_eq!(config.check(&history).unwrap().checks[0].validity, Validity::Unknown, "{text}");
+        assert_eq!(
+            config.check(&history).unwrap().checks[0].validity,
+            Validity::Unknown(UnknownKind::Incomplete),
+            "{text}"
+        );
     }
 }
 
@@ -696,5 +700,5 @@ fn final_reads_of_a_counter_must_agree_on_a_possible_total() {
             assert_eq!(validity(&amounts, &[total, total]), expected, "{amounts:?}, {total}");
         }
     }
-    assert_eq!(validity(&[5], &[1, 6]), Validity::Unknown);
+    assert_eq!(validity(&[5], &[1, 6]), Validity::Unknown(UnknownKind::Incomplete));
 }

@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant, SystemTime};
 
-use labrys_checker::verdict::Validity;
+use labrys_checker::verdict::{UnknownKind, Validity};
 use labrys_config::shard::Shard;
 use labrys_config::{ConfigError, TestOptions, interrupt, invalid};
 use labrys_run::parallel::in_parallel;
@@ -161,10 +161,14 @@ fn align(first: Seed, count: u64) -> Seed {
 pub fn validity_of(runs: &[RunResult]) -> Validity {
     let worst = runs
         .iter()
-        .map(|run| run.validity.unwrap_or(Validity::Unknown))
+        .map(RunResult::validity_or_unknown)
         .max()
-        .unwrap_or(Validity::Unknown);
-    if interrupt::received().is_some() { worst.max(Validity::Unknown) } else { worst }
+        .unwrap_or(Validity::Unknown(UnknownKind::NothingTested));
+    if interrupt::received().is_some() {
+        worst.max(Validity::Unknown(UnknownKind::Interrupted))
+    } else {
+        worst
+    }
 }
 
 #[cfg(test)]
@@ -180,7 +184,11 @@ mod tests {
             _ if seed == invalid => {
                 RunResult { seed, validity: Some(Validity::Invalid), ..RunResult::default() }
             }
-            _ => RunResult { seed, validity: Some(Validity::Unknown), ..RunResult::default() },
+            _ => RunResult {
+                seed,
+                validity: Some(Validity::Unknown(UnknownKind::Limit)),
+                ..RunResult::default()
+            },
         });
         results.iter().map(|result| result.seed).collect()
     }

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use labrys_checker::verdict::{Anomaly, Validity};
+use labrys_checker::verdict::{Anomaly, UnknownKind, Validity};
 use labrys_checker::violation::Violation;
 use labrys_config::run_directory::RunDirectory;
 use labrys_config::shard::Shard;
@@ -28,6 +28,7 @@ pub(crate) fn doubt_later_points(config: &TestConfig, result: &mut RunResult) {
     if config.sweep.points().len() > 1 && result.violates.iter().any(follows_fault) {
         result.add_undecided(
             SWEEP,
+            UnknownKind::NothingTested,
             "a list of points ends at its first violation. Give that point a campaign of its own",
         );
     }

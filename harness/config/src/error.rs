@@ -3,6 +3,7 @@
 use std::io;
 
 use labrys_checker::CheckError;
+use labrys_checker::verdict::UnknownKind;
 use labrys_programs::ProgramError;
 use labrys_workloads::WorkloadError;
 use serde::{Deserialize, Serialize};
@@ -22,7 +23,7 @@ pub enum ErrorKind {
     Unavailable(Obstacle),
     /// A signal or a limit has stopped the command, or it needs an option to decide. The verdict is
     /// unknown.
-    Undecided,
+    Undecided(UnknownKind),
 }
 
 impl ErrorKind {
@@ -39,7 +40,7 @@ impl ErrorKind {
         {
             ErrorKind::Unavailable(Obstacle::Unready)
         } else if error.is::<Interrupted>() {
-            ErrorKind::Undecided
+            ErrorKind::Undecided(UnknownKind::Interrupted)
         } else if error.is::<WorkloadError>()
             || error.is::<ConfigError>()
             || error.is::<ProgramError>()

@@ -344,7 +344,10 @@ mod tests {
         directory.write_verdict(&Verdict::of(Vec::new())).expect("written");
         let again = RunDirectory::open(directory.path()).expect("a run directory");
         assert_eq!(again.read_config().expect("read"), config);
-        assert_eq!(again.read_verdict().expect("read").validity, Validity::Unknown);
+        assert_eq!(
+            again.read_verdict().expect("read").validity,
+            Validity::Unknown(labrys_checker::verdict::UnknownKind::NothingTested)
+        );
     }
 
     #[test]

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, anyhow};
-use labrys_checker::verdict::{Validity, Verdict};
+use labrys_checker::verdict::{UnknownKind, Validity, Verdict};
 use labrys_checker::{Budget, CheckSpec, Checker, Context, Isolation};
 use labrys_config::error::{ErrorKind, usage};
 use labrys_history::ReadReport;
@@ -103,7 +103,7 @@ impl Check<'_> {
                 name_of(paths),
                 text::line(levels)
             );
-            return Err(ErrorKind::Undecided.wrap(error));
+            return Err(ErrorKind::Undecided(UnknownKind::Ambiguous).wrap(error));
         }
         verdict.assumptions.extend(from_run.assumptions);
         let _notation = read.history.notation().enter();

@@ -4,6 +4,7 @@ use std::sync::mpsc;
 use std::time::Duration;
 
 use anyhow::{Result, anyhow};
+use labrys_checker::verdict::UnknownKind;
 use labrys_checker::{Budget, CheckSpec};
 use labrys_config::error::{ErrorKind, usage};
 use labrys_config::memory::memory_budget_bytes;
@@ -49,7 +50,7 @@ pub fn read(found: &Found, spec: &CheckSpec) -> Result<ReadReport> {
                 .map(|input| input.read(&options).map_err(|error| (Box::new(error), input))),
         );
     })?;
-    let unknown = |error: anyhow::Error| ErrorKind::Undecided.wrap(error);
+    let unknown = |error: anyhow::Error| ErrorKind::Undecided(UnknownKind::Limit).wrap(error);
     match receiver.recv_timeout(time_limit(spec).max(MIN_READING_TIME)) {
         Ok(Ok(read)) => read.map_err(|(error, input)| {
             usage(anyhow!(refusal::of_reader(&error, &input, found, spec)))

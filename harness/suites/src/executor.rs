@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 use labrys_checker::observer::{CommandFailure, CommandPhase, CommandProblem, Observation};
+use labrys_checker::verdict::UnknownKind;
 use labrys_config::{TestConfig, invalid};
 use labrys_history::Recorder;
 use labrys_run::under_test::{Cluster, Executed, Execution};
@@ -45,7 +46,7 @@ impl Ended {
     pub fn failures(&self) -> impl Iterator<Item = &CommandFailure> {
         self.judgement.problems.iter().filter_map(|problem| match problem {
             CommandProblem::Failed(failure) => Some(failure),
-            CommandProblem::Undecided(_) => None,
+            CommandProblem::Undecided(..) => None,
         })
     }
 }
@@ -107,8 +108,14 @@ impl Executor {
 
     /// Records a reason why the commands have not tested the system, which no single execution
     /// shows.
-    pub fn record_undecided(&self, name: String, phase: CommandPhase, how: String) -> Result<()> {
-        let problems = vec![CommandProblem::Undecided(how)];
+    pub fn record_undecided(
+        &self,
+        name: String,
+        phase: CommandPhase,
+        kind: UnknownKind,
+        how: String,
+    ) -> Result<()> {
+        let problems = vec![CommandProblem::Undecided(kind, how)];
         self.record(vec![Observation::Command {
             name,
             phase,
@@ -212,7 +219,9 @@ impl Executor {
             lock(&self.first_failures).extend(ended.failures().cloned());
         }
         let mut problems = ended.judgement.problems.clone();
-        problems.extend(ended.judgement.shortfall.clone().map(CommandProblem::Undecided));
+        if let Some(how) = &ended.judgement.shortfall {
+            problems.push(CommandProblem::Undecided(UnknownKind::NothingTested, how.clone()));
+        }
         self.record(vec![Observation::Command {
             name: command.name.clone(),
             phase,

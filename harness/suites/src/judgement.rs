@@ -8,7 +8,7 @@ use anyhow::Result;
 use labrys_checker::CheckSpec;
 use labrys_checker::observer::{CommandFailure, CommandPhase, CommandProblem};
 use labrys_checker::transactions::consistency::Level;
-use labrys_checker::verdict::{Validity, Verdict};
+use labrys_checker::verdict::{UnknownKind, Verdict};
 use labrys_checker::violation::Violation;
 use labrys_config::verdict::within_limits;
 use labrys_config::{NO_SYSTEM, TestConfig};
@@ -46,8 +46,8 @@ pub(super) struct Judgement {
 }
 
 impl Judgement {
-    fn add_undecided(&mut self, how: impl Into<String>) {
-        self.problems.push(CommandProblem::Undecided(how.into()));
+    fn add_undecided(&mut self, kind: UnknownKind, how: impl Into<String>) {
+        self.problems.push(CommandProblem::Undecided(kind, how.into()));
     }
 }
 
@@ -68,9 +68,10 @@ impl Circumstances<'_> {
         let mut tests = Tests::default();
         for report in &executed.results.test_reports {
             if let Err(error) = tests.add(report) {
-                judgement.add_undecided(format!(
-                    "wrote a file that is not JUnit XML to {{results}}: {error}"
-                ));
+                judgement.add_undecided(
+                    UnknownKind::Incomplete,
+                    format!("wrote a file that is not JUnit XML to {{results}}: {error}"),
+                );
             }
         }
         judgement.skipped_tests = tests.skipped;
@@ -92,15 +93,21 @@ impl Circumstances<'_> {
             Some(code) => {
                 tests.failures.push(CommandFailure::Exit { code, log: executed.log.clone() })
             }
-            None => judgement.add_undecided(format!(
-                "was cut off after {} s. If it needs longer, raise --recovery-timeout",
-                self.within.as_secs()
-            )),
+            None => judgement.add_undecided(
+                UnknownKind::Suspect,
+                format!(
+                    "was cut off after {} s. If it needs longer, raise --recovery-timeout",
+                    self.within.as_secs()
+                ),
+            ),
         }
         let has_passed_before =
             self.phase != CommandPhase::First && self.command.kind == Kind::Plain;
         if self.is_read_only && !has_passed_before && !tests.failures.is_empty() {
-            judgement.add_undecided("failed, perhaps because its directory is read-only");
+            judgement.add_undecided(
+                UnknownKind::Suspect,
+                "failed, perhaps because its directory is read-only",
+            );
         } else {
             judgement.problems.extend(tests.failures.into_iter().map(CommandProblem::Failed));
         }
@@ -190,15 +197,20 @@ impl Circumstances<'_> {
         let verdict = match self.check(history) {
             Ok(verdict) => verdict,
             Err(error) => {
-                return judgement
-                    .add_undecided(format!("recorded {file}, which cannot be checked: {error:#}"));
+                return judgement.add_undecided(
+                    UnknownKind::Incomplete,
+                    format!("recorded {file}, which cannot be checked: {error:#}"),
+                );
             }
         };
         for Violation { id: violates, message } in Violation::all(&verdict) {
             if matches!(self.command.kind, Kind::Parallel | Kind::Anytime) {
-                judgement.add_undecided(format!(
-                    "recorded {file}, which is invalid, unless commands beside it used its keys"
-                ));
+                judgement.add_undecided(
+                    UnknownKind::Suspect,
+                    format!(
+                        "recorded {file}, which is invalid, unless commands beside it used its keys"
+                    ),
+                );
             } else {
                 let message = format!("{} ({file})", message.trim_end_matches('.'));
                 judgement
@@ -206,20 +218,20 @@ impl Circumstances<'_> {
                     .push(CommandProblem::Failed(CommandFailure::History { violates, message }));
             }
         }
-        let unknown = verdict.checks.iter().find(|check| check.validity == Validity::Unknown);
         if verdict
             .readings
             .iter()
             .any(|reading| reading.spec.initial != verdict.readings[0].spec.initial)
         {
-            judgement.add_undecided(format!(
+            judgement.add_undecided(UnknownKind::Ambiguous, format!(
                 "recorded {file}, which is invalid unless its keys had values before. Use fresh \
                  keys, or write each one first"
             ));
-        } else if unknown.is_some() || verdict.validity == Validity::Unknown {
-            let reason = unknown.map_or("it has no operations", |check| &check.reason);
-            judgement
-                .add_undecided(format!("recorded {file}, which could not be decided: {reason}"));
+        } else if let Some((kind, reason)) = first_doubt(&verdict) {
+            judgement.add_undecided(
+                kind,
+                format!("recorded {file}, which could not be decided: {reason}"),
+            );
         }
         let about_histories = |sentence: String| format!("in recorded histories, {sentence}");
         judgement.assumptions.extend(verdict.assumptions.into_iter().map(about_histories));
@@ -246,6 +258,13 @@ impl Circumstances<'_> {
             Ok(labrys_checker::check_with(&history, &spec, &checkers, &context)?)
         })
     }
+}
+
+/// Returns why a check is unknown, even if another has found a violation, which may have a waiver.
+fn first_doubt(verdict: &Verdict) -> Option<(UnknownKind, &str)> {
+    let mut checks = verdict.checks.iter();
+    let of_check = checks.find_map(|check| Some((check.validity.unknown_kind()?, &*check.reason)));
+    of_check.or_else(|| Some((verdict.validity.unknown_kind()?, "it has no operations")))
 }
 
 /// Returns the smallest N among all occurrences of `examined N` in `output`.

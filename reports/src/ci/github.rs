@@ -18,7 +18,8 @@ pub fn annotations(suites: &[Suite]) -> String {
 }
 
 fn annotation(suite: &Suite) -> String {
-    let level = if suite.validity() == Some(Validity::Unknown) { "warning" } else { "error" };
+    let level =
+        if suite.validity().is_some_and(Validity::is_unknown) { "warning" } else { "error" };
     let mut lines: Vec<String> =
         suite.problems().take(CASES_SHOWN).map(|case| case.reason.clone()).collect();
     if !suite.report.is_empty() {

@@ -59,7 +59,9 @@ fn problem(suite: &Suite, case: &Case) -> Markup {
         Some(Validity::Invalid) => {
             html! { failure type="invalid" message=(case.reason) { (text) } }
         }
-        Some(Validity::Unknown) => html! { error type="unknown" message=(case.reason) { (text) } },
+        Some(Validity::Unknown(_)) => {
+            html! { error type="unknown" message=(case.reason) { (text) } }
+        }
         None => html! { error type="environment" message=(case.reason) { (text) } },
     }
 }

@@ -64,6 +64,7 @@ pub struct Case {
     /// The part that was checked, e.g. `key 3`; empty for the whole history.
     pub part: String,
     /// The result; `None` if there is no verdict, because the harness or the environment failed.
+    #[serde(flatten)]
     pub validity: Option<Validity>,
     /// One sentence; may be empty for a valid case.
     pub reason: String,

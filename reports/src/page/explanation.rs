@@ -60,7 +60,7 @@ pub(crate) fn section(facts: &Facts<'_>, logs: &Logs<'_>) -> Markup {
         section #explanation {
             @match facts.inputs.verdict.validity {
                 Validity::Valid => h2 { "Anomalies that this isolation level allows" },
-                Validity::Unknown => h2 { "Why the verdict is unknown" },
+                Validity::Unknown(_) => h2 { "Why the verdict is unknown" },
                 Validity::Invalid => h2.unseen { "Why the run is invalid" },
             }
             @if facts.leading_statement().is_some() { (statements(facts, logs)) }
@@ -470,18 +470,13 @@ fn event_link(facts: &Facts<'_>, index: u64) -> Markup {
 }
 
 fn undecided(facts: &Facts<'_>) -> Markup {
-    let checks: Vec<&CheckVerdict> = facts
-        .inputs
-        .verdict
-        .checks
-        .iter()
-        .filter(|check| check.validity == Validity::Unknown)
-        .collect();
+    let checks: Vec<&CheckVerdict> =
+        facts.inputs.verdict.checks.iter().filter(|check| check.validity.is_unknown()).collect();
     html! {
         @for check in checks {
             div.undecided {
                 p {
-                    (badge(Validity::Unknown)) " "
+                    (badge(check.validity)) " "
                     strong { (display_name(&check.checker)) }
                     ": "
                     @if check.reason.is_empty() {
@@ -494,7 +489,7 @@ fn undecided(facts: &Facts<'_>) -> Markup {
                     @let unknown = check
                         .partitions
                         .iter()
-                        .filter(|partition| partition.validity == Validity::Unknown);
+                        .filter(|partition| partition.validity.is_unknown());
                     @for partition in unknown.take(VIOLATIONS_EXPLAINED) {
                         @let key = crate::violations::key_text(&partition.key);
                         li {

@@ -116,7 +116,7 @@ pub(crate) fn document(title: &str, body: &Markup) -> String {
 pub(crate) fn validity_class(validity: Validity) -> &'static str {
     match validity {
         Validity::Valid => "valid",
-        Validity::Unknown => "unknown",
+        Validity::Unknown(_) => "unknown",
         Validity::Invalid => "invalid",
     }
 }

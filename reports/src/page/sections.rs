@@ -423,7 +423,7 @@ fn key_list(keys: &[&KeyFacts]) -> Markup {
                 @let class = key.validity.map_or("soft", validity_class);
                 @let sign = match key.validity {
                     Some(Validity::Valid) => "✓ ",
-                    Some(Validity::Unknown) => "? ",
+                    Some(Validity::Unknown(_)) => "? ",
                     Some(Validity::Invalid) => "✗ ",
                     None => "",
                 };

@@ -1,7 +1,7 @@
 //! Renders the index of many runs: their distinct violations, and a table that `assets/index.js`
 //! sorts and filters.
 
-use labrys_checker::verdict::Validity;
+use labrys_checker::verdict::{UnknownKind, Validity};
 use maud::{Markup, PreEscaped, html};
 use serde_json::{Value, json};
 
@@ -43,9 +43,9 @@ pub fn index(title: &str, runs: &[RunSummary], links: Links) -> String {
     let data = json!({ "served": links == Links::Server, "runs": rows });
     let validity = runs
         .iter()
-        .map(|run| run.validity.unwrap_or(Validity::Unknown))
+        .map(|run| run.validity.unwrap_or(Validity::Unknown(UnknownKind::Disturbed)))
         .max()
-        .unwrap_or(Validity::Unknown);
+        .unwrap_or(Validity::Unknown(UnknownKind::NothingTested));
     let title = format!("{} in {}", plural(runs.len() as u64, "run"), shortened(title, 200));
     let running = runs.iter().filter(|run| run.is_running && links == Links::Server);
     let body = html! {
@@ -135,17 +135,18 @@ fn state(run: &RunSummary) -> &'static str {
 /// `3 invalid, 17 valid`.
 fn counts(runs: &[RunSummary]) -> String {
     let names = [
-        (Some(Validity::Invalid), false, "invalid"),
-        (Some(Validity::Unknown), false, "unknown"),
+        (Some("invalid"), false, "invalid"),
+        (Some("unknown"), false, "unknown"),
         (None, false, "without a verdict"),
         (None, true, "running"),
-        (Some(Validity::Valid), false, "valid"),
+        (Some("valid"), false, "valid"),
     ];
     let counted = names.into_iter().filter_map(|(validity, is_running, name)| {
         let number = runs
             .iter()
             .filter(|run| {
-                run.validity == validity && (validity.is_some() || run.is_running == is_running)
+                run.validity.map(Validity::name) == validity
+                    && (validity.is_some() || run.is_running == is_running)
             })
             .count();
         (number > 0).then(|| format!("{} {name}", count(number as u64)))

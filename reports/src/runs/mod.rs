@@ -36,6 +36,7 @@ pub struct RunSummary {
     /// Length of the run, if it is known.
     pub duration_ms: Option<u64>,
     /// The verdict; `None` if the run has none.
+    #[serde(flatten)]
     pub validity: Option<Validity>,
     /// The name of the first anomaly, e.g. `Stale read`. Empty unless the run is invalid.
     pub anomaly: String,

@@ -6,7 +6,7 @@ use std::path::Path;
 
 use labrys_checker::verdict::{
     Anomaly, CheckVerdict, Evidence, InvolvedTransaction, IsolationAnomaly, PartitionVerdict,
-    Validity, Verdict,
+    UnknownKind, Validity, Verdict,
 };
 use labrys_history::History;
 use labrys_reports::ci::{Case, Suite, annotations, junit, markdown};
@@ -47,7 +47,7 @@ fn suites() -> Vec<Suite> {
         ),
         check(
             "one-leader-per-term",
-            Validity::Unknown,
+            Validity::Unknown(UnknownKind::Limit),
             "The time limit of 1s ran out.",
             Vec::new(),
         ),
@@ -118,7 +118,12 @@ fn an_anomaly_says_what_its_transactions_did() {
 #[test]
 fn annotations_are_one_line_for_each_suite_that_is_not_valid() {
     insta::assert_snapshot!("annotations", annotations(&suites()));
-    let unknown = vec![check("statistics", Validity::Unknown, "50 %,\nno more", Vec::new())];
+    let unknown = vec![check(
+        "statistics",
+        Validity::Unknown(UnknownKind::Limit),
+        "50 %,\nno more",
+        Vec::new(),
+    )];
     let line = annotations(&[suite("a:b", None, unknown)]);
     assert_eq!(line, "::warning title=? UNKNOWN%3A a%3Ab::50 %25, no more\n");
 }
@@ -149,7 +154,7 @@ fn many_invalid_keys_share_a_case() {
 fn a_verdict_that_no_key_explains_has_its_own_case() {
     let linearizable = check(
         "linearizable",
-        Validity::Unknown,
+        Validity::Unknown(UnknownKind::Limit),
         "The budget ran out before this fault was tested.",
         vec![key(1, "")],
     );
@@ -166,7 +171,7 @@ fn difficult() -> Vec<Suite> {
     let nasty = "]]> </failure> <b> & \"x\" 'y' \u{1b}[31m \u{0} \u{fffe} ```\n``` ::error::";
     let checks = vec![
         check(nasty, Validity::Invalid, nasty, vec![key(nasty, nasty)]),
-        check("one", Validity::Unknown, "", Vec::new()),
+        check("one", Validity::Unknown(UnknownKind::Limit), "", Vec::new()),
     ];
     vec![
         suite(nasty, Some(Path::new(nasty)), checks.clone()),

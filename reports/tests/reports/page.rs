@@ -1,7 +1,7 @@
 //! Tests the source text of the page and the SVGs, without a browser: snapshots of sections,
 //! escaping, unusual inputs, and size.
 
-use labrys_checker::verdict::{Validity, Verdict};
+use labrys_checker::verdict::{UnknownKind, Validity, Verdict};
 use labrys_history::{Event, EventKind, History, Process, Value};
 use labrys_reports::report::{self, Rendered};
 use labrys_reports::{Inputs, RunDescription};
@@ -132,7 +132,12 @@ fn a_history_with_only_faults_has_a_report() {
 
 #[test]
 fn an_undecided_check_without_partitions_gives_its_reason() {
-    let check = check("linearizable", Validity::Unknown, "The budget of 60 s ran out.", vec![]);
+    let check = check(
+        "linearizable",
+        Validity::Unknown(UnknownKind::Limit),
+        "The budget of 60 s ran out.",
+        vec![],
+    );
     let rendered = render(&run().history, &Verdict::of(vec![check]));
     let explanation = section(&rendered.index_html, "explanation");
     assert!(

@@ -5,7 +5,7 @@ use std::path::Path;
 use labrys_checker::coverage::{Coverage, FaultCoverage, FunctionCoverage, Gap, Tally};
 use labrys_checker::transactions::DataModel;
 use labrys_checker::transactions::consistency::Level;
-use labrys_checker::verdict::{Anomaly, Evidence, Validity, Verdict};
+use labrys_checker::verdict::{Anomaly, Evidence, UnknownKind, Validity, Verdict};
 use labrys_checker::{CheckConfig, Isolation};
 use labrys_history::{Event, EventKind, History, Process, Value};
 use labrys_reports::ci::Suite;
@@ -137,7 +137,7 @@ fn an_empty_history_is_unknown_and_says_so() {
     let run = RunDescription::default();
     let verdict = Verdict::of(vec![check(
         "statistics",
-        Validity::Unknown,
+        Validity::Unknown(UnknownKind::Limit),
         "No operation succeeded.",
         vec![],
     )]);

@@ -9,7 +9,8 @@ use std::time::{Duration, Instant};
 use anyhow::anyhow;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use labrys_checker::CheckSpec;
-use labrys_checker::verdict::{Validity, Verdict};
+use labrys_checker::verdict::{UnknownKind, Validity, Verdict};
+use labrys_config::error::ErrorKind;
 use labrys_config::files::write_file;
 use labrys_offline::{
     Check, Checked, Extent, Found, command, files_argument, find, memory_limit_bytes, name_of,
@@ -37,6 +38,9 @@ pub(crate) struct Row {
     /// Why the history could not be checked.
     #[serde(skip_serializing_if = "Option::is_none")]
     error: Option<String>,
+    /// The kind of that error, if it counts as an unknown verdict.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    unknown_kind: Option<UnknownKind>,
     /// The number of operations.
     operations: usize,
     /// The duration of reading and checking.
@@ -237,6 +241,9 @@ fn check_and_show(
     if let Err(failure) = shown {
         let message = failure.message();
         eprintln!("labrys: {message}");
+        if let ErrorKind::Undecided(kind) = ErrorKind::of(&failure.error) {
+            row.unknown_kind = Some(kind);
+        }
         pipeline.add(Suite::failed(&row.file, &message));
         row.code = failure.code;
         row.error = row.verdict.is_none().then_some(message);
@@ -315,7 +322,7 @@ fn word(validity: Validity) -> &'static str {
     match validity {
         Validity::Valid => "valid",
         Validity::Invalid => "INVALID",
-        Validity::Unknown => "unknown",
+        Validity::Unknown(_) => "unknown",
     }
 }
 
@@ -329,9 +336,8 @@ fn table(rows: &[Row]) -> String {
             row.file, row.operations, row.milliseconds
         );
     }
-    let count = |validity| rows.iter().filter(|row| row.validity() == validity).count();
-    let [valid, invalid, unknown] = [Validity::Valid, Validity::Invalid, Validity::Unknown]
-        .map(|validity| count(Some(validity)));
+    let count = |name| rows.iter().filter(|row| row.validity().map(Validity::name) == name).count();
+    let [valid, invalid, unknown] = ["valid", "invalid", "unknown"].map(|name| count(Some(name)));
     text + &format!(
         "{valid} valid, {invalid} invalid, {unknown} unknown, {} not checked\n",
         count(None)

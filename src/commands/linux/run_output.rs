@@ -30,6 +30,7 @@ const RECOMMENDED_RUNS: usize = 10;
 pub(crate) struct RunSummary {
     /// The version of this object's schema.
     schema: u32,
+    #[serde(flatten)]
     validity: Validity,
     /// Why the run is invalid or unknown. Usually empty if it is valid.
     reason: String,

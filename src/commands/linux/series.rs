@@ -310,16 +310,11 @@ fn summary_line(runs: &[RunResult], elapsed: Duration) -> String {
     } else {
         format!("seeds {} to {}", first.seed, last.seed)
     };
-    let kinds = [
-        (Some(Validity::Valid), "valid"),
-        (Some(Validity::Invalid), "invalid"),
-        (Some(Validity::Unknown), "unknown"),
-        (None, "without a verdict"),
-    ];
-    let counts = kinds.iter().filter_map(|(validity, word)| {
-        let count = runs.iter().filter(|run| run.validity == *validity).count();
-        (count > 0).then(|| format!("{count} {word}"))
-    });
+    let counts =
+        [Some("valid"), Some("invalid"), Some("unknown"), None].iter().filter_map(|name| {
+            let count = runs.iter().filter(|run| run.validity.map(Validity::name) == *name).count();
+            (count > 0).then(|| format!("{count} {}", name.unwrap_or("without a verdict")))
+        });
     let counts = counts.collect::<Vec<_>>().join(", ");
     let plural = if runs.len() == 1 { "" } else { "s" };
     format!(
@@ -381,7 +376,8 @@ fn to_json(
     json!({
         "schema": 1,
         "violations": groups(summaries).into_iter().map(of_group).collect::<Vec<_>>(),
-        "validity": validity_of(runs),
+        "validity": validity_of(runs).name(),
+        "unknown_kind": validity_of(runs).unknown_kind(),
         "first_seed": first_seed,
         "runs": runs.len(),
         "wall_s": elapsed.as_secs_f64(),

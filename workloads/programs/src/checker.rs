@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use labrys_checker::model_names;
-use labrys_checker::verdict::{Anomaly, Broken, CheckVerdict, Evidence, Validity};
+use labrys_checker::verdict::{Anomaly, Broken, CheckVerdict, Evidence, UnknownKind, Validity};
 use labrys_checker::{Budget, CheckError, Checker, Context, Linearizable};
 use labrys_history::{EventKind, History, Operation};
 use serde::Deserialize;
@@ -109,7 +109,7 @@ impl Checker for ProgramChecker {
             // Ctrl-C also reaches the program and may kill it, so a failure after cancellation is
             // not reported as an error.
             Err(_) if is_cancelled(&context.budget) => {
-                Ok(unknown(self.name(), "the check was cancelled"))
+                Ok(out_of_budget(self.name(), "the check was cancelled"))
             }
             Err(failure) => Err(CheckError::Program(
                 self.0.error(failure, wire::by_id(&operations)).to_string(),
@@ -182,7 +182,7 @@ fn check_whole(
     else {
         let why =
             if is_cancelled(budget) { "the check was cancelled" } else { "the time limit ran out" };
-        return Ok(unknown(program.name(), &process.interrupt(why).problem));
+        return Ok(out_of_budget(program.name(), &process.interrupt(why).problem));
     };
     let exists = |id: &&u64| operations.binary_search_by_key(*id, Operation::invoke_index).is_ok();
     if let Some(id) =
@@ -206,18 +206,18 @@ fn check_whole(
         ([first, rest @ ..], _) => {
             (Validity::Invalid, format!("{} (and {} more)", first.message, rest.len()))
         }
-        ([], Some(reason)) => (Validity::Unknown, reason),
-        ([], None) if !has_ok => {
-            (Validity::Unknown, "nothing was checked: no operation succeeded".to_owned())
-        }
+        ([], Some(reason)) => (Validity::Unknown(UnknownKind::NothingTested), reason),
+        ([], None) if !has_ok => (
+            Validity::Unknown(UnknownKind::NothingTested),
+            "nothing was checked: no operation succeeded".to_owned(),
+        ),
         ([], None) => (Validity::Valid, String::new()),
     };
     let counts = [("operations", operations.len()), ("violations", violations.len())];
     Ok(CheckVerdict {
-        validity,
         evidence: evidence(violations),
         statistics: counts.map(|(name, count)| (name.to_owned(), count.into())).into(),
-        ..unknown(program.name(), &reason)
+        ..CheckVerdict::new(program.name(), validity, reason, Vec::new())
     })
 }
 
@@ -225,6 +225,6 @@ pub(crate) fn is_cancelled(budget: &Budget) -> bool {
     budget.cancelled.is_some_and(|cancelled| cancelled.load(Ordering::Relaxed))
 }
 
-pub(crate) fn unknown(checker: &str, reason: &str) -> CheckVerdict {
-    CheckVerdict::new(checker, Validity::Unknown, reason.to_owned(), Vec::new())
+pub(crate) fn out_of_budget(checker: &str, reason: &str) -> CheckVerdict {
+    CheckVerdict::new(checker, Validity::Unknown(UnknownKind::Limit), reason.to_owned(), Vec::new())
 }

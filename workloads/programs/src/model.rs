@@ -24,7 +24,7 @@ use labrys_history::{EventKind, Operation, Value};
 use rustc_hash::FxHashMap;
 use smallvec::SmallVec;
 
-use crate::checker::{is_cancelled, unknown};
+use crate::checker::{is_cancelled, out_of_budget};
 use crate::process::{Failure, Include, Program};
 use crate::schedule::Span;
 use crate::transitions::{Source, Transitions};
@@ -53,7 +53,9 @@ pub(crate) fn check(
     match check_until_stopped(program, operations, context) {
         Ok(verdict) => Ok(verdict),
         Err(Stop::Failed(failure)) => Err(failure),
-        Err(Stop::OutOfTime) => Ok(unknown(Linearizable::NAME, &out_of_time(&context.budget))),
+        Err(Stop::OutOfTime) => {
+            Ok(out_of_budget(Linearizable::NAME, &out_of_time(&context.budget)))
+        }
     }
 }
 

@@ -45,7 +45,7 @@ pub(crate) fn run(options: &CheckOptions, row: &Row, before: &[Run]) -> anyhow::
     jobs::execute::<()>(&write, Duration::MAX)?
         .with_context(|| format!("writing the history {row}"))?;
     let without_verdict = |note: String| Ran { note, ..Ran::default() };
-    let gave_up = |run: &Run| matches!(run.ran.validity, None | Some(Validity::Unknown));
+    let gave_up = |run: &Run| run.ran.validity.is_none_or(Validity::is_unknown);
     let time = |ran: &Ran| ran.validity.is_some().then_some(ran.milliseconds);
     let mut runs: Vec<Run> = Vec::new();
     for (number, command) in commands(options)?.iter().enumerate() {

@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use labrys_checker::verdict::Validity;
+use labrys_checker::verdict::{UnknownKind, Validity};
 use serde::Serialize;
 use serde_json::{Value, json};
 
@@ -23,6 +23,7 @@ pub(crate) struct Measurement {
     /// The benchmark case.
     pub row: Row,
     /// `None` if the row was not measured.
+    #[serde(flatten)]
     pub validity: Option<Validity>,
     /// Why the verdict is unknown, or why the row was not measured.
     #[serde(skip_serializing_if = "String::is_empty")]
@@ -65,7 +66,7 @@ impl Measurement {
     pub fn meets(&self, bound: &Bound, time_limit: Duration) -> Option<bool> {
         self.validity?;
         let Some(checked) = &self.checked else { return Some(false) };
-        let is_unknown = self.validity == Some(Validity::Unknown);
+        let is_unknown = self.validity.is_some_and(Validity::is_unknown);
         Some(match *bound {
             Bound::Decided { milliseconds, megabytes } => {
                 let is_small =
@@ -124,7 +125,7 @@ impl Session<'_> {
             }
             let slope = rows.last().and_then(|before| slope(series.along, before, &measurement));
             self.print(&measurement, slope.map_or("-".to_owned(), |slope| format!("{slope:.2}")));
-            let gave_up = measurement.validity == Some(Validity::Unknown);
+            let gave_up = measurement.validity.is_some_and(Validity::is_unknown);
             rows.push(measurement);
             // The remaining rows are larger.
             if gave_up {
@@ -168,7 +169,7 @@ impl Session<'_> {
         Ok(match jobs::execute::<Checked>(&job, kill_after)? {
             Ok(checked) => {
                 let validity = Some(checked.validity);
-                let is_unknown = checked.validity == Validity::Unknown;
+                let is_unknown = checked.validity.is_unknown();
                 let note = if is_unknown { checked.reason.clone() } else { String::new() };
                 Measurement {
                     row: *row,
@@ -181,9 +182,11 @@ impl Session<'_> {
             Err(failed @ Ended::Failed(_)) => {
                 Measurement::without_verdict(row, None, failed.to_string())
             }
-            Err(ended) => {
-                Measurement::without_verdict(row, Some(Validity::Unknown), ended.to_string())
-            }
+            Err(ended) => Measurement::without_verdict(
+                row,
+                Some(Validity::Unknown(UnknownKind::Limit)),
+                ended.to_string(),
+            ),
         })
     }
 
@@ -194,8 +197,9 @@ impl Session<'_> {
 
     /// Prints a row, and below it a line for each `--against` command. Records a wrong verdict.
     fn print(&mut self, measurement: &Measurement, last_column: String) {
-        let mut cells =
-            vec![measurement.validity.map_or("-".to_owned(), |validity| format!("{validity:?}"))];
+        let mut cells = vec![
+            measurement.validity.map_or("-".to_owned(), |validity| validity.name().to_owned()),
+        ];
         if let Some(checked) = &measurement.checked {
             cells.extend(cost_cells(
                 checked.milliseconds,
@@ -214,7 +218,7 @@ impl Session<'_> {
         self.table.row(measurement.row, &cells);
         for (number, Run { ran, ratio }) in measurement.against.iter().enumerate() {
             let mut cells =
-                vec![ran.validity.map_or(ran.note.clone(), |validity| format!("{validity:?}"))];
+                vec![ran.validity.map_or(ran.note.clone(), |validity| validity.name().to_owned())];
             if ran.validity.is_some() {
                 cells.extend(cost_cells(ran.milliseconds, ran.cpu_seconds * 1e3, ran.peak_bytes));
             }
@@ -280,12 +284,16 @@ mod tests {
         // Ten times the operations, a hundred times the time.
         let quadratic = slope_of(2.0, measured(rows[2], Validity::Valid, 200.0, 1)).unwrap();
         assert!((quadratic - 2.0).abs() < 1e-9, "{quadratic}");
-        assert_eq!(slope_of(2.0, measured(rows[2], Validity::Unknown, 200.0, 1)), None);
+        assert_eq!(
+            slope_of(2.0, measured(rows[2], Validity::Unknown(UnknownKind::Limit), 200.0, 1)),
+            None
+        );
     }
 
     #[test]
     fn a_target_is_met_by_a_correct_verdict_or_a_timely_exit() {
-        use Validity::{Invalid, Unknown, Valid};
+        use Validity::{Invalid, Valid};
+        let unknown = Validity::Unknown(UnknownKind::Limit);
         let row = targets()[0].row;
         let decided = Bound::Decided { milliseconds: 50.0, megabytes: Some(100.0) };
         let memory = Bound::MemoryLimit { bytes: 50_000_000 };
@@ -295,27 +303,27 @@ mod tests {
             (decided, Valid, 49.0, 80, Some(true)),
             (decided, Valid, 51.0, 80, Some(false)),
             (decided, Valid, 49.0, 91, Some(false)),
-            (decided, Unknown, 49.0, 80, Some(false)),
+            (decided, unknown, 49.0, 80, Some(false)),
             (decided, Invalid, 49.0, 80, Some(false)),
-            (memory, Unknown, 9.0, 60, Some(true)),
-            (memory, Unknown, 9.0, 61, Some(false)),
+            (memory, unknown, 9.0, 60, Some(true)),
+            (memory, unknown, 9.0, 61, Some(false)),
             (memory, Valid, 9.0, 1, Some(false)),
             // The time limit hit first, which says nothing about the memory limit.
-            (memory, Unknown, 60_000.0, 1, None),
-            (time, Unknown, 1_150.0, 9, Some(true)),
-            (time, Unknown, 1_201.0, 9, Some(false)),
+            (memory, unknown, 60_000.0, 1, None),
+            (time, unknown, 1_150.0, 9, Some(true)),
+            (time, unknown, 1_201.0, 9, Some(false)),
             // Unknown before the time limit, so for another reason.
-            (time, Unknown, 900.0, 9, Some(false)),
+            (time, unknown, 900.0, 9, Some(false)),
             (either, Valid, 2.0, 9, Some(true)),
-            (either, Unknown, 1_150.0, 9, Some(true)),
+            (either, unknown, 1_150.0, 9, Some(true)),
             (either, Invalid, 2.0, 9, Some(false)),
-            (either, Unknown, 1_201.0, 9, Some(false)),
+            (either, unknown, 1_201.0, 9, Some(false)),
         ] {
             let kept = measured(row, validity, milliseconds, megabytes).meets(&bound, LONG);
             assert_eq!(kept, expected, "{bound}: {validity:?}, {milliseconds} ms, {megabytes} MB");
         }
         assert_eq!(Measurement::without_verdict(&row, None, "skipped").meets(&decided, LONG), None);
-        let killed = Measurement::without_verdict(&row, Some(Unknown), "killed");
+        let killed = Measurement::without_verdict(&row, Some(unknown), "killed");
         assert_eq!(killed.meets(&decided, LONG), Some(false));
     }
 }

@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, anyhow};
 use labrys_checker::transactions::consistency::Level;
-use labrys_checker::verdict::{Validity, Verdict};
+use labrys_checker::verdict::{UnknownKind, Validity, Verdict};
 use labrys_checker::{Budget, CheckSpec};
 use labrys_config::verdict::spec_of_model;
 use labrys_history::{Format, write_history};
@@ -60,6 +60,7 @@ pub(crate) enum Reply {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Ran {
     /// The meaning of the exit code, if it is a verdict.
+    #[serde(flatten)]
     pub validity: Option<Validity>,
     /// How the command ended.
     pub note: String,
@@ -72,6 +73,7 @@ pub(crate) struct Ran {
 /// The verdict and the cost of a check.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Checked {
+    #[serde(flatten)]
     pub validity: Validity,
     pub reason: String,
     pub algorithm: String,
@@ -218,7 +220,7 @@ fn run_command(command: &str, memory_limit_bytes: usize) -> anyhow::Result<Ran> 
         validity: match status.code() {
             Some(0) => Some(Validity::Valid),
             Some(1) => Some(Validity::Invalid),
-            Some(2) => Some(Validity::Unknown),
+            Some(2) => Some(Validity::Unknown(UnknownKind::Limit)),
             _ => None,
         },
         note: status.code().map_or("killed".to_owned(), |code| format!("exit {code}")),

@@ -31,7 +31,9 @@ use crate::support::sort::sort_by_numbers;
 use crate::types::checker::{CheckError, Checker, Context};
 use crate::types::initial::{Candidates, Initial, is_never_observed};
 use crate::types::model::ModelChoiceError;
-use crate::types::verdict::{CheckVerdict, Evidence, PartitionVerdict, Validity, Verdict};
+use crate::types::verdict::{
+    CheckVerdict, Evidence, PartitionVerdict, UnknownKind, Validity, Verdict,
+};
 
 /// The `linearizable` checker for any [`Initial`].
 pub(crate) struct FromInitial {
@@ -162,13 +164,13 @@ impl FromInitial {
             return Ok(best);
         }
         let Some(open) = open else {
+            best.verdict.validity = Validity::Unknown(UnknownKind::Limit);
             for partition in &mut best.verdict.partitions {
-                (partition.validity, partition.evidence) = (Validity::Unknown, Vec::new());
+                (partition.validity, partition.evidence) = (best.verdict.validity, Vec::new());
                 "there are too many possible initial values to try. Give the right one with \
                  --initial"
                     .clone_into(&mut partition.reason);
             }
-            best.verdict.validity = Validity::Unknown;
             return Ok(best);
         };
         let open = Attempt {
@@ -276,7 +278,7 @@ impl FromInitial {
                 let best = self.best(values, &operations, context)?;
                 if !best.initial.is_nil() {
                     doubts.push(best.initial);
-                } else if best.verdict.validity == Validity::Unknown {
+                } else if best.verdict.validity.is_unknown() {
                     doubts.push(likeliest);
                 }
             }

@@ -59,7 +59,7 @@ use crate::run::invariants::disturbances::Disturbances;
 use crate::run::invariants::verdict;
 use crate::support::sort::sort_by_numbers;
 use crate::types::checker::{CheckError, Checker, Context};
-use crate::types::verdict::{Anomaly, CheckVerdict, Evidence, Validity};
+use crate::types::verdict::{Anomaly, CheckVerdict, Evidence, UnknownKind, Validity};
 
 /// Maximum drift between the clocks of the harness and the nodes.
 pub const DRIFT_PERCENT: u64 = 1;
@@ -407,7 +407,7 @@ impl Checker for LeaseTtl {
         if let (Validity::Valid, Some(Violation { what, .. })) =
             (verdict.validity, suspicions.first())
         {
-            verdict.validity = Validity::Unknown;
+            verdict.validity = Validity::Unknown(UnknownKind::Incomplete);
             verdict.reason =
                 format!("{what}, if a grant without a result got the TTL that it asked for");
         }

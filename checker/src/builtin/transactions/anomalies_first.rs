@@ -38,7 +38,7 @@ impl AnomaliesFirst {
         let verdict = self.isolation.as_ref()?.check(history, &context).ok()?;
         let is_certain = match verdict.validity {
             Validity::Valid => !context.linearization,
-            Validity::Unknown => false,
+            Validity::Unknown(_) => false,
             Validity::Invalid => true,
         };
         is_certain.then_some(verdict)
@@ -62,10 +62,6 @@ impl Checker for AnomaliesFirst {
         // Prefer the search's verdict if it finishes, because it identifies the offending
         // operations.
         let searched = self.search.check(history, context)?;
-        Ok(if searched.validity == Validity::Unknown {
-            decided.unwrap_or(searched)
-        } else {
-            searched
-        })
+        Ok(if searched.validity.is_unknown() { decided.unwrap_or(searched) } else { searched })
     }
 }

@@ -8,7 +8,8 @@ use super::consistency::{Level, Levels};
 use super::explain;
 use super::history::Transactions;
 use crate::types::verdict::{
-    Anomaly, CheckVerdict, Evidence, IsolationAnomaly, LevelsVerdict, Validity, statistics,
+    Anomaly, CheckVerdict, Evidence, IsolationAnomaly, LevelsVerdict, UnknownKind, Validity,
+    statistics,
 };
 
 /// Maximum number of instances of each anomaly in the evidence. The statistics count all of them.
@@ -123,10 +124,13 @@ impl Results {
         } else if let Some(given_up) = self.given_up.as_ref()
             && self.undecided.contains(level)
         {
-            (Validity::Unknown, format!("no violation of {level} was found, but {given_up}"))
+            (
+                Validity::Unknown(UnknownKind::Limit),
+                format!("no violation of {level} was found, but {given_up}"),
+            )
         } else if !self.has_dependencies {
             let reason = "nothing was checked: no transaction read or overwrote another's write";
-            (Validity::Unknown, reason.to_owned())
+            (Validity::Unknown(UnknownKind::NothingTested), reason.to_owned())
         } else {
             (Validity::Valid, String::new())
         };

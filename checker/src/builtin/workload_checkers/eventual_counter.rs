@@ -32,7 +32,7 @@ use crate::types::checker::CheckError;
 use crate::types::initial::Candidates;
 use crate::types::initial::Initial;
 use crate::types::model::Model;
-use crate::types::verdict::Anomaly;
+use crate::types::verdict::{Anomaly, UnknownKind};
 
 pub(crate) static EVENTUAL_COUNTER: Declaration = Declaration {
     name: "eventual-counter",
@@ -107,9 +107,10 @@ fn check(
     if let Some((first, other)) =
         totals.next().and_then(|first| Some((first, totals.find(|other| *other != first)?)))
     {
-        violations.mark_unknown(format!(
-            "convergence was not observed: final reads returned both {first} and {other}"
-        ));
+        violations.mark_unknown(
+            UnknownKind::Incomplete,
+            format!("convergence was not observed: final reads returned both {first} and {other}"),
+        );
     }
     let has_result = |read: &Operation<'_>| {
         matches!(read.completion(), Completion::Ok { value: Value::Int(_), .. })
@@ -117,6 +118,7 @@ fn check(
     let mut last = operations.iter().filter(|operation| is_marked_final(operation)).peekable();
     if last.peek().is_none() || !last.all(has_result) {
         violations.mark_unknown(
+            UnknownKind::Incomplete,
             "convergence was not observed: it needs reads with the field `final`, and all of them \
              must succeed"
                 .to_owned(),
@@ -292,6 +294,7 @@ fn is_subset_sum(target: i128, amounts: &[i128], violations: &mut Violations) ->
         });
         if all.len() > MAX_RANGES {
             violations.mark_unknown(
+                UnknownKind::Limit,
                 "the indeterminate updates allow too many distinct totals to check the final reads"
                     .to_owned(),
             );

@@ -46,7 +46,7 @@ use crate::builtin::models::wrong_argument;
 use crate::builtin::transactions::shortest_cycles;
 use crate::types::checker::CheckError;
 use crate::types::initial::Initial;
-use crate::types::verdict::Anomaly;
+use crate::types::verdict::{Anomaly, UnknownKind};
 
 pub(crate) static KAFKA: Declaration = Declaration {
     name: NAME,
@@ -369,10 +369,13 @@ impl<'h> Logs<'h> {
         }
         violations.count("unseen", unseen);
         if unseen > 0 {
-            violations.mark_unknown(format!(
-                "acknowledged records that may be lost, because neither they nor later ones of \
+            violations.mark_unknown(
+                UnknownKind::Incomplete,
+                format!(
+                    "acknowledged records that may be lost, because neither they nor later ones of \
                  their logs were polled: {unseen}. Poll each log to its end before the test ends"
-            ));
+                ),
+            );
         }
     }
 

@@ -23,7 +23,7 @@ use crate::builtin::declaration::{Declaration, Inference};
 use crate::run::invariants::RUN_COMPLETED;
 use crate::types::checker::{CheckError, Checker, Context};
 use crate::types::initial::{Candidates, Initial};
-use crate::types::verdict::{CheckVerdict, Validity};
+use crate::types::verdict::{CheckVerdict, UnknownKind, Validity};
 use violations::Violations;
 
 /// The spellings of the field that marks a final read.
@@ -102,6 +102,7 @@ impl WorkloadChecker {
             return (self.check)(operations, &Initial::Value(likeliest), violations);
         }
         violations.mark_unknown(
+            UnknownKind::Limit,
             "there are too many possible initial values to try. Give the right one with --initial"
                 .to_owned(),
         );

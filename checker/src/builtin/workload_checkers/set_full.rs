@@ -43,7 +43,7 @@ use crate::builtin::inference::preexisting;
 use crate::builtin::models::{elements, wrong_initial, wrong_result};
 use crate::types::checker::CheckError;
 use crate::types::initial::Initial;
-use crate::types::verdict::Anomaly;
+use crate::types::verdict::{Anomaly, UnknownKind};
 
 pub(crate) static SET_FULL: Declaration = Declaration {
     name: "set-full",
@@ -218,6 +218,7 @@ fn check(
     };
     if states.iter().any(|element| is_unconfirmed(element) && element.added.is_some_and(is_late)) {
         violations.mark_unknown(
+            UnknownKind::Incomplete,
             "convergence was not observed: an element was added after the final reads began, and \
              the last read lacks it"
                 .to_owned(),
@@ -225,6 +226,7 @@ fn check(
     }
     if marked().any(|read| end(read).is_none()) {
         violations.mark_unknown(
+            UnknownKind::Incomplete,
             "convergence was not observed: a read with the field `final` did not succeed"
                 .to_owned(),
         );

@@ -21,7 +21,7 @@ use crate::builtin::models::{ContainerCall, ModelChoiceError, Queue, elements, w
 use crate::types::checker::CheckError;
 use crate::types::initial::Initial;
 use crate::types::model::Model;
-use crate::types::verdict::Anomaly;
+use crate::types::verdict::{Anomaly, UnknownKind};
 
 pub(crate) static TOTAL_QUEUE: Declaration = Declaration {
     name: NAME,
@@ -143,7 +143,7 @@ fn check(
     let are_final = violations.is_finished || operations.iter().any(is_marked_final);
     let is_drained = empty_at > enqueued_until && unconfirmed == 0;
     if missing > unknown && !is_drained {
-        violations.mark_unknown(format!(
+        violations.mark_unknown(UnknownKind::Incomplete, format!(
             "{missing} values were not dequeued, but the queue was not drained. Dequeue until it \
              is empty"
         ));

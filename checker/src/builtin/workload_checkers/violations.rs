@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use labrys_history::Operation;
 use labrys_sort::SharedSort as _;
 
-use crate::types::verdict::{Anomaly, Broken, CheckVerdict, Evidence, Validity};
+use crate::types::verdict::{Anomaly, Broken, CheckVerdict, Evidence, UnknownKind, Validity};
 
 /// Maximum number of examples per kind in the evidence. The statistics count all of them.
 const MAX_EXAMPLES: usize = 10;
@@ -28,7 +28,7 @@ pub(super) struct Violations {
     /// The number of results that could have revealed a violation.
     observations: u64,
     /// The first reason why the history cannot be declared valid.
-    unknown_reason: Option<String>,
+    unknown_reason: Option<(UnknownKind, String)>,
 }
 
 #[derive(Debug)]
@@ -65,7 +65,7 @@ impl Violations {
             self.add(anomaly, operations, message);
         } else {
             self.observe(1);
-            self.mark_unknown(format!(
+            self.mark_unknown(UnknownKind::Incomplete, format!(
                 "{message}. It may only be late, because nothing shows that the test ran to its \
                  end. If it did, add --finished"
             ));
@@ -116,9 +116,9 @@ impl Violations {
 
     /// Records why the history cannot be declared valid. Unless there is a violation, the verdict
     /// is then unknown.
-    pub fn mark_unknown(&mut self, why: String) {
+    pub fn mark_unknown(&mut self, kind: UnknownKind, why: String) {
         let location = self.key.as_ref().map(|key| format!("key {key}: ")).unwrap_or_default();
-        self.unknown_reason.get_or_insert(location + &why);
+        self.unknown_reason.get_or_insert((kind, location + &why));
     }
 
     /// Adds `more` to the statistic `name`.
@@ -167,13 +167,13 @@ impl Violations {
         let (validity, reason) = match first {
             Some((_, first)) => (Validity::Invalid, format!("{first}.{totals}")),
             None if self.observations == 0 => (
-                Validity::Unknown,
+                Validity::Unknown(UnknownKind::NothingTested),
                 "nothing was checked: no operation returned a result that could reveal a violation"
                     .to_owned(),
             ),
-            None => self
-                .unknown_reason
-                .map_or((Validity::Valid, String::new()), |why| (Validity::Unknown, why)),
+            None => self.unknown_reason.map_or((Validity::Valid, String::new()), |(kind, why)| {
+                (Validity::Unknown(kind), why)
+            }),
         };
         let mut statistics = self.statistics;
         for kind in &self.kinds {

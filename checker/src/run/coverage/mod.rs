@@ -109,10 +109,10 @@ pub(crate) fn add_to(
         );
     }
     coverage.gaps.extend(verdict.not_checked.drain(..).map(|what| Gap::NotChecked { what }));
-    let reason = coverage.gaps.iter().find(|gap| gap.is_decisive()).map(Gap::to_string);
-    let validity = if reason.is_some() { Validity::Unknown } else { Validity::Valid };
-    verdict.checks.push(CheckVerdict::new(NAME, validity, reason.unwrap_or_default(), Vec::new()));
-    verdict.validity = verdict.validity.max(validity);
+    let doubt = coverage.gaps.iter().find_map(|gap| Some((gap.unknown_kind()?, gap.to_string())));
+    let check = CheckVerdict::unknown_if(NAME, doubt);
+    verdict.validity = verdict.validity.max(check.validity);
+    verdict.checks.push(check);
     verdict.coverage = Some(coverage);
     verdict.assumptions.splice(..0, not_simulated(history));
 }

@@ -21,7 +21,7 @@ use labrys_history::{Completion, EventKind, History, Operation};
 use crate::support::spans::{merged, span};
 use crate::types::checker::{CheckError, Checker, Context};
 use crate::types::observer::{self, Observation, applied_faults};
-use crate::types::verdict::{Anomaly, CheckVerdict, Evidence, Validity};
+use crate::types::verdict::{Anomaly, CheckVerdict, Evidence, UnknownKind, Validity};
 
 /// Minimum length of an outage that counts towards [`Available::max_percent`]. Shorter gaps are
 /// normal.
@@ -183,7 +183,7 @@ impl Checker for Available {
         ];
         let (validity, reason) = match (violations.first(), excuse) {
             (Some((message, _)), _) => (Validity::Invalid, message.clone()),
-            (None, Some(excuse)) => (Validity::Unknown, excuse),
+            (None, Some(excuse)) => (Validity::Unknown(UnknownKind::Suspect), excuse),
             (None, None) => (Validity::Valid, String::new()),
         };
         let evidence = violations.into_iter().map(|(message, at_ns)| {

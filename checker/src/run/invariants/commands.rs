@@ -10,7 +10,7 @@ use crate::types::observer::{
     CommandFailure, CommandPhase, CommandProblem, Observation, applied_faults, first_host_lost,
     observations, well_formed,
 };
-use crate::types::verdict::{Anomaly, CheckVerdict, Evidence, Validity, Verdict};
+use crate::types::verdict::{Anomaly, CheckVerdict, Evidence, UnknownKind, Validity, Verdict};
 use crate::types::violation::ViolationId;
 
 /// Every command passes. One that was cut off makes the verdict *unknown*.
@@ -58,7 +58,7 @@ pub(crate) fn excused_errors(history: &History) -> Vec<ExcusedError> {
 struct Outcomes {
     passed: u64,
     /// The first reason.
-    undecided: Option<String>,
+    undecided: Option<(UnknownKind, String)>,
     violations: Vec<Evidence>,
     excused: Vec<ExcusedError>,
 }
@@ -80,13 +80,14 @@ impl Outcomes {
             outcomes.passed += u64::from(problems.is_empty());
             for problem in problems {
                 match problem {
-                    CommandProblem::Undecided(how) => {
-                        outcomes.undecided.get_or_insert(format!("`{name}` {how}; see {log_file}"));
+                    CommandProblem::Undecided(kind, how) => {
+                        let reason = format!("`{name}` {how}; see {log_file}");
+                        outcomes.undecided.get_or_insert((kind, reason));
                     }
                     CommandProblem::Failed(_) if event.time_ns >= lost_ns => {
-                        outcomes.undecided.get_or_insert(format!(
-                            "`{name}` failed after a machine was lost; see {log_file}"
-                        ));
+                        let reason =
+                            format!("`{name}` failed after a machine was lost; see {log_file}");
+                        outcomes.undecided.get_or_insert((UnknownKind::Suspect, reason));
                     }
                     CommandProblem::Failed(failure) if may_fail && failure.may_be_transient() => {
                         excuse(&name, failure).add_to(&mut outcomes.excused)
@@ -144,7 +145,9 @@ fn commands_pass(history: &History, checker: &str) -> Result<CheckVerdict, Check
     let mut verdict = verdict(checker, vec![("passed", passed.into())], violations);
     match undecided {
         _ if verdict.validity == Validity::Invalid => {}
-        Some(reason) => (verdict.validity, verdict.reason) = (Validity::Unknown, reason),
+        Some((kind, reason)) => {
+            (verdict.validity, verdict.reason) = (Validity::Unknown(kind), reason)
+        }
         None if excused.is_empty() => verdict.reason = format!("{passed} of {passed} passed"),
         None => {
             verdict.reason = format!("{passed} passed, and the errors of the others are excused")
@@ -154,9 +157,7 @@ fn commands_pass(history: &History, checker: &str) -> Result<CheckVerdict, Check
 }
 
 fn commands_decided(history: &History, checker: &str) -> Result<CheckVerdict, CheckError> {
-    let reason = Outcomes::of(history)?.undecided;
-    let validity = if reason.is_some() { Validity::Unknown } else { Validity::Valid };
-    Ok(CheckVerdict::new(checker, validity, reason.unwrap_or_default(), Vec::new()))
+    Ok(CheckVerdict::unknown_if(checker, Outcomes::of(history)?.undecided))
 }
 
 /// Returns the anomaly and the name of a failure.

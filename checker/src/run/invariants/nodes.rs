@@ -14,7 +14,7 @@ use crate::types::observer::{
     AT_REST, AppliedFault, Observation, applied_faults, first_host_lost, groups, observations,
     well_formed,
 };
-use crate::types::verdict::{Anomaly, CheckVerdict, Evidence, Validity};
+use crate::types::verdict::{Anomaly, CheckVerdict, Evidence, UnknownKind, Validity};
 
 /// A checker that is a stateless function of observer events.
 #[derive(Clone, Copy, Debug)]
@@ -206,10 +206,14 @@ fn no_crashes(history: &History, name: &str) -> Result<CheckVerdict, CheckError>
             restarts.iter().map(|(node, count)| format!("{node} {count} ×")).collect();
         verdict.reason = format!("exited during faults and was restarted: {}", counts.join(", "));
     }
+    let doubt = match doubt {
+        Some(reason) => Some((UnknownKind::Suspect, reason)),
+        None => environment_exit(history).map(|reason| (UnknownKind::Disturbed, reason)),
+    };
     if verdict.validity == Validity::Valid
-        && let Some(reason) = doubt.or_else(|| environment_exit(history))
+        && let Some((kind, reason)) = doubt
     {
-        (verdict.validity, verdict.reason) = (Validity::Unknown, reason);
+        (verdict.validity, verdict.reason) = (Validity::Unknown(kind), reason);
     }
     Ok(verdict)
 }
@@ -272,10 +276,11 @@ fn recovery(history: &History, name: &str) -> Result<CheckVerdict, CheckError> {
     }
     let failed = seen.into_iter().find(|(_, (recovered, ..))| !recovered);
     let (validity, reason) = match (failed, liveness.into_iter().next()) {
-        (Some((_, (_, what, _))), _) => (Validity::Unknown, what),
-        (None, Some((_, (false, what)))) if first_host_lost(history, false).is_some() => {
-            (Validity::Unknown, format!("{what}, but a machine had been unreachable"))
-        }
+        (Some((_, (_, what, _))), _) => (Validity::Unknown(UnknownKind::NotRecovered), what),
+        (None, Some((_, (false, what)))) if first_host_lost(history, false).is_some() => (
+            Validity::Unknown(UnknownKind::Suspect),
+            format!("{what}, but a machine had been unreachable"),
+        ),
         (None, Some((event, (false, what)))) => {
             let violation = Evidence::broken(Anomaly::NoRecovery, what, vec![event]);
             return Ok(verdict(name, statistics, vec![violation]));

@@ -10,7 +10,7 @@ use labrys_history::History;
 use super::Observed;
 use crate::types::checker::{CheckError, Checker, Context};
 use crate::types::observer::{Observation, first_host_lost, observations, well_formed};
-use crate::types::verdict::{CheckVerdict, Validity};
+use crate::types::verdict::{CheckVerdict, UnknownKind};
 
 /// The run was not stopped early, and its history is complete. Otherwise the verdict is *unknown*.
 ///
@@ -28,18 +28,19 @@ fn run_completed(history: &History, name: &str) -> Result<CheckVerdict, CheckErr
         let Observation::StoppedEarly { what, .. } = seen else { return None };
         Some(what)
     });
-    let loss =
-        first_host_lost(history, true).map(|(_, what)| format!("a machine was lost: {what}"));
-    let (validity, reason) = match loss.or(stop) {
-        Some(reason) => (Validity::Unknown, reason),
-        None if is_truncated => {
+    let doubt = match (first_host_lost(history, true), stop) {
+        (Some((_, what)), _) => {
+            Some((UnknownKind::Disturbed, format!("a machine was lost: {what}")))
+        }
+        (None, Some(what)) => Some((UnknownKind::Interrupted, what)),
+        (None, None) if is_truncated => {
             let reason = "the history is incomplete: its last event is not `run-ended`. The run \
                 was killed, or the file is truncated";
-            (Validity::Unknown, reason.to_owned())
+            Some((UnknownKind::Interrupted, reason.to_owned()))
         }
-        None => (Validity::Valid, String::new()),
+        (None, None) => None,
     };
-    Ok(CheckVerdict::new(name, validity, reason, Vec::new()))
+    Ok(CheckVerdict::unknown_if(name, doubt))
 }
 
 /// Reports one `check-result` event as a check of its own, under the name that the event gives.

@@ -5,7 +5,7 @@ use std::process::Command;
 
 use labrys_checker::Isolation;
 use labrys_checker::transactions::DataModel;
-use labrys_checker::verdict::Validity;
+use labrys_checker::verdict::{UnknownKind, Validity};
 use labrys_history::{History, write_edn};
 use labrys_seed::Seed;
 
@@ -36,7 +36,7 @@ fn verdict_of_adya(history: &History, data: DataModel, level: &str) -> Validity 
     match output.status.code() {
         Some(0) => Validity::Valid,
         Some(1) => Validity::Invalid,
-        Some(2) => Validity::Unknown,
+        Some(2) => Validity::Unknown(UnknownKind::Limit),
         _ => panic!("{output:?}"),
     }
 }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use labrys_checker::initial::Initial;
 use labrys_checker::transactions::{Assumption, DataModel};
-use labrys_checker::verdict::{CheckVerdict, Evidence, IsolationAnomaly, Validity};
+use labrys_checker::verdict::{CheckVerdict, Evidence, IsolationAnomaly, UnknownKind, Validity};
 use labrys_checker::{CheckConfig, Isolation};
 use labrys_history::{History, Value, read_value};
 
@@ -124,7 +124,7 @@ fn registers_show_each_anomaly() {
 #[test]
 fn a_history_without_dependencies_is_unknown() {
     let is_unknown = |verdict: CheckVerdict| {
-        assert_eq!(verdict.validity, Validity::Unknown, "{verdict:#?}");
+        assert_eq!(verdict.validity, Validity::Unknown(UnknownKind::NothingTested), "{verdict:#?}");
         assert!(verdict.reason.contains("nothing was checked"), "{verdict:#?}");
     };
     for text in ["0: ax1; 0: ax2; 1: ay1", "ax1; ry", "ax1 ay1 info; rx ry; rx ry"] {

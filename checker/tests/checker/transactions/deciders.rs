@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use labrys_checker::Isolation;
 use labrys_checker::transactions::consistency::Level;
 use labrys_checker::transactions::{Assumption, DataModel, Order};
-use labrys_checker::verdict::{Broken, CheckVerdict, Evidence, Validity};
+use labrys_checker::verdict::{Broken, CheckVerdict, Evidence, UnknownKind, Validity};
 use labrys_history::{Event, EventKind, History, Process, ReadOptions, Value, read_history};
 use labrys_seed::{Rng, Seed};
 use labrys_synthetic::in_order;
@@ -32,8 +32,11 @@ fn assert_levels(
     unknown: &[&str],
 ) {
     let history = mini::history(data, text);
-    let expected =
-        [(holding, Validity::Valid), (violated, Validity::Invalid), (unknown, Validity::Unknown)];
+    let expected = [
+        (holding, Validity::Valid),
+        (violated, Validity::Invalid),
+        (unknown, Validity::Unknown(UnknownKind::Limit)),
+    ];
     for (names, validity) in expected {
         for name in names {
             let verdict = check_level(data, &history, level(name));
@@ -545,7 +548,7 @@ fn a_level_holds_if_and_only_if_some_order_of_commits_satisfies_its_axiom() {
                     let is_wrong = match (is_satisfied, verdict.validity) {
                         (true, Validity::Invalid) => other.included().contains(required),
                         (false, Validity::Valid) => required.included().contains(other),
-                        (false, Validity::Unknown) => required == other,
+                        (false, Validity::Unknown(_)) => required == other,
                         _ => false,
                     };
                     let events = history.events();
@@ -644,7 +647,7 @@ fn update_serializability_is_that_of_adya() {
             let is_right = match verdict.validity {
                 Validity::Valid => is_satisfied,
                 Validity::Invalid => !is_satisfied,
-                Validity::Unknown => {
+                Validity::Unknown(_) => {
                     !is_decidable || verdict.reason.starts_with("nothing was checked")
                 }
             };

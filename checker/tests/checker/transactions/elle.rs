@@ -11,7 +11,7 @@ use labrys_checker::ModelId;
 use labrys_checker::initial::Initial;
 use labrys_checker::transactions::consistency::Level;
 use labrys_checker::transactions::{Assumption, DataModel};
-use labrys_checker::verdict::{CheckVerdict, Evidence, Validity};
+use labrys_checker::verdict::{CheckVerdict, Evidence, UnknownKind, Validity};
 use labrys_history::{Details, EventKind, History, ReadOptions, Value, read_history, read_value};
 
 use super::{anomalies, check_operations, level, names};
@@ -238,7 +238,7 @@ fn external_corpus_has_the_anomalies_and_levels_of_elles_unit_tests() {
             Value::Keyword(_) => {
                 assert_eq!(
                     checked(level("read-uncommitted")).validity,
-                    Validity::Unknown,
+                    Validity::Unknown(UnknownKind::NothingTested),
                     "{name}"
                 );
             }

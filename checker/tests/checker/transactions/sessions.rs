@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use labrys_checker::initial::Initial;
 use labrys_checker::transactions::sessions::{Guarantee, Sessions};
-use labrys_checker::verdict::{CheckVerdict, Evidence, Validity};
+use labrys_checker::verdict::{CheckVerdict, Evidence, UnknownKind, Validity};
 use labrys_checker::{Budget, CheckConfig};
 use labrys_history::{Event, EventKind, History, Process, Value};
 use labrys_seed::{Rng, Seed};
@@ -141,7 +141,7 @@ fn a_guarantee_is_checked_by_its_own_violations() {
     assert_eq!(check_operations(&ops, Guarantee::Pram).validity, Validity::Invalid);
     assert_eq!(
         check_operations(&parse("0wx1 1rx"), Guarantee::Causal).validity,
-        Validity::Unknown,
+        Validity::Unknown(UnknownKind::NothingTested),
         "no read observed a write"
     );
 }
@@ -262,7 +262,7 @@ fn the_verdict_is_unknown_if_the_time_limit_is_reached() {
     let budget = Budget::unlimited().with_time_limit(&clock, Duration::from_secs(1));
     let config = CheckConfig::default().with(sessions(Guarantee::Sequential)).within(budget);
     let verdict = config.check(&history_of(&parse("0wx1 1rx1"))).unwrap();
-    assert_eq!(verdict.validity, Validity::Unknown);
+    assert_eq!(verdict.validity, Validity::Unknown(UnknownKind::Limit));
     assert!(verdict.checks[0].reason.contains("time limit"), "{verdict:#?}");
 }
 

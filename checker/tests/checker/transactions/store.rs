@@ -188,8 +188,8 @@ fn violations(store: Store, data: DataModel, required: &str, number: u64) -> u64
         let budget = Budget::unlimited().with_memory_limit_bytes(MEMORY_LIMIT_BYTES);
         let config = CheckConfig::default().with(isolation.clone()).within(budget);
         let verdict = config.check(&run(store, data, size, &mut rng)).unwrap().checks.remove(0);
-        let is_decided = verdict.validity != Validity::Unknown
-            || verdict.reason.starts_with("nothing was checked");
+        let is_decided =
+            !verdict.validity.is_unknown() || verdict.reason.starts_with("nothing was checked");
         assert!(
             is_decided || required == "cursor-stability",
             "{store:?} {data:?} {number}: {verdict:#?}"
@@ -291,7 +291,7 @@ fn snapshot_isolation_is_decided_for_many_sessions_without_times() {
         };
         assert_eq!(validity("strong-session-snapshot-isolation"), Validity::Valid, "{size:?}");
         let serializable = validity("strong-session-serializable");
-        assert_ne!(serializable, Validity::Unknown, "{size:?}");
+        assert!(!serializable.is_unknown(), "{size:?}");
         not_serializable += u32::from(serializable == Validity::Invalid);
     }
     assert!(not_serializable > 0);

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::fs;
 
 use anyhow::Result;
-use labrys_checker::verdict::{CheckVerdict, Validity, Verdict};
+use labrys_checker::verdict::{CheckVerdict, UnknownKind, Validity, Verdict};
 use labrys_config::files::write_file;
 use labrys_config::run_directory::RunDirectory;
 use labrys_config::{RecordedViolation, Sweep, TestConfig, TestOptions};
@@ -33,7 +33,11 @@ pub(crate) fn doubt_fix_if_preempted(violation: &RecordedViolation, result: &mut
     if result.is(Validity::Invalid)
         && !result.violates.iter().any(|other| violation.is_alike(&other.id))
     {
-        result.add_undecided(FIXED, "a different violation ended the test of the fix");
+        result.add_undecided(
+            FIXED,
+            UnknownKind::NothingTested,
+            "a different violation ended the test of the fix",
+        );
     }
 }
 
@@ -56,7 +60,7 @@ impl Replay<'_> {
     }
 
     fn decide(&self, violation: RecordedViolation, result: RunResult) -> Result<RunResult> {
-        if !result.is(Validity::Unknown) {
+        if !result.is_unknown() {
             return Ok(result);
         }
         let replay = result.directory()?;
@@ -65,7 +69,10 @@ impl Replay<'_> {
             return self.conclude(
                 &replay,
                 &passed,
-                &Conclusion::Undecided(format!("the replay passes, but {why}")),
+                &Conclusion::Undecided(
+                    UnknownKind::NothingTested,
+                    format!("the replay passes, but {why}"),
+                ),
             );
         }
         if labrys_run::resolve::can_sweep(&self.config.to_options(), &self.request.configure()?.1) {
@@ -75,7 +82,7 @@ impl Replay<'_> {
             // Do not insist on a sweep that cannot hit this system's messages. That may be why the
             // user chose other faults.
             let is_impossible = self.config.sweep == Sweep::OFF
-                && swept.is(Validity::Unknown)
+                && swept.is_unknown()
                 && points.left == 0
                 && hit_few_points;
             if !swept.is(Validity::Valid) && !is_impossible {

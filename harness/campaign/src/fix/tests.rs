@@ -23,7 +23,7 @@ fn fake_run(request: &RunRequest, outcome: Outcome) -> RunResult {
     let validity = match outcome {
         Outcome::Passes => Validity::Valid,
         Outcome::Fails => Validity::Invalid,
-        Outcome::Misses => Validity::Unknown,
+        Outcome::Misses => Validity::Unknown(UnknownKind::NothingTested),
         Outcome::Crashes => {
             return RunResult::failed(config.seed.0, &anyhow::anyhow!("n1 did not start"));
         }
@@ -82,8 +82,9 @@ fn verify(
         )
         .unwrap()
     );
-    let pending = RunResult { validity: Some(Validity::Unknown), ..passed };
-    expect(&pending, Validity::Unknown, "");
+    let pending =
+        RunResult { validity: Some(Validity::Unknown(UnknownKind::Interrupted)), ..passed };
+    expect(&pending, Validity::Unknown(UnknownKind::Interrupted), "");
     (replay.verify(violation, pending).unwrap(), out)
 }
 
@@ -99,7 +100,7 @@ fn an_unknown_rate_is_measured_with_the_old_system() {
         verify(0, |request, _| if is_old(request) { Outcome::Fails } else { Outcome::Passes });
     expect(&result, Validity::Valid, "failed in 8 of 8 runs before; in 0 of 30 now");
     let (result, _out) = verify(0, |_, _| Outcome::Passes);
-    expect(&result, Validity::Unknown, "there is no baseline");
+    expect(&result, Validity::Unknown(UnknownKind::NothingTested), "there is no baseline");
 }
 
 #[test]
@@ -120,7 +121,7 @@ fn runs_whose_faults_meet_no_operation_are_replaced() {
 fn a_variation_without_a_verdict_leaves_the_fix_undecided() {
     let (result, _out) =
         verify(8, |_, number| if number == 7 { Outcome::Crashes } else { Outcome::Passes });
-    expect(&result, Validity::Unknown, "n1 did not start");
+    expect(&result, Validity::Unknown(UnknownKind::Disturbed), "n1 did not start");
 }
 
 #[test]

@@ -15,7 +15,7 @@ use std::ops::{ControlFlow, Range};
 use std::path::PathBuf;
 
 use anyhow::Result;
-use labrys_checker::verdict::{CheckVerdict, Validity};
+use labrys_checker::verdict::{CheckVerdict, UnknownKind, Validity};
 use labrys_config::{RecordedViolation, TestConfig, interrupt};
 use labrys_run::parallel::{in_parallel, job_count};
 use labrys_run::recorded::result::{FIXED, RunResult};
@@ -81,7 +81,7 @@ pub enum Conclusion {
     /// Enough variations passed.
     Fixed(String),
     /// No variation was invalid, but that may be luck.
-    Undecided(String),
+    Undecided(UnknownKind, String),
     /// This variation was invalid.
     Failed(String, Box<Variation>),
 }
@@ -91,10 +91,10 @@ impl Conclusion {
     pub fn check(&self) -> CheckVerdict {
         let (validity, reason) = match self {
             Conclusion::Fixed(numbers) => (Validity::Valid, numbers.clone()),
-            Conclusion::Undecided(why) => {
-                (Validity::Unknown, format!("not shown to be fixed: {why}"))
+            Conclusion::Undecided(kind, why) => {
+                (Validity::Unknown(*kind), format!("not shown to be fixed: {why}"))
             }
-            Conclusion::Failed(what, _) => (Validity::Unknown, what.clone()),
+            Conclusion::Failed(what, _) => (Validity::Unknown(UnknownKind::Suspect), what.clone()),
         };
         CheckVerdict::new(FIXED, validity, reason, Vec::new())
     }
@@ -288,7 +288,12 @@ impl<'a> Variations<'a> {
                      --time-limit"
                 .to_owned(),
         };
-        Conclusion::Undecided(format!("{}, but {doubt}", numbers(0)))
+        let kind = match &self.worst {
+            Some((_, result)) => result.validity_or_unknown().unknown_kind(),
+            None => interrupt::received().map(|_| UnknownKind::Interrupted),
+        };
+        let kind = kind.unwrap_or(UnknownKind::NothingTested);
+        Conclusion::Undecided(kind, format!("{}, but {doubt}", numbers(0)))
     }
 }
 

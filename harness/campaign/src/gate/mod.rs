@@ -19,7 +19,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
 use anyhow::Context;
-use labrys_checker::verdict::Validity;
+use labrys_checker::verdict::{UnknownKind, Validity};
 use labrys_checker::violation::Violation;
 use labrys_config::{TestOptions, interrupt};
 use labrys_sort::{InsertAll as _, SharedSort as _};
@@ -235,7 +235,7 @@ impl Gate {
             let reason = "no worker has finished the sweep. Raise the budget".to_owned();
             results.entry((campaign.clone(), *seed)).or_insert(RunResult {
                 seed: *seed,
-                validity: Some(Validity::Unknown),
+                validity: Some(Validity::Unknown(UnknownKind::Limit)),
                 reason,
                 ..RunResult::default()
             });

@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use std::path::Path;
 
 use anyhow::bail;
-use labrys_checker::verdict::Validity;
+use labrys_checker::verdict::{UnknownKind, Validity};
 use labrys_checker::violation::ViolationId;
 use labrys_config::files::from_here;
 use labrys_config::run_directory::RunDirectory;
@@ -68,6 +68,9 @@ pub struct Counts {
     pub new_violations: u64,
     pub known_violations: u64,
     pub unknown: u64,
+    /// The kind that counts among the unknown runs.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub unknown_kind: Option<UnknownKind>,
     /// Runs without a verdict, because the harness or the environment failed.
     #[serde(rename = "environment")]
     pub without_verdict: u64,
@@ -93,10 +96,11 @@ pub struct ViolationKind<'a> {
 impl Counts {
     fn add(&mut self, validity: Option<Validity>, is_known: bool) {
         self.runs += 1;
+        self.unknown_kind = self.unknown_kind.max(validity.and_then(Validity::unknown_kind));
         let counter = match validity {
             None => &mut self.without_verdict,
             Some(Validity::Valid) => &mut self.valid,
-            Some(Validity::Unknown) => &mut self.unknown,
+            Some(Validity::Unknown(_)) => &mut self.unknown,
             Some(Validity::Invalid) if is_known => &mut self.known_violations,
             Some(Validity::Invalid) => &mut self.new_violations,
         };
@@ -109,10 +113,14 @@ impl Counts {
     fn case(&self, first_error: Option<&str>, interrupted: bool) -> Case {
         let validity = if self.without_verdict > 0 && self.new_violations == 0 {
             None
-        } else if self.without_verdict + self.unknown > 0 || self.runs == 0 || interrupted {
-            Some(Validity::Unknown)
+        } else if interrupted {
+            Some(Validity::Unknown(UnknownKind::Interrupted))
+        } else if self.without_verdict > 0 {
+            Some(Validity::Unknown(UnknownKind::Disturbed))
+        } else if self.runs == 0 {
+            Some(Validity::Unknown(UnknownKind::NothingTested))
         } else {
-            Some(Validity::Valid)
+            Some(self.unknown_kind.map_or(Validity::Valid, Validity::Unknown))
         };
         let others = self.columns().into_iter().skip(1);
         let others = others.filter(|(title, number)| *title == "valid" || *number > 0);
@@ -180,7 +188,7 @@ impl<'a> Summary<'a> {
                             undecided
                                 .entry(signature)
                                 .or_insert(format!("{}{advice}", check.message));
-                            validity = Some(Validity::Unknown);
+                            validity = Some(Validity::Unknown(check.unknown_kind));
                         }
                     }
                 }
@@ -290,7 +298,7 @@ impl<'a> Summary<'a> {
                 let validity = if swept.left == 0 && has_evidence {
                     Validity::Valid
                 } else {
-                    Validity::Unknown
+                    Validity::Unknown(UnknownKind::NothingTested)
                 };
                 cases.push(Case::new("the sweep", "", Some(validity), &swept.to_string(), ""));
             }
@@ -315,17 +323,18 @@ impl<'a> Summary<'a> {
             2 if self.interrupted => {
                 format!(
                     "{}: no new violation, but the gate was interrupted",
-                    word(Validity::Unknown)
+                    word(Validity::Unknown(UnknownKind::Interrupted))
                 )
             }
             2 if self.sweeps.values().any(|sweep| sweep.left > 0) => format!(
                 "{}: no new violation, but a sweep has not tried all its points",
-                word(Validity::Unknown)
+                word(Validity::Unknown(UnknownKind::Limit))
             ),
-            2 => format!(
-                "{}: no new violation, but some results are unknown",
-                word(Validity::Unknown)
-            ),
+            2 => {
+                let kind = self.campaigns.values().filter_map(|counts| counts.unknown_kind).max();
+                let validity = Validity::Unknown(kind.unwrap_or(UnknownKind::NothingTested));
+                format!("{}: no new violation, but some results are unknown", word(validity))
+            }
             _ if self.first_error.is_none() => {
                 "no verdict: the results are not complete".to_owned()
             }

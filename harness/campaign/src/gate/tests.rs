@@ -5,6 +5,7 @@ use std::time::UNIX_EPOCH;
 use anyhow::anyhow;
 use labrys_checker::verdict::{Anomaly, Validity};
 use labrys_checker::violation::ViolationId;
+use labrys_run::recorded::result::UndecidedCheck;
 
 use super::results::Reproduction;
 use super::summary::{Counts, INCOMPLETE};
@@ -141,10 +142,7 @@ fn only_a_checker_of_consistency_is_waived_as_a_whole_and_an_exit_code_never() {
 
 #[test]
 fn a_known_violation_does_not_excuse_an_unknown_check() {
-    let undecided = vec![Violation {
-        id: ViolationId::of_checker("recovery"),
-        message: "n1 is down".to_owned(),
-    }];
+    let undecided = vec![UndecidedCheck::new("recovery", UnknownKind::NotRecovered, "n1 is down")];
     let runs = || vec![RunResult { undecided: undecided.clone(), ..invalid(1, &["linearizable"]) }];
     let results = whole(runs(), &[("a/linearizable", 10)]);
     let summary = Summary::of(&results, Vec::new());
@@ -229,7 +227,10 @@ fn an_unseen_waiver_is_reported_only_with_all_shards() {
 fn a_failed_environment_is_never_an_invalid_result() {
     assert_eq!(exit_code(&whole(vec![valid(1), failed(2)], &[])), INCOMPLETE);
     assert_eq!(exit_code(&whole(vec![failed(1), invalid(2, &["linearizable"])], &[])), 1);
-    assert_eq!(exit_code(&whole(vec![run_with(1, Validity::Unknown, &[])], &[])), 2);
+    assert_eq!(
+        exit_code(&whole(vec![run_with(1, Validity::Unknown(UnknownKind::Limit), &[])], &[])),
+        2
+    );
     assert_eq!(exit_code(&whole(Vec::new(), &[])), 2, "without a run nothing is known");
     let results = whole(vec![failed(2)], &[]);
     let error = Summary::of(&results, Vec::new()).outcome().expect_err("no verdict").to_string();
@@ -264,12 +265,16 @@ fn merged_shards_equal_the_whole_and_duplicates_count_once() {
 
 #[test]
 fn the_worse_of_two_results_counts() {
-    let results =
-        [failed(1), valid(1), run_with(1, Validity::Unknown, &[]), invalid(1, &["linearizable"])];
+    let results = [
+        failed(1),
+        valid(1),
+        run_with(1, Validity::Unknown(UnknownKind::Limit), &[]),
+        invalid(1, &["linearizable"]),
+    ];
     for (better, worse) in results.iter().zip(&results[1..]) {
         let mut expected = worse.clone();
-        if better.is(Validity::Unknown) {
-            expected.add_undecided("another-attempt", &better.to_string());
+        if better.is_unknown() {
+            expected.add_undecided("another-attempt", UnknownKind::Limit, &better.to_string());
         }
         for (first, second) in [(better, worse), (worse, better)] {
             let mut joined = whole(vec![first.clone()], &[]);
@@ -297,9 +302,11 @@ fn a_waived_result_does_not_replace_a_new_violation_of_the_same_run() {
 fn a_waived_result_hides_no_more_of_another_attempt_than_a_valid_one() {
     let attempt = |run: &RunResult| whole(vec![run.clone()], &[("a/linearizable", 20)]);
     for passed in [valid(1), invalid(1, &["linearizable"])] {
-        for (other, code) in
-            [(valid(1), 0), (failed(1), 0), (run_with(1, Validity::Unknown, &[]), 2)]
-        {
+        for (other, code) in [
+            (valid(1), 0),
+            (failed(1), 0),
+            (run_with(1, Validity::Unknown(UnknownKind::Limit), &[]), 2),
+        ] {
             for (first, second) in [(&passed, &other), (&other, &passed)] {
                 let mut joined = attempt(first);
                 joined.join(attempt(second)).expect("the same gate");

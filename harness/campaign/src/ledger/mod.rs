@@ -177,7 +177,7 @@ impl Ledger {
                 // A valid run is repeated, because it may have been only one step in showing that a
                 // violation is fixed.
                 Ok(result) if result.is(Validity::Invalid) => self.add(&attempt.campaign, &result),
-                Ok(result) if result.is(Validity::Unknown) && attempt.was_undisturbed() => {
+                Ok(result) if result.is_unknown() && attempt.was_undisturbed() => {
                     self.add(&attempt.campaign, &result)
                 }
                 // `conclude` checks it again.

@@ -106,10 +106,7 @@ impl Attempt {
         let reason = of_nodes.or_else(|| {
             of_clients.find_map(|file| first_failed_assertion(&fs::read(file.path()).ok()?))
         })?;
-        Some(RunResult {
-            reason,
-            ..self.check(options).ok().filter(|result| result.is(Validity::Unknown))?
-        })
+        Some(RunResult { reason, ..self.check(options).ok().filter(|result| result.is_unknown())? })
     }
 
     /// Checks the history that the run recorded. Uses `options` rather than the run's untrusted

@@ -559,9 +559,9 @@ impl<'a> Shrinker<'a> {
     fn execute(&self, config: &TestConfig) -> anyhow::Result<Vec<Failed>> {
         let experiment = config.capabilities().replays.then(Experiment::default);
         let result = self.outcome(config, experiment.as_ref());
-        let verdict = result.as_ref().map_or("cannot run".to_owned(), |(validity, _)| {
-            format!("{validity:?}").to_lowercase()
-        });
+        let verdict = result
+            .as_ref()
+            .map_or("cannot run".to_owned(), |(validity, _)| validity.name().to_owned());
         let faults = config.faults.0.len();
         let length_s = config.time_limit.as_secs_f64();
         // Do not log simulated runs: there are so many that they would push the results off the

@@ -222,11 +222,11 @@ impl JepsenRun {
                  that with --model, --consistency or --initial. Knossos also lets a read of nil \
                  match any value, as --nil-read any does"
             )),
-            (Validity::Valid | Validity::Unknown, Validity::Invalid) => Some(format!(
+            (Validity::Valid | Validity::Unknown(_), Validity::Invalid) => Some(format!(
                 "{RESULTS} says invalid. Look there for the check that failed: a test can also \
                  fail for its errors, or for a property of its own"
             )),
-            (Validity::Valid | Validity::Invalid | Validity::Unknown, _) => None,
+            (Validity::Valid | Validity::Invalid | Validity::Unknown(_), _) => None,
         }
     }
 }
@@ -265,11 +265,12 @@ fn text(file: Option<&File>, limit_bytes: usize) -> String {
     String::from_utf8_lossy(&bytes[..bytes.len().min(limit_bytes)]).into_owned()
 }
 
+/// Returns Jepsen's verdict, unless that is unknown.
 fn validity(results: &str) -> Option<Validity> {
     Some(match read_value(results).ok()?.get("valid?")? {
         Value::Bool(true) => Validity::Valid,
         Value::Bool(false) => Validity::Invalid,
-        _ => Validity::Unknown,
+        _ => return None,
     })
 }
 

@@ -8,7 +8,7 @@ use anyhow::{Context, Result};
 use labrys_checker::Checker as _;
 use labrys_checker::invariants::NO_CRASHES;
 use labrys_checker::observer::Observation;
-use labrys_checker::verdict::Validity;
+use labrys_checker::verdict::{UnknownKind, Validity};
 use labrys_config::run_directory::RunDirectory;
 use labrys_config::{InboundCut, Sweep, TestConfig, TestbedKind, interrupt};
 use labrys_faults::plan::Plan;
@@ -271,7 +271,7 @@ impl ActiveRun {
         }
         self.record(Observation::check_result(
             "data-in-volumes",
-            Validity::Unknown,
+            Validity::Unknown(UnknownKind::NothingTested),
             &found.message,
         ))?;
         Ok(None)
@@ -436,7 +436,11 @@ impl ActiveRun {
             "the process of {nodes} exited, although no fault had killed it. Its own log may say \
              why. If it was only a launcher, let `pid` in hosts.toml read a PID file"
         );
-        self.record(Observation::check_result(NO_CRASHES.name(), Validity::Unknown, &reason))
+        self.record(Observation::check_result(
+            NO_CRASHES.name(),
+            Validity::Unknown(UnknownKind::Suspect),
+            &reason,
+        ))
     }
 
     /// Closes the history of a run that `error` has ended, after recording the observations of the

@@ -17,9 +17,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow};
 use labrys_checker::Checker;
-use labrys_checker::invariants::{Available, COMMANDS_PASS, NO_CRASHES, RECOVERY};
 use labrys_checker::observer::Observation;
-use labrys_checker::verdict::{Validity, Verdict};
+use labrys_checker::verdict::{UnknownKind, Validity, Verdict};
 use labrys_config::inventory::Obstacle;
 use labrys_programs::Model;
 use labrys_testbed::namespaces::TestNamespaces;
@@ -161,11 +160,12 @@ fn attribute_to_lost_host(deployment: &Deployment, result: Result<Ran>) -> Resul
         .map(|machines| machines.outages()())
         .unwrap_or_default();
     let is_explained = |verdict: &Verdict| {
-        // An unknown verdict from these checkers may indicate a bug, which repeating the seed could
-        // hide.
-        let of_system = [NO_CRASHES.name(), RECOVERY.name(), COMMANDS_PASS.name(), Available::NAME];
+        // Repeating the seed could hide a bug.
         let may_be_bug = verdict.checks.iter().any(|check| {
-            of_system.contains(&&*check.checker) && check.validity == Validity::Unknown
+            matches!(
+                check.validity,
+                Validity::Unknown(UnknownKind::NotRecovered | UnknownKind::Suspect)
+            )
         });
         if outages.iter().any(|outage| outage.is_final) {
             return true;
@@ -175,7 +175,7 @@ fn attribute_to_lost_host(deployment: &Deployment, result: Result<Ran>) -> Resul
     match result {
         Ok(Ran::Checked(outcome))
             if is_explained(&outcome.verdict)
-                && outcome.verdict.validity == Validity::Unknown
+                && outcome.verdict.validity.is_unknown()
                 && outcome.stopped_early.is_none() =>
         {
             Err(blame_lost_host(&deployment.testbed, anyhow!("the verdict is unknown")))
@@ -388,7 +388,11 @@ async fn record(
     let stopped_early = active.record_interrupt(ran_for, config.time_limit)?;
     if let Some(error) = &nemesis_error {
         let reason = labrys_sanitize::secrets::mask(&format!("{error:#}"));
-        active.record(Observation::check_result("faults-undone", Validity::Unknown, &reason))?;
+        active.record(Observation::check_result(
+            "faults-undone",
+            Validity::Unknown(UnknownKind::Disturbed),
+            &reason,
+        ))?;
     }
     active.close(&deployment.cluster).await?;
     let (states, statements) = deployment.cluster.reached().await?;

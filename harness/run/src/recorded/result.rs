@@ -4,7 +4,7 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 
 use labrys_checker::coverage::{ExcusedError, Gap};
-use labrys_checker::verdict::{CheckVerdict, Evidence, Validity, Verdict};
+use labrys_checker::verdict::{CheckVerdict, Evidence, UnknownKind, Validity, Verdict};
 use labrys_checker::violation::{Violation, ViolationId};
 use labrys_config::TestConfig;
 use labrys_config::error::{ErrorKind, chain};
@@ -65,13 +65,38 @@ impl fmt::Display for SweepProgress {
     }
 }
 
+/// A check that is unknown in an invalid run. It matters if the run's violations have waivers.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UndecidedCheck {
+    /// The check, by the name that a waiver uses.
+    #[serde(flatten)]
+    pub id: ViolationId,
+    /// The kind of its result.
+    pub unknown_kind: UnknownKind,
+    /// Its reason.
+    pub message: String,
+}
+
+impl UndecidedCheck {
+    /// Creates the entry for the check with this name.
+    pub fn new(check: &str, unknown_kind: UnknownKind, reason: &str) -> UndecidedCheck {
+        let id = ViolationId::of_checker(check);
+        UndecidedCheck { id, unknown_kind, message: reason.to_owned() }
+    }
+
+    /// Returns the entry for `check`, if that is unknown.
+    pub fn of(check: &CheckVerdict) -> Option<UndecidedCheck> {
+        Some(UndecidedCheck::new(&check.checker, check.validity.unknown_kind()?, &check.reason))
+    }
+}
+
 /// The outcome of one run: a verdict or an error.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct RunResult {
     /// The run's seed.
     pub seed: u64,
     /// The verdict; `None` if the run failed with an error.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(flatten)]
     pub validity: Option<Validity>,
     /// The checker that decided the verdict, and its reason. Empty for valid runs, unless they show
     /// a fix or stand for a sweep.
@@ -82,7 +107,7 @@ pub struct RunResult {
     pub violates: Vec<Violation>,
     /// The checks of an invalid run that are unknown.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub undecided: Vec<Violation>,
+    pub undecided: Vec<UndecidedCheck>,
     /// What the run did not test, as sentences.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub not_covered: Vec<String>,
@@ -132,9 +157,11 @@ impl RunResult {
                 && (check.validity != Validity::Valid || [FIXED, SWEEP].contains(&&*check.checker))
         };
         let deciding = verdict.checks.iter().find(decides);
-        let is_invalid = verdict.validity == Validity::Invalid;
-        let undecided =
-            verdict.checks.iter().filter(|check| is_invalid && check.validity == Validity::Unknown);
+        let undecided = if verdict.validity == Validity::Invalid {
+            verdict.checks.iter().filter_map(UndecidedCheck::of).collect()
+        } else {
+            Vec::new()
+        };
         let gaps: Vec<_> = verdict
             .coverage
             .iter()
@@ -146,7 +173,7 @@ impl RunResult {
         RunResult {
             has_missed_operations: objections == 1
                 && matches!(gaps[..], [Gap::NoFaultDuringOperations { .. }]),
-            undecided: undecided.map(Violation::from).collect(),
+            undecided,
             not_covered: not_covered(verdict),
             seed: config.seed.0,
             validity: Some(verdict.validity),
@@ -162,9 +189,11 @@ impl RunResult {
     pub fn failed(seed: u64, error: &anyhow::Error) -> RunResult {
         let result = RunResult { seed, ..RunResult::default() };
         match ErrorKind::of(error) {
-            ErrorKind::Undecided => {
-                RunResult { validity: Some(Validity::Unknown), reason: chain(error), ..result }
-            }
+            ErrorKind::Undecided(kind) => RunResult {
+                validity: Some(Validity::Unknown(kind)),
+                reason: chain(error),
+                ..result
+            },
             ErrorKind::Unavailable(obstacle) => {
                 RunResult { error: Some(chain(error)), obstacle: Some(obstacle), ..result }
             }
@@ -183,7 +212,10 @@ impl RunResult {
             (Some(path), None) => return RunDirectory::open(path),
             (_, Some(error)) if self.is_usage_error => (ErrorKind::Usage, error),
             (_, Some(error)) => (ErrorKind::Environment, error),
-            (None, None) => (ErrorKind::Undecided, &self.reason),
+            (None, None) => {
+                let kind = self.unknown_kind().unwrap_or(UnknownKind::Incomplete);
+                (ErrorKind::Undecided(kind), &self.reason)
+            }
         };
         Err(kind.wrap(anyhow::anyhow!("{message}")))
     }
@@ -196,9 +228,8 @@ impl RunResult {
 
     /// Records a check that a violation has left undecided. This matters if the violation has a
     /// waiver.
-    pub fn add_undecided(&mut self, check: &str, reason: &str) {
-        self.undecided
-            .push(Violation { id: ViolationId::of_checker(check), message: reason.to_owned() });
+    pub fn add_undecided(&mut self, check: &str, kind: UnknownKind, reason: &str) {
+        self.undecided.push(UndecidedCheck::new(check, kind, reason));
     }
 
     /// Combines two results of one run. The worse verdict counts, with the checks of both, since
@@ -217,12 +248,12 @@ impl RunResult {
     /// one lacks. If this one is invalid and `other` is unknown or has failed, that becomes an
     /// undecided check, so that a waiver does not hide it.
     pub fn add_checks_of(&mut self, other: &RunResult) {
-        let is_hidden =
-            self.is(Validity::Invalid) && matches!(other.validity, None | Some(Validity::Unknown));
-        let doubt = is_hidden.then(|| Violation {
-            id: ViolationId::of_checker(ANOTHER_ATTEMPT),
-            message: other.to_string(),
-        });
+        let doubt = match other.validity_or_unknown() {
+            Validity::Unknown(kind) if self.is(Validity::Invalid) => {
+                Some(UndecidedCheck::new(ANOTHER_ATTEMPT, kind, &other.to_string()))
+            }
+            Validity::Valid | Validity::Unknown(_) | Validity::Invalid => None,
+        };
         for check in other.undecided.iter().chain(&doubt) {
             if self.undecided.iter().all(|known| known.id != check.id) {
                 self.undecided.push(check.clone());
@@ -243,6 +274,21 @@ impl RunResult {
     /// Returns whether the run has this verdict.
     pub fn is(&self, validity: Validity) -> bool {
         self.validity == Some(validity)
+    }
+
+    /// Returns the kind of the verdict, if that is unknown.
+    pub fn unknown_kind(&self) -> Option<UnknownKind> {
+        self.validity?.unknown_kind()
+    }
+
+    /// Returns whether the verdict is unknown, of any kind.
+    pub fn is_unknown(&self) -> bool {
+        self.unknown_kind().is_some()
+    }
+
+    /// Returns the verdict. A run that ended with an error counts as unknown.
+    pub fn validity_or_unknown(&self) -> Validity {
+        self.validity.unwrap_or(Validity::Unknown(UnknownKind::Disturbed))
     }
 }
 
@@ -275,7 +321,7 @@ impl fmt::Display for RunResult {
             (None, None) => formatter.write_str("no verdict"),
             (None, Some(Validity::Valid)) if self.reason.is_empty() => formatter.write_str("valid"),
             (None, Some(Validity::Valid)) => write!(formatter, "valid, {}", self.reason),
-            (None, Some(Validity::Unknown)) => write!(formatter, "unknown: {}", self.reason),
+            (None, Some(Validity::Unknown(_))) => write!(formatter, "unknown: {}", self.reason),
             (None, Some(Validity::Invalid)) => {
                 let after = self.detected_after_s.map(|seconds| format!(" after {seconds:.1} s"));
                 let violation = self.violates.first().map(|violation| format!(": {violation}"));
@@ -307,12 +353,14 @@ pub fn await_other_runs(
     if !result.is(Validity::Valid) && !result.has_missed_operations {
         return Ok(false);
     }
-    let mut verdict = Verdict { validity: Validity::Unknown, ..run.read_verdict()? };
+    // This stays in the file only if the other runs do not get to their end.
+    let validity = Validity::Unknown(UnknownKind::Interrupted);
+    let mut verdict = Verdict { validity, ..run.read_verdict()? };
     verdict.checks.retain(|check| check.validity == Validity::Valid);
     if let Some(coverage) = &mut verdict.coverage {
         coverage.gaps.retain(|gap| !gap.is_decisive());
     }
-    verdict.checks.push(CheckVerdict::new(check, Validity::Unknown, reason.to_owned(), Vec::new()));
+    verdict.checks.push(CheckVerdict::new(check, validity, reason.to_owned(), Vec::new()));
     run.write_verdict(&verdict).map(|()| true)
 }
 

@@ -3,8 +3,8 @@
 
 use labrys_catalog::bugs::{self, Bug};
 use labrys_checker::Checker as _;
-use labrys_checker::invariants::{RECOVERY, RUN_COMPLETED};
-use labrys_checker::verdict::{Anomaly, Validity, Verdict};
+use labrys_checker::invariants::RECOVERY;
+use labrys_checker::verdict::{Anomaly, UnknownKind, Validity, Verdict};
 use labrys_checker::violation::{Violation, ViolationId};
 use labrys_config::TestConfig;
 use labrys_config::output::MOVED_OUT;
@@ -41,7 +41,7 @@ pub fn of_run(config: &TestConfig, directory: &RunDirectory) -> Vec<ViolationSum
             needs_clock_step: violations_without_clock_steps
                 .as_ref()
                 .is_some_and(|all| !all.iter().any(|other| other.id.is_alike(&violation.id))),
-            is_undecided: verdict.validity == Validity::Unknown,
+            is_undecided: verdict.validity.is_unknown(),
             message: violation.to_string().replace(&own_path, "").replace(&moved_path, ""),
             ..of_violation(violation)
         };
@@ -77,12 +77,12 @@ fn of_verdict(verdict: &Verdict) -> Vec<Violation> {
     if violations.iter().any(|violation| violation.id.anomaly == Some(Anomaly::NodeCrash)) {
         violations.retain(|violation| violation.id.checker != RECOVERY.name());
     }
-    let was_cut_short = verdict
-        .checks
-        .iter()
-        .any(|check| check.checker == RUN_COMPLETED.name() && check.validity != Validity::Valid);
-    if violations.is_empty() && !was_cut_short {
-        let undecided = verdict.checks.iter().find(|check| check.validity == Validity::Unknown);
+    let is_unrelated_to_the_system = matches!(
+        verdict.validity,
+        Validity::Unknown(UnknownKind::Interrupted | UnknownKind::Disturbed)
+    );
+    if violations.is_empty() && !is_unrelated_to_the_system {
+        let undecided = verdict.checks.iter().find(|check| check.validity.is_unknown());
         violations.extend(undecided.map(Violation::from));
     }
     violations

@@ -128,7 +128,7 @@ fn every_workload_passes_the_correct_system_and_no_broken_one() {
             let is_right = if matches!(flaw, Flaw::ForgetsOnce | Flaw::StoresNothing) {
                 validity != Validity::Valid
             } else {
-                validity == Validity::Unknown
+                validity.is_unknown()
             };
             if !is_right {
                 wrong.push(format!("{workload}: {flaw:?} from {from:?} is {validity:?}"));

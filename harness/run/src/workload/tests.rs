@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use labrys_checker::verdict::UnknownKind;
 use labrys_checker::verdict::Validity::{self, Invalid, Unknown, Valid};
 use labrys_workloads::Outcome;
 use labrys_workloads::clients::in_memory::{Breakage, InMemory};
@@ -71,7 +72,11 @@ fn replicas_may_lag_but_each_must_converge() {
                 replicas(node, op)
             }
         };
-        assert_verdict(run(&weak, one_is_down_at_the_end), Unknown, "convergence was not observed");
+        assert_verdict(
+            run(&weak, one_is_down_at_the_end),
+            Unknown(UnknownKind::Incomplete),
+            "convergence was not observed",
+        );
     }
 }
 
@@ -101,7 +106,7 @@ fn an_at_least_once_queue_may_redeliver_but_not_lose() {
         (Some(Value::Int(0)), true) => Reply::fail(0).outcome,
         _ => healthy(node, op),
     };
-    assert_verdict(run(weak, cannot_be_drained), Unknown, "not drained");
+    assert_verdict(run(weak, cannot_be_drained), Unknown(UnknownKind::Incomplete), "not drained");
 }
 
 #[test]
@@ -133,7 +138,11 @@ fn a_log_may_be_fetched_in_parts_but_must_keep_its_records() {
         validity == Invalid && reason.contains("4 × lost") && reason.contains("skipped"),
         "{reason}"
     );
-    assert_verdict(run("workload = 'kafka'", log(|offset| offset < 20)), Unknown, "may be lost");
+    assert_verdict(
+        run("workload = 'kafka'", log(|offset| offset < 20)),
+        Unknown(UnknownKind::Incomplete),
+        "may be lost",
+    );
 }
 
 #[test]
@@ -144,7 +153,7 @@ fn conditional_writes_need_etags_and_must_compare_them() {
     let map = InMemory::new(Breakage::None);
     assert_verdict(
         run(workload, move |_, op| map.perform(op).without_fields()),
-        Unknown,
+        Unknown(UnknownKind::NothingTested),
         "`put` never succeeded",
     );
 }

@@ -14,6 +14,7 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use async_trait::async_trait;
 use labrys_checker::observer::CommandPhase;
+use labrys_checker::verdict::UnknownKind;
 use labrys_config::run_directory::RunDirectory;
 use labrys_config::{NO_SYSTEM, Sweep, TestConfig, invalid};
 use labrys_faults::types::Scheduled;
@@ -234,6 +235,7 @@ impl Suite for Commands {
         self.executor.record_undecided(
             self.config.command.join(" "),
             CommandPhase::Main,
+            UnknownKind::NothingTested,
             doubt.to_owned(),
         )
     }
@@ -254,6 +256,7 @@ impl Suite for Commands {
             self.executor.record_undecided(
                 self.config.command.join(" "),
                 CommandPhase::Final,
+                UnknownKind::NotRecovered,
                 how.to_owned(),
             )?;
         }
@@ -315,7 +318,12 @@ impl Commands {
                 "has examined {first} records, and {second} after the tests had run again, so it \
                  does not see what they do. {KEEP_THE_DATA}"
             );
-            self.executor.record_undecided(check.name.clone(), CommandPhase::First, how)?;
+            self.executor.record_undecided(
+                check.name.clone(),
+                CommandPhase::First,
+                UnknownKind::NothingTested,
+                how,
+            )?;
         }
         Ok(true)
     }

@@ -18,7 +18,7 @@ use std::time::Instant;
 use anyhow::{Context, Result};
 use labrys_checker::coverage::{self, Coverage, Gap};
 use labrys_checker::observer::applied_faults;
-use labrys_checker::verdict::{CheckVerdict, Validity, Verdict};
+use labrys_checker::verdict::{CheckVerdict, UnknownKind, Validity, Verdict};
 use labrys_checker::violation::{Violation, ViolationId};
 use labrys_config::run_directory::RunDirectory;
 use labrys_config::shard::Shard;
@@ -27,7 +27,7 @@ use labrys_faults::types::{SweepPoint, read_schedule};
 use labrys_run::faults::stall_time;
 use labrys_run::parallel::{in_parallel, job_count};
 use labrys_run::recorded::result::{
-    RunResult, SWEEP, SweepProgress, completed_ns, verdict_awaiting, violations,
+    RunResult, SWEEP, SweepProgress, UndecidedCheck, completed_ns, verdict_awaiting, violations,
 };
 use labrys_run::recorded::runs;
 use labrys_run::runner::{
@@ -97,7 +97,7 @@ struct State {
     /// The runs that are kept, because they are not valid.
     reported: Vec<RunResult>,
     /// The checks that were unknown beside a violation.
-    undecided: Vec<Violation>,
+    undecided: Vec<UndecidedCheck>,
     /// The verdicts of the batches.
     verdicts: Vec<Verdict>,
     /// Whether any shard has a point to try.
@@ -150,13 +150,8 @@ impl Sweeper<'_> {
             if !self.goes_on(&state)
                 || first.violates.iter().any(|violation| violation.id.is_bare_exit_code())
             {
-                let unswept = CheckVerdict::new(
-                    SWEEP,
-                    Validity::Unknown,
-                    "no point was tried".to_owned(),
-                    Vec::new(),
-                );
-                state.undecided.push(Violation::from(&unswept));
+                let kind = UnknownKind::NothingTested;
+                state.undecided.push(UndecidedCheck::new(SWEEP, kind, "no point was tried"));
                 return Ok(RunResult {
                     undecided: state.undecided,
                     sweep: Some(SweepProgress::default()),
@@ -206,7 +201,7 @@ impl Sweeper<'_> {
             result.not_covered = RunResult::of_verdict(self.config, &summed_up).not_covered;
         }
         if result.is(Validity::Invalid) && self.why_undecided(state).is_some() {
-            result.undecided.push(Violation::from(&check));
+            result.undecided.extend(UndecidedCheck::of(&check));
         }
         if let Err(error) = result.directory().and_then(|run| run.make_latest()) {
             (self.listener)(Message::Warning(format!("{error:#}")));
@@ -380,12 +375,12 @@ impl Sweeper<'_> {
                 )?;
             }
         }
-        if result.is(Validity::Unknown) && !result.has_missed_operations {
+        if result.is_unknown() && !result.has_missed_operations {
             self.report(
                 &before(u64::MAX),
                 batch,
                 result,
-                &|other| other.is(Validity::Unknown) && !other.has_missed_operations,
+                &|other| other.is_unknown() && !other.has_missed_operations,
                 state,
             )?;
         }
@@ -449,27 +444,29 @@ impl Sweeper<'_> {
         Ok(())
     }
 
-    fn why_undecided(&self, state: &State) -> Option<&'static str> {
+    fn why_undecided(&self, state: &State) -> Option<(UnknownKind, &'static str)> {
         if interrupt::received().is_some() {
-            Some("it was interrupted")
+            Some((UnknownKind::Interrupted, "it was interrupted"))
         } else if !state.has_points {
-            Some(
+            Some((
+                UnknownKind::NothingTested,
                 "the roles have sent no messages over TCP at which to inject a fault. Choose \
                  other faults with --nemesis",
-            )
+            ))
         } else if state.missed.len() as u64 > state.tried {
-            Some(
+            Some((
+                UnknownKind::NothingTested,
                 "most messages of the first run were not sent again, so their faults did not \
                  fire. Make the tests do the same each time, or choose other faults with \
                  --nemesis",
-            )
+            ))
         } else if !state.pending.is_empty() && self.is_out_of_time() {
-            Some("the budget is spent. Raise it, or add jobs or shards")
+            Some((UnknownKind::Limit, "the budget is spent. Raise it, or add jobs or shards"))
         } else if state.has_error
             || state.reported.iter().any(|run| !run.is(Validity::Invalid))
             || !state.pending.is_empty()
         {
-            Some("it has ended early")
+            Some((UnknownKind::Interrupted, "it has ended early"))
         } else {
             None
         }
@@ -480,12 +477,14 @@ impl Sweeper<'_> {
         let swept = state.swept();
         let Shard { number, count } = self.limits.shard;
         let (validity, reason) = match (state.reported.last(), self.why_undecided(state)) {
-            (Some(run), why) => (
-                Validity::Unknown,
-                format!("{swept}; {}. Another run is {run}", why.unwrap_or("not all have passed")),
-            ),
-            (None, Some(why)) if state.has_points => (Validity::Unknown, format!("{swept}; {why}")),
-            (None, Some(why)) => (Validity::Unknown, why.to_owned()),
+            (Some(run), why) => {
+                let (kind, why) = why.unwrap_or((UnknownKind::Suspect, "not all have passed"));
+                (Validity::Unknown(kind), format!("{swept}; {why}. Another run is {run}"))
+            }
+            (None, Some((kind, why))) if state.has_points => {
+                (Validity::Unknown(kind), format!("{swept}; {why}"))
+            }
+            (None, Some((kind, why))) => (Validity::Unknown(kind), why.to_owned()),
             (None, None) if count > 1 => {
                 (Validity::Valid, format!("shard {number}/{count}: {swept}"))
             }

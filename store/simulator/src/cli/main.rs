@@ -63,7 +63,7 @@ fn exit_code(validity: Validity) -> u8 {
     match validity {
         Validity::Valid => 0,
         Validity::Invalid => 1,
-        Validity::Unknown => 2,
+        Validity::Unknown(_) => 2,
     }
 }
 

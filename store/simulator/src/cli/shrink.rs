@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use labrys_campaign::shrink::{Limits, Size};
-use labrys_checker::verdict::Validity;
+use labrys_checker::verdict::{UnknownKind, Validity};
 use labrys_config::files::write_file;
 use labrys_seed::Seed;
 use labrys_store_simulator::diagram;
@@ -54,7 +54,7 @@ pub fn run(arguments: &Arguments) -> Outcome {
     let report = &mut |size: &Size, runs| eprintln!("run {runs}: {}", size.describe());
     let Some((config, shrunk)) = shrink(&config, property, limits, report)? else {
         eprintln!("nothing to shrink: the run does not violate {}", property.unwrap_or("anything"));
-        return Ok(exit_code(Validity::Unknown));
+        return Ok(exit_code(Validity::Unknown(UnknownKind::NothingTested)));
     };
     let mut failed = 0;
     for run in reproductions(&config, config.simulation.violates.as_deref()).take(*repeat) {

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant, SystemTime};
 use anyhow::{Result, bail};
 use indicatif::ProgressBar;
 use labrys_campaign::{Seeds, Series};
-use labrys_checker::verdict::Validity;
+use labrys_checker::verdict::{UnknownKind, Validity};
 use labrys_config::files::{from_here, write_file};
 use labrys_config::run_directory::RunDirectory;
 use labrys_config::shard::Shard;
@@ -144,7 +144,7 @@ pub fn run(arguments: &Arguments) -> Outcome {
     if arguments.json {
         print_json(&result)?;
     }
-    Ok(exit_code(result.validity.unwrap_or(Validity::Unknown)))
+    Ok(exit_code(result.validity_or_unknown()))
 }
 
 /// Runs many seeds, and records the worst. The results do not depend on the number of jobs.
@@ -190,7 +190,8 @@ fn run_series(options: &Options, first: Seed, arguments: &Arguments) -> Outcome 
         let checksums = runs.iter().filter_map(|run| checksums.get(&run.seed));
         let checksum = checksums.fold(0, |all, one| crc32c::crc32c_append(all, &one.to_le_bytes()));
         print_json(&json!({
-            "validity": validity,
+            "validity": validity.name(),
+            "unknown_kind": validity.unknown_kind(),
             "runs": runs.len(),
             "runs_not_valid": not_valid,
             "histories_crc32c": checksum,
@@ -202,9 +203,13 @@ fn run_series(options: &Options, first: Seed, arguments: &Arguments) -> Outcome 
 /// Returns the verdict on a series, and records the first run that has that verdict, unless it is
 /// valid.
 fn conclude(options: &Options, runs: &[RunResult]) -> Result<Validity> {
-    let worst = runs.iter().filter_map(|run| run.validity).max().unwrap_or(Validity::Unknown);
+    let worst = runs
+        .iter()
+        .filter_map(|run| run.validity)
+        .max()
+        .unwrap_or(Validity::Unknown(UnknownKind::NothingTested));
     if interrupt::received().is_some() {
-        return Ok(worst.max(Validity::Unknown));
+        return Ok(worst.max(Validity::Unknown(UnknownKind::Interrupted)));
     }
     if worst != Validity::Valid
         && let Some(run) = runs.iter().find(|run| run.is(worst))

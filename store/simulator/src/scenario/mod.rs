@@ -21,7 +21,7 @@ use labrys_checker::Budget;
 use labrys_checker::verdict::Validity;
 use labrys_config::{Concurrency, TestOptions};
 use labrys_seed::Seed;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 pub use runner::{Interval, Reported};
 use step::ScriptLine;
@@ -58,10 +58,24 @@ pub struct Scenario {
     /// One step per line. Blank lines and `#` comments are ignored.
     pub script: String,
     /// The expected verdict for the correct store.
+    #[serde(deserialize_with = "valid_or_invalid")]
     pub expected: Validity,
     /// The defects that the scenario exposes.
     #[serde(default)]
     pub defect: Vec<Expectation>,
+}
+
+#[allow(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
+fn by_name<S: Serializer>(validity: &Validity, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.serialize_str(validity.name())
+}
+
+fn valid_or_invalid<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Validity, D::Error> {
+    match String::deserialize(deserializer)?.as_str() {
+        "valid" => Ok(Validity::Valid),
+        "invalid" => Ok(Validity::Invalid),
+        other => Err(serde::de::Error::unknown_variant(other, &["valid", "invalid"])),
+    }
 }
 
 /// The expected result of a scenario with one defect enabled.
@@ -70,6 +84,7 @@ pub struct Scenario {
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
 pub struct Expectation {
     pub name: String,
+    #[serde(serialize_with = "by_name", deserialize_with = "valid_or_invalid")]
     pub expected: Validity,
     /// All checkers and oracle properties that detect the defect.
     pub seen_by: Vec<String>,

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use labrys_checker::Budget;
-use labrys_checker::verdict::Validity;
+use labrys_checker::verdict::{UnknownKind, Validity};
 use labrys_faults::types::Family;
 use labrys_store_simulator::oracles::Property;
 use labrys_store_simulator::{Ended, Simulated, run};
@@ -154,7 +154,11 @@ fn faults_wait_for_their_triggers_and_skipped_faults_are_reported() {
         let (killed, _) = applied(Family::Kill).expect("the first fault is undone");
         assert!((healed..healed + 100).contains(&killed), "seed {seed}: {healed} {killed}");
         assert_eq!(applied(Family::Clock), None);
-        assert_eq!(simulated.verdict.validity, Validity::Unknown, "seed {seed}");
+        assert_eq!(
+            simulated.verdict.validity,
+            Validity::Unknown(UnknownKind::NothingTested),
+            "seed {seed}"
+        );
         let reasons: Vec<&str> =
             simulated.verdict.checks.iter().map(|check| check.reason.as_str()).collect();
         let expected = "fault 4 (clock) was never injected (it waited for: after 1000000 \

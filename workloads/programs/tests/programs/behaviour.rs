@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use labrys_checker::verdict::{Anomaly, CheckVerdict, Evidence, Validity};
+use labrys_checker::verdict::{Anomaly, CheckVerdict, Evidence, UnknownKind, Validity};
 use labrys_checker::{Budget, Context};
 use labrys_history::History;
 use labrys_prerequisites::requires;
@@ -190,7 +190,7 @@ fn a_slow_model_gets_few_steps_after_the_time_limit_and_no_blame() {
             .check(&history(&operations), &Context { budget, ..Context::default() }))
     });
     let verdict = verdict.unwrap().unwrap();
-    assert_eq!(verdict.validity, Validity::Unknown);
+    assert_eq!(verdict.validity, Validity::Unknown(UnknownKind::Limit));
     assert_contains(&verdict.reason, &["the time limit of 200ms ran out"]);
     assert!(steps() <= 62, "{} steps", steps());
 }
@@ -273,7 +273,7 @@ fn a_checker_that_decides_nothing_is_not_valid() {
         [(MONOTONIC, "no read"), ("def check(history): return []", "no operation succeeded")]
     {
         let verdict = python(source, &failed).unwrap();
-        assert_eq!(verdict.validity, Validity::Unknown);
+        assert_eq!(verdict.validity, Validity::Unknown(UnknownKind::NothingTested));
         assert_contains(&verdict.reason, &[reason]);
     }
     for (body, expected) in [
@@ -294,6 +294,6 @@ fn a_checker_that_decides_nothing_is_not_valid() {
             .check(&write_then_read(1), &Context { budget, ..Context::default() }))
     });
     let verdict = hung.unwrap().unwrap();
-    assert_eq!(verdict.validity, Validity::Unknown);
+    assert_eq!(verdict.validity, Validity::Unknown(UnknownKind::Limit));
     assert_contains(&verdict.reason, &["the time limit ran out"]);
 }

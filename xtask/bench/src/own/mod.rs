@@ -39,6 +39,7 @@ const WALL_CLOCK_FACTOR: u32 = 20;
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum Cell {
     Decided {
+        #[serde(flatten)]
         validity: Validity,
         cpu_seconds: f64,
     },
@@ -201,9 +202,7 @@ impl Session<'_> {
         );
         let job = Job::Run { command, memory_limit_bytes: self.options.memory_limit_bytes() };
         match jobs::execute::<Ran>(&job, self.wall_clock_limit())? {
-            Ok(Ran { validity: Some(validity), cpu_seconds, .. })
-                if validity != Validity::Unknown =>
-            {
+            Ok(Ran { validity: Some(validity), cpu_seconds, .. }) if !validity.is_unknown() => {
                 Ok(Cell::Decided { validity, cpu_seconds })
             }
             // The kernel enforces the limit in ticks, which may add up to a little more than the

@@ -25,7 +25,9 @@ use super::sequence;
 use crate::builtin::declaration::Declaration;
 use crate::types::checker::{CheckError, Checker, Context};
 use crate::types::initial::Initial;
-use crate::types::verdict::{Anomaly, CheckVerdict, Evidence, LevelsVerdict, Validity};
+use crate::types::verdict::{
+    Anomaly, CheckVerdict, Evidence, LevelsVerdict, UnknownKind, Validity,
+};
 use calls::Calls;
 pub use guarantee::Guarantee;
 
@@ -179,12 +181,12 @@ impl Results {
         let (validity, reason) = match given_up {
             _ if is_violated => (Validity::Invalid, self.reason(required, &names, &strongest)),
             Some((_, exhausted)) => (
-                Validity::Unknown,
+                Validity::Unknown(UnknownKind::Limit),
                 format!("no violation of {required} was found, but {exhausted}"),
             ),
             None if !any_read_saw_a_write => {
                 let reason = "nothing was checked: no read observed a write";
-                (Validity::Unknown, reason.to_owned())
+                (Validity::Unknown(UnknownKind::NothingTested), reason.to_owned())
             }
             None => (Validity::Valid, String::new()),
         };

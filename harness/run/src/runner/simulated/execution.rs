@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, bail};
 use labrys_catalog::system::System;
+use labrys_checker::verdict::UnknownKind;
 use labrys_config::error::{Error, ErrorKind};
 use labrys_config::run_directory::RunDirectory;
 use labrys_config::{TestConfig, TestOptions, interrupt};
@@ -308,7 +309,7 @@ fn path_of(file: &impl AsRawFd) -> PathBuf {
 /// Converts an error of the simulator into one for the user.
 pub(crate) fn explained(error: labrys_simulator::Error) -> anyhow::Error {
     if error == labrys_simulator::Error::Interrupted {
-        ErrorKind::Undecided.wrap(error)
+        ErrorKind::Undecided(UnknownKind::Interrupted).wrap(error)
     } else {
         anyhow!("{error}. To run the system on real nodes, use `labrys test`")
     }

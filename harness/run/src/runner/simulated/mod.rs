@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
 use labrys_catalog::system::System;
-use labrys_checker::verdict::{Validity, Verdict};
+use labrys_checker::verdict::{UnknownKind, Validity, Verdict};
 use labrys_checker::violation::{Violation, ViolationId};
 use labrys_config::error::{Error, ErrorKind};
 use labrys_config::run_directory::RunDirectory;
@@ -133,7 +133,7 @@ fn execute(
             (summary, recorded) = first.perform(&|_| ())?;
             let is_same = outcome_of(first, config, system, recorded.clone())? == outcome;
             if !is_same && outcome.0 != Validity::Valid {
-                return Err(ErrorKind::Undecided.wrap(anyhow::anyhow!(
+                return Err(ErrorKind::Undecided(UnknownKind::Suspect).wrap(anyhow::anyhow!(
                     "the command has busy loops, and its result changed after two attempts that \
                      did not pass. Repeat the run"
                 )));

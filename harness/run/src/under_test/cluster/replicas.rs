@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use labrys_checker::observer::{AT_REST, Observation};
-use labrys_checker::verdict::Validity;
+use labrys_checker::verdict::{UnknownKind, Validity};
 use labrys_sanitize::secrets;
 
 use super::Cluster;
@@ -63,7 +63,11 @@ impl Cluster {
                         let why = format!(
                             "{why}. Let it print the data that the clients write, or remove it"
                         );
-                        found.push(Observation::check_result(CHECK, Validity::Unknown, &why));
+                        found.push(Observation::check_result(
+                            CHECK,
+                            Validity::Unknown(UnknownKind::NothingTested),
+                            &why,
+                        ));
                     } else {
                         // This is normal if the workload removes its data, as with queues and
                         // leases.
@@ -79,7 +83,7 @@ impl Cluster {
                 })),
                 Err(why) => found.push(Observation::check_result(
                     CHECK,
-                    Validity::Unknown,
+                    Validity::Unknown(UnknownKind::Incomplete),
                     &secrets::mask(&why),
                 )),
             }
