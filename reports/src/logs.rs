@@ -163,6 +163,7 @@ fn describe(event: &Event, seen: Observation) -> Option<String> {
         | State { .. }
         | Command { .. }
         | FinalPhaseAbandoned(_)
+        | NotTested(_)
         | FaultNotInjected { .. }
         | MonotonicClocksSpared
         | NotSimulated(_)

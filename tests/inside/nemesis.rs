@@ -194,9 +194,9 @@ impl Fixture {
             for seen in self.runtime.block_on(self.db.observe()).unwrap_or_default() {
                 if let Observation::Exit { status, expected, environment, .. } = seen {
                     if !expected || environment.is_some() {
-                        crashes.push(status.clone());
+                        crashes.push(status.to_string());
                     }
-                    statuses.push(status);
+                    statuses.push(status.to_string());
                 }
             }
             enough(&statuses)

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use labrys_catalog::clients::{ClusterSettings, NodeClock};
 use labrys_catalog::system::{System, find_program};
-use labrys_checker::observer::Observation;
+use labrys_checker::observer::{ExitStatus, Observation};
 use labrys_faults::types::DiskKind;
 use labrys_run::under_test::{Cluster, set_up_and_start, wait_until_ready, wait_until_recovered};
 use labrys_seed::Seed;
@@ -164,7 +164,7 @@ async fn leader_lost(db: Arc<Cluster>) -> Result {
     observe_until(&db, &mut seen, "the exit of the killed node", |seen| {
         let exit = |one: &Observation| {
             matches!(one, Observation::Exit { node, status, expected: true, .. }
-                if *node == killed && status == "signal 9")
+                if *node == killed && *status == ExitStatus::Signal(9))
         };
         seen.iter().any(exit)
     })
@@ -193,7 +193,7 @@ async fn leader_lost(db: Arc<Cluster>) -> Result {
     seen.extend(db.closing_observations().await?);
     let orderly = |one: &&Observation| {
         let Observation::Exit { status, expected, .. } = one else { return false };
-        *expected && status == "exit code 0"
+        *expected && *status == ExitStatus::Code(0)
     };
     same("graceful exits, each reported once", seen.iter().filter(orderly).count(), 3)
 }

@@ -136,10 +136,8 @@ pub enum Gap {
     NotTriedAgain { function: String, is_common: bool },
     /// After the last fault this function failed on these nodes, and succeeded only on others.
     FailsOnNodes { function: String, nodes: Vec<String> },
-    /// While no fault was active, this function failed on this key from some point on. `is_certain`
-    /// says that the final phase retried it in vain, or that the same node meanwhile served both
-    /// the function and the key.
-    FailsOnKey { function: String, key: String, is_certain: bool, attempts: Attempts },
+    /// In the final phase, this function failed on this key, although it worked on others.
+    FailsOnKey { function: String, key: String, attempts: Attempts },
     /// The run ended before the system had recovered.
     NoFinalPhase,
     /// The final operations of the user's workload were abandoned, for this reason.
@@ -148,17 +146,16 @@ pub enum Gap {
     NoFinalReads,
     /// `unread` of all `keys` have no successful final read. `examples` are the first of them.
     KeysNotRead { unread: u64, keys: u64, examples: Vec<String>, attempts: Attempts },
-    /// While no fault was active, nothing succeeded for longer than `limit_ms`. If `function` is
-    /// set, only that function failed.
+    /// While no fault was active, nothing succeeded for `duration_ms`, in one outage or in several
+    /// that are close together. If `function` is set, only that function failed.
     Down {
         function: Option<String>,
+        outages: usize,
         from_ms: u64,
         duration_ms: u64,
         limit_ms: u64,
         attempts: Attempts,
     },
-    /// Repeated outages took `down_ms` of the `fault_free_ms` in which no fault was active.
-    OftenDown { down_ms: u64, fault_free_ms: u64 },
     /// A requested fault, or kind of fault, had no effect. `is_required` says whether the user
     /// named it.
     Fault { name: String, is_required: bool, why: Missed },
@@ -166,6 +163,8 @@ pub enum Gap {
     NoFaultDuringOperations { applied: u64, took_effect: u64 },
     /// The user's checker also accepts the history with its results scrambled.
     BlindChecker { checker: String },
+    /// A part of the test could not have failed, for this reason.
+    NotTested { reason: String },
     /// No operation was sent to these nodes.
     IdleNodes { nodes: Vec<String> },
     /// The leader never changed.
@@ -195,20 +194,19 @@ impl Gap {
             | Gap::NotTriedAgain { is_common: true, .. }
             | Gap::Fault { is_required: true, .. }
             | Gap::NoFaultDuringOperations { .. }
+            | Gap::NotTested { .. }
             | Gap::BlindChecker { .. } => Some(UnknownKind::NothingTested),
             Gap::LostResults { .. } | Gap::NoFinalPhase | Gap::FinalPhaseAbandoned { .. } => {
                 Some(UnknownKind::Incomplete)
             }
             Gap::StoppedWorking { .. }
-            | Gap::FailsOnKey { is_certain: true, .. }
+            | Gap::FailsOnKey { .. }
             | Gap::KeysNotRead { .. }
-            | Gap::Down { .. }
-            | Gap::OftenDown { .. } => Some(UnknownKind::Unavailable),
+            | Gap::Down { .. } => Some(UnknownKind::Unavailable),
             // A replica may refuse what only the primary serves.
             Gap::FailsOnNodes { .. }
             | Gap::NotTriedAgain { is_common: false, .. }
             | Gap::Fault { is_required: false, .. }
-            | Gap::FailsOnKey { is_certain: false, .. }
             | Gap::NoFinalReads
             | Gap::IdleNodes { .. }
             | Gap::NoLeaderChange
@@ -262,7 +260,6 @@ impl fmt::Display for Missed {
     }
 }
 
-const RAISE_FAILOVER_TIME: &str = "If this system needs so long, raise --failover-time";
 const DROP_REPLIES: &str = "try --nemesis partition-client-replies:leader=10s";
 
 /// One sentence: what is missing, and how to get it.
@@ -293,17 +290,10 @@ impl fmt::Display for Gap {
                 "`{function}` on {} after the last fault: every attempt there failed",
                 nodes.join(" ")
             ),
-            Gap::FailsOnKey { function, key, is_certain: true, attempts } => {
+            Gap::FailsOnKey { function, key, attempts } => {
                 write!(
                     out,
                     "`{function}` stopped working on key {key}, though not on others: {attempts}"
-                )
-            }
-            Gap::FailsOnKey { function, key, is_certain: false, attempts } => {
-                write!(
-                    out,
-                    "`{function}` on key {key} after the last fault: it kept failing until the \
-                     run ended, in {attempts}"
                 )
             }
             Gap::NoFinalPhase => out.write_str(
@@ -323,23 +313,19 @@ impl fmt::Display for Gap {
                     examples.join(", ")
                 )
             }
-            Gap::Down { function, from_ms, duration_ms, limit_ms, attempts } => {
+            Gap::Down { function, outages, from_ms, duration_ms, limit_ms, attempts } => {
                 let what = function
                     .as_ref()
                     .map_or("operation".to_owned(), |function| format!("`{function}`"));
                 let [duration, from, limit] = [*duration_ms, *from_ms, *limit_ms].map(Seconds);
+                write!(out, "no {what} succeeded for {duration}")?;
+                if *outages > 1 {
+                    write!(out, " in {outages} outages close together")?;
+                }
                 write!(
                     out,
-                    "no {what} succeeded for {duration}, from {from} on, though no fault was \
-                     active: {attempts}. The limit is {limit}. {RAISE_FAILOVER_TIME}"
-                )
-            }
-            Gap::OftenDown { down_ms, fault_free_ms } => {
-                let [down, fault_free] = [*down_ms, *fault_free_ms].map(Seconds);
-                write!(
-                    out,
-                    "no operation succeeded in {down} of the {fault_free} in which no fault was \
-                     active. {RAISE_FAILOVER_TIME}"
+                    ", from {from} on, though no fault was active: {attempts}. The limit is \
+                     {limit}. If this system needs so long, raise --failover-time"
                 )
             }
             Gap::Fault { name, is_required: true, why } => {
@@ -355,6 +341,7 @@ impl fmt::Display for Gap {
             Gap::NoFaultDuringOperations { applied, .. } => {
                 write!(out, "no fault overlapped a client operation ({applied} applied)")
             }
+            Gap::NotTested { reason } => out.write_str(reason),
             Gap::BlindChecker { checker } => write!(
                 out,
                 "the checker `{checker}` looked at nothing: it also accepts this history with its \

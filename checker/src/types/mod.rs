@@ -6,6 +6,7 @@ pub(crate) mod account;
 pub(crate) mod anomaly;
 pub(crate) mod checker;
 pub mod class;
+mod exit_status;
 pub mod initial;
 pub(crate) mod interval;
 pub mod model;

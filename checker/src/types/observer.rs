@@ -19,6 +19,7 @@ use super::violation::ViolationId;
 use serde_json::{Value as Json, json};
 
 use crate::types::checker::CheckError;
+pub use crate::types::exit_status::ExitStatus;
 use crate::types::verdict::{UnknownKind, Validity};
 
 /// The index of an [`Observation::Digest`] that was taken at the end of a run, after the replicas
@@ -53,14 +54,13 @@ pub enum Observation {
     Role { node: String, leads: bool, term: u64 },
     /// The digest of the node's state after applying this log index.
     Digest { node: String, applied: u64, digest: String },
-    /// The node's process exited. `status` is e.g. `exit code 101` or `signal 6`. `expected` says
-    /// whether the harness or the nemesis caused it. `environment` is the reason, if the
-    /// environment is to blame. `log` is the tail of `log_file`, a path in the run directory.
-    /// `is_restarted` says that the node's restart policy covers the exit, which a fault can then
-    /// explain.
+    /// The node's process exited. `expected` says whether the harness or the nemesis caused it.
+    /// `environment` is the reason, if the environment is to blame. `log` is the tail of
+    /// `log_file`, a path in the run directory. `is_restarted` says that the node's restart policy
+    /// covers the exit, which a fault can then explain.
     Exit {
         node: String,
-        status: String,
+        status: ExitStatus,
         expected: bool,
         #[serde(skip_serializing_if = "Option::is_none")]
         environment: Option<String>,
@@ -139,6 +139,8 @@ pub enum Observation {
     },
     /// The final operations of the user's workload were abandoned, for this reason.
     FinalPhaseAbandoned(String),
+    /// The harness has seen that a part of the test could not have failed, for this reason.
+    NotTested(String),
     /// The result of a check that is possible only during the run, e.g. by an oracle of the
     /// simulator. [`RecordedCheck`](crate::invariants::RecordedCheck) puts it into the verdict.
     // Unknown events are ignored, so without the alias an older invalid history could be called
@@ -405,6 +407,31 @@ pub(crate) fn first_host_lost(history: &History, only_final: bool) -> Option<(u6
             .then(|| (event.time_ns.saturating_sub(age_ms.saturating_mul(1_000_000)), what))
     });
     losses.min()
+}
+
+/// The families of faults that the checkers tell apart.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum FaultFamily {
+    /// Packets are dropped.
+    Partition,
+    /// Clocks are changed.
+    Clock,
+    /// Any other fault.
+    Other,
+}
+
+impl FaultFamily {
+    /// Returns the family of a nemesis event with the function `f`.
+    #[must_use]
+    pub fn of(f: &str) -> FaultFamily {
+        match f {
+            "partition" => FaultFamily::Partition,
+            // Ours, and those of `jepsen.nemesis.time` and `jepsen.nemesis.combined`.
+            "clock" | "bump" | "strobe" | "reset" | "bump-clock" | "strobe-clock"
+            | "reset-clock" => FaultFamily::Clock,
+            _ => FaultFamily::Other,
+        }
+    }
 }
 
 /// A fault that was applied.

@@ -162,31 +162,28 @@ fn a_crash_must_come_when_there_is_something_to_lose() {
 }
 
 #[test]
-fn a_function_must_not_stop_working_on_one_key() {
-    let reasons_beside = |mut run: Run, is_refused: fn(&str, u64) -> bool| {
-        for (f, ms) in (1000..2000).step_by(20).flat_map(|ms| [("write", ms), ("read", ms + 2)]) {
-            let first = run.events.len();
-            run = if is_refused(f, ms) { run.refused(f, ms) } else { run.ok(f, (ms, ms + 1)) };
-            run.events[first..].iter_mut().for_each(|event| event.key = Some(Value::Int(2)));
-        }
-        run = run.ended().ok("read", (END + 120, END + 121));
+fn an_old_key_must_work_in_the_final_phase() {
+    let on_second_key = |mut run: Run| {
         run.events.iter_mut().rev().take(2).for_each(|event| event.key = Some(Value::Int(2)));
-        run.reasons()
+        run
     };
-    let reasons = |is_refused| reasons_beside(healthy(), is_refused);
-    let one_key_at_a_time = || Run::default().ok("write", (10, 11));
-    assert!(
-        reasons_beside(one_key_at_a_time(), |f, _| f == "write")
-            .starts_with("`write` stopped working on key 2")
-    );
-    assert_eq!(reasons_beside(one_key_at_a_time(), |_, _| false), "");
-    assert!(
-        reasons(|f, ms| f == "write" && ms > 1500).starts_with("`write` stopped working on key 2")
-    );
-    // It recovers.
-    assert_eq!(reasons(|f, ms| f == "write" && ms < 1500), "");
-    // The key's shard may still be failing over.
-    assert_eq!(reasons(|_, ms| ms > 1500), "");
+    let reasons = |retry: fn(Run) -> Run| {
+        let mut run = healthy();
+        for ms in (1000..2000).step_by(20) {
+            run = on_second_key(run.refused("write", ms));
+        }
+        run = on_second_key(retry(run.ended()));
+        on_second_key(run.ok("read", (END + 120, END + 121))).reasons()
+    };
+    let reason = reasons(|run| run.refused("write", END + 20));
+    assert!(reason.starts_with("`write` stopped working on key 2"), "{reason}");
+    assert_eq!(reasons(|run| run.ok("write", (END + 20, END + 21))), "");
+}
+
+#[test]
+fn what_the_harness_has_found_untested_is_a_gap() {
+    let run = healthy().add(END, Observation::NotTested("it is blind".to_owned()).draft());
+    assert_eq!(run.ended().reasons(), "it is blind");
 }
 
 #[test]
@@ -279,8 +276,23 @@ fn an_outage_without_a_fault_may_last_five_failover_times() {
         .ended()
         .reasons();
     assert!(reason.starts_with("no `write` succeeded for 10.0 s"), "{reason}");
+}
+
+/// The oracle tries every stretch of whole seconds.
+#[test]
+fn no_stretch_may_be_down_for_five_failover_times_longer_than_it_is_up() {
+    for (down_s, up_s) in (2..=7).flat_map(|down_s| (1..=4).map(move |up_s| (down_s, up_s))) {
+        let is_down = |second: u64| (2..32).contains(&second) && second % (down_s + up_s) < down_s;
+        let excess_s = |from: u64, until: u64| -> i64 {
+            (from..until).map(|second| if is_down(second) { 1 } else { -1 }).sum()
+        };
+        let stretches = (0..60).flat_map(|from| (from..60).map(move |until| (from, until)));
+        let worst_s = stretches.map(|(from, until)| excess_s(from, until)).max().unwrap();
+        let reason = Run::default().load(|_, ms| is_down(ms / 1000)).ended().reasons();
+        assert_eq!(reason.is_empty(), worst_s <= 5, "{down_s} s down, {up_s} s up: {reason}");
+    }
     let reason = Run::default().load(|_, ms| ms % 4000 > 500).ended().reasons();
-    assert!(reason.contains("of the 60.1 s in which no fault was active"), "{reason}");
+    assert!(reason.contains("for 7.0 s in 2 outages close together, from 0.5 s on"), "{reason}");
 }
 
 #[test]

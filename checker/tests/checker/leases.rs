@@ -183,6 +183,8 @@ fn a_clock_fault_without_a_recorded_end_excuses_all_later_leases() {
     assert_eq!(nemesis(450, "clock"), Valid);
     assert_eq!(nemesis(501, "clock"), Invalid);
     assert_eq!(nemesis(450, "bump"), Valid, "`bump` is one of Jepsen's clock faults");
+    assert_eq!(nemesis(450, "strobe-clock"), Valid);
+    assert_eq!(nemesis(450, "check-clock-offsets"), Invalid, "it changes no clock");
     assert_eq!(nemesis(450, "pause"), Invalid);
 }
 

@@ -11,7 +11,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use labrys_checker::observer::Observation;
+use labrys_checker::observer::{ExitStatus, Observation};
 use labrys_config::{Checks, TestConfig};
 use labrys_faults::types::{PowerLoss, Schedule};
 use labrys_history::{Draft, Event as HistoryEvent};
@@ -676,7 +676,7 @@ impl World {
         let exit = Observation::Exit {
             is_restarted: false,
             node: self.nodes[node].name.clone(),
-            status: cause.status.to_owned(),
+            status: ExitStatus::Other(cause.status.to_owned()),
             expected: is_fault,
             environment: None,
             log: vec![cause.detail],

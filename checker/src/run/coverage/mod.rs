@@ -9,6 +9,7 @@
 //! - The system was not down for many failover times while no fault was active (`outages`).
 //! - Each fault that the user named took effect (`faults`).
 //! - The user's own checkers object when the results are scrambled (`scramble`).
+//! - The harness has recorded no [`Observation::NotTested`].
 //!
 //! Only a history with an [`Observation::Planned`] has an account. Other tools' histories are not
 //! held to these conditions.
@@ -52,7 +53,7 @@ pub fn of(history: &History) -> Option<Coverage> {
     let mut gaps = operations::gaps(&run, &functions);
     let on_key = keys::gap(&run);
     // Retrying such a key in the final phase is no outage.
-    let retries_ms = if on_key.as_ref().is_some_and(Gap::is_decisive) {
+    let retries_ms = if on_key.is_some() {
         run.recovery.map(|recovery| recovery.time_ns / 1_000_000)
     } else {
         None
@@ -64,6 +65,11 @@ pub fn of(history: &History) -> Option<Coverage> {
     gaps.extend(on_key);
     let works_again = !gaps.iter().any(Gap::is_decisive);
     gaps.extend(outages::gaps(&run).into_iter().filter(|gap| !is_retrying(gap)));
+    for seen in &run.observations {
+        if let Observation::NotTested(reason) = seen {
+            gaps.push(Gap::NotTested { reason: reason.clone() });
+        }
+    }
     gaps.extend(faults::gaps(&run));
     let unknown =
         run.operations.iter().filter(|operation| operation.completion().kind() == EventKind::Info);
@@ -99,7 +105,7 @@ pub(crate) fn add_to(
     }
     // The user's own limit replaces the one that follows from the failover time.
     if verdict.spec.availability.max_outage_ms.is_some() {
-        coverage.gaps.retain(|gap| !matches!(gap, Gap::Down { .. } | Gap::OftenDown { .. }));
+        coverage.gaps.retain(|gap| !matches!(gap, Gap::Down { .. }));
     }
     if verdict.validity == Validity::Valid && !coverage.gaps.iter().any(Gap::is_decisive) {
         let blind = own.iter().filter(|checker| !scramble::objects(&***checker, history, context));

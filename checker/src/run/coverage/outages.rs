@@ -4,6 +4,9 @@
 //! lasts from the first invocation to the last completion, but counts only from the end of the
 //! preceding fault. Idle time and slow successes are therefore no outage, so a low rate or a busy
 //! machine does not cause one.
+//!
+//! There is one limit: in no stretch of the run may the system be down for [`FAILOVERS`] failover
+//! times longer than it is up. A single outage is the simplest such stretch.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +18,7 @@ use crate::types::account::Gap;
 const MILLISECOND_NS: u64 = 1_000_000;
 const SECOND_NS: u64 = 1_000_000_000;
 
-/// The longest outage, in failover times.
+/// The limit, in failover times.
 const FAILOVERS: u64 = 5;
 
 /// Failover times below this count as this, because a busy machine stalls any system for some
@@ -46,18 +49,6 @@ struct Outage<'a, 'h> {
 
 pub(super) fn gaps(run: &Run<'_>) -> Vec<Gap> {
     let failover_ns = run.planned.failover_ms.max(MIN_FAILOVER_MS).saturating_mul(MILLISECOND_NS);
-    let longest_ns = failover_ns.saturating_mul(FAILOVERS);
-    let too_long = |function: Option<&str>, outages: &[Outage<'_, '_>]| {
-        let limit_ns = |outage: &Outage<'_, '_>| longest_ns.saturating_add(outage.recovery_ns);
-        let outage = outages.iter().find(|outage| outage.duration_ns > limit_ns(outage))?;
-        Some(Gap::Down {
-            function: function.map(str::to_owned),
-            from_ms: outage.from_ns / MILLISECOND_NS,
-            duration_ms: outage.duration_ns / MILLISECOND_NS,
-            limit_ms: limit_ns(outage) / MILLISECOND_NS,
-            attempts: attempts(outage.failures.iter().copied()),
-        })
-    };
     let periods = periods(run);
     let mut completed: Vec<&Operation<'_>> = run
         .operations
@@ -68,20 +59,8 @@ pub(super) fn gaps(run: &Run<'_>) -> Vec<Gap> {
 
     let mut of_system = outages(&completed, &periods, SYSTEM_WEIGHT);
     extend_over_recovery(&mut of_system, run);
-    if let Some(gap) = too_long(None, &of_system) {
+    if let Some(gap) = too_long(None, of_system, failover_ns) {
         return vec![gap];
-    }
-    let unprovoked = of_system
-        .iter()
-        .filter(|outage| outage.recovery_ns == 0 && outage.duration_ns >= failover_ns);
-    let down_ns = unprovoked.map(|outage| outage.duration_ns).fold(0, u64::saturating_add);
-    let fault_free_ns =
-        periods.iter().map(|period| period.until_ns - period.from_ns).fold(0, u64::saturating_add);
-    if down_ns > longest_ns.max(fault_free_ns / 2) {
-        return vec![Gap::OftenDown {
-            down_ms: down_ns / MILLISECOND_NS,
-            fault_free_ms: fault_free_ns / MILLISECOND_NS,
-        }];
     }
     // A program has errors of its own, so it is not known which of them are ordinary answers.
     if run.is_custom {
@@ -101,9 +80,46 @@ pub(super) fn gaps(run: &Run<'_>) -> Vec<Gap> {
     by_function
         .iter()
         .filter_map(|(function, operations)| {
-            too_long(Some(function), &outages(operations, &periods, FUNCTION_WEIGHT))
+            too_long(Some(function), outages(operations, &periods, FUNCTION_WEIGHT), failover_ns)
         })
         .collect()
+}
+
+/// Returns the first stretch of `outages` that exceeds the limit.
+fn too_long(
+    function: Option<&str>,
+    mut outages: Vec<Outage<'_, '_>>,
+    failover_ns: u64,
+) -> Option<Gap> {
+    // A system is entitled to one failover at any time.
+    outages.retain(|outage| outage.duration_ns >= failover_ns);
+    let mut first = 0;
+    // By how much the system has been down longer than up since `outages[first]` began.
+    let mut excess_ns: u64 = 0;
+    let mut up_since_ns = 0;
+    for (position, outage) in outages.iter().enumerate() {
+        excess_ns = excess_ns.saturating_sub(outage.from_ns.saturating_sub(up_since_ns));
+        if excess_ns == 0 || outage.recovery_ns > 0 {
+            first = position;
+            excess_ns = 0;
+        }
+        excess_ns = excess_ns.saturating_add(outage.duration_ns.saturating_sub(outage.recovery_ns));
+        up_since_ns = outage.from_ns.saturating_add(outage.duration_ns);
+        let limit_ns = failover_ns.saturating_mul(FAILOVERS);
+        if excess_ns > limit_ns {
+            let stretch = &outages[first..=position];
+            let durations_ns = stretch.iter().map(|outage| outage.duration_ns);
+            return Some(Gap::Down {
+                function: function.map(str::to_owned),
+                outages: stretch.len(),
+                from_ms: stretch[0].from_ns / MILLISECOND_NS,
+                duration_ms: durations_ns.fold(0, u64::saturating_add) / MILLISECOND_NS,
+                limit_ms: limit_ns.saturating_add(stretch[0].recovery_ns) / MILLISECOND_NS,
+                attempts: attempts(stretch.iter().flat_map(|outage| outage.failures).copied()),
+            });
+        }
+    }
+    None
 }
 
 /// Returns the milliseconds from the end of the last fault to the next success.

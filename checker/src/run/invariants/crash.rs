@@ -5,6 +5,7 @@
 //! one. So if it is unclear which of two lines is the error, both count.
 
 use crate::support::slug::slug;
+use crate::types::observer::ExitStatus;
 use crate::types::verdict::{Anomaly, Evidence};
 
 /// Reports that no program survives, the most specific first. Any amount of stacks and registers
@@ -41,13 +42,9 @@ const TRAILERS: [&str; 9] = [
     "Aborted (core dumped)",
 ];
 
-/// SIGILL, SIGBUS, SIGFPE and SIGSEGV take a program by surprise, so its last message says nothing
-/// about them.
-pub(super) const SURPRISES: [&str; 4] = ["signal 4", "signal 7", "signal 8", "signal 11"];
-
 /// The status with which most runtimes end after an error. It is left out of a name, because it
 /// adds nothing to that error.
-const ORDINARY_FAILURE: &str = "exit code 1";
+const ORDINARY_FAILURE: ExitStatus = ExitStatus::Code(1);
 
 /// The most lines that an exception's message is taken to have.
 const LINES_OF_A_MESSAGE: usize = 16;
@@ -56,7 +53,7 @@ const LINES_OF_A_MESSAGE: usize = 16;
 /// log.
 pub(super) fn evidence(
     node: &str,
-    status: &str,
+    status: &ExitStatus,
     log: &[String],
     log_file: Option<&str>,
     event: u64,
@@ -64,7 +61,7 @@ pub(super) fn evidence(
     let exit = format!("{node} exited unexpectedly ({status})");
     let log_file = log_file.unwrap_or("its log");
     let has_report = report_position(log).is_some();
-    let line = if has_report || !SURPRISES.contains(&status) { last_words(log) } else { None };
+    let line = if has_report || !status.is_trap() { last_words(log) } else { None };
     let what = match &line {
         Some(line) if has_report => {
             format!("{}. {exit}; see {log_file}", line.trim_end_matches('.'))
@@ -72,7 +69,8 @@ pub(super) fn evidence(
         Some(line) => format!("{exit}; {log_file} ends: {line}"),
         None => exit,
     };
-    let status = if has_report && status == ORDINARY_FAILURE { "" } else { status };
+    let status =
+        if has_report && *status == ORDINARY_FAILURE { String::new() } else { status.to_string() };
     let name = format!("{status} {}", slug(line.as_deref().unwrap_or(""))).trim().replace(' ', "-");
     Evidence::named(Anomaly::NodeCrash, Some(name), what, vec![event])
 }
@@ -304,7 +302,8 @@ mod tests {
     ];
 
     fn crash(status: &str, log: &str) -> Evidence {
-        evidence("n1", status, &log.lines().map(str::to_owned).collect::<Vec<_>>(), None, 0)
+        let status = ExitStatus::from(status.to_owned());
+        evidence("n1", &status, &log.lines().map(str::to_owned).collect::<Vec<_>>(), None, 0)
     }
 
     #[test]

@@ -3,14 +3,11 @@
 use labrys_history::{History, Process, Value};
 use labrys_sort::SharedSort as _;
 
-use crate::types::observer::{Observation, applied_faults, observations};
+use crate::types::observer::{FaultFamily, Observation, applied_faults, observations};
 
 /// How long a node may take to notice that a fault has ended, such as a change of its clock that it
 /// missed while it was paused.
 const AFTERMATH_NS: u64 = 1_000_000_000;
-
-/// The functions of Jepsen's clock nemesis.
-const JEPSEN_CLOCK_FAULTS: [&str; 3] = ["bump", "strobe", "reset"];
 
 /// A maximal period in which some fault was active.
 #[derive(Clone, Copy, Debug)]
@@ -31,7 +28,7 @@ impl Disturbances {
         let are_spared =
             observations(history).any(|(_, seen)| seen == Observation::MonotonicClocksSpared);
         let period = |f: &str, from_ns: u64, to_ns: u64| {
-            let is_clock = !are_spared && (f.contains("clock") || JEPSEN_CLOCK_FAULTS.contains(&f));
+            let is_clock = !are_spared && FaultFamily::of(f) == FaultFamily::Clock;
             Period {
                 from_ns,
                 to_ns: to_ns.saturating_add(AFTERMATH_NS),

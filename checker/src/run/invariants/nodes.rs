@@ -11,8 +11,8 @@ use crate::support::slug::slug;
 use crate::support::spans::{merged, overlaps};
 use crate::types::checker::{CheckError, Checker, Context};
 use crate::types::observer::{
-    AT_REST, AppliedFault, Observation, applied_faults, first_host_lost, groups, observations,
-    well_formed,
+    AT_REST, AppliedFault, FaultFamily, Observation, applied_faults, first_host_lost, groups,
+    observations, well_formed,
 };
 use crate::types::verdict::{Anomaly, CheckVerdict, Evidence, UnknownKind, Validity};
 
@@ -148,7 +148,7 @@ fn no_crashes(history: &History, name: &str) -> Result<CheckVerdict, CheckError>
     // An effect may show only when its fault is undone, and a partition that leaks can still have
     // dropped most packets.
     let doubtful = aftermaths_ns(history, |fault| {
-        fault.undone_ns.is_none() || fault.kind.contains("partition")
+        fault.undone_ns.is_none() || FaultFamily::of(&fault.kind) == FaultFamily::Partition
     });
     let [lost_ns, absent_ns] = [true, false].map(|only_final| {
         first_host_lost(history, only_final).map_or(u64::MAX, |(time_ns, _)| time_ns)
@@ -170,9 +170,7 @@ fn no_crashes(history: &History, name: &str) -> Result<CheckVerdict, CheckError>
             continue;
         };
         let is_explained_by = |periods: &[(u64, u64)]| {
-            is_restarted
-                && overlaps((event.time_ns, event.time_ns), periods)
-                && !crash::SURPRISES.contains(&status.as_str())
+            is_restarted && overlaps((event.time_ns, event.time_ns), periods) && !status.is_trap()
         };
         // A process that has lived through a fault may notice a broken connection only when it next
         // uses it.

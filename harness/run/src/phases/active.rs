@@ -259,24 +259,6 @@ impl ActiveRun {
             .try_for_each(|fault| self.record(SkippedFaults::describe(fault)))
     }
 
-    /// Reports data that the run's disk faults could not reach. If a node has no other data, they
-    /// tested nothing there, which is recorded. Otherwise the report is returned as a warning.
-    pub fn record_unprotected_data(&self, cluster: &Cluster) -> Result<Option<String>> {
-        if !cluster.has_disk_faults() {
-            return Ok(None);
-        }
-        let Some(found) = cluster.unprotected_data() else { return Ok(None) };
-        if !found.is_all_data {
-            return Ok(Some(found.message));
-        }
-        self.record(Observation::check_result(
-            "data-in-volumes",
-            Validity::Unknown(UnknownKind::NothingTested),
-            &found.message,
-        ))?;
-        Ok(None)
-    }
-
     /// If the process was interrupted, records that and returns the message.
     pub fn record_interrupt(
         &self,

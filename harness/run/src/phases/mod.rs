@@ -383,7 +383,9 @@ async fn record(
     enter(Phase::TearingDown);
     warnings.extend(active.stop_observing(&deployment.cluster).await?);
     active.record_external_exits(deployment)?;
-    warnings.extend(active.record_unprotected_data(&deployment.cluster)?);
+    if deployment.cluster.has_disk_faults() {
+        warnings.extend(deployment.cluster.unprotected_data());
+    }
     warnings.extend(deployment.tear_down().await);
     let stopped_early = active.record_interrupt(ran_for, config.time_limit)?;
     if let Some(error) = &nemesis_error {

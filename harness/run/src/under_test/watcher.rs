@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use labrys_catalog::clients::{NodeStatus, StatusSource};
-use labrys_checker::observer::Observation;
+use labrys_checker::observer::{ExitStatus, Observation};
 use labrys_host::ProcessIdentity;
 use labrys_sort::SharedSort as _;
 use labrys_testbed::process::lock;
@@ -400,7 +400,11 @@ pub(super) fn exits_with_log(
         processes.nodes[node].spec.log_file.file_name().unwrap_or_default().to_string_lossy();
     let observation = |exit: &labrys_testbed::lifecycle::DaemonExit| Observation::Exit {
         node: name.to_owned(),
-        status: exit.status(),
+        status: match (exit.exit_code, exit.killed_by) {
+            (Some(code), _) => ExitStatus::Code(code),
+            (None, Some(signal)) => ExitStatus::Signal(signal),
+            (None, None) => ExitStatus::Other(exit.status()),
+        },
         expected: exit.expected,
         is_restarted: !exit.expected && processes.nodes[node].restart.covers(exit),
         environment: processes.environment_cause(exit).map(str::to_owned),

@@ -1,23 +1,11 @@
 //! The host names of a cluster, and its nodes that run images.
 
-use std::path::Path;
-
 use anyhow::{Result, ensure};
 use labrys_testbed::image::{Launcher, OwnMounts, files_outside_volumes, publish_host_names};
 
 use super::Cluster;
 use crate::under_test::image::ImageNode;
 use crate::under_test::node::{environment, has_two_versions};
-
-/// Files that a container has written outside of its volumes, where disk faults and power cuts do
-/// not reach.
-#[derive(Clone, Debug)]
-pub(crate) struct UnprotectedData {
-    /// Names the node and one of the files, and says what to change.
-    pub message: String,
-    /// Whether the node's volumes are empty.
-    pub is_all_data: bool,
-}
 
 impl Cluster {
     /// Returns the host names of a node; the first is the one that it calls itself by.
@@ -79,32 +67,17 @@ impl Cluster {
         self.settings.disk_faults
     }
 
-    /// Looks for data outside of the volumes. Prefers a node that has no other data.
-    pub(crate) fn unprotected_data(&self) -> Option<UnprotectedData> {
-        let of_node = |process: &crate::under_test::NodeProcess| {
+    /// Returns a warning if a container has written files outside of its volumes.
+    pub(crate) fn unprotected_data(&self) -> Option<String> {
+        let nodes = self.processes.nodes.iter().zip(&self.members);
+        let mut with_images = nodes.filter(|(_, member)| member.description.image.is_some());
+        with_images.find_map(|(process, _)| {
             let name = process.host.name();
-            let files = files_outside_volumes(process.host.name());
-            let message = format!(
+            Some(format!(
                 "{name} wrote {} outside of its volumes, where disk faults and power cuts do not \
                  reach. Add the directory to `container.volumes`",
-                files.first()?.display()
-            );
-            Some(UnprotectedData { message, is_all_data: !has_files(&process.data_directory) })
-        };
-        let with_images = self
-            .processes
-            .nodes
-            .iter()
-            .zip(&self.members)
-            .filter(|(_, member)| member.description.image.is_some());
-        with_images
-            .filter_map(|(process, _)| of_node(process))
-            .min_by_key(|found| !found.is_all_data)
+                files_outside_volumes(name).first()?.display()
+            ))
+        })
     }
-}
-
-fn has_files(directory: &Path) -> bool {
-    let mut entries = std::fs::read_dir(directory).into_iter().flatten().flatten();
-    entries
-        .any(|entry| !entry.file_type().is_ok_and(|kind| kind.is_dir()) || has_files(&entry.path()))
 }

@@ -60,14 +60,9 @@ impl Cluster {
                     let why = "the replicas were not compared: `digest` prints the same as before \
                                the first operation";
                     if leaves_data {
-                        let why = format!(
+                        found.push(Observation::NotTested(format!(
                             "{why}. Let it print the data that the clients write, or remove it"
-                        );
-                        found.push(Observation::check_result(
-                            CHECK,
-                            Validity::Unknown(UnknownKind::NothingTested),
-                            &why,
-                        ));
+                        )));
                     } else {
                         // This is normal if the workload removes its data, as with queues and
                         // leases.

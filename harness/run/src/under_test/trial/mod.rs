@@ -487,7 +487,7 @@ impl<'a> Trial<'a> {
 
     async fn find_data(&mut self) -> StepResult {
         match self.cluster.unprotected_data() {
-            Some(found) => limited(found.message),
+            Some(warning) => limited(warning),
             None => works("no node keeps data outside of its volumes"),
         }
     }
