@@ -16,10 +16,11 @@ use std::path::PathBuf;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use crate::caching_runner::{CachingRunner, Mark};
-
 /// The start of the paths that are requests.
 pub const PREFIX: &str = "/labrys-simulator/";
+
+/// The maximum number of names in the reply to [`Request::Programs`], which must fit into a path.
+pub const MAX_PROGRAMS: usize = 60;
 
 /// A request to the supervisor. The reply is 0, unless the variant says otherwise.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -104,8 +105,9 @@ pub enum Request {
     WatchForDeadlock,
     /// Replies with the stacks of the deadlocked threads, if a deadlock was detected.
     Deadlock,
-    /// Replies with a [`CachingRunner`] that was started under this mark, or with null.
-    CachingRunner(Mark),
+    /// Replies with the names of the first [`MAX_PROGRAMS`] programs that a standalone command has
+    /// executed, in that order.
+    Programs,
 }
 
 /// A fault that fires when a node sends a certain kind of message.
@@ -200,12 +202,12 @@ pub fn deadlock() -> io::Result<Vec<Vec<crate::probe::Frame>>> {
     reply_to(&Request::Deadlock)
 }
 
-/// Sends [`Request::CachingRunner`].
+/// Sends [`Request::Programs`].
 ///
 /// # Errors
 /// As for [`request`].
-pub fn caching_runner(mark: Mark) -> io::Result<Option<CachingRunner>> {
-    reply_to(&Request::CachingRunner(mark))
+pub fn programs() -> io::Result<Vec<String>> {
+    reply_to(&Request::Programs)
 }
 
 /// Sends [`Request::Changes`].

@@ -24,7 +24,6 @@
     allow(dead_code, reason = "some helpers serve only the tracer")
 )]
 
-pub mod caching_runner;
 pub mod control;
 pub mod device;
 mod error;

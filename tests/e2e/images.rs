@@ -454,34 +454,30 @@ echo '{"antithesis_assert": {"assert_type": "always", "message": "has a schema",
     }
 }
 
-#[requires("skopeo", "umoci", "redis-server", "go")]
+#[requires("skopeo", "umoci", "redis-server")]
 #[test]
-fn a_go_test_in_an_image_is_refused_if_its_cache_is_on() {
+fn a_command_that_cannot_start_in_its_image_is_refused_whatever_it_prints() {
     const COMPOSE: &str = r#"
 services:
   db: { image: ../db.tar, expose: [6379] }
   client:
     image: ../db.tar
-    volumes: ["./main:/tests/main:ro", "./go:/go:ro"]
+    volumes: ["./main:/tests/main:ro"]
     entrypoint: [sh, /tests/main/helper_entry]
 "#;
     const ENTRY: &str = r#"
 echo '{"antithesis_setup": {"status": "complete"}}' > $ANTITHESIS_OUTPUT_DIR/sdk.jsonl
 exec sleep 600"#;
     let project = Project::new();
-    project.shell("mkdir main go; cp $(go env GOROOT)/bin/go go");
+    project.shell("mkdir main");
     project.write("compose.yaml", COMPOSE);
     project.write("main/helper_entry", ENTRY);
     project.labrys("system new db --from compose.yaml").expect_code(0);
-    for (line, code, words) in [
-        ("/go/go test .", USAGE, "Add -count=1"),
-        ("/go/go test -count=1 .", 0, "passed"),
-        ("GOFLAGS=-count=1 /go/go test .", 0, "passed"),
+    for (script, code, words) in [
+        ("#!/missing", USAGE, "cannot run"),
+        ("#!/bin/sh\necho $0; exit 127", INVALID, "exited with code 127"),
     ] {
-        project.write(
-            "main/singleton_driver_one",
-            &format!("#!/bin/sh\n{line}\nredis-cli -h db ping"),
-        );
+        project.write("main/singleton_driver_one", script);
         project.shell("chmod +x main/*");
         project
             .labrys("sim --system db --nemesis none --seed 1 -- /tests")

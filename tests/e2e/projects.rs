@@ -39,8 +39,6 @@ fn no_word_of_a_command_or_a_job_is_taken_for_a_variable() {
         for word in ["./os=linux.sh --maxfail=1", "A=1"] {
             test(&[word]).expect_one_clear_error(USAGE, &["cannot run", "separate words"]);
         }
-        test(&["env", "-u", "A", "B=1", "./os=linux.sh"])
-            .expect_one_clear_error(USAGE, &["no program to run"]);
         test(&["{exec}"]).expect_one_clear_error(USAGE, &["it is empty"]);
         fs::write(
             project.path().join("system.toml"),

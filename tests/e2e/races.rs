@@ -5,7 +5,7 @@ use std::process::Command;
 
 use labrys_prerequisites::requires;
 
-use crate::common::{INVALID, UNKNOWN, USAGE, finish, labrys, names_in, run};
+use crate::common::{INVALID, UNKNOWN, finish, labrys, names_in, run};
 use crate::services::project;
 
 fn compile(directory: &Path, options: &str) {
@@ -227,26 +227,9 @@ fn some_seeds_reuse_an_inode_number_but_none_that_is_still_in_use() {
     }
 }
 
-#[requires("go")]
 #[test]
-#[ignore = "compiles Go's standard library: cargo xtask test --all"]
-fn a_test_runs_although_the_cache_of_a_script_has_its_result() {
-    // Go's cache does not know that the result depends on this call.
-    let source = r#"package a
-        import ("syscall"; "testing")
-        func TestA(t *testing.T) { if syscall.Access("broken", 0) == nil { t.Fail() } }"#;
-    let script = "GOCACHE=$PWD/.cache go test -trimpath -vet=off .";
-    let project = project(&[("go.mod", "module a"), ("a_test.go", source), ("test.sh", script)]);
-    finish(Command::new("sh").arg("test.sh").current_dir(project.path())).expect_code(0);
-    run(project.path(), "sim --seed 1 -- sh test.sh").expect_code(0);
-    std::fs::write(project.path().join("broken"), "").unwrap();
-    run(project.path(), "sim --seed 1 -- sh test.sh").expect_code(INVALID);
-}
-
-#[test]
-fn tools_are_told_to_ignore_cached_passes() {
-    let script = "set -ex; [ $NX_SKIP_NX_CACHE,$TURBO_FORCE = true,true ]; test -s \
-        $HOME/moved/testexpire.txt
+fn tools_find_their_caches_in_the_home_directory() {
+    let script = "set -ex; test -s $HOME/moved/testexpire.txt
                 [ $GRADLE_USER_HOME = $HOME/.gradle ]; [ $MAVEN_OPTS = -Duser.home=$HOME ]";
     let home = project(&[]);
     let project = project(&[("test.sh", script)]);
@@ -256,59 +239,4 @@ fn tools_are_told_to_ignore_cached_passes() {
     let mut command = labrys(project.path(), "sim -- sh test.sh");
     finish(command.env("HOME", home.path()).env("GOCACHE", home.path().join("moved")))
         .expect_code(0);
-}
-
-#[test]
-fn a_runner_that_may_use_its_cache_is_refused_on_both_testbeds() {
-    for (program, argument, option) in [
-        ("bazel", "test", "--nocache_test_results"),
-        ("go", "test .", "-count=1"),
-        ("java", "-Dorg.gradle.appname=gradlew", "--rerun-tasks"),
-    ] {
-        // A shell stands in for the runner, and takes as long. Go's first argument is `test`, so
-        // the shell runs that file.
-        let file = if program == "go" { "" } else { "test" };
-        let line = format!("env -i ./{program} {file} {argument} $1");
-        let project = project(&[
-            ("test", "sleep 1; true"),
-            ("child.sh", &format!("prlimit --pid $$ --locks=1000:; {line}; true")),
-            ("exec.sh", &format!("exec {line}")),
-        ]);
-        std::os::unix::fs::symlink("/bin/sh", project.path().join(program)).unwrap();
-        for testbed in ["sim", "test"] {
-            for script in ["child.sh", "exec.sh"] {
-                let line = format!("{testbed} -- sh {script}");
-                run(project.path(), &line).expect_code(USAGE).expect_words(&[option]);
-                run(project.path(), &format!("{line} {option}")).expect_code(0);
-            }
-        }
-    }
-}
-
-#[requires("gradle", "javac", "/usr/share/java/junit4.jar")]
-#[test]
-#[ignore = "takes over a minute: cargo xtask test --all"]
-fn gradle_cannot_pass_a_test_from_its_cache() {
-    let build = "apply plugin: 'java'
-        sourceSets.test.java { srcDirs = ['.']; include 'ATest.java' }
-        dependencies { testImplementation files('/usr/share/java/junit4.jar') }";
-    let source = r#"public class ATest {
-        @org.junit.Test public void a() { assert !new java.io.File("broken").exists(); }
-    }"#;
-    let script = "gradle --gradle-user-home .home --offline --no-daemon --build-cache test $1";
-    let project = project(&[
-        ("build.gradle", build),
-        ("settings.gradle", "rootProject.name = 'a'"),
-        ("ATest.java", source),
-        ("test.sh", script),
-    ]);
-    finish(Command::new("sh").arg("test.sh").current_dir(project.path())).expect_code(0);
-    std::fs::write(project.path().join("broken"), "").unwrap();
-    run(project.path(), "sim --seed 1 -- sh test.sh")
-        .expect_code(USAGE)
-        .expect_words(&["--rerun-tasks"]);
-    run(project.path(), "sim --seed 1 -- sh test.sh --rerun-tasks").expect_code(INVALID);
-    let log =
-        std::fs::read_to_string(project.path().join("labrys-runs/latest/nodes/n1/command-1.log"));
-    assert!(log.unwrap().contains("ATest > a FAILED"));
 }

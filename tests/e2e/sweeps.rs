@@ -141,6 +141,7 @@ fn a_checking_command_must_see_what_the_tests_do() {
         ("redis-cli -h db ping", UNKNOWN, "has not shown that it examined anything"),
         ("echo examined $(redis-cli -h db llen jobs)", UNKNOWN, "has examined nothing"),
         ("echo examined $(redis-cli -h db exists ordered)", UNKNOWN, "does not see what they do"),
+        ("echo not examined $(redis-cli -h db get ordered)", UNKNOWN, "has not shown"),
         ("echo examined $(date +%s%N)", UNKNOWN, "received no data"),
         ("echo examined 0; seq 200; bash check.sh", UNKNOWN, "has examined nothing"),
         ("false; bash check.sh", INVALID, "before any fault took effect"),
@@ -247,9 +248,9 @@ fn a_sweep_goes_on_past_known_violations() {
     let gate = || run(service, "gate gate.toml --seed 1 --test-count 1 --json");
     let mut waivers = String::new();
     for name in [
-        "test-fails-without-faults/broken/Wrong@",
-        "failed-test/twice/Wrong@/after-recovery",
-        "failed-test/never/Wrong@/after-recovery",
+        "test-fails-without-faults/broken/Wrong",
+        "failed-test/twice/Wrong/after-recovery",
+        "failed-test/never/Wrong/after-recovery",
     ] {
         let name = format!("a/commands-pass/{name}");
         let violations = gate().expect_code(INVALID).json()["summary"]["violations"].clone();
@@ -281,7 +282,7 @@ const REPORT: &str = "echo \"<testsuite><testcase name='fine'/><testcase name='o
 /// Returns a service with a gate, which knows that one of its tests always fails.
 pub fn service_with_known_violation(steps: &str) -> TempDir {
     let service = service(steps);
-    let waivers = "['a/commands-pass/test-fails-without-faults/old/A@']\nsince = 2020-01-01\n\
+    let waivers = "['a/commands-pass/test-fails-without-faults/old/A']\nsince = 2020-01-01\n\
         ticket = '1'\nexpires = 2099-01-01";
     for (file, text) in
         [("test.sh", &*format!("{TEST}\n{REPORT}")), ("gate.toml", GATE), ("waivers.toml", waivers)]
@@ -384,7 +385,7 @@ fn a_known_violation_does_not_stand_for_the_rest_of_a_list_of_points() {
         type=\"A\"/></testcase></testsuite>' > $1/a.xml; exit";
     fs::write(service.path().join("check.sh"), CHECK.replace("echo shipped twice; exit 1", report))
         .unwrap();
-    let known = "['a/commands-pass/failed-test/twice/A@/after-recovery']\nsince = 2020-01-01\n\
+    let known = "['a/commands-pass/failed-test/twice/A/after-recovery']\nsince = 2020-01-01\n\
                  ticket = '1'\nexpires = 2099-01-01";
     fs::write(service.path().join("waivers.toml"), known).unwrap();
     for (points, code) in [

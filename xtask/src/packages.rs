@@ -57,8 +57,6 @@ const FOR_SLOW_TESTS: &[Package] = &[
     ("libpython3.11-testsuite", "/usr/lib/python3.11/test/test_socket.py"),
     ("rocksdb-tools", "ldb"),
     ("stress-ng", "stress-ng"),
-    ("gradle", "gradle"),
-    ("junit4", "/usr/share/java/junit4.jar"),
     ("mmdebstrap", "mmdebstrap"),
     ("cpio", "cpio"),
     ("kmod", "depmod"),

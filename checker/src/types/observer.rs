@@ -216,7 +216,7 @@ pub enum CommandFailure {
     Test {
         /// The exact name, with those of its suites.
         name: String,
-        /// The kind and the place of the error, e.g. `AssertionError@test_shop.py:12`.
+        /// The kind of the error, e.g. `TypeError-fetch-failed`.
         error: String,
         /// What the error says.
         message: String,

@@ -9,10 +9,10 @@ use std::time::Duration;
 use anyhow::Result;
 use labrys_checker::observer::{CommandFailure, CommandPhase, CommandProblem, Observation};
 use labrys_checker::verdict::UnknownKind;
-use labrys_config::{TestConfig, invalid};
+use labrys_config::TestConfig;
 use labrys_history::Recorder;
 use labrys_run::under_test::{Cluster, Executed, Execution};
-use labrys_simulator::places;
+use labrys_simulator::{control, places};
 use labrys_testbed::process::lock;
 use tokio::time::{Instant, sleep};
 
@@ -231,6 +231,26 @@ impl Executor {
         }])
     }
 
+    /// Records which programs a command without a system has run. No traffic shows whether it has
+    /// tested anything, so the user must be able to see that.
+    pub fn record_programs(&self) -> Result<()> {
+        let programs = if self.config.capabilities().replays {
+            let names = control::programs()?;
+            let others = if names.len() == control::MAX_PROGRAMS { ", and others" } else { "" };
+            format!("{}{others}", names.join(", "))
+        } else {
+            format!(
+                "{}, and what it started, which only `labrys sim` lists",
+                self.config.command[0]
+            )
+        };
+        let assumptions = vec![
+            format!("the tests are among the programs that ran: {programs}"),
+            "no result came from a cache. A test runner's cache is yours to turn off".to_owned(),
+        ];
+        self.record_scope(assumptions, Vec::new())
+    }
+
     /// Records the assumptions and the notes on what was not checked, without duplicates.
     fn record_scope(
         &self,
@@ -251,32 +271,13 @@ impl Executor {
         let execution = Execution {
             number: self.executions.fetch_add(1, Ordering::Relaxed),
             turn,
-            words: without_go_cache(command.words.clone()),
+            words: command.words.clone(),
             node: command.node,
             working_directory: self.working_directory.clone(),
             within,
         };
-        let executed = tokio::task::spawn_blocking(move || cluster.execute(&execution)).await??;
-        match (executed.exit_code, &executed.log[..]) {
-            // The launcher of an image reports a missing program as a shell does.
-            (Some(126 | 127), [error]) if error.contains(&command.words[0]) => {
-                Err(invalid("command", format!("cannot run `{}`: {error}", command.name)).into())
-            }
-            _ => Ok(executed),
-        }
+        tokio::task::spawn_blocking(move || cluster.execute(&execution)).await?
     }
-}
-
-/// Returns a command in which `go test` does not report a cached success. `GOFLAGS` cannot do that,
-/// because it would replace the flags of `go env -w`, such as the tags that select the tests.
-fn without_go_cache(mut words: Vec<String>) -> Vec<String> {
-    if let Some(go) = words.windows(2).position(|pair| pair == ["go", "test"])
-        // Go accepts `-C` only as the first option.
-        && !words.get(go + 2).is_some_and(|option| option.starts_with("-C"))
-    {
-        words.insert(go + 2, "-count=1".to_owned());
-    }
-    words
 }
 
 fn is_repetition(problem: &CommandProblem, first: &CommandFailure) -> bool {

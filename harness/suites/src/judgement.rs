@@ -16,7 +16,7 @@ use labrys_history::{ReadOptions, read_history};
 use labrys_programs::Model;
 use labrys_run::under_test::Executed;
 
-use crate::junit::{Tests, is_only_a_runner};
+use crate::junit::Tests;
 use crate::template::{Command, Kind};
 
 pub(super) const NO_REPLIES: &str = "received no data from any node, so it has not tested the \
@@ -26,9 +26,6 @@ pub(super) const NO_TESTS: &str = "found no tests, or skipped them all";
 
 pub(super) const KEEP_THE_DATA: &str =
     "Let the tests use fresh ids and keep their data (docs/services.md)";
-
-const OTHER_STEPS: &str = "which may have another cause besides its failed tests. To waive those, \
-    run it from a script that then exits with 0 (docs/services.md)";
 
 #[derive(Default)]
 pub(super) struct Judgement {
@@ -81,14 +78,6 @@ impl Circumstances<'_> {
             }
             Some(code) if tests.explain(code) => {
                 self.check_what_was_tested(executed, &tests, &mut judgement);
-                if code != 0
-                    && self.phase != CommandPhase::Driving
-                    && !is_only_a_runner(&self.command.words)
-                {
-                    judgement
-                        .shortfall
-                        .get_or_insert(format!("exited with code {code}, {OTHER_STEPS}"));
-                }
             }
             Some(code) => {
                 tests.failures.push(CommandFailure::Exit { code, log: executed.log.clone() })
@@ -183,8 +172,8 @@ impl Circumstances<'_> {
             Some(format!("has examined nothing. {KEEP_THE_DATA}"))
         } else if is_check && judgement.examined.is_none() && !executed.results.has_asserted {
             Some(
-                "has not shown that it examined anything. Let it print `examined N`, with the \
-                 number of records"
+                "has not shown that it examined anything. Let it print `examined N` at the start \
+                 of a line, with the number of records"
                     .to_owned(),
             )
         } else {
@@ -267,12 +256,11 @@ fn first_doubt(verdict: &Verdict) -> Option<(UnknownKind, &str)> {
     of_check.or_else(|| Some((verdict.validity.unknown_kind()?, "it has no operations")))
 }
 
-/// Returns the smallest N among all occurrences of `examined N` in `output`.
+/// Returns the smallest N among the lines of `output` that begin with `examined N`.
 fn examined(output: &str) -> Option<u64> {
-    let rests = output.split("examined ").skip(1);
-    rests
-        .filter_map(|rest| {
-            rest.trim_start().split(|c: char| !c.is_ascii_digit()).next()?.parse().ok()
-        })
-        .min()
+    let count = |line: &str| {
+        let rest = line.trim_start().strip_prefix("examined ")?.trim_start();
+        rest.split(|c: char| !c.is_ascii_digit()).next()?.parse().ok()
+    };
+    output.lines().filter_map(count).min()
 }

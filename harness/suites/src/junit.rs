@@ -1,41 +1,19 @@
 //! Reads the results of tests from JUnit XML.
 //!
-//! Whether a test has passed follows from the elements alone. The format has no field for the place
-//! of an error, so that comes from the stack trace. It serves only to distinguish the ways in which
-//! a test fails.
-
-use std::sync::LazyLock;
+//! A failure is identified by its test and its [kind], whichever runner has written the report.
 
 use anyhow::{Result, ensure};
 use labrys_checker::observer::CommandFailure;
 use labrys_checker::violation::slug;
-use labrys_run::under_test::{is_pytest, starts_tests_of_node};
 use labrys_sanitize::secrets;
-use regex::Regex;
 use roxmltree::{Document, Node};
 
 /// The elements that mark a failed test. Maven and nextest write the last two for a test that
 /// passed on a retry. Its first failure still counts.
 const FAILURES: [&str; 4] = ["failure", "error", "flakyFailure", "flakyError"];
 
-/// Marks the frames that are not in the user's code. They change with the versions of libraries,
-/// and with timing.
-const LIBRARIES: [&str; 10] = [
-    "-packages/",
-    "/lib/python",
-    "node_modules/",
-    "/gems/",
-    "/rustc/",
-    "at java.",
-    "at jdk.",
-    "at sun.",
-    "at org.junit.",
-    "at org.apache.maven.",
-];
-
-/// The number of stack frames that identify an error by name. Further frames go into a checksum, to
-/// keep a waiver short.
-const NAMED_FRAMES: usize = 3;
+/// The kind of error with which Node.js reports the crash of a file of tests, as if it were a test.
+const CRASHED_FILE: &str = "testCodeFailure-test-failed";
 
 /// Maximum length of a test's message, which reports use as a headline. The log has the rest.
 const MAX_MESSAGE_CHARS: usize = 300;
@@ -46,26 +24,29 @@ pub(super) struct Tests {
     pub passed: usize,
     pub failures: Vec<CommandFailure>,
     pub skipped: usize,
-    /// Whether the runner has reported an error with neither a kind nor a place, such as the crash
-    /// of a whole file.
-    pub has_anonymous_error: bool,
-    is_pytest: bool,
+    /// Whether a report has an error that is not that of one test, such as a crash.
+    has_other_error: bool,
+    /// Whether a report counts more tests than it has results.
+    is_incomplete: bool,
+    /// Whether a report is from pytest, whose exit code says if it has stopped early.
+    is_of_pytest: bool,
 }
 
 impl Tests {
-    /// Returns whether a runner with these results would have this exit code.
+    /// Returns whether the failed tests are all that is known to have gone wrong in a command with
+    /// this exit code. Otherwise their waivers must not let it pass.
     pub fn explain(&self, exit_code: i32) -> bool {
         /// From this code on, a program could not be started, was cut off by `timeout`, or was
-        /// killed.
+        /// killed. Below it, runners have codes of their own, or count their failures.
         const FIRST_ABNORMAL_CODE: i32 = 124;
-        // Other runners have codes of their own, or exit with the number of failures.
-        let is_ordinary =
-            if self.is_pytest { exit_code == 1 } else { exit_code < FIRST_ABNORMAL_CODE };
-        if self.has_anonymous_error {
+        if self.has_other_error {
             return false;
         }
-        let is_due_to_failures = is_ordinary && !self.failures.is_empty();
-        exit_code == 0 || is_due_to_failures
+        if self.failures.is_empty() {
+            return exit_code == 0;
+        }
+        let has_stopped_early = self.is_incomplete || (self.is_of_pytest && exit_code > 1);
+        exit_code < FIRST_ABNORMAL_CODE && !has_stopped_early
     }
 
     /// Adds the tests of a report.
@@ -76,81 +57,74 @@ impl Tests {
         let root = document.root_element().tag_name().name();
         ensure!(matches!(root, "testsuites" | "testsuite"), "it begins with <{root}>");
         for node in document.descendants() {
-            self.is_pytest |=
-                node.has_tag_name("testsuite") && node.attribute("name") == Some("pytest");
-            // Node.js reports an error after the end of its test only in a comment.
-            self.has_anonymous_error |= node.is_comment()
-                && node.text().is_some_and(|text| text.contains("asynchronous activity"));
-            let skipped = node.children().find(|child| child.has_tag_name("skipped"));
-            // Node.js also reports the error of a test that is expected to fail.
-            if skipped.is_some_and(|element| element.attribute("type") == Some("todo")) {
+            if is_test(&node) {
+                self.add_test(node);
                 continue;
             }
-            let errors: Vec<_> = node
-                .children()
-                .filter(|child| FAILURES.contains(&child.tag_name().name()))
-                .collect();
-            let has_run = skipped.is_none()
-                && !matches!(node.attribute("status"), Some("notrun" | "disabled" | "skipped"));
-            let is_test = node.has_tag_name("testcase") && node.has_attribute("name");
-            self.passed += usize::from(is_test && has_run && errors.is_empty());
-            self.skipped += usize::from(is_test && !has_run);
-            for error in errors {
-                match failure(node, error) {
-                    Some(failure) => self.failures.push(failure),
-                    None => self.has_anonymous_error = true,
-                }
-            }
+            self.has_other_error |= errors_of(node).next().is_some();
+            self.is_incomplete |= node.has_tag_name("testcase") || lacks_results(node);
+            self.is_of_pytest |=
+                node.has_tag_name("testsuite") && node.attribute("name") == Some("pytest");
         }
         Ok(())
     }
-}
 
-/// Returns whether a command only starts pytest or Node.js's runner. Any other may have further
-/// steps, or errors that its report lacks.
-pub(super) fn is_only_a_runner(words: &[String]) -> bool {
-    const LAUNCHERS: [&str; 6] = ["coverage", "env", "poetry", "run", "timeout", "uv"];
-    let is_launcher = |word: &str| {
-        let name = word.rsplit('/').next().unwrap_or(word);
-        LAUNCHERS.contains(&word)
-            || name.starts_with("python")
-            || word.contains('=')
-            || word.starts_with(|first: char| first == '-' || first.is_ascii_digit())
-    };
-    match words.iter().map(String::as_str).collect::<Vec<_>>()[..] {
-        ["sh" | "bash", "-c" | "-ec", line] => {
-            !line.trim().contains([';', '&', '|', '\n'])
-                && shlex::split(line)
-                    .is_some_and(|words| !starts_tests_of_node(&words) && is_only_a_runner(&words))
+    fn add_test(&mut self, test: Node<'_, '_>) {
+        let skipped = test.children().find(|child| child.has_tag_name("skipped"));
+        // A test that is expected to fail may come with its error.
+        if skipped.is_some_and(|element| element.attribute("type") == Some("todo")) {
+            return;
         }
-        _ if starts_tests_of_node(words) => true,
-        _ => words.iter().find(|word| !is_launcher(word)).is_some_and(|word| is_pytest(word)),
+        if skipped.is_some()
+            || matches!(test.attribute("status"), Some("notrun" | "disabled" | "skipped"))
+        {
+            self.skipped += 1;
+        } else if errors_of(test).next().is_none() {
+            self.passed += 1;
+        }
+        for error in errors_of(test) {
+            let lines = message(error);
+            let kind = kind(error, lines.first().map_or("", String::as_str));
+            if kind == CRASHED_FILE {
+                self.has_other_error = true;
+                continue;
+            }
+            let message = lines.join("; ").chars().take(MAX_MESSAGE_CHARS).collect();
+            self.failures.push(CommandFailure::Test {
+                name: full_name(test),
+                error: kind,
+                message,
+            });
+        }
     }
 }
 
-/// Describes a failed test. Returns `None` if its error has neither a kind nor a location to
-/// identify it.
-fn failure(test: Node<'_, '_>, error: Node<'_, '_>) -> Option<CommandFailure> {
-    let trace: String =
-        error.descendants().filter(Node::is_text).filter_map(|node| node.text()).collect();
-    let message = secrets::mask(match error.attribute("message") {
+fn is_test(node: &Node<'_, '_>) -> bool {
+    node.has_tag_name("testcase") && node.has_attribute("name")
+}
+
+fn errors_of<'a, 'input>(node: Node<'a, 'input>) -> impl Iterator<Item = Node<'a, 'input>> {
+    node.children().filter(|child| FAILURES.contains(&child.tag_name().name()))
+}
+
+/// Returns whether a suite announces more tests than it lists.
+fn lacks_results(suite: Node<'_, '_>) -> bool {
+    let announced = suite.attribute("tests").and_then(|count| count.parse::<usize>().ok());
+    announced.is_some_and(|count| suite.descendants().filter(is_test).take(count).count() < count)
+}
+
+/// Returns the lines of an error's message, or else of its text.
+fn message(error: Node<'_, '_>) -> Vec<String> {
+    let text: String = match error.attribute("message") {
         // Go's converters give each failure the same message.
-        None | Some("" | "Failed") => trace.trim(),
-        Some(message) => message,
-    });
-    let kind = kind(error, &message, &trace);
-    let place = match place(&trace) {
-        Some(place) => place,
-        None if ["", "test-failed"].contains(&&*kind) => return None,
-        None => slug(&message),
-    };
-    let lines: Vec<_> = message.lines().map(str::trim).filter(|line| !line.is_empty()).collect();
-    Some(CommandFailure::Test {
-        name: full_name(test),
-        error: format!("{kind}@{place}"),
+        None | Some("" | "Failed") => {
+            error.descendants().filter(Node::is_text).filter_map(|node| node.text()).collect()
+        }
         // Node.js escapes quotes twice.
-        message: lines.join("; ").replace("&quot;", "\"").chars().take(MAX_MESSAGE_CHARS).collect(),
-    })
+        Some(message) => message.replace("&quot;", "\""),
+    };
+    let text = secrets::mask(&text);
+    text.lines().map(str::trim).filter(|line| !line.is_empty()).map(str::to_owned).collect()
 }
 
 fn full_name(test: Node<'_, '_>) -> String {
@@ -165,46 +139,17 @@ fn full_name(test: Node<'_, '_>) -> String {
     names.join("::")
 }
 
-/// Returns the class of an exception, or else the words of its message.
-fn kind(error: Node<'_, '_>, message: &str, trace: &str) -> String {
-    static CAUSE: LazyLock<Regex> = LazyLock::new(|| compile(r"(?m)^ +cause: ([A-Z]\w+)"));
-    static CLASS: LazyLock<Regex> =
-        LazyLock::new(|| compile(r#"^(?:failed on \w+ with ")?([\w.]+)(?::|"|$)"#));
-    let found = match error.attribute("type") {
-        // Node.js wraps each error in one of its own.
-        Some("testCodeFailure" | "hookFailed") => CAUSE.captures(trace),
-        Some(class) if !class.is_empty() => return class.to_owned(),
-        // pytest leaves out this class.
-        _ if message.starts_with("assert ") => return "AssertionError".to_owned(),
-        _ => CLASS.captures(message),
-    };
-    found.map_or_else(|| slug(message), |class| class[1].to_owned())
-}
-
-/// Returns the frames in the user's code, e.g. `test_shop.py:12+helpers.py:3`. Their directories
-/// differ between machines.
-fn place(trace: &str) -> Option<String> {
-    static FRAME: LazyLock<Regex> = LazyLock::new(|| {
-        compile(concat!(
-            r"([\w.-]+\.(?:py|[cm]?[jt]sx?|go|java|kt|scala|clj|rb|rs|cs|php|exs?|cc?|cpp))",
-            r#"(?::|", line |:line )([0-9]+)"#,
-        ))
-    });
-    let own = trace.lines().filter(|line| !LIBRARIES.iter().any(|library| line.contains(library)));
-    let mut frames: Vec<_> = own
-        .filter_map(|line| FRAME.captures(line))
-        .map(|frame| format!("{}:{}", &frame[1], &frame[2]))
-        .collect();
-    frames.dedup();
-    if frames.len() > NAMED_FRAMES {
-        let rest = frames.split_off(NAMED_FRAMES).join("+");
-        frames.push(format!("{:08x}", crc32c::crc32c(rest.as_bytes())));
+/// Returns the kind of an error: its `type`, and the words of `headline` before the first colon.
+///
+/// The type alone is not enough, since some runners have none, and others have one for all errors.
+/// What follows a colon is usually data, which varies between runs.
+fn kind(error: Node<'_, '_>, headline: &str) -> String {
+    let words = slug(headline.split_once(':').map_or(headline, |(start, _)| start));
+    match (error.attribute("type").unwrap_or_default(), words.as_str()) {
+        ("", "") => error.tag_name().name().to_owned(),
+        (only, "") | ("", only) => only.to_owned(),
+        (class, words) => format!("{class}-{words}"),
     }
-    (!frames.is_empty()).then(|| frames.join("+"))
-}
-
-fn compile(pattern: &str) -> Regex {
-    Regex::new(pattern).expect("the patterns are tested")
 }
 
 #[cfg(test)]
@@ -214,29 +159,15 @@ mod tests {
     /// `tests/e2e/suites.rs` has the reports of real runners.
     #[test]
     fn each_form_of_a_test_case_has_its_result() {
-        let java = "\tat org.junit.Assert.fail(Assert.java:89)\n\tat shop.Shop.pays(Shop.java:7)";
-        let table: [(&str, usize, &[&str]); 7] = [
+        let table: [(&str, usize, &[&str]); 8] = [
             ("<system-out>\x1b[31mFAILED</system-out>", 1, &[]),
             ("<skipped/>", 0, &[]),
             ("<skipped type='todo'/><failure/>", 0, &[]),
-            ("<skipped/><error message='KeyError: 7'/>", 0, &["KeyError@keyerror"]),
-            (
-                &format!(
-                    "<flakyFailure type='Late'><stackTrace>{java}</stackTrace></flakyFailure>"
-                ),
-                0,
-                &["Late@Shop.java:7"],
-            ),
-            (
-                "<failure><![CDATA[Error: db.example:5432\n at /app/a.test.ts:3:9]]></failure>",
-                0,
-                &["Error@a.test.ts:3"],
-            ),
-            (
-                "<failure type='A'>a.py:1</failure><error type='B'>File \"a.py\", line 2</error>",
-                0,
-                &["A@a.py:1", "B@a.py:2"],
-            ),
+            ("<skipped/><error message='KeyError: stock'/>", 0, &["keyerror"]),
+            ("<flakyFailure type='Late' message='after 20 ms'/>", 0, &["Late-after"]),
+            ("<failure><![CDATA[\nError: db:5432\n at a.test.ts:3:9]]></failure>", 0, &["error"]),
+            ("<failure type='A'/><error type='B'/>", 0, &["A", "B"]),
+            ("<failure/>", 0, &["failure"]),
         ];
         for (content, passed, errors) in table {
             let mut tests = Tests::default();
@@ -256,26 +187,28 @@ mod tests {
     }
 
     #[test]
-    fn a_command_that_may_have_other_steps_is_not_a_runner() {
-        let is_runner = |line| is_only_a_runner(&shlex::split(line).unwrap());
-        for line in [
-            ".venv/bin/pytest -q",
-            "env A=/b python3 -m pytest",
-            "sh -ec 'uv run pytest'",
-            "timeout 60 coverage run -m pytest",
-            "node --test --test-reporter=junit",
+    fn failed_tests_do_not_explain_a_crash_or_an_early_end() {
+        let crash = "<testcase name='a.js'><failure type='testCodeFailure' message='test failed'/>\
+            </testcase>";
+        for (attributes, others, exit_code, is_explained) in [
+            ("tests='1'", "", 1, true),
+            ("", "", 0, true),
+            ("", "", 100, true),
+            ("", "", 139, false),
+            ("tests='2'", "", 1, false),
+            ("", "<testcase/>", 1, false),
+            ("", "<error message='no database'/>", 1, false),
+            ("", crash, 1, false),
+            ("name='pytest'", "", 1, true),
+            ("name='pytest'", "", 2, false),
         ] {
-            assert!(is_runner(line), "{line}");
-        }
-        for line in [
-            "make pytest",
-            "./ci.sh pytest",
-            "sh -c 'pytest && lint'",
-            "node ci.js --test",
-            "python -m tox",
-            "env",
-        ] {
-            assert!(!is_runner(line), "{line}");
+            let xml = format!(
+                "<testsuite {attributes}><testcase name='a'><failure/></testcase>{others}\
+                 </testsuite>"
+            );
+            let mut tests = Tests::default();
+            tests.add(&xml).expect(&xml);
+            assert_eq!(tests.explain(exit_code), is_explained, "{xml} {exit_code}");
         }
     }
 

@@ -310,8 +310,7 @@ fn mount_file_systems(config: &Config) -> io::Result<()> {
         .try_for_each(|name| std::fs::write(format!("/sys/devices/system/cpu/{name}"), &list))
 }
 
-/// Makes Go ignore the results of tests in a cache, even under a name that
-/// [`crate::caching_runner`] does not know.
+/// Makes Go ignore the results of tests in a cache that we have lent it to speed up its builds.
 fn expire_go_tests(cache: &Path) -> io::Result<()> {
     std::fs::create_dir_all(cache)?;
     std::fs::write(cache.join("testexpire.txt"), format!("{}\n", i64::MAX))

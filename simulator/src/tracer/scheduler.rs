@@ -27,7 +27,6 @@ use super::sys::{self, Breakpoints, ClockPage, Event, Registers, Tid, Until};
 use super::vdso;
 use super::watchdog::{self, Stop, Watchdog};
 use super::world::{CallClass, Pending, Process, SinceCall, State, Wait, World, before_call};
-use crate::caching_runner::CachingProcess;
 use crate::device::Notice;
 use crate::error::Doing;
 use crate::{CLOCK_FILE, Config, Error, Summary, trace};
@@ -350,7 +349,7 @@ impl Scheduler {
                     // End the turn, so that further costs are charged to the new program.
                     self.pass_time(tid);
                     let process = self.after_exec(tid)?;
-                    self.world.caching_processes.extend(CachingProcess::inspect(process));
+                    self.world.note_program_of_command(process);
                     self.world.urgent.push_front(process);
                     self.world.make_runnable(process);
                     return Ok(());

@@ -216,6 +216,9 @@ pub fn run(
         runs.iter().flat_map(directories).filter_map(runs::recorded).collect();
     print!("{}\n{}{notes}", summary_line(&runs, elapsed), violations(&summaries));
     if validity == Validity::Valid {
+        for assumption in runs.iter().take(1).flat_map(|run| &run.assumptions) {
+            println!("assumed {}", labrys_sanitize::text::line(assumption));
+        }
         run_output::print_more_seeds(options, &configs, &system);
     }
     let campaign = directory.as_ref().map(RunDirectory::campaign);

@@ -124,8 +124,10 @@ impl Outcomes {
 fn excuse(command: &str, failure: CommandFailure) -> ExcusedError {
     // Assertions may differ only in their numbers, and a wrong balance must not be counted among
     // the wrong statuses.
-    let place = match &failure {
-        CommandFailure::Test { error, .. } if error.contains("Assert") => error.clone(),
+    let test = match &failure {
+        CommandFailure::Test { name, error, .. } if error.to_lowercase().contains("assert") => {
+            name.clone()
+        }
         CommandFailure::Test { .. }
         | CommandFailure::Exit { .. }
         | CommandFailure::History { .. }
@@ -137,7 +139,7 @@ fn excuse(command: &str, failure: CommandFailure) -> ExcusedError {
         CommandFailure::Test { name, message, .. } => (name, message),
         CommandFailure::History { message, .. } => (command.to_owned(), message),
     };
-    ExcusedError { kind: slug(&message) + &place, source, message, count: 1 }
+    ExcusedError { kind: slug(&message) + &test, source, message, count: 1 }
 }
 
 fn commands_pass(history: &History, checker: &str) -> Result<CheckVerdict, CheckError> {
@@ -204,7 +206,8 @@ fn describe(
     match failure {
         CommandFailure::Exit { code: 0, .. } => {
             format!(
-                "`{command}` failed{when}: it exited with code 0, but its JUnit report has an error"
+                "`{command}` failed{when}: it exited with code 0, but its JUnit report shows a \
+                 crash or an early end"
             )
         }
         CommandFailure::Exit { code, log } => {

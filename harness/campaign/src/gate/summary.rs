@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use std::path::Path;
 
 use anyhow::bail;
-use labrys_checker::verdict::{UnknownKind, Validity};
+use labrys_checker::verdict::{Anomaly, UnknownKind, Validity};
 use labrys_checker::violation::ViolationId;
 use labrys_config::files::from_here;
 use labrys_config::run_directory::RunDirectory;
@@ -17,6 +17,10 @@ use serde::Serialize;
 
 use super::results::{Reproduction, Results, Status};
 use super::waivers::{Waiver, can_be_known, covering, signature};
+
+/// What the waiver for a test rests on. A report cannot show whether that holds.
+const TEST_CONTRACT: &str = "a waiver for a test assumes that the command runs all tests, and \
+    reports every failing step in its JUnit XML";
 
 /// The exit code if results are missing because the harness or the environment failed.
 pub(super) const INCOMPLETE: u8 = 255;
@@ -266,6 +270,9 @@ impl<'a> Summary<'a> {
         for (signature, kind) in &self.violations {
             text.push_str(&kind.text(signature));
         }
+        if self.violations.values().any(ViolationKind::is_failed_test) {
+            let _ = writeln!(text, "{TEST_CONTRACT}");
+        }
         for (signature, reason) in &self.undecided {
             let reason = labrys_sanitize::text::line(reason);
             let _ = writeln!(text, "unknown  {signature}: {reason}");
@@ -443,6 +450,10 @@ fn exit_code(campaigns: &BTreeMap<&str, Counts>, missing_shards: &[u64], interru
 }
 
 impl ViolationKind<'_> {
+    fn is_failed_test(&self) -> bool {
+        matches!(self.violates.anomaly, Some(Anomaly::FailedTest | Anomaly::TestFailsWithoutFaults))
+    }
+
     fn text(&self, signature: &str) -> String {
         let title = self.title(signature);
         if self.status == Status::Known {
@@ -450,8 +461,8 @@ impl ViolationKind<'_> {
         }
         let evidence: String = self.evidence().lines().map(|line| format!("  {line}\n")).collect();
         let advice = if self.violates.is_bare_exit_code() {
-            "  An exit code cannot be waived. For the names of tests, have the command write \
-             JUnit XML to {results}/junit.xml\n"
+            "  An exit code cannot be waived. A failed test can, if the runner writes JUnit XML to \
+             {results}/junit.xml, and neither crashes nor stops early\n"
         } else {
             ""
         };

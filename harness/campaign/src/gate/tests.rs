@@ -112,7 +112,7 @@ fn only_a_checker_of_consistency_is_waived_as_a_whole_and_an_exit_code_never() {
         ("recovery", Anomaly::NoRecovery, None, [0, 1]),
         ("no-crashes", Anomaly::NodeCrash, Some("signal-11"), [0, 1]),
         ("node-invariants", Anomaly::BrokenInvariant, Some("status is 404"), [0, 1]),
-        ("commands-pass", Anomaly::FailedTest, Some("test_a/KeyError@a.py:1"), [0, 1]),
+        ("commands-pass", Anomaly::FailedTest, Some("test_a/keyerror"), [0, 1]),
         ("commands-pass", Anomaly::StaleRead, Some("linearizable"), [0, 1]),
         ("commands-pass", Anomaly::FailedCommand, Some("make-error"), [1, 1]),
         ("commands-pass", Anomaly::FailsWithoutFaults, Some("make-error"), [1, 1]),

@@ -224,8 +224,8 @@ options! {
     @skip command: Vec<String> = |_| Vec::new();
     /// Shell command that checks your data after the recovery
     ///
-    /// The tests may then fail under faults. It must print `examined N`, where N counts the records
-    /// that it has looked at, and grows when the tests run. See docs/services.md
+    /// The tests may then fail under faults. It must print a line `examined N`, where N counts the
+    /// records that it has looked at, and grows when the tests run. See docs/services.md
     [value_name = "COMMAND"]
     finally: String = |_| String::new();
     /// Whether to try one fault at a time at each kind of message, or which such points to try

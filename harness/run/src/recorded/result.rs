@@ -111,6 +111,10 @@ pub struct RunResult {
     /// What the run did not test, as sentences.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub not_covered: Vec<String>,
+    /// What the verdict of a command without a system assumes. A series deletes the valid runs of
+    /// such a command, and with them the list of its programs.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub assumptions: Vec<String>,
     /// Time from the start of the run to the event that completes the first violation.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub detected_after_s: Option<f64>,
@@ -175,6 +179,11 @@ impl RunResult {
                 && matches!(gaps[..], [Gap::NoFaultDuringOperations { .. }]),
             undecided,
             not_covered: not_covered(verdict),
+            assumptions: if config.is_standalone_command() {
+                verdict.assumptions.clone()
+            } else {
+                Vec::new()
+            },
             seed: config.seed.0,
             validity: Some(verdict.validity),
             reason: deciding.map(|check| Violation::from(check).to_string()).unwrap_or_default(),

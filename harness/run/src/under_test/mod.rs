@@ -21,8 +21,7 @@ mod wait;
 mod watcher;
 
 pub use cluster::{
-    Cluster, ClusterSignals, CommandDirectory, Executed, Execution, Readiness, Replies, is_pytest,
-    starts_tests_of_node,
+    Cluster, ClusterSignals, CommandDirectory, Executed, Execution, Readiness, Replies,
 };
 pub(crate) use cluster::{LogScans, python_directory};
 pub(crate) use processes::{NodeProcess, Processes};

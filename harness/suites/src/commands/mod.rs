@@ -225,6 +225,9 @@ impl Suite for Commands {
             }
         }
         let have_tested = running.join_all().await.into_iter().collect::<Result<Vec<bool>>>()?;
+        if self.config.system == NO_SYSTEM {
+            self.executor.record_programs()?;
+        }
         let doubt = if is_still_awaited(&mut awaited)? {
             NO_REPLIES
         } else if has_drivers && !have_tested.contains(&true) {

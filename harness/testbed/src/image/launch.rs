@@ -27,6 +27,10 @@ use super::root::{Root, open_path, path_of};
 /// The exit code of a launcher that could not enter its container, as in Docker.
 pub const LAUNCH_FAILED: u8 = 125;
 
+/// The file that a launcher leaves among the results of a command that it could not execute. The
+/// exit code cannot tell that, since the command may have any.
+pub const EXEC_FAILED: &str = "labrys-exec-failed";
+
 const DEVICES: [&str; 5] = ["/dev/null", "/dev/zero", "/dev/full", "/dev/random", "/dev/urandom"];
 
 const DEVICE_LINKS: [(&str, &str); 4] = [
@@ -50,7 +54,12 @@ pub fn launch(launcher: &Path, arguments: &[OsString]) -> (u8, anyhow::Error) {
         Ok(command) => command,
         Err(error) => return (LAUNCH_FAILED, error.context("cannot enter the image")),
     };
+    let results = std::env::var_os("LABRYS_HISTORIES");
     let error = command.exec();
+    if let Some(results) = results {
+        // Without the file, the command counts as failed.
+        let _ = File::create_new(Path::new(&results).join(EXEC_FAILED));
+    }
     let code = if error.kind() == ErrorKind::NotFound { 127 } else { 126 };
     (code, anyhow!("cannot execute `{}` in the image: {error}", command.get_program().display()))
 }
@@ -69,14 +78,6 @@ fn with_output_directory(mut container: Container) -> Container {
             container.mounts.push(Mount::in_place(&path, true));
         }
         container.environment.insert(name.to_owned(), path);
-    }
-    // These keep test runners from repeating a cached result. `GODEBUG` is a list.
-    for name in ["GODEBUG", "NX_SKIP_NX_CACHE", "TURBO_FORCE"] {
-        let Ok(mut value) = std::env::var(name) else { continue };
-        if let ("GODEBUG", Some(own)) = (name, container.environment.get(name)) {
-            value = format!("{own},{value}");
-        }
-        container.environment.insert(name.to_owned(), value);
     }
     container
 }

@@ -23,6 +23,6 @@ pub use container::{
     CONTAINER_PROCESS, Container, Launcher, Mount, OwnMounts, files_outside_volumes, hosts_file,
     publish_host_names,
 };
-pub use launch::{LAUNCH_FAILED, launch};
+pub use launch::{EXEC_FAILED, LAUNCH_FAILED, launch};
 pub use source::INSTALL_IMAGE_TOOLS;
 pub use user::User;

@@ -76,11 +76,7 @@ fn carry_out(call: &mut Call<'_>, request: Request) -> Result<Value, Errno> {
         Request::Deadlock => {
             return serde_json::to_value(&world.deadlock).map_err(|_| Errno::INVAL);
         }
-        Request::CachingRunner(mark) => {
-            let runner =
-                world.caching_processes.iter().find_map(|process| process.runner_under(mark));
-            return serde_json::to_value(runner).map_err(|_| Errno::INVAL);
-        }
+        Request::Programs => return Ok(world.programs_of_command.clone().into()),
         Request::SetClock { machine, offset_ns, drift_ppm } => {
             let clock = &mut world.machines.get_mut(&machine).ok_or(Errno::INVAL)?.clock;
             let present_ns = clock.read(ClockKind::Wall, now_ns) - world.epoch_ns - now_ns;

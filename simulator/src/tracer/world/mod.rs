@@ -38,7 +38,7 @@ use super::race_points::BreakpointSource;
 use super::random::Streams;
 use super::sandbox::processors;
 use super::sys::{self, Breakpoints, ClockPage, Event, Registers, Tid, Until};
-use crate::caching_runner::CachingProcess;
+use crate::control::MAX_PROGRAMS;
 use crate::device::Notice;
 use crate::error::Doing;
 use crate::probe::{self, Branch, Probes};
@@ -132,8 +132,8 @@ pub struct World {
     pub watches_for_deadlock_since_ns: Option<i64>,
     /// The stack of each thread in the deadlock, if one was found.
     pub deadlock: Vec<Vec<probe::Frame>>,
-    /// See [`Request::CachingRunner`](crate::control::Request::CachingRunner).
-    pub caching_processes: Vec<CachingProcess>,
+    /// See [`Request::Programs`](crate::control::Request::Programs).
+    pub programs_of_command: Vec<String>,
     pub first: Tid,
     /// The machine and the [`identity`] of the first program.
     pub controller: (Ipv4Addr, FileId),
@@ -206,7 +206,7 @@ impl World {
             is_standalone_command: false,
             watches_for_deadlock_since_ns: None,
             deadlock: Vec::new(),
-            caching_processes: Vec::new(),
+            programs_of_command: Vec::new(),
             first,
             controller: (machine, program),
             probes: config.probes.clone(),
@@ -347,6 +347,23 @@ impl World {
             && identity(&path).is_ok_and(|file| identity(link) == Ok(file))
         {
             self.programs.insert(crate::places::original(&path).unwrap_or(path));
+        }
+    }
+
+    /// Notes the program that a process has just executed, if it belongs to a standalone command.
+    pub fn note_program_of_command(&mut self, process: Tid) {
+        if !self.is_standalone_command || !self.is_on_node(process) {
+            return;
+        }
+        // This is the name of a script, and not of its interpreter. But it has at most 15 bytes.
+        let short = std::fs::read_to_string(format!("/proc/{process}/comm")).unwrap_or_default();
+        let short = short.trim_end();
+        let file = std::fs::read_link(format!("/proc/{process}/exe")).unwrap_or_default();
+        let file = file.file_name().unwrap_or_default().to_string_lossy();
+        let name = format!("{:.50}", if file.starts_with(short) { &file } else { short });
+        let programs = &mut self.programs_of_command;
+        if programs.len() < MAX_PROGRAMS && !programs.contains(&name) {
+            programs.push(name);
         }
     }
 

@@ -1,7 +1,6 @@
 //! Commands that run to their end beside the nodes: the jobs of the description, and the commands
 //! of a workload.
 
-use std::collections::VecDeque;
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, Read as _, Write as _};
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
@@ -16,20 +15,16 @@ use labrys_catalog::description::{RestartPolicy, Role, oracles};
 use labrys_checker::observer::{AssertionOutcome, Observation};
 use labrys_config::invalid;
 use labrys_host::{CLIENTS, DaemonSpec, Host};
-use labrys_simulator::caching_runner::{
-    CachingRunner, Mark, default_go_settings, prefix_of_go_copy, saved_go_flags,
-};
 use labrys_simulator::{control, places};
-use labrys_testbed::image::{Image, Launcher};
+use labrys_testbed::image::{EXEC_FAILED, Image, Launcher};
 use labrys_testbed::{HARNESS_ADDRESS, LocalHost};
 use nix::libc::{O_NOFOLLOW, O_NONBLOCK, SIGKILL};
-use tempfile::NamedTempFile;
 use walkdir::WalkDir;
 
+use super::Cluster;
 use super::clients::python_path;
 use super::commands::{PREPARE_TIMEOUT, search_path};
 use super::traffic::Replies;
-use super::{Cluster, cached_results};
 use crate::under_test::NodeProcess;
 use crate::under_test::image::ImageNode;
 use crate::under_test::node::{environment, shared_directory};
@@ -37,21 +32,6 @@ use crate::under_test::processes::last_lines;
 
 /// The variable that names the directory in which our recorders leave a copy of each history.
 const HISTORIES_VARIABLE: &str = "LABRYS_HISTORIES";
-
-/// Node.js does not report the crash of a file in which a test has failed before. With this option,
-/// such a file leaves a report of its own.
-const NODE_CRASH_REPORTS: &str = "--import=data:text/javascript,
-import fs from 'node:fs';
-if (process.env.NODE_TEST_CONTEXT && !process.env.LABRYS_CRASH_REPORT) {
-    const file = process.env.LABRYS_CRASH_REPORT = process.env.LABRYS_HISTORIES + '/crash-' + \
-    process.pid + '.xml';
-    const remove = () => fs.rmSync(file, { force: true });
-    fs.writeFileSync(file, '<testsuite><error/></testsuite>');
-    process.on('beforeExit', remove).on('exit', code => code || remove());
-}";
-
-/// The variables that make Nx and Turborepo run tasks whose results they have cached.
-const RERUN_TASKS: [&str; 2] = ["NX_SKIP_NX_CACHE", "TURBO_FORCE"];
 
 /// A directory that may contain the commands of a test template.
 pub struct CommandDirectory {
@@ -154,7 +134,7 @@ impl Cluster {
         let mut environment = environment(&description, &directory, &variables);
         // An image has a command of its own.
         if !words.is_empty() || description.image.is_none() {
-            refuse_idle(&words).with_context(|| format!("the job `{name}`"))?;
+            refuse_empty(&words).with_context(|| format!("the job `{name}`"))?;
         }
         if let Some(image) = description.image.clone() {
             let host_name = name.to_owned();
@@ -191,8 +171,8 @@ impl Cluster {
         }
     }
 
-    /// Runs a command of the workload. It gets the description's `environment`, and the variables
-    /// of each node that serves clients in turn. Blocks.
+    /// Runs a command of the workload as it is given. It gets the description's `environment`, and
+    /// the variables of each node that serves clients in turn. Blocks.
     pub fn execute(&self, execution: &Execution) -> Result<Executed> {
         let Execution { number, turn, node, .. } = *execution;
         let (host, directory) = match node.map(|node| &self.processes.nodes[node]) {
@@ -205,11 +185,8 @@ impl Cluster {
         variables.set("results", output.to_string_lossy());
         let mut words = variables.fill_line(&execution.words);
         let mut environment = environment(&self.system.description, &output, &variables);
-        refuse_idle(&words)?;
+        refuse_empty(&words)?;
         set_home_for_java(&mut environment);
-        if starts_tests_of_node(&words) {
-            words.insert(1, NODE_CRASH_REPORTS.to_owned());
-        }
         if node.is_some_and(|node| self.members[node].description.image.is_some()) {
             words.insert(0, Launcher::Exec.path(host.name()).to_string_lossy().into_owned());
             environment.retain(|(_, value)| Path::new(value).starts_with(&output));
@@ -217,20 +194,10 @@ impl Cluster {
             environment.insert(0, ("PYTHONPATH".to_owned(), path.to_string_lossy().into_owned()));
         }
         environment.push((HISTORIES_VARIABLE.to_owned(), output.to_string_lossy().into_owned()));
-        environment.extend(pytest_options(&words, &environment, &output)?);
-        environment.push(fresh_go_debug(&environment)?);
-        let go_settings =
-            turn_off_go_cache(&mut environment).context("copying the settings of Go")?;
-        environment.extend(RERUN_TASKS.map(|name| (name.to_owned(), "true".to_owned())));
         let log = output.with_extension("log");
         let mut command = self.command(&words, &environment, &execution.working_directory, &log)?;
         let replies = Replies::watch().context("watching for replies to the command")?;
-        let mark = Mark(number as u64);
-        mark.put_on(&mut command);
-        let exit_code = cached_results::refuse_during(mark, || {
-            exit_code(&mut command, host.as_ref(), execution.within)
-        })?;
-        go_settings.map_or(Ok(()), GoSettings::refuse_if_changed)?;
+        let exit_code = exit_code(&mut command, host.as_ref(), execution.within)?;
         let has_replies = replies.have_come()?;
         let deadlock = if exit_code == Some(128 + SIGKILL) && control::is_inside() {
             log_deadlock(&log)?
@@ -238,6 +205,10 @@ impl Cluster {
             Vec::new()
         };
         let text = fs::read(&log)?;
+        if output.join(EXEC_FAILED).is_file() {
+            let error = last_lines(&text).join(" ");
+            bail!(invalid("command", format!("cannot run `{}`: {error}", execution.words[0])));
+        }
         // Reports show each log, so only a command that has failed keeps one of its own.
         if exit_code == Some(0) {
             File::options()
@@ -281,7 +252,7 @@ impl Cluster {
         directory: &Path,
         log: &Path,
     ) -> Result<Command> {
-        let (program, arguments) = words.split_first().expect("`refuse_idle` has seen them");
+        let (program, arguments) = words.split_first().expect("`refuse_empty` has seen them");
         let log = create_replacing(log)?;
         let mut command = Command::new(program);
         command.args(arguments).current_dir(directory).env("PWD", directory);
@@ -330,57 +301,6 @@ impl Cluster {
     }
 }
 
-/// Returns a value of `GODEBUG` that no earlier execution has had. Go ignores settings that it does
-/// not know, but since 1.21 it caches the result of a test only for the same value. This covers a
-/// `go test` that [`cached_results`] does not see.
-fn fresh_go_debug(environment: &[(String, String)]) -> Result<(String, String)> {
-    const NAME: &str = "GODEBUG";
-    let mut settings: Vec<_> = value_of(NAME, environment).into_iter().collect();
-    settings.push(format!("labrys={}", std::time::UNIX_EPOCH.elapsed()?.as_nanos()));
-    Ok((NAME.to_owned(), settings.join(",")))
-}
-
-/// The file that a command's `GOENV` names, and what we wrote to it.
-struct GoSettings {
-    copy: NamedTempFile,
-    content: String,
-}
-
-impl GoSettings {
-    /// A `go env -w` changes only the copy, so later commands and steps without our `GOENV` would
-    /// miss it.
-    fn refuse_if_changed(self) -> Result<()> {
-        if fs::read_to_string(&self.copy).ok() != Some(self.content) {
-            bail!(invalid("command", CachingRunner::GoWithHiddenSettings.refusal()));
-        }
-        Ok(())
-    }
-}
-
-/// Points `GOENV` at a copy of the settings of `go env -w` with `-count=1` among its flags, and
-/// returns that file. Setting `GOFLAGS` instead would change scripts that read it: a Makefile with
-/// `GOFLAGS ?= -tags=slow` would leave out tests. A `GOENV` of the user's own stays.
-fn turn_off_go_cache(environment: &mut Vec<(String, String)>) -> io::Result<Option<GoSettings>> {
-    let variable = |name| value_of(name, environment).filter(|value| !value.is_empty());
-    if variable("GOENV").is_some() {
-        return Ok(None);
-    }
-    let settings = default_go_settings(variable)
-        .and_then(|file| fs::read_to_string(file).ok())
-        .unwrap_or_default();
-    let prefix = prefix_of_go_copy(&settings);
-    // They may hold a password, so the copy is not in the run directory. This `/run` ends with the
-    // run.
-    let mut copy = NamedTempFile::with_prefix_in(&prefix, "/run")
-        .or_else(|_| NamedTempFile::with_prefix(&prefix))?;
-    // Ours comes first, so that a count of the user's own prevails.
-    let flags = format!("-count=1 {}", saved_go_flags(&settings).unwrap_or_default());
-    let content = format!("{settings}\nGOFLAGS={flags}\n");
-    copy.write_all(content.as_bytes())?;
-    environment.push(("GOENV".to_owned(), copy.path().to_string_lossy().into_owned()));
-    Ok(Some(GoSettings { copy, content }))
-}
-
 /// Returns the value that a command would get: the last in `environment`, or else ours.
 fn value_of(name: &str, environment: &[(String, String)]) -> Option<String> {
     let described =
@@ -424,107 +344,11 @@ fn log_deadlock(log: &Path) -> Result<Vec<String>> {
     Ok(places)
 }
 
-/// Returns whether a word of a command line is the program pytest.
-pub fn is_pytest(word: &str) -> bool {
-    !word.contains(' ') && ["pytest", "pytest-3"].iter().any(|name| Path::new(word).ends_with(name))
-}
-
-/// Returns whether a command line starts the test runner of Node.js.
-pub fn starts_tests_of_node(words: &[String]) -> bool {
-    words.first().is_some_and(|program| Path::new(program).ends_with("node"))
-        && ["--test", "--test-reporter=junit"]
-            .iter()
-            .all(|option| words.iter().any(|word| word == option))
-}
-
-/// Returns the variable that makes pytest write JUnit XML to `output`, if that is the command. A
-/// script does not get it: it may start pytest twice, and the second report would replace the
-/// first.
-fn pytest_options(
-    words: &[String],
-    environment: &[(String, String)],
-    output: &Path,
-) -> Result<Option<(String, String)>> {
-    const VARIABLE: &str = "PYTEST_ADDOPTS";
-    if !words.iter().any(|word| is_pytest(word)) {
-        return Ok(None);
-    }
-    let others = value_of(VARIABLE, environment).unwrap_or_default();
-    let option = format!("--junitxml={}/junit.xml", output.display());
-    // With `-x` in a configuration file, a failed test that has a waiver would keep the other tests
-    // from running.
-    Ok(Some((VARIABLE.to_owned(), format!("{others} --maxfail=0 {}", shlex::try_quote(&option)?))))
-}
-
-/// Refuses an empty command, and the usual forms of an `env` without a program, which would
-/// succeed.
-fn refuse_idle(words: &[String]) -> Result<()> {
+fn refuse_empty(words: &[String]) -> Result<()> {
     if words.is_empty() {
         bail!(invalid("command", "it is empty. Name a program".to_owned()));
     }
-    let looks_like_command = |word: &String| {
-        word.split_once('=').is_some_and(|(name, _)| name.contains('/') || word.contains(' '))
-    };
-    const WRAPPERS: [&str; 10] =
-        ["chrt", "env", "ionice", "nice", "nohup", "setsid", "stdbuf", "sudo", "time", "timeout"];
-    // A wrapper's own arguments are options, variables and numbers.
-    let is_of_wrapper = |word: &String| {
-        WRAPPERS.iter().any(|wrapper| Path::new(word).ends_with(wrapper))
-            || word.contains('=')
-            || word.starts_with(|first: char| first == '-' || first.is_ascii_digit())
-    };
-    for (position, word) in words.iter().enumerate() {
-        let arguments = &words[position + 1..];
-        if !Path::new(word).ends_with("env") {
-            continue;
-        }
-        // A later `env` may follow a wrapper such as `timeout`, but may also be a directory or a
-        // target of `make`.
-        let is_env =
-            words[..position].iter().all(is_of_wrapper) || arguments.iter().any(looks_like_command);
-        if is_env && !gives_env_a_program(arguments) {
-            let problem = "`env` takes each word with `=` for a variable, and so has no program \
-                to run. Give the program and each argument as separate words";
-            bail!(invalid("command", problem.to_owned()));
-        }
-    }
     Ok(())
-}
-
-/// Follows the options of env(1). They can be combined, as in `-iu NAME`, and long ones can be
-/// abbreviated.
-fn gives_env_a_program(arguments: &[String]) -> bool {
-    let mut words = VecDeque::from(arguments.to_vec());
-    while let Some(word) = words.pop_front() {
-        if let Some((letter, value)) = env_option_with_value(&word) {
-            let Some(value) = value.map(str::to_owned).or_else(|| words.pop_front()) else {
-                return false;
-            };
-            if letter == 'S' {
-                words = shlex::Shlex::new(&value).chain(words).collect();
-            }
-        } else if !word.starts_with('-') && !word.contains('=') {
-            return true;
-        }
-    }
-    false
-}
-
-/// If `word` has an option of `env` that takes a value, returns its letter, and the value unless
-/// that is the next word.
-fn env_option_with_value(word: &str) -> Option<(char, Option<&str>)> {
-    const OPTIONS: [(char, &str); 4] =
-        [('a', "argv0"), ('C', "chdir"), ('S', "split-string"), ('u', "unset")];
-    if let Some(long) = word.strip_prefix("--") {
-        let (name, value) =
-            long.split_once('=').map_or((long, None), |(name, value)| (name, Some(value)));
-        let (letter, _) =
-            OPTIONS.iter().find(|(_, full)| !name.is_empty() && full.starts_with(name))?;
-        return Some((*letter, value));
-    }
-    let mut letters = word.strip_prefix('-')?.chars();
-    let letter = letters.find(|letter| OPTIONS.iter().any(|(known, _)| known == letter))?;
-    Some((letter, Some(letters.as_str()).filter(|rest| !rest.is_empty())))
 }
 
 /// Creates an empty file. A link that a container has put at `path` is not followed.
@@ -595,40 +419,4 @@ fn results_in(output: &Path) -> Result<Results> {
     // This fails unless it is empty.
     let _ = fs::remove_dir(output);
     Ok(results)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn an_env_without_a_program_is_refused_also_behind_a_wrapper() {
-        let is_refused = |line: &str| {
-            refuse_idle(&line.split('|').map(str::to_owned).collect::<Vec<_>>()).is_err()
-        };
-        for line in [
-            "env",
-            "env|-u|A|B=1|./os=linux.sh",
-            "timeout|60|env|CI=1|./t.sh --a=1",
-            "nice|/usr/bin/env|./a=b",
-            "env|-S|./t.sh=1",
-            "env|-iu|A",
-            "timeout|60|env|CI=1",
-            "env|A=1|env|B=2",
-            "uv|run|env|CI=1 ./t.sh",
-            "env|--uns|A|--split-string=-u B",
-        ] {
-            assert!(is_refused(line), "{line}");
-        }
-        for line in [
-            "env|A=b c|./t.sh|--a=1",
-            "timeout|60|env|CI=1|pytest",
-            "pytest|--ignore|env|--maxfail=1",
-            "make|env|A=/b",
-            "env|-iuA|-S|B=1 ./t.sh --a=1",
-            "env|--|true",
-        ] {
-            assert!(!is_refused(line), "{line}");
-        }
-    }
 }

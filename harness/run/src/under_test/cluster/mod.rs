@@ -4,7 +4,6 @@
 //! delay the others, and the leader is always known without a request. The logs are read at the end
 //! for whatever polling missed.
 
-mod cached_results;
 mod clients;
 mod commands;
 mod executions;
@@ -40,7 +39,7 @@ use clients::clients_of;
 
 pub(crate) use self::clients::python_directory;
 pub(super) use commands::CommandLine;
-pub use executions::{CommandDirectory, Executed, Execution, is_pytest, starts_tests_of_node};
+pub use executions::{CommandDirectory, Executed, Execution};
 pub(super) use health::CHECK_TIMEOUT;
 pub use health::{ClusterSignals, Readiness};
 pub(crate) use logs::LogScans;
