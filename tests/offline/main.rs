@@ -5,3 +5,5 @@ mod common;
 
 mod check;
 mod convert;
+#[cfg(target_os = "linux")]
+mod unknown_keys;

@@ -102,7 +102,7 @@ pub struct Availability {
 
 /// The settings of a run that affect its verdict and are not recorded in its history.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(default)]
+#[serde(default, deny_unknown_fields)]
 pub struct RunSpec {
     /// Whether the nodes' internal state is left unchecked even if they report it.
     pub is_black_box: bool,

@@ -35,6 +35,7 @@ pub struct TimedFault {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub optional: bool,
     /// The fault.
+    // It gets all other keys, and refuses those that it does not know.
     #[serde(flatten)]
     pub fault: Fault,
 }
@@ -79,6 +80,7 @@ impl From<Scheduled> for TimedFault {
 pub struct FaultList(pub Vec<TimedFault>);
 
 #[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
 struct File {
     faults: FaultList,
 }

@@ -42,7 +42,7 @@ impl Stage for Nodes {
 /// A fault. `labrys_nemesis::resolve` turns a planned `Fault<Target>` into the `Fault<Nodes>` that
 /// is applied, journalled, recorded and replayed.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
-#[serde(tag = "kind", rename_all = "kebab-case", bound = "")]
+#[serde(tag = "kind", rename_all = "kebab-case", deny_unknown_fields, bound = "")]
 #[allow(missing_docs, reason = "the fields are documented at their types")]
 #[schemars(bound = "On: JsonSchema, On::Cut: JsonSchema")]
 pub enum Fault<On: Stage = Target> {

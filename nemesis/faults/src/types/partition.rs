@@ -56,6 +56,7 @@ pub enum PartitionShape {
 #[derive(
     Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
 )]
+#[serde(deny_unknown_fields)]
 pub struct Link {
     /// Sender.
     pub from: String,
@@ -65,6 +66,7 @@ pub struct Link {
 
 /// A partition whose links have not been chosen yet.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
 pub struct PlannedCut {
     /// The topology.
     pub shape: PartitionShape,
@@ -75,6 +77,7 @@ pub struct PlannedCut {
 
 /// A resolved partition: the links that drop packets.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub struct Cut {
     /// A description, e.g. `n1 | n2 n3`.
     pub description: String,

@@ -17,6 +17,7 @@ use crate::lines::{self, FileError};
 
 /// A fault as it was injected.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub struct InjectedFault {
     /// Unique in the run.
     pub id: u64,

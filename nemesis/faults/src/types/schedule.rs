@@ -7,6 +7,7 @@ use super::trigger::Trigger;
 
 /// A planned fault.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub struct Scheduled {
     /// Unique in its schedule.
     pub id: u64,

@@ -101,3 +101,16 @@ fn drift_beyond_the_bound_breaks_lease_reads_in_the_correct_store() {
         describe(&scenario_run)
     );
 }
+
+#[test]
+fn every_table_of_a_scenario_refuses_an_unknown_key() {
+    for (name, text) in SCENARIOS.iter() {
+        let headers =
+            ["[options]\n", "[[defect]]\n"].into_iter().filter(|line| text.contains(line));
+        let edited = headers.map(|line| text.replace(line, &format!("{line}misspelt = 1\n")));
+        for edited in edited.chain([format!("misspelt = 1\n{text}")]) {
+            let error = Scenario::parse(name, &edited).expect_err(name);
+            assert!(format!("{error:#}").contains("unknown field `misspelt`"), "{error:#}");
+        }
+    }
+}
