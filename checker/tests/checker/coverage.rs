@@ -19,6 +19,7 @@ struct Run {
     events: Vec<Event>,
     faults: Vec<RequestedFaults>,
     random_crashes: Vec<u64>,
+    is_custom: bool,
 }
 
 impl Run {
@@ -86,8 +87,8 @@ impl Run {
     }
 
     fn recovered(self) -> Run {
-        self.add(END, Observation::recovery(0, None).draft())
-            .add(END + 100, Observation::FinalReads { is_custom: false }.draft())
+        let final_reads = Observation::FinalReads { is_custom: self.is_custom };
+        self.add(END, Observation::recovery(0, None).draft()).add(END + 100, final_reads.draft())
     }
 
     /// Adds a final phase in which everything works.
@@ -140,12 +141,16 @@ fn operations_are_counted_before_during_and_after_the_faults() {
 
 #[test]
 fn a_crash_must_come_when_there_is_something_to_lose() {
-    for (read, write) in
-        [("read", "write"), ("lookup", "write"), ("lookup", "save"), ("read", "save")]
-    {
+    // The names in the user's workload mean nothing.
+    for (is_custom, read, write) in [
+        (false, "read", "write"),
+        (true, "read", "write"),
+        (true, "lookup", "save"),
+        (true, "write", "read"),
+    ] {
         let reasons = |from, random_crashes| {
-            let run =
-                Run { random_crashes, ..Run::default() }.load(|_, ms| (from..500).contains(&ms));
+            let run = Run { random_crashes, is_custom, ..Run::default() }
+                .load(|_, ms| (from..500).contains(&ms));
             let mut run =
                 run.requested(1, true).ok("read", (1, 2)).fault(1, (from, 500), [true; 2]).ended();
             for event in run.events.iter_mut().filter(|event| event.process.is_client()) {

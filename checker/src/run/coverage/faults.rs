@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use labrys_history::{MicroOp, Operation, is_read, is_update};
+use labrys_history::{MicroOp, Operation, is_update};
 use rustc_hash::FxHashMap;
 
 use super::run::{Run, count, is_ok};
@@ -78,28 +78,22 @@ fn only_early_crashes(run: &Run<'_>) -> Option<Gap> {
     })
 }
 
-/// Returns the end and the function of the first successful write. In a workload with names of its
-/// own, any function may be the one that writes, so this waits for each function of the main phase.
+/// Returns the end and the function of the first successful write. If it is not known which
+/// functions write, as in the user's workload, this waits for each function of the main phase.
 fn first_write<'a>(run: &'a Run<'_>) -> Option<(u64, &'a str)> {
-    let first_success = |is_wanted: &dyn Fn(&Operation<'_>) -> bool| {
-        run.operations
-            .iter()
-            .filter(|operation| is_ok(operation) && is_wanted(operation))
-            .map(|operation| (span(operation).1, operation.f()))
-            .min()
-    };
-    first_success(&is_known_write).or_else(|| {
-        let recovery_ns = run.recovery.map_or(u64::MAX, |recovery| recovery.time_ns);
-        let main_phase = run.operations.iter().filter(|operation| span(operation).0 < recovery_ns);
-        let functions: BTreeSet<&str> = main_phase.map(|operation| operation.f()).collect();
-        let firsts =
-            functions.into_iter().filter_map(|f| first_success(&|operation| operation.f() == f));
-        // A read counts only if nothing else has succeeded.
-        firsts.max_by_key(|(end_ns, f)| (!is_read(f), *end_ns))
-    })
+    let successes = || run.operations.iter().filter(|operation| is_ok(operation));
+    let end_of = |operation: &'a Operation<'_>| (span(operation).1, operation.f());
+    if !run.is_custom
+        && let Some(first) = successes().filter(|write| is_built_in_write(write)).map(end_of).min()
+    {
+        return Some(first);
+    }
+    let functions: BTreeSet<&str> = run.phases().0.iter().map(Operation::f).collect();
+    let first_of = |f| successes().filter(|operation| operation.f() == f).map(end_of).min();
+    functions.into_iter().filter_map(first_of).max()
 }
 
-fn is_known_write(operation: &Operation<'_>) -> bool {
+fn is_built_in_write(operation: &Operation<'_>) -> bool {
     match operation.f() {
         "txn" => MicroOp::all_in(operation.value()).any(|step| step.f != "r"),
         "acquire" | "create" => true,

@@ -25,8 +25,8 @@ fn run(
         latency_ns: 1_000_000,
         outcome: system(at.thread % NODES, op),
     });
-    let worst =
-        verdict.checks.into_iter().find(|check| check.validity == verdict.validity).unwrap();
+    let mut checks = verdict.checks.into_iter();
+    let worst = checks.find(|check| check.validity.agrees_with(verdict.validity)).unwrap();
     (worst.validity, worst.reason)
 }
 
