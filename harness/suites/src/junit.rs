@@ -164,7 +164,7 @@ mod tests {
             ("<skipped/>", 0, &[]),
             ("<skipped type='todo'/><failure/>", 0, &[]),
             ("<skipped/><error message='KeyError: stock'/>", 0, &["keyerror"]),
-            ("<flakyFailure type='Late' message='after 20 ms'/>", 0, &["Late-after"]),
+            ("<flakyFailure type='Late' message='after 20 ms'/>", 0, &["Late-after-ms"]),
             ("<failure><![CDATA[\nError: db:5432\n at a.test.ts:3:9]]></failure>", 0, &["error"]),
             ("<failure type='A'/><error type='B'/>", 0, &["A", "B"]),
             ("<failure/>", 0, &["failure"]),
