@@ -54,7 +54,7 @@ pub(crate) fn match_all(raw: &mut RawEvents, options: &ReadOptions) -> Result<Sh
         if event.f != invocation.f && !event.f.is_empty() {
             continue;
         }
-        let error = |message| Diagnostic { offset: origin.offset, message };
+        let error = |message: String| Diagnostic::new(origin.offset, message);
         name_transaction(invocation, keeps_names).map_err(error)?;
         if event.f != invocation.f {
             event.f = invocation.f.clone();

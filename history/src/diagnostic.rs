@@ -1,5 +1,7 @@
 //! [`Diagnostic`]: a message about a position in a text.
 
+use crate::{Refusal, Remedy};
+
 /// An error or a warning, before its offset is converted to a line and a column.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Diagnostic {
@@ -7,11 +9,14 @@ pub(crate) struct Diagnostic {
     pub(crate) offset: usize,
     /// For an error: what was expected, what was found, and how to fix it.
     pub(crate) message: String,
+    /// Boxed, because every result of a parser has room for it.
+    pub(crate) remedy: Option<Box<Remedy>>,
 }
 
 impl Diagnostic {
-    pub(crate) fn new(offset: usize, message: impl Into<String>) -> Diagnostic {
-        Diagnostic { offset, message: message.into() }
+    pub(crate) fn new(offset: usize, refusal: impl Into<Refusal>) -> Diagnostic {
+        let Refusal { message, remedy } = refusal.into();
+        Diagnostic { offset, message, remedy: remedy.map(Box::new) }
     }
 }
 
@@ -40,5 +45,5 @@ pub(crate) fn unexpected(text: &str, offset: usize, expected: &str) -> Diagnosti
         Some(found) => format!("expected {expected}, found `{}`", visible(found)),
         None => format!("expected {expected}, found the end of the file"),
     };
-    Diagnostic { offset, message }
+    Diagnostic::new(offset, message)
 }

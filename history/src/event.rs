@@ -68,6 +68,7 @@ impl Process {
 
     /// Returns whether this is a client of the system.
     #[must_use]
+    #[inline]
     pub fn is_client(&self) -> bool {
         match self {
             Process::Client(_) => true,

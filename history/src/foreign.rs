@@ -16,6 +16,8 @@ pub(crate) struct Recorded {
     pub success: bool,
     pub expected: bool,
     pub time_without_unit: bool,
+    /// Whether it starts at a time of day, such as `10:00:00.5`.
+    pub time_of_day: bool,
 }
 
 impl Recorded {

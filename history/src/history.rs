@@ -31,26 +31,36 @@ struct Index {
 
 impl Index {
     fn of(events: &[Event]) -> Index {
-        assert!(events.len() < u32::MAX as usize, "so many events take 350 GiB");
         let mut index = Index::default();
         let mut open: FxHashMap<&Process, usize> = FxHashMap::default();
-        for (position, event) in (0..).zip(events) {
-            if !event.process.is_client() {
-                index.others.push(position);
-                continue;
-            }
-            if event.kind == EventKind::Invoke {
+        for (position, event) in events.iter().enumerate() {
+            if is_invocation(event) {
                 open.insert(&event.process, index.pairs.len());
-                index.pairs.push([position, u32::MAX]);
-            } else if let Some(pair) = open.remove(&event.process) {
-                index.pairs[pair][1] = position;
+                index.add(position, event, None);
+            } else {
+                index.add(position, event, open.remove(&event.process));
             }
-            if event.kind == EventKind::Fail || event.details != Details::default() {
-                index.detailed.push(position);
-            }
-            index.has_keys |= event.key.is_some();
         }
         index
+    }
+
+    /// Adds the next event, which may complete one of the `pairs`.
+    fn add(&mut self, position: usize, event: &Event, completed: Option<usize>) {
+        assert!(position < u32::MAX as usize, "so many events take 350 GiB");
+        let position = position as u32;
+        if !event.process.is_client() {
+            self.others.push(position);
+            return;
+        }
+        if event.kind == EventKind::Invoke {
+            self.pairs.push([position, u32::MAX]);
+        } else if let Some(pair) = completed {
+            self.pairs[pair][1] = position;
+        }
+        if event.kind == EventKind::Fail || event.details != Details::default() {
+            self.detailed.push(position);
+        }
+        self.has_keys |= event.key.is_some();
     }
 }
 
@@ -121,6 +131,7 @@ impl Completion<'_> {
 
     /// Returns the kind of the completing event, or `Info` if there is none.
     #[must_use]
+    #[inline]
     pub fn kind(&self) -> EventKind {
         match self {
             Completion::Ok { .. } => EventKind::Ok,
@@ -191,12 +202,14 @@ impl<'h> Operation<'h> {
 
     /// Returns the extra fields of the invocation, e.g. the condition of a write.
     #[must_use]
+    #[inline]
     pub fn fields(&self) -> &'h [(Text, Value)] {
         self.invocation.extra()
     }
 
     /// Returns the extra fields of the completion, e.g. the version that a write created.
     #[must_use]
+    #[inline]
     pub fn result_fields(&self) -> &'h [(Text, Value)] {
         self.completion.map_or(&[], Event::extra)
     }
@@ -222,6 +235,7 @@ impl<'h> Operation<'h> {
     /// Returns the position of the invocation in the real-time order: an index or a timestamp.
     /// Operation `a` precedes `b` if `a.completed_at() < b.invoked_at()`.
     #[must_use]
+    #[inline]
     pub fn invoked_at(&self) -> u64 {
         self.order_position(self.invocation)
     }
@@ -229,6 +243,7 @@ impl<'h> Operation<'h> {
     /// Returns the position of the completion in the real-time order, or `None` if it never
     /// completed.
     #[must_use]
+    #[inline]
     pub fn completed_at(&self) -> Option<u64> {
         self.completion.map(|completion| self.order_position(completion))
     }
@@ -242,6 +257,7 @@ impl<'h> Operation<'h> {
 
     /// Returns the outcome.
     #[must_use]
+    #[inline]
     pub fn completion(&self) -> Completion<'h> {
         let Some(event) = self.completion else {
             return Completion::Info {
@@ -326,10 +342,12 @@ impl History {
     /// invariant.
     pub fn new(events: Vec<Event>) -> Result<History, (usize, Problem)> {
         let mut validator = Validator::default();
+        let mut index = Index::default();
         for (position, event) in events.iter().enumerate() {
-            validator.accept(event).map_err(|problem| (position, problem))?;
+            let completed = validator.accept(event).map_err(|problem| (position, problem))?;
+            index.add(position, event, completed);
         }
-        Ok(History::from_validated(events))
+        Ok(History { events, index: index.into(), ..History::default() })
     }
 
     /// Returns the events, in order.

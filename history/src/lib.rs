@@ -39,6 +39,7 @@ mod read;
 mod read_error;
 mod record;
 mod recorder;
+mod remedy;
 mod shapes;
 mod source;
 mod times;
@@ -69,6 +70,7 @@ pub use read::{
 pub use read_error::{Location, ReadError, Warning};
 pub use record::{field_names, is_field_name};
 pub use recorder::{RecordError, Recorder, Sink};
+pub use remedy::{Refusal, Remedy};
 pub use source::{Part, Source};
 pub use validate::Problem;
 pub use value::{MAX_DEPTH, Value};

@@ -9,7 +9,7 @@ use crate::event::MISSING;
 use crate::functions::{argument_of, standard};
 use crate::history::is_invocation;
 use crate::order::RawEvents;
-use crate::{Details, Event, EventKind, Process, ReadOptions, Text, Value, is_read};
+use crate::{Details, Event, EventKind, Process, ReadOptions, Text, is_read};
 
 fn clients(events: &mut [Event]) -> impl Iterator<Item = &mut Event> {
     events.iter_mut().filter(|event| event.process.is_client())
@@ -93,18 +93,6 @@ pub(crate) fn remove_remarks(raw: &mut RawEvents) -> Option<String> {
     raw.retain(|event| !(event.process.is_client() && remarks.contains(&event.f)));
     let names: Vec<String> = remarks.iter().map(visible).collect();
     Some(format!("functions that were never invoked had no effect: {}", names.join(", ")))
-}
-
-/// Returns whether this is a log of Porcupine's key-value example, in which every key initially
-/// holds the empty string.
-pub(crate) fn is_porcupine_kv_log(events: &[Event]) -> bool {
-    let fits = |event: &Event| {
-        let has_value = event.kind == EventKind::Ok || &*event.f != "get";
-        let value_fits = !has_value || matches!(event.value, Value::String(_));
-        event.key.is_some() && matches!(&*event.f, "get" | "put" | "append") && value_fits
-    };
-    events.iter().all(fits)
-        && events.iter().any(|event| &*event.f == "get" && event.value.as_text() == Some(""))
 }
 
 /// Renames `get` and `put` to `read` and `write` if the history cannot be that of a key-value map,

@@ -28,7 +28,7 @@ use crate::diagnostic::Diagnostic;
 use crate::event::{MISSING, unsigned};
 use crate::foreign::Recorded;
 use crate::times::{Scale, Time};
-use crate::{Event, EventKind, Format, History, Process, Source, Value};
+use crate::{Event, EventKind, History, Process, Refusal, Remedy, Source, Value};
 
 /// The source of the order between operations of different clients.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
@@ -148,8 +148,8 @@ impl RawEvents {
         }
     }
 
-    pub(crate) fn error_at(&self, position: usize, message: impl Into<String>) -> Diagnostic {
-        Diagnostic::new(self.origins.get(position).map_or(0, |origin| origin.offset), message)
+    pub(crate) fn error_at(&self, position: usize, refusal: impl Into<Refusal>) -> Diagnostic {
+        Diagnostic::new(self.origins.get(position).map_or(0, |origin| origin.offset), refusal)
     }
 
     /// Returns the times in the file's unit. `fractions` are those that are not integers, by
@@ -183,60 +183,55 @@ impl RawEvents {
         if wanted == Some(OrderBy::Time) {
             return self.sort_by_time();
         }
+        if source.untimed == 0 && self.events.is_sorted_by_key(|event| event.time_ns) {
+            return Ok(OrderBy::Record);
+        }
+        let by_record =
+            |message: String| Refusal { message, remedy: Some(Remedy::OrderBy(OrderBy::Record)) };
         if wanted.is_none() && !is_indexed && source.untimed > 0 && self.is_one_log_per_client() {
             let message = "the events of each client form one block, and times are missing, so \
                 the order between clients is unknown. Record times, or add --order-by record if \
                 the clients really ran one after the other";
-            return Err(self.error_at(0, message));
+            return Err(self.error_at(0, by_record(message.to_owned())));
         }
-        let client_times =
-            self.events.iter().filter(|event| event.process.is_client()).map(|event| event.time_ns);
-        if !client_times.filter(|time| *time != MISSING).is_sorted() {
-            // Jepsen's threads read the clock a moment before they get an index, so its times often
-            // step back a little.
-            let is_jitter =
-                is_indexed && source.format == Some(Format::Edn) && !self.reverses_operations();
-            source.is_order_ambiguous = wanted.is_none() && !is_jitter;
-            if source.is_order_ambiguous
-                && let Err(mut error) = self.check_times()
-            {
-                error.message = format!(
-                    "the times contradict the order of the lines, and cannot replace it: {}. If \
-                     the lines are in real-time order, add --order-by record. If the file \
-                     consists of several logs, check those with --files joined",
-                    error.message
+        let is_contradicted = self.times_contradict_lines();
+        if is_contradicted && wanted.is_some() {
+            let assumption =
+                "the recorded order of the events is right, although their times step back";
+            source.assumptions.push(assumption.to_owned());
+        } else if is_contradicted {
+            source.is_order_ambiguous = true;
+            self.check_times().map_err(|Diagnostic { offset, message, .. }| {
+                let message = format!(
+                    "the times contradict the order of the lines, and cannot replace it: \
+                     {message}. If the file consists of several logs, check those with --files \
+                     joined. If the lines are in real-time order, add --order-by record"
                 );
-                return Err(error);
-            }
-            if !source.is_order_ambiguous {
-                source.assumptions.push(
-                    "the recorded order of the events is right, although their times step back"
-                        .to_owned(),
-                );
-            }
+                Diagnostic::new(offset, by_record(message))
+            })?;
         }
         self.make_times_monotonic();
         Ok(OrderBy::Record)
     }
 
-    /// Returns whether an operation is recorded wholly after another, but by its times lies wholly
-    /// before it.
-    fn reverses_operations(&self) -> bool {
-        // The latest start of a completed operation; and for each open operation, its start and
-        // what that latest start was then.
-        let mut latest_ns = 0;
-        let mut open = FxHashMap::default();
-        for event in
-            self.events.iter().filter(|event| event.process.is_client() && event.time_ns != MISSING)
-        {
-            if event.kind == EventKind::Invoke {
-                open.insert(&event.process, (event.time_ns, latest_ns));
-            } else if let Some((start_ns, earlier_ns)) = open.remove(&event.process) {
-                if event.time_ns < earlier_ns {
-                    return true;
-                }
-                latest_ns = latest_ns.max(start_ns);
+    /// Returns whether the times put an invocation and a completion in another order than the lines
+    /// do. Only such pairs say which operation precedes which, and an `info` precedes nothing.
+    fn times_contradict_lines(&self) -> bool {
+        let mut invoked_ns = 0;
+        let mut completed_ns = 0;
+        for event in &self.events {
+            if !event.process.is_client() || event.time_ns == MISSING {
+                continue;
             }
+            let (latest_ns, opposite_ns) = match event.kind {
+                EventKind::Invoke => (&mut invoked_ns, completed_ns),
+                EventKind::Ok | EventKind::Fail => (&mut completed_ns, invoked_ns),
+                EventKind::Info => continue,
+            };
+            if event.time_ns < opposite_ns {
+                return true;
+            }
+            *latest_ns = event.time_ns.max(*latest_ns);
         }
         false
     }

@@ -36,7 +36,8 @@ impl<T> Part<T> {
         find_next: impl Fn(&mut S) -> Result<Option<usize>, Diagnostic>,
         read: impl Fn(&mut S) -> Result<T, Diagnostic>,
     ) -> Part<T> {
-        let mut items = Vec::new();
+        // Growing would copy the items, which are large. Few records have less than 64 bytes.
+        let mut items = Vec::with_capacity(PART_BYTES / 64);
         let next = loop {
             let start = match find_next(&mut source) {
                 Ok(Some(start)) if start < end => start,

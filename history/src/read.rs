@@ -23,12 +23,11 @@ use crate::options::is_same_name;
 use crate::order::{Origin, RawEvents};
 use crate::read_error::{Location, ReadError, Warning};
 use crate::record::{Content, Interpreter, Used, intervals};
-use crate::times::{Time, check_comparable};
+use crate::times::{self, Time};
 use crate::unpack::{UnpackError, decompress, unpack};
-use crate::validate::Validator;
 use crate::{
-    Event, EventKind, Format, History, MAX_DEPTH, OrderBy, Process, ReadOptions, Source, Text,
-    Value, completions, drain, functions, keys, normalize,
+    Event, EventKind, Format, History, MAX_DEPTH, OrderBy, Process, ReadOptions, Refusal, Source,
+    Text, Value, completions, drain, functions, keys, normalize,
 };
 
 /// Peak memory per byte of text: the text itself, its events and their values.
@@ -263,10 +262,11 @@ impl<'a> Input<'a> {
             }
         }
         let format = format.unwrap_or(Format::JsonLines);
-        if reader.unknown.is_none() {
-            reader.check_pipe(format).map_err(|Diagnostic { offset, message }| {
-                ReadError::Malformed { location: self.location(offset), message }
-            })?;
+        if self.is_piped {
+            // Nothing tells the end of a pipeline that the program before it has died.
+            let assumption = "the input from the pipe is the whole history (in a script, use `set \
+                -o pipefail`)";
+            reader.source.assumptions.push(assumption.to_owned());
         }
         let order_by = reader.finish(format);
         if let Some((offset, fields)) = reader.unknown {
@@ -274,18 +274,18 @@ impl<'a> Input<'a> {
         }
         let order_by = order_by.map_err(|error| self.refused(error))?;
         let Reader { raw, source, warnings, .. } = reader;
-        let mut validator = Validator::default();
-        for (event, origin) in raw.events.iter().zip(&raw.origins) {
-            validator.accept(event).map_err(|problem| ReadError::Inconsistent {
-                location: self.location(origin.offset),
-                problem,
-            })?;
-        }
-        let warning =
-            |Diagnostic { offset, message }| Warning { location: self.location(offset), message };
+        let lines_are_events = self.files.len() == 1 && self.lines_are_events(&raw);
+        let history = History::new(raw.events).map_err(|(position, problem)| {
+            let location = self.location(raw.origins[position].offset);
+            ReadError::Inconsistent { location, problem }
+        })?;
+        let warning = |Diagnostic { offset, message, .. }| Warning {
+            location: self.location(offset),
+            message,
+        };
         let report = ReadReport {
-            lines_are_events: self.files.len() == 1 && self.lines_are_events(&raw),
-            history: History::from_validated(raw.events).ordered_by(order_by).with_source(source),
+            lines_are_events,
+            history: history.ordered_by(order_by).with_source(source),
             warnings: warnings.into_iter().map(warning).collect(),
             format,
         };
@@ -302,8 +302,9 @@ impl<'a> Input<'a> {
             .all(|(event, origin)| lines.next() == Some((event.index, origin.offset)))
     }
 
-    fn refused(&self, Diagnostic { offset, message }: Diagnostic) -> ReadError {
-        ReadError::Record { location: self.location(offset), message }
+    fn refused(&self, Diagnostic { offset, message, remedy }: Diagnostic) -> ReadError {
+        let remedy = remedy.map(|remedy| *remedy);
+        ReadError::Record { location: self.location(offset), message, remedy }
     }
 
     /// Converts a parser's error. If it is in the last of several lines, and that line has no line
@@ -338,6 +339,10 @@ impl<'a> Input<'a> {
     }
 }
 
+fn has_details(event: &Event) -> bool {
+    !event.extra().is_empty() || event.error().is_some()
+}
+
 /// The state of reading. A format parses `text[range]` and pushes events or records.
 pub(crate) struct Reader<'a> {
     pub(crate) text: &'a [u8],
@@ -347,7 +352,6 @@ pub(crate) struct Reader<'a> {
     pub(crate) source: Source,
     /// Whether Labrys wrote the events, so that their functions and results need no interpretation.
     pub(crate) is_verbatim: bool,
-    pub(crate) is_piped: bool,
     pub(crate) used: &'a Used,
     /// The offset of each file that was opened.
     files: Vec<usize>,
@@ -359,7 +363,8 @@ pub(crate) struct Reader<'a> {
     unknown: Option<(usize, BTreeSet<Text>)>,
     /// What the events have, so that most steps need not look at them.
     functions: FxHashSet<Text>,
-    has_extras: bool,
+    has_details: bool,
+    has_times_of_day: bool,
     has_reserved_clients: bool,
     /// Whether a record could be parsed, but not understood.
     has_refused: bool,
@@ -375,14 +380,14 @@ impl<'a> Reader<'a> {
             raw: RawEvents::default(),
             source: Source::default(),
             is_verbatim: false,
-            is_piped: input.is_piped,
             used,
             files: Vec::new(),
             operations: 0,
             fractions: Vec::new(),
             unknown: None,
             functions: FxHashSet::default(),
-            has_extras: false,
+            has_details: false,
+            has_times_of_day: false,
             has_refused: false,
             has_reserved_clients: false,
             warnings: Vec::new(),
@@ -417,7 +422,8 @@ impl<'a> Reader<'a> {
         if !self.functions.contains(&event.f) {
             self.functions.insert(event.f.clone());
         }
-        self.has_extras |= !event.extra().is_empty();
+        self.has_details |= has_details(&event);
+        self.has_times_of_day |= recorded.time_of_day;
         self.has_reserved_clients |= !event.process.is_client() && event.kind != EventKind::Info;
         self.source.lacks_time_unit |= recorded.time_without_unit;
         self.is_verbatim |= event.marks_run();
@@ -437,7 +443,7 @@ impl<'a> Reader<'a> {
         foreign.process.get_or_insert(Process::Client(self.files.len() as u64 - 1));
         let may_be_too_deep = foreign.may_be_too_deep;
         let recorded = foreign.recorded;
-        let event = foreign.event().map_err(|message| Diagnostic { offset, message })?;
+        let event = foreign.event().map_err(|message| Diagnostic::new(offset, message))?;
         if may_be_too_deep && event.value.depth() > MAX_DEPTH {
             return Err(Diagnostic::new(offset, too_deep()));
         }
@@ -447,7 +453,7 @@ impl<'a> Reader<'a> {
 
     pub(crate) fn push_record(
         &mut self,
-        record: Result<Content, String>,
+        record: Result<Content, Refusal>,
         offset: usize,
     ) -> Result<(), Diagnostic> {
         match record.map_err(|message| self.refuse(offset, message))? {
@@ -483,9 +489,9 @@ impl<'a> Reader<'a> {
         Ok(())
     }
 
-    pub(crate) fn refuse(&mut self, offset: usize, message: impl Into<String>) -> Diagnostic {
+    pub(crate) fn refuse(&mut self, offset: usize, refusal: impl Into<Refusal>) -> Diagnostic {
         self.has_refused = true;
-        Diagnostic::new(offset, message)
+        Diagnostic::new(offset, refusal)
     }
 
     fn add_unknown(&mut self, fields: impl IntoIterator<Item = Text>, offset: usize) {
@@ -495,7 +501,7 @@ impl<'a> Reader<'a> {
     }
 
     pub(crate) fn warn(&mut self, offset: usize, message: impl Into<String>) {
-        self.warnings.push(Diagnostic::new(offset, message));
+        self.warnings.push(Diagnostic::new(offset, message.into()));
     }
 
     /// Makes the extra field `result` the value of each success that has no other. Our recorders
@@ -512,72 +518,45 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Orders the pushed events and records, and normalizes them for the models.
+    /// Orders the pushed events, and normalizes them for the models.
     fn finish(&mut self, format: Format) -> Result<OrderBy, Diagnostic> {
-        let options = self.options;
         self.source.format = Some(format);
         let embedded =
-            self.source.extract(if self.has_extras { &mut self.raw.events } else { &mut [] });
-        let may_keep_extras = embedded.has_metadata || options.keep_fields;
-        let keeps_extras = self.is_verbatim || (may_keep_extras && options.fields.is_empty());
-        if matches!(format, Format::JsonLines | Format::Edn) && self.has_extras && !keeps_extras {
-            self.apply_extras(if embedded.has_metadata { Format::Edn } else { format })?;
-        } else if format == Format::JsonLines
-            && self.has_extras
-            && !self.is_verbatim
-            && !embedded.has_metadata
-        {
-            self.apply_results();
+            self.source.extract(if self.has_details { &mut self.raw.events } else { &mut [] });
+        if self.has_details && !self.is_verbatim && !format.has_records() {
+            self.apply_details(format, embedded.has_metadata)?;
         }
         if self.unknown.is_some() {
             return Ok(OrderBy::Record);
         }
-        let are_intervals = self.operations > 0;
-        if are_intervals {
-            self.arrange_operations()?;
-        } else {
-            if !self.fractions.is_empty() || matches!(format, Format::Json | Format::Csv) {
-                self.raw.scale_times(&self.fractions);
-            }
-            self.raw.separate_clients(&self.files, &mut self.source);
-        }
+        self.arrange_times_and_clients(format)?;
         if self.has_reserved_clients && !self.is_verbatim {
-            normalize::rename_reserved_clients(&mut self.raw.events, options);
+            normalize::rename_reserved_clients(&mut self.raw.events, self.options);
         }
-        if !matches!(format, Format::Json | Format::Csv | Format::Porcupine) || self.is_verbatim {
+        if !format.has_records() || self.is_verbatim {
             self.rename_functions();
         }
         self.check_options_apply()?;
-        self.source.untimed +=
-            self.raw.events.iter().filter(|event| event.time_ns == MISSING).count() as u64;
-        let lacks_invocations = format != Format::JsonLines
-            && normalize::add_invocations(&mut self.raw, self.source.lacks_clients);
-        self.source.lacks_real_time |= lacks_invocations;
-        if format == Format::Edn
-            && !self.is_verbatim
-            && normalize::is_porcupine_kv_log(&self.raw.events)
-        {
-            self.source.initial.get_or_insert_with(|| "".into());
-        }
-        self.split_keys(format)?;
-        let order_by = if are_intervals || lacks_invocations {
-            self.sort_by_time()?
-        } else {
-            self.raw.arrange(options.order_by, &mut self.source)?
-        };
-        if matches!(format, Format::Edn | Format::JepsenLog) && !self.is_verbatim {
+        let order_by = self.order(format)?;
+        if format.is_jepsen() && !self.is_verbatim {
             self.source.assumptions.extend(normalize::remove_remarks(&mut self.raw));
         }
         self.interpret_results()?;
         Ok(if embedded.is_ordered_by_time {
-            options.order_by.unwrap_or(OrderBy::Time)
+            self.options.order_by.unwrap_or(OrderBy::Time)
         } else {
             order_by
         })
     }
 
-    /// Applies the extra fields of the clients' events.
-    fn apply_extras(&mut self, format: Format) -> Result<(), Diagnostic> {
+    /// Gives the extra fields and the errors of the clients' events the meaning that they have in a
+    /// record. If the file `has_metadata`, its extra fields were accepted before it was converted.
+    fn apply_details(&mut self, format: Format, has_metadata: bool) -> Result<(), Diagnostic> {
+        let options = self.options;
+        let keeps_extras = (has_metadata || options.keep_fields) && options.fields.is_empty();
+        if keeps_extras && !has_metadata && format == Format::JsonLines {
+            self.apply_results();
+        }
         let mut processes = self
             .raw
             .events
@@ -587,17 +566,16 @@ impl<'a> Reader<'a> {
         let first = processes.next();
         let has_processes =
             first != Some(&Process::Client(0)) || processes.any(|process| Some(process) != first);
-        let mut interpreter = Interpreter::new(format, self.options, self.used);
+        let mut interpreter = Interpreter::new(format, options, self.used);
         for position in 0..self.raw.events.len() {
             let event = &mut self.raw.events[position];
             let &mut Origin { offset, ref mut recorded } = &mut self.raw.origins[position];
-            if event.process.is_client() && !event.extra().is_empty() {
-                let unknown = interpreter.apply_extras(event, recorded, has_processes);
+            if event.process.is_client() && has_details(event) {
+                let unknown = interpreter
+                    .apply_extras(event, recorded, has_processes, keeps_extras)
+                    .map_err(|refusal| Diagnostic::new(offset, refusal))?;
                 self.functions.insert(event.f.clone());
-                self.add_unknown(
-                    unknown.map_err(|message| Diagnostic { offset, message })?,
-                    offset,
-                );
+                self.add_unknown(unknown, offset);
             }
         }
         // An extra field may have named the clients.
@@ -607,49 +585,50 @@ impl<'a> Reader<'a> {
         Ok(())
     }
 
-    /// Fails if the program that wrote into a pipe may have died. Nothing else tells that to the
-    /// end of a pipeline.
-    fn check_pipe(&mut self, format: Format) -> Result<(), Diagnostic> {
-        let has_brackets =
-            matches!(format, Format::JsonLines | Format::Json | Format::Porcupine | Format::Edn);
-        let ends_within_line = !has_brackets && !self.text.ends_with(b"\n");
-        if self.is_piped && (self.raw.events.is_empty() || ends_within_line) {
-            let message = "the input has no operations, or ends within a line. Check whether the \
-                program that writes it has failed";
-            return Err(Diagnostic::new(self.text.len(), message));
+    /// Converts the times to nanoseconds, and gives each event its process.
+    fn arrange_times_and_clients(&mut self, format: Format) -> Result<(), Diagnostic> {
+        let are_intervals = self.operations > 0;
+        if are_intervals {
+            self.check_intervals().map_err(|message| self.raw.error_at(0, message))?;
         }
-        if self.is_piped && !self.text[self.range.clone()].trim_ascii_start().starts_with(b"[") {
-            // These are what filters print, and a filter fails between two lines. Other formats are
-            // copied in blocks.
-            let is_by_labrys =
-                format == Format::JsonLines && self.text.starts_with(br#"{"index":0,"time_ns":"#);
-            if matches!(format, Format::JsonLines | Format::Json | Format::Csv) && !is_by_labrys {
-                let message = "separate lines from a pipe do not show whether the program that \
-                    writes them has failed. Print one JSON array, or save the lines in a file and \
-                    check that";
-                return Err(Diagnostic::new(self.text.len(), message));
-            }
-            self.source.assumptions.push(
-                "the pipe gave the whole history; only an array would show a missing end"
-                    .to_owned(),
-            );
-        } else if format == Format::Csv && !self.text.ends_with(b"\n") {
-            self.warn(self.text.len(), "the last row has no line break, so it may be cut off");
+        // A unit that the file names is believed.
+        if !self.fractions.is_empty() || self.source.lacks_time_unit && format.has_records() {
+            self.raw.scale_times(&self.fractions);
         }
+        if are_intervals {
+            return intervals::arrange(&mut self.raw, &self.files, &mut self.source);
+        }
+        self.raw.separate_clients(&self.files, &mut self.source);
         Ok(())
     }
 
-    fn arrange_operations(&mut self) -> Result<(), Diagnostic> {
+    /// Fails if the times of whole operations, which alone order them, are not chronological.
+    fn check_intervals(&self) -> Result<(), &'static str> {
+        let times = || self.raw.times(&self.fractions);
         if self.options.order_by == Some(OrderBy::Record) {
-            return Err(self.raw.error_at(
-                0,
-                "operations with a start and an end are ordered by time. Remove --order-by record",
-            ));
+            Err("operations with a start and an end are ordered by time. Remove --order-by record")
+        } else if self.source.lacks_time_unit && times::mix_units(times()) {
+            Err("expected all times in one unit, found Unix times in several. Convert them to one")
+        } else if self.has_times_of_day && times::cross_midnight(times()) {
+            Err("expected dates, because these times of day seem to cross midnight")
+        } else {
+            Ok(())
         }
-        check_comparable(self.raw.times(&self.fractions))
-            .map_err(|message| self.raw.error_at(0, message))?;
-        self.raw.scale_times(&self.fractions);
-        intervals::arrange(&mut self.raw, &self.files, &mut self.source)
+    }
+
+    /// Puts the events into real-time order, each operation with an invocation and its key.
+    fn order(&mut self, format: Format) -> Result<OrderBy, Diagnostic> {
+        self.source.untimed +=
+            self.raw.events.iter().filter(|event| event.time_ns == MISSING).count() as u64;
+        let lacks_invocations = format != Format::JsonLines
+            && normalize::add_invocations(&mut self.raw, self.source.lacks_clients);
+        self.source.lacks_real_time |= lacks_invocations;
+        self.split_keys(format)?;
+        if self.operations > 0 || lacks_invocations {
+            self.sort_by_time()
+        } else {
+            self.raw.arrange(self.options.order_by, &mut self.source)
+        }
     }
 
     fn rename_functions(&mut self) {
@@ -750,6 +729,7 @@ impl<'a> Reader<'a> {
         let shapes = completions::match_all(&mut self.raw, options)?;
         shapes.check()?;
         self.source.missing = shapes.missing();
+        self.source.repeated_numbers = shapes.repeated_numbers();
         if !options.literal
             && self.functions.contains("drain")
             && drain::expand_drains(&mut self.raw)?

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use thiserror::Error;
 
 use crate::diagnostic::visible;
-use crate::{Format, Problem, Text};
+use crate::{Format, Problem, Remedy, Text};
 
 /// A position in a file.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -66,7 +66,7 @@ pub enum ReadError {
     Malformed { location: Location, message: String },
     /// The syntax is right, but a record lacks something, or contradicts itself or another.
     #[error("{location}: {message}")]
-    Record { location: Location, message: String },
+    Record { location: Location, message: String, remedy: Option<Remedy> },
     /// The file has fields whose meaning is unknown.
     #[error(
         "{location}: found fields that are not standard: {}",

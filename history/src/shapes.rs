@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use crate::diagnostic::{Diagnostic, visible};
-use crate::functions::{is_read, is_update, stores_argument};
+use crate::functions::{is_update, stores_argument};
 use crate::order::Origin;
 use crate::{Event, EventKind, FOUND, Part, ReadOptions, Text, Value};
 
@@ -35,9 +35,8 @@ struct Shape {
     result: Presence,
     result_field: Presence,
     success: Presence,
-    echo: Presence,
-    /// The offset of the first update whose `result` is a number that equals its argument.
-    possible_total: Option<usize>,
+    /// The offset of the first operation whose `result` is the number in its argument.
+    repeated_number: Option<usize>,
     /// By the model's fields that the operation has, one bit for each. A conditional write may be
     /// acknowledged although a plain one is not.
     acknowledgements: BTreeMap<u32, Presence>,
@@ -49,20 +48,10 @@ pub(crate) struct Shapes {
     functions: BTreeMap<Text, Shape>,
     /// A write whose `expected` is null lacks this.
     no_expected: Presence,
-    /// Whether some operation has a function or a result that no counter has.
-    is_collection: bool,
 }
 
 pub(crate) fn says_ok(value: &Value) -> bool {
     value.as_text().is_some_and(|text| text.eq_ignore_ascii_case("ok"))
-}
-
-pub(crate) fn ambiguous_total(f: &str) -> String {
-    format!(
-        "this {f} returned its own argument. If it returns nothing, record null as the result. If \
-         that number is a counter's new value, call it {f}-and-get, or add --function \
-         {f}={f}-and-get"
-    )
 }
 
 fn is_empty(value: &Value) -> bool {
@@ -111,15 +100,9 @@ impl Shapes {
             return;
         }
         shape.result.add(recorded.result, origin);
-        let is_number = result.as_int().is_some();
-        if matches!(&**f, "add" | "increment" | "decrement") {
-            if is_number && recorded.result_field && result == argument {
-                shape.possible_total.get_or_insert(origin.offset);
-            }
-        } else if is_read(f) {
-            self.is_collection |= !is_number && !result.is_nil() && result.as_text().is_none();
-        } else {
-            self.is_collection |= !f.ends_with("-and-get");
+        let is_echo = result == argument;
+        if is_echo && recorded.result_field && result.as_int().is_some() {
+            shape.repeated_number.get_or_insert(origin.offset);
         }
         if !recorded.expected || matches!(&**f, "put" | "write") {
             self.no_expected.add(!recorded.expected, origin);
@@ -133,13 +116,10 @@ impl Shapes {
             }
             return;
         }
-        let is_echo = result == argument;
-        if !is_empty(argument) && (is_echo || is_empty(result)) {
-            shape.echo.add(is_echo && recorded.result_field, origin);
-        }
         let is_token = f == "acquire" && result.as_int().is_some();
-        let acknowledges = says_ok(result) || *result == Value::Bool(true) || is_token;
-        if acknowledges != is_echo || is_empty(result) {
+        let repeats = is_echo && recorded.result_field && !is_empty(result);
+        let acknowledges = says_ok(result) || *result == Value::Bool(true) || is_token || repeats;
+        if acknowledges != is_echo || repeats || is_empty(result) {
             shape
                 .acknowledgements
                 .entry(model_fields(invocation, options))
@@ -158,12 +138,6 @@ impl Shapes {
             "has null in `expected`. If it needs an absent key, it is a cas",
         )];
         for (f, shape) in &self.functions {
-            // The `add` of a set may return its element.
-            if (f != "add" || !self.is_collection)
-                && let Some(offset) = shape.possible_total
-            {
-                return Err(Diagnostic::new(offset, ambiguous_total(f)));
-            }
             rules.extend([
                 (
                     &**f,
@@ -181,12 +155,6 @@ impl Shapes {
                     shape.result_field,
                     "has no `result`, although others have one. Record it, as null if there is \
                      none",
-                ),
-                (
-                    f,
-                    shape.echo,
-                    "returned nothing, and another returned its argument, which may be the \
-                     previous value. Leave out that result",
                 ),
             ]);
             for (fields, presence) in &shape.acknowledgements {
@@ -212,6 +180,12 @@ impl Shapes {
         broken.min().map_or(Ok(()), |(offset, f, problem)| {
             Err(Diagnostic::new(offset, format!("this {} {problem}", visible(f))))
         })
+    }
+
+    /// Returns [`Source::repeated_numbers`](crate::Source::repeated_numbers).
+    pub(crate) fn repeated_numbers(&self) -> Vec<(usize, Text)> {
+        let functions = self.functions.iter();
+        functions.filter_map(|(f, shape)| Some((shape.repeated_number?, f.clone()))).collect()
     }
 
     /// Returns the offset of the first operation of each function that lacks a part, in order.

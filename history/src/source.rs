@@ -33,6 +33,9 @@ pub struct Source {
     /// offset of the first such record in the text, its function, and the part. Its event has nil
     /// or the argument in that place.
     pub missing: Vec<(usize, Text, Part)>,
+    /// The offset and the function of the first record of each function whose `result` is the
+    /// number in its argument. Its event looks like one that returned nothing.
+    pub repeated_numbers: Vec<(usize, Text)>,
 }
 
 /// A part of an operation that a record may lack.
@@ -84,6 +87,7 @@ impl History {
             ("initial", source.initial.clone()),
             ("ordered-by-time", flag(self.order_by() == OrderBy::Time)),
             ("lacks-real-time", flag(source.lacks_real_time)),
+            ("lacks-time-unit", flag(source.lacks_time_unit)),
             ("lacks-clients", flag(source.lacks_clients)),
             ("has-drain", flag(source.has_drain)),
             ("omissions", (!source.omissions.is_empty()).then_some(omissions)),
@@ -121,6 +125,7 @@ impl Source {
             let Some(stored) = event.take_field(FIELD) else { continue };
             self.initial = self.initial.take().or_else(|| stored.get("initial").cloned());
             self.lacks_real_time |= stored.get("lacks-real-time").is_some();
+            self.lacks_time_unit |= stored.get("lacks-time-unit").is_some();
             self.lacks_clients |= stored.get("lacks-clients").is_some();
             self.has_drain |= stored.get("has-drain").is_some();
             let omissions =

@@ -1,6 +1,7 @@
 //! Parses timestamps from other programs: integers, fractions and dates.
 //!
-//! Only their order affects linearizability, so the unit can be guessed, once per file.
+//! Only their order affects linearizability, so a unit that the file does not name can be
+//! guessed, once per file.
 
 use crate::Value;
 use crate::event::MISSING;
@@ -122,37 +123,35 @@ pub(crate) fn has_unit(value: &Value) -> bool {
         || value.as_text().is_some_and(|text| text.parse::<f64>().is_err())
 }
 
-/// Fails if the numeric order of `times` is probably not chronological: they mix units or cross
-/// midnight.
-pub(crate) fn check_comparable(
-    times: impl Iterator<Item = Time> + Clone,
-) -> Result<(), &'static str> {
-    const HOUR_NS: f64 = 3.6e12;
-    let numbers = || times.clone().map(Time::number);
+/// Returns whether a timestamp is a time of day, such as `10:00:00.5`.
+pub(crate) fn is_time_of_day(value: &Value) -> bool {
+    let is_clock = |text: &str| text.contains(':') && text.parse::<jiff::SignedDuration>().is_ok();
+    value.as_text().is_some_and(is_clock)
+}
+
+/// Returns whether numbers without a unit are all Unix times, but not in one unit.
+pub(crate) fn mix_units(times: impl Iterator<Item = Time> + Clone) -> bool {
     // The unit in which a number is a Unix time between 2008 and 2049.
-    let unit = |number: f64| {
+    let unit = |time: Time| {
         [1.0, 1e3, 1e6, 1e9]
             .into_iter()
-            .position(|second| (1.2e9..2.5e9).contains(&(number / second)))
+            .position(|second| (1.2e9..2.5e9).contains(&(time.number() / second)))
     };
-    let first = numbers().next().and_then(unit);
-    if numbers().all(|number| unit(number).is_some())
-        && numbers().any(|number| unit(number) != first)
-    {
-        return Err(
-            "expected all times in one unit, found Unix times in several. Convert them to one",
-        );
-    }
-    let has_hours =
-        |hours: std::ops::Range<f64>| numbers().any(|number| hours.contains(&(number / HOUR_NS)));
-    if has_hours(0.0..6.0)
+    let mut units = times.map(unit);
+    let first = units.clone().next().flatten();
+    units.clone().all(|unit| unit.is_some()) && units.any(|unit| unit != first)
+}
+
+/// Returns whether times of day are all in the evening or the night, and in both.
+pub(crate) fn cross_midnight(times: impl Iterator<Item = Time> + Clone) -> bool {
+    const HOUR_NS: f64 = 3.6e12;
+    let has_hours = |hours: std::ops::Range<f64>| {
+        times.clone().any(|time| hours.contains(&(time.number() / HOUR_NS)))
+    };
+    has_hours(0.0..6.0)
         && has_hours(18.0..24.0)
         && !has_hours(6.0..18.0)
         && !has_hours(24.0..f64::INFINITY)
-    {
-        return Err("expected dates, because these times of day seem to cross midnight");
-    }
-    Ok(())
 }
 
 /// A file's unit of time.

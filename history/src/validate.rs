@@ -83,13 +83,24 @@ pub enum Problem {
 #[derive(Debug, Default)]
 pub(crate) struct Validator {
     last: Option<(u64, u64)>,
-    /// The function and the invocation index of each process's pending operation.
-    open: FxHashMap<Process, (Text, u64)>,
+    invocations: usize,
+    open: FxHashMap<Process, Pending>,
+}
+
+/// An operation that has not completed yet.
+#[derive(Debug)]
+struct Pending {
+    f: Text,
+    /// The index of its invocation.
+    index: u64,
+    /// The number of invocations before it.
+    number: usize,
 }
 
 impl Validator {
-    /// Validates `event`. On an error, the state is unchanged.
-    pub(crate) fn accept(&mut self, event: &Event) -> Result<(), Problem> {
+    /// Validates `event`. If it completes an operation, returns the number of invocations before
+    /// that one. On an error, the state is unchanged.
+    pub(crate) fn accept(&mut self, event: &Event) -> Result<Option<usize>, Problem> {
         if let Some((index, time_ns)) = self.last {
             if event.index <= index {
                 return Err(Problem::IndexRepeated { index: event.index, previous: index });
@@ -101,29 +112,34 @@ impl Validator {
                 });
             }
         }
-        if event.process.is_client() {
-            self.accept_operation(event)?;
-        }
+        let completed =
+            if event.process.is_client() { self.accept_operation(event)? } else { None };
         self.last = Some((event.index, event.time_ns));
-        Ok(())
+        Ok(completed)
     }
 
-    fn accept_operation(&mut self, event: &Event) -> Result<(), Problem> {
-        let process = event.process.clone();
-        let f = event.f.clone();
-        let is_invocation = event.kind == EventKind::Invoke;
+    fn accept_operation(&mut self, event: &Event) -> Result<Option<usize>, Problem> {
+        let Event { process, f, kind, index, .. } = event;
+        let is_invocation = *kind == EventKind::Invoke;
         match self.open.entry(process.clone()) {
             Entry::Vacant(slot) if is_invocation => {
-                slot.insert((f, event.index));
-                Ok(())
+                slot.insert(Pending { f: f.clone(), index: *index, number: self.invocations });
+                self.invocations += 1;
+                Ok(None)
             }
-            Entry::Vacant(_) => Err(Problem::UnmatchedCompletion { process, f, kind: event.kind }),
-            Entry::Occupied(open) if !is_invocation && open.get().0 == f => {
-                open.remove();
-                Ok(())
+            Entry::Vacant(slot) => Err(Problem::UnmatchedCompletion {
+                process: slot.into_key(),
+                f: f.clone(),
+                kind: *kind,
+            }),
+            Entry::Occupied(open) if !is_invocation && open.get().f == *f => {
+                Ok(Some(open.remove().number))
             }
             Entry::Occupied(open) => {
-                let (open_f, open_index) = open.get().clone();
+                let process = process.clone();
+                let f = f.clone();
+                let open_f = open.get().f.clone();
+                let open_index = open.get().index;
                 Err(if is_invocation {
                     Problem::TwoOpenOperations { process, f, open_f, open_index }
                 } else {

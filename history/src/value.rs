@@ -274,8 +274,10 @@ impl PartialEq for Value {
     #[inline]
     fn eq(&self, other: &Self) -> bool {
         match (self, other) {
-            // Fast path: most values are integers.
+            // Fast paths for the most common values.
             (Value::Int(a), Value::Int(b)) => a == b,
+            (Value::String(a), Value::String(b)) => a == b,
+            (Value::Nil, other) | (other, Value::Nil) => other.is_nil(),
             _ => self.cmp(other) == Ordering::Equal,
         }
     }

@@ -389,7 +389,6 @@ impl<'s> Case<'s> {
             if is_stated {
                 arguments.extend(options);
             } else {
-                excuses.readings.push(options.clone());
                 excuses.refusals.push(options);
             }
         }

@@ -57,12 +57,12 @@ const SPACING: usize = 7;
 /// The advice that the generated histories must provoke.
 const ADVICE: &[&str] = &[
     "reading --compare",
-    "reading --files",
     "reading --independent",
     "reading --initial",
     "reading --nil-read",
     "reading --order-by",
     "refusal --field",
+    "refusal --files",
     "refusal --function",
     "refusal --ignore-field",
     "refusal --model",

@@ -122,6 +122,9 @@ impl Answer {
     /// Returns whether a refusal names `option`, and in its first line what the option renames.
     fn offers(&self, option: &[String]) -> bool {
         let ([flag, value], message) = (option, &self.finished.stderr) else { return false };
+        if flag == "--files" {
+            return message.contains(&format!("--files {value}"));
+        }
         let name = value.split('=').next().unwrap();
         let mut words = message
             .lines()
@@ -136,9 +139,7 @@ impl Answer {
     pub fn proposals(&self) -> Vec<Proposal> {
         let lines = || {
             self.finished.stderr.lines().filter(|line| {
-                !["repeat", "To convert", "If only a name"]
-                    .iter()
-                    .any(|start| line.starts_with(start))
+                !["repeat", "To convert"].iter().any(|start| line.starts_with(start))
             })
         };
         let commands = lines().filter_map(|line| {
@@ -184,6 +185,13 @@ pub struct Excuses {
     pub readings: Vec<Words>,
     /// The options that settle a refusal.
     pub refusals: Vec<Words>,
+}
+
+/// Returns what is true of the history in place of a `word` with a blank, such as `t=time_UNIT`.
+fn filled_in(word: &str, excuses: &[Words]) -> String {
+    let start = word.strip_suffix("UNIT").or(word.strip_suffix("OUTCOME"));
+    let value = start.and_then(|start| excuses.iter().flatten().find(|own| own.starts_with(start)));
+    value.map_or(word, String::as_str).to_owned()
 }
 
 /// A user with a directory of files.
@@ -290,6 +298,7 @@ impl User {
         let given = options_of(&answer.arguments);
         let mut taken = None;
         for Proposal { arguments, is_complete } in proposals {
+            let arguments: Words = arguments.iter().map(|word| filled_in(word, excuses)).collect();
             let added: Vec<Words> = options_of(&arguments)
                 .into_iter()
                 .filter(|option| !given.contains(option))

@@ -25,7 +25,7 @@ fn write_histories(directory: &Path) {
     fs::write(directory.join("broken.edn"), "{:process 0, :type :begin}").unwrap();
 }
 
-const CHECK_ALL: &str = "check valid.csv invalid.csv broken.edn --json";
+const CHECK_ALL: &str = "check valid.csv invalid.csv broken.edn --files separate --json";
 
 #[test]
 fn several_files_are_several_suites_in_every_format() {

@@ -46,7 +46,7 @@ fn each_documented_filter_tells_a_stale_read_from_a_correct_one() {
     for (input, filter) in inputs.into_iter().zip(filters) {
         let (before, after) = input.rsplit_once('2').unwrap();
         for (text, code) in
-            [(input, 0), (&format!("{before}1{after}"), INVALID), (before, USAGE), ("", USAGE)]
+            [(input, 0), (&format!("{before}1{after}"), INVALID), (before, UNKNOWN), ("", UNKNOWN)]
         {
             write(&directory.path().join("h"), text);
             filtered(directory.path(), filter, "h", "").expect_code(code);
@@ -91,7 +91,7 @@ fn the_skeleton_runs_only_once_each_blank_is_filled_in() {
             "r['t']",
         ] {
             filtered(directory.path(), &filter, "h", "")
-                .expect_code(USAGE)
+                .expect_code(UNKNOWN)
                 .expect_words(&["SyntaxError"]);
             filter = filter.replacen('?', answer, 1);
         }
@@ -101,7 +101,7 @@ fn the_skeleton_runs_only_once_each_blank_is_filled_in() {
 
 #[requires("python3")]
 #[test]
-fn a_pipe_that_may_be_cut_off_is_refused() {
+fn a_pipe_is_read_like_a_file_and_assumed_to_be_whole() {
     let directory = tempfile::tempdir().unwrap();
     let event = r#"{"process":0,"kind":"invoke","f":"write","value":1}"#;
     for text in [
@@ -113,8 +113,11 @@ fn a_pipe_that_may_be_cut_off_is_refused() {
         &format!("{event}\n{}", &event[..9]),
     ] {
         write(&directory.path().join("h"), text);
-        assert_ne!(run(directory.path(), "check h").code, Some(USAGE));
-        filtered(directory.path(), "print(open(0).read(), end='')", "h", "").expect_code(USAGE);
+        let of_file = run(directory.path(), "check h");
+        assert!(of_file.code != Some(USAGE) && !of_file.printed().contains("pipe"), "{of_file:?}");
+        filtered(directory.path(), "print(open(0).read(), end='')", "h", "")
+            .expect_code(of_file.code.unwrap())
+            .expect_words(&["the input from the pipe is the whole history"]);
     }
 }
 
@@ -183,6 +186,8 @@ fn expect_exit_codes(cases: &str) {
         let [file, options, codes, _] = row.split('\t').collect::<Vec<_>>()[..] else {
             panic!("{row}")
         };
+        // These are plain files, which do not say that each is a history.
+        let options = if file == "dir-history-dot" { "--files separate" } else { options };
         // The verdict must not depend on the speed of the machine.
         let finished = run(&directory, &format!("check {file} {options} --check-time-limit 1h"));
         assert!(

@@ -22,14 +22,14 @@ pub(super) fn detect(
     if operations.is_empty() {
         return Ok(ModelId::Register.declaration());
     }
+    let sample = Sample::of(operations);
     let recognizes = |model: &&Declaration| {
         let Detection::ByShape(has_shape) = model.detection else { return false };
-        has_shape(operations)
+        sample.functions.iter().any(|f| model.function(f).is_some()) && has_shape(operations)
     };
     if let Some(model) = declarations().find(recognizes) {
         return Ok(model);
     }
-    let sample = Sample::of(operations);
     let mut nearly = None;
     let mut fitting: Vec<(&'static Declaration, &[&Declaration])> = Vec::new();
     for model in declarations().filter(|model| sample.has_only_functions_of(model)) {

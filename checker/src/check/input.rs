@@ -4,8 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use labrys_history::{
-    Completion, EventKind, Format, History, Operation, Outcome, Part, Process, Value, argument,
-    code, is_read,
+    Completion, EventKind, Format, History, Operation, Outcome, Part, Process, Refusal, Remedy,
+    Value, argument, code, is_read,
 };
 
 use super::detection::Sample;
@@ -54,7 +54,7 @@ pub(super) fn validate(
              --max-outage",
         );
     }
-    if let Some(error) = missing_part(history, model) {
+    if let Some(error) = missing_part(history, model).or_else(|| possible_total(history, model)) {
         return Err(error);
     }
     let operations = history.operations();
@@ -71,29 +71,26 @@ pub(super) fn validate(
     let foreign: Vec<&Declaration> = declarations().filter(reads_other_fields).collect();
     for operation in &operations {
         let problem = missing_key(operation, keyed, model)
-            .or_else(|| ambiguous_failure(operation))
             .or_else(|| unclear_final(operation))
             .or_else(|| late_argument(operation, model))
             .or_else(|| misplaced_field(operation, model))
             .or_else(|| ignored_field(operation, &foreign, spec, model))
+            .map(Refusal::from)
+            .or_else(|| ambiguous_failure(operation))
             .or_else(|| {
-                Some(Ignored::in_operation(operation, model)?.message(
+                Some(Ignored::in_operation(operation, model)?.refusal(
                     operation,
                     model,
                     &operations,
                 ))
             });
         if let Some(problem) = problem {
-            return Err(error_in(operation, &problem));
+            return Err(error_in(operation, problem));
         }
     }
     let has_flags = model.keys == Keys::InField
         || model.functions.iter().any(|function| function.result == Returns::Boolean);
-    if !has_flags || history.source().format.is_none_or(Format::is_jepsen) {
-        Ok(())
-    } else {
-        refuse_omitted_false(&operations, model)
-    }
+    if has_flags { refuse_omitted_false(&operations, model) } else { Ok(()) }
 }
 
 /// Fails if the file lacks an argument or a result that a built-in model would ask for, even after
@@ -103,6 +100,11 @@ pub(super) fn validate(
 /// Names the first such record.
 pub fn require_parts(history: &History) -> Result<(), CheckError> {
     require_parts_of_fitting_models(history)?;
+    let sample = Sample::of(&history.operations());
+    let mut models = declarations().filter(|model| sample.has_only_functions_of(model));
+    if let Some(error) = models.find_map(|model| possible_total(history, model)) {
+        return Err(error);
+    }
     for (offset, f, part) in &history.source().missing {
         let functions: Vec<_> = declarations().filter_map(|model| model.function(f)).collect();
         if !functions.is_empty()
@@ -141,15 +143,38 @@ fn lacks(offset: usize, f: &str, part: Part) -> CheckError {
             )
         }
     };
-    CheckError::Record { message, offset: Some(offset), event: None }
+    CheckError::Record { message, offset: Some(offset), event: None, remedies: Vec::new() }
 }
 
-fn error_in(operation: &Operation<'_>, message: &str) -> CheckError {
+/// Returns the variant of the function `f` that returns the new value, if `model` has one.
+fn and_get(f: &str, model: &Declaration) -> Option<Remedy> {
+    let variant = format!("{f}-and-get");
+    model.function(&variant)?;
+    Some(Remedy::Function(f.into(), variant.into()))
+}
+
+/// Returns an error if a `result` that may be a counter's new value equals the argument. It would
+/// pass for an acknowledgement, so a counter that is stuck would go unnoticed.
+fn possible_total(history: &History, model: &Declaration) -> Option<CheckError> {
+    history.source().repeated_numbers.iter().find_map(|(offset, f)| {
+        let remedy = and_get(f, model)?;
+        let message = format!(
+            "this {f} returned its own argument. If it returns nothing, record null as the \
+             result. If that number is the counter's new value, add {}",
+            remedy.argument()
+        );
+        let remedies = vec![remedy];
+        Some(CheckError::Record { message, offset: Some(*offset), event: None, remedies })
+    })
+}
+
+fn error_in(operation: &Operation<'_>, Refusal { message, remedy }: Refusal) -> CheckError {
     let index = operation.invoke_index();
     CheckError::Record {
         message: format!("event {index}: {message}"),
         offset: None,
         event: Some(index),
+        remedies: remedy.into_iter().collect(),
     }
 }
 
@@ -211,12 +236,13 @@ fn unclear_final(operation: &Operation<'_>) -> Option<String> {
         .then(|| format!("expected true or false as `final`, found {value}"))
 }
 
-fn ambiguous_failure(operation: &Operation<'_>) -> Option<String> {
+fn ambiguous_failure(operation: &Operation<'_>) -> Option<Refusal> {
     let Completion::Fail { error, .. } = operation.completion() else { return None };
     (operation.f() == "txn" && error?.as_text() == Some(Outcome::NotFound.name())).then(|| {
-        "this transaction failed with not-found, which does not say which key was absent. Record \
-         a read of null, or add --outcome not-found=fail"
-            .to_owned()
+        let message = "this transaction failed with not-found, which does not say which key was \
+            absent. Record a read of null, or add --outcome not-found=fail";
+        let remedy = Remedy::Outcome(Outcome::NotFound.name().into(), Some(Outcome::Fail));
+        Refusal { message: message.to_owned(), remedy: Some(remedy) }
     })
 }
 
@@ -350,7 +376,7 @@ fn refuse_omitted_false(
          or a 0 may have been omitted. Record the result of every update, or of none",
         silent.f()
     );
-    Err(error_in(silent, &message))
+    Err(error_in(silent, message.into()))
 }
 
 /// A part of an operation that a model would ignore.
@@ -378,6 +404,22 @@ impl<'h> Ignored<'h> {
         (!is_read).then_some(Ignored::Result(result))
     }
 
+    fn refusal(
+        &self,
+        operation: &Operation<'_>,
+        model: &Declaration,
+        operations: &[Operation<'_>],
+    ) -> Refusal {
+        let remedy = match self {
+            Ignored::Argument(_) => None,
+            Ignored::Result(value) if operation.f() == "cas" => {
+                Some(Remedy::Outcome(code(value).into(), None))
+            }
+            Ignored::Result(_) => and_get(operation.f(), model),
+        };
+        Refusal { message: self.message(operation, model, operations), remedy }
+    }
+
     fn message(
         &self,
         operation: &Operation<'_>,
@@ -396,7 +438,7 @@ impl<'h> Ignored<'h> {
                  record it as the operation's `key`. Otherwise write a model of your own \
                  (docs/models.md)"
             ),
-            Ignored::Result(value) if model.function(&format!("{f}-and-get")).is_some() => {
+            Ignored::Result(value) if and_get(f, model).is_some() => {
                 format!(
                     "{f} returned {value}. If that is the counter's new value, add --function \
                      {f}={f}-and-get"

@@ -13,6 +13,7 @@
 //! - `input` refuses operations with parts that the model would ignore.
 //! - `readings` finds the plausible readings and combines their verdicts; `rewrite` applies a
 //!   reading to a history.
+//! - `timeouts` finds failures that may have taken effect after all.
 //! - `observed` finds histories in which no result depends on an update.
 //! - `own` runs the user's own checkers in place of a built-in model.
 //! - `notes` says which other consistency levels hold.
@@ -29,6 +30,7 @@ mod question;
 mod readings;
 mod rewrite;
 mod scope;
+mod timeouts;
 
 use std::time::Duration;
 
@@ -49,7 +51,6 @@ pub use notes::{is_only_vacuous, notes};
 pub use own::check_with;
 use question::{Judge, Question};
 pub use question::{consistency_names, fields_of, is_path, model_names, models_with_field};
-pub use readings::joined_or_separate;
 
 /// The number of transactions from which the model is detected. If the check then returns an error,
 /// detection is repeated on all transactions. Always examining all of them would take a third of
@@ -176,7 +177,12 @@ fn judge(
             let message = format!(
                 "{error}. If the file has another name for one of these, map it with --function"
             );
-            Err(CheckError::Record { message, offset: None, event: Some(event) })
+            Err(CheckError::Record {
+                message,
+                offset: None,
+                event: Some(event),
+                remedies: Vec::new(),
+            })
         }
         verdict => Ok((question, verdict?)),
     }
@@ -315,5 +321,10 @@ fn usage<T>(message: impl Into<String>) -> Result<T, CheckError> {
 }
 
 fn unfit<T>(message: impl Into<String>) -> Result<T, CheckError> {
-    Err(CheckError::Record { message: message.into(), offset: None, event: None })
+    Err(CheckError::Record {
+        message: message.into(),
+        offset: None,
+        event: None,
+        remedies: Vec::new(),
+    })
 }

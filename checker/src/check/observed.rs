@@ -106,10 +106,14 @@ pub(super) fn is_any_update_observed(
 }
 
 /// Returns whether the ends of operations seem to have a finer unit or another clock than their
-/// starts. They would then overlap, and a stale read would pass.
+/// starts. They would then overlap, and a stale read would pass. A unit that the file names is
+/// believed.
 pub(super) fn may_mix_clocks(history: &History) -> bool {
     /// Units differ by a factor of 1,000. This leaves room for pauses between operations.
     const MIN_FACTOR: u64 = 200;
+    if !history.source().lacks_time_unit {
+        return false;
+    }
     // A client that ends one operation before it starts the next shows that the times fit together.
     let mut clients = FxHashSet::default();
     let mut successes = history.events().iter().filter(|event| event.kind == EventKind::Ok);

@@ -24,7 +24,7 @@ use labrys_history::{Format, History, Notation, OrderBy, Value};
 
 use super::CheckConfig;
 use super::question::Question;
-use super::{CheckSpec, Compare, NilRead, rewrite};
+use super::{CheckSpec, Compare, NilRead, rewrite, timeouts};
 use crate::builtin::declaration::DataModel;
 use crate::builtin::inference::EarlierState;
 use crate::types::checker::{CheckError, Context};
@@ -39,8 +39,6 @@ struct Readings<'a> {
     /// The verdicts so far, from the strictest reading to the most lenient. Each holds the
     /// `CheckSpec` of its reading.
     verdicts: Vec<Verdict>,
-    /// Whether the user has asked for the exact comparison.
-    is_exact: bool,
 }
 
 const PROPOSE_LOOSE: &str = "If \"1\" means 1 and \"\" means no value, add --compare loose";
@@ -86,14 +84,13 @@ pub(super) fn check(
         vec![spec.compare]
     };
     let mut verdicts = Vec::new();
-    let is_exact = spec.compare == Some(Compare::Exact);
     for (history, order_by) in orders {
         for &compare in &comparisons {
             let mut spec = CheckSpec { compare, ..spec.clone() };
             spec.read.order_by = order_by;
-            let mut readings =
-                Readings { history, question, context, is_exact, verdicts: Vec::new() };
+            let mut readings = Readings { history, question, context, verdicts: Vec::new() };
             readings.check_all(spec)?;
+            readings.refuse_timeouts()?;
             verdicts.append(&mut readings.verdicts);
         }
     }
@@ -104,10 +101,6 @@ impl Readings<'_> {
     fn check_all(&mut self, mut spec: CheckSpec) -> Result<(), CheckError> {
         let history = self.history;
         let source = self.history.source();
-        let asked = CheckSpec {
-            compare: spec.compare.filter(|compare| *compare == Compare::Loose),
-            ..spec.clone()
-        };
         let is_initial_open =
             spec.initial.is_none() && source.initial.is_none() && !self.question.is_run;
         if spec.initial.is_none() && source.initial.is_none() {
@@ -133,11 +126,6 @@ impl Readings<'_> {
         }
         if self.is_invalid() && is_initial_open && self.relax_initial(&spec)? {
             (spec.initial, initial) = (Some(CheckSpec::UNKNOWN.to_owned()), Initial::Unknown);
-        }
-        if self.is_invalid()
-            && let Some(doubt) = self.doubt_placeholder(&spec, &initial, !is_initial_open)
-        {
-            self.verdicts = vec![Verdict { spec: asked, ..undecided(&doubt) }];
         }
         // Knossos has no lists, and for Elle nil is the empty list.
         let may_lack_results = source.format.is_some_and(Format::is_jepsen)
@@ -165,31 +153,20 @@ impl Readings<'_> {
         true
     }
 
-    /// Returns why a violation is doubtful, if it rests on a result such as `(nil)` or `timeout`,
-    /// which a program wrote in place of a value.
-    fn doubt_placeholder(
-        &self,
-        spec: &CheckSpec,
-        initial: &Initial,
-        only_codes: bool,
-    ) -> Option<String> {
-        if self.is_exact
-            || self.question.is_run
-            || self.history.source().format.is_none_or(Format::is_jepsen)
+    /// Fails if a violation rests on failures that may have taken effect after all.
+    fn refuse_timeouts(&self) -> Result<(), CheckError> {
+        let invalid = self.verdicts.iter().rfind(|verdict| verdict.validity == Validity::Invalid);
+        let Some(Verdict { spec, .. }) = invalid else { return Ok(()) };
+        let Some((history, refusal)) = timeouts::as_unknown(self.history, spec, self.question)
+        else {
+            return Ok(());
+        };
+        let initial = self.question.initial(&history, spec.initial.as_deref())?;
+        match (Readings { history: &history, verdicts: Vec::new(), ..*self }).check(spec, &initial)
         {
-            return None;
+            Ok(verdict) if verdict.validity == Validity::Invalid => Ok(()),
+            Ok(_) | Err(_) => Err(refusal),
         }
-        let (result, history) =
-            rewrite::without_placeholders(self.history, &spec.read, only_codes)?;
-        let verdict = Readings { history: &history, verdicts: Vec::new(), ..*self }
-            .check(spec, initial)
-            .ok()?;
-        (verdict.validity != Validity::Invalid).then(|| {
-            format!(
-                "{result} was returned, but never written. If it stands for no value or for an \
-                 error, record null or a `status`. If it is a value, add --compare exact"
-            )
-        })
     }
 
     fn is_invalid(&self) -> bool {
@@ -280,36 +257,6 @@ pub(super) fn with_or_without_keys(
     }
     as_read.spec.read.independent = Some(false);
     combine(vec![with_keys, as_read], spec)
-}
-
-/// Returns an unknown verdict if files that could be the parts of one history give different
-/// results when checked as one and separately. That may also be so if the joined history leaves
-/// something else open.
-/// `separate` is the worst validity of the single files, and `files` has their paths, quoted for a
-/// shell.
-#[must_use]
-pub fn joined_or_separate(
-    joined: &Verdict,
-    separate: Validity,
-    spec: &CheckSpec,
-    files: &str,
-) -> Option<Verdict> {
-    if joined.validity.agrees_with(separate) && joined.readings.is_empty() {
-        return None;
-    }
-    let reading = |choice: &str, validity, reason| {
-        let command = [vec![format!("labrys check {files} --files {choice}")], spec.arguments()]
-            .concat()
-            .join(" ");
-        Reading { spec: spec.clone(), validity, reason, command }
-    };
-    let readings = vec![
-        reading("separate", separate, String::new()),
-        reading("joined", joined.validity, reason_of(joined)),
-    ];
-    let reason = "the verdict depends on whether the files are separate histories or the parts of \
-        one (--files)";
-    Some(Verdict { spec: spec.clone(), readings, ..undecided(reason) })
 }
 
 /// Returns the verdict on a history that can be read in several ways.

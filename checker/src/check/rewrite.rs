@@ -2,8 +2,7 @@
 //! history too. O(size of the history).
 
 use labrys_history::{
-    Event, EventKind, FOUND, History, MicroOp, NULL_WORDS, Outcome, ReadOptions, Value, is_read,
-    only_returns,
+    Event, EventKind, FOUND, History, MicroOp, NULL_WORDS, Value, is_read, only_returns,
 };
 use rustc_hash::{FxHashMap, FxHashSet};
 
@@ -15,7 +14,7 @@ fn client_events(history: &History) -> impl Iterator<Item = &Event> {
     history.events().iter().filter(|event| event.process.is_client())
 }
 
-fn rewritten(history: &History, rewrite: impl Fn(&mut Event)) -> History {
+pub(super) fn rewritten(history: &History, rewrite: impl Fn(&mut Event)) -> History {
     let mut events = history.events().to_vec();
     events.iter_mut().filter(|event| event.process.is_client()).for_each(rewrite);
     history.with_events(events)
@@ -127,44 +126,6 @@ fn collect<'v>(value: &'v Value, scalars: &mut FxHashSet<&'v Value>) {
         Some(elements) => elements.iter().for_each(|element| collect(element, scalars)),
         None => drop(scalars.insert(value)),
     }
-}
-
-/// Finds the first result that no operation wrote, and that may be a placeholder: a text such as
-/// `(nil)` or, if keys are deleted, a number below 1. Returns it, and the history in which it
-/// stands for nil, and in which such results that are codes stand for their outcomes.
-pub(super) fn without_placeholders(
-    history: &History,
-    options: &ReadOptions,
-    only_codes: bool,
-) -> Option<(Value, History)> {
-    let mut written = FxHashSet::default();
-    for event in client_events(history).filter(|event| event.kind == EventKind::Invoke) {
-        collect(&event.value, &mut written);
-    }
-    let has_deletes = client_events(history).any(|event| &*event.f == "delete");
-    let is_placeholder = |value: &Value| match value.as_text() {
-        Some(_) => !only_codes || options.outcome(value).is_some(),
-        None => !only_codes && has_deletes && matches!(value, Value::Int(..=0)),
-    };
-    let is_doubtful = |event: &Event| {
-        event.kind == EventKind::Ok
-            && only_returns(&event.f)
-            && is_placeholder(&event.value)
-            && !written.contains(&event.value)
-    };
-    let first = &client_events(history).find(|event| is_doubtful(event))?.value;
-    let rewritten = rewritten(history, |event| {
-        match is_doubtful(event).then(|| options.outcome(&event.value)) {
-            Some(Some(Outcome::Fail | Outcome::Info)) => {
-                (event.kind, event.value) = (EventKind::Info, Value::Nil)
-            }
-            Some(outcome) if outcome == Some(Outcome::NotFound) || event.value == *first => {
-                event.value = Value::Nil
-            }
-            Some(_) | None => {}
-        }
-    });
-    Some((first.clone(), rewritten))
 }
 
 /// Returns whether the history spells one value in two ways.

@@ -68,6 +68,8 @@ pub enum CheckError {
         offset: Option<usize>,
         /// The index of the event that the message names, if it names one.
         event: Option<u64>,
+        /// The options that together get past it, if there are any.
+        remedies: Vec<labrys_history::Remedy>,
     },
     /// An option would be ignored or cannot be used. The message says how to fix it.
     #[error("{0}")]

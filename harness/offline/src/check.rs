@@ -1,5 +1,6 @@
 //! [`Check`]: from the files of a history to its verdict.
 
+use std::cell::RefCell;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -8,12 +9,13 @@ use anyhow::{Result, anyhow};
 use labrys_checker::verdict::{UnknownKind, Validity, Verdict};
 use labrys_checker::{Budget, CheckSpec, Checker, Context, Isolation};
 use labrys_config::error::{ErrorKind, usage};
-use labrys_history::ReadReport;
+use labrys_history::{ReadReport, Remedy};
 use labrys_reports::counterexample;
 use labrys_sanitize::text;
 
 use crate::arguments::{command, files_argument, name_of, quoted};
-use crate::files::{Extent, Found, FromRun, Origin};
+use crate::files::{Found, FromRun, Origin};
+use crate::parts::possible_parts;
 use crate::read::{budget, read};
 use crate::refusal;
 
@@ -35,6 +37,8 @@ pub struct Check<'a> {
     pub all: bool,
     /// See [`Context::linearization`].
     pub linearization: bool,
+    /// For each history that was refused so far only for its fields, the options that ignore them.
+    pub unknown_fields: RefCell<Vec<Vec<Remedy>>>,
 }
 
 /// A history with its verdict.
@@ -43,9 +47,6 @@ pub struct Checked {
     pub read: ReadReport,
     /// Its verdict.
     pub verdict: Verdict,
-    /// The clients, indices and times that it covers. Set if other files are checked too, which
-    /// could be parts of the same history.
-    pub extent: Option<Extent>,
 }
 
 impl Check<'_> {
@@ -57,17 +58,15 @@ impl Check<'_> {
     pub fn history(&self, found: &Found, on_read: impl FnOnce(&ReadReport)) -> Result<Checked> {
         let spec = (self.spec)(found.stored_spec().map_err(usage)?);
         let started = Instant::now();
-        let read = read(found, &spec)?;
+        let read = read(found, &spec)?.map_err(|refused| {
+            let (message, ignored) = refusal::of_reader(&refused, found, &spec);
+            if !ignored.is_empty() {
+                self.unknown_fields.borrow_mut().push(ignored);
+            }
+            usage(anyhow!(message))
+        })?;
         on_read(&read);
         self.judge(found, read, spec, started)
-    }
-
-    /// Checks the joined files in `whole` as one history, although the user has not asked for that.
-    /// Returns `None` if they do not form one.
-    fn try_joined(&self, whole: &Found) -> Option<Checked> {
-        let spec = (self.spec)(CheckSpec::default());
-        let started = Instant::now();
-        self.judge(whole, read(whole, &spec).ok()?, spec, started).ok()
     }
 
     fn judge(
@@ -82,8 +81,6 @@ impl Check<'_> {
             Origin::Jepsen(run) => run.complete(&mut spec, &read.history),
             Origin::Unknown | Origin::Labrys(_) | Origin::EtcdReport => FromRun::default(),
         };
-        let has_siblings = self.paths != paths;
-        let extent = has_siblings.then(|| Extent::of(&paths[0], &read.history)).flatten();
         read.history = read.history.timed_from_start();
         let clock = || started.elapsed();
         let context = Context {
@@ -108,41 +105,43 @@ impl Check<'_> {
         verdict.assumptions.extend(from_run.assumptions);
         let _notation = read.history.notation().enter();
         verdict.set_files(&files_argument(paths));
-        Ok(Checked { read, verdict, extent })
+        Ok(Checked { read, verdict })
     }
 
-    /// Returns the command that joins the files, if one of them cannot be checked by itself
-    /// although all together can.
-    pub fn command_that_joins(
-        &self,
-        found: &[Found],
-        extents: &[Option<Extent>],
-    ) -> Option<String> {
-        let may_be_parts = found
-            .iter()
-            .all(|found| matches!(found.origin, Origin::Unknown) && found.files[0].path.is_file());
-        if found.len() < 2 || !may_be_parts || extents.iter().all(Option::is_some) {
-            return None;
-        }
-        self.try_joined(&Found::joined(found))?;
-        Some(command(
-            &format!("{} --files joined", quoted(self.paths)),
-            &(self.spec)(CheckSpec::default()),
-        ))
-    }
-
-    /// Checks several files as one history. If that disagrees with `separate`, their worst verdict,
-    /// returns an unknown verdict with both.
-    pub fn compare_with_joined(&self, whole: &Found, separate: Validity) -> Option<Checked> {
-        let joined = self.try_joined(whole)?;
+    /// Fails if some of the files could be the parts of one history.
+    ///
+    /// # Errors
+    /// A usage error with the command for each answer.
+    pub fn refuse_possible_parts(&self, found: &[Found]) -> Result<()> {
         let spec = (self.spec)(CheckSpec::default());
-        let verdict = labrys_checker::joined_or_separate(
-            &joined.verdict,
-            separate,
-            &spec,
-            &quoted(&whole.names),
-        )?;
-        Some(Checked { verdict, ..joined })
+        let parts = possible_parts(found, &spec);
+        let names: Vec<PathBuf> = parts.iter().flat_map(|part| part.names.clone()).collect();
+        let [first, others @ ..] = &names[..] else { return Ok(()) };
+        let joined = if parts.len() == found.len() { self.paths } else { &names };
+        let command = |paths, choice: &str| {
+            text::line(command(&format!("{} --files {choice}", quoted(paths)), &spec))
+        };
+        Err(usage(anyhow!(
+            "{} and {} more may be separate histories, or the parts of one, such as the logs of \
+             its clients\n\
+             If each is a history, run: {}\n\
+             If they are one history, run: {}",
+            text::line(first.display()),
+            others.len(),
+            command(self.paths, "separate"),
+            command(joined, "joined"),
+        )))
+    }
+
+    /// Returns the one command that ignores the unknown fields of all histories, if some of several
+    /// were refused for those.
+    pub fn command_past_unknown_fields(&self, is_separate: bool) -> Option<String> {
+        let mut spec = (self.spec)(CheckSpec::default());
+        let refused = self.unknown_fields.borrow();
+        refused.first()?;
+        refused.iter().flatten().for_each(|remedy| remedy.try_in(&mut spec.read));
+        let files = quoted(self.paths) + if is_separate { " --files separate" } else { "" };
+        Some(text::line(command(&files, &spec)))
     }
 }
 
@@ -174,19 +173,4 @@ impl Checked {
             counterexample::markdown_of_transactions(&title, &found, history).ok()
         })
     }
-}
-
-/// Returns the groups of files, by position, that could be the parts of one history.
-pub fn possible_parts(found: &[Found], extents: &[Option<Extent>]) -> Vec<Vec<usize>> {
-    let mut groups: Vec<Vec<(usize, &Extent)>> = Vec::new();
-    for (position, extent) in extents.iter().enumerate() {
-        let (Some(extent), Origin::Unknown) = (extent, &found[position].origin) else { continue };
-        match groups.iter_mut().find(|group| group.iter().all(|(_, other)| extent.can_join(other)))
-        {
-            Some(group) => group.push((position, extent)),
-            None => groups.push(vec![(position, extent)]),
-        }
-    }
-    let groups = groups.into_iter().filter(|group| group.len() > 1);
-    groups.map(|group| group.into_iter().map(|(position, _)| position).collect()).collect()
 }

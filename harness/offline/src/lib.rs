@@ -7,10 +7,11 @@ mod arguments;
 mod check;
 mod files;
 mod outline;
+mod parts;
 mod read;
 mod refusal;
 
 pub use arguments::{command, files_argument, has_levels, name_of};
-pub use check::{Check, Checked, possible_parts};
-pub use files::{Extent, Found, Histories, find};
+pub use check::{Check, Checked};
+pub use files::{Found, Histories, find};
 pub use read::memory_limit_bytes;

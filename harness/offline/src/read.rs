@@ -12,7 +12,6 @@ use labrys_history::{Input, ReadError, ReadOptions, ReadReport};
 
 use crate::arguments::name_of;
 use crate::files::Found;
-use crate::refusal;
 
 /// Minimum time allowed for reading, so that a tiny time limit stops the checker rather than the
 /// reading of the file.
@@ -35,9 +34,15 @@ pub fn memory_limit_bytes(spec: &CheckSpec) -> usize {
     })
 }
 
+/// A file that was loaded, but is no history.
+pub struct Refused {
+    pub error: ReadError,
+    pub input: Input<'static>,
+}
+
 /// Reads a history within the limits of `spec`. Exceeding a limit gives the exit code of an unknown
-/// verdict, as it does when the checker exceeds one. Any other error in the file is a usage error.
-pub fn read(found: &Found, spec: &CheckSpec) -> Result<ReadReport> {
+/// verdict, as it does when the checker exceeds one. A file that cannot be loaded is a usage error.
+pub fn read(found: &Found, spec: &CheckSpec) -> Result<Result<ReadReport, Box<Refused>>> {
     let options =
         ReadOptions { memory_limit_bytes: Some(memory_limit_bytes(spec)), ..spec.read.clone() };
     let (sender, receiver) = mpsc::channel();
@@ -45,16 +50,14 @@ pub fn read(found: &Found, spec: &CheckSpec) -> Result<ReadReport> {
     let files = found.files.clone();
     // The parsers recurse, and are tested with the 8 MiB stack of a main thread.
     std::thread::Builder::new().stack_size(8 << 20).spawn(move || {
-        let _ = sender.send(
-            Input::load(&files, &options)
-                .map(|input| input.read(&options).map_err(|error| (Box::new(error), input))),
-        );
+        let _ =
+            sender.send(Input::load(&files, &options).map(|input| {
+                input.read(&options).map_err(|error| Box::new(Refused { error, input }))
+            }));
     })?;
     let unknown = |error: anyhow::Error| ErrorKind::Undecided(UnknownKind::Limit).wrap(error);
     match receiver.recv_timeout(time_limit(spec).max(MIN_READING_TIME)) {
-        Ok(Ok(read)) => read.map_err(|(error, input)| {
-            usage(anyhow!(refusal::of_reader(&error, &input, found, spec)))
-        }),
+        Ok(Ok(read)) => Ok(read),
         Ok(Err(error @ ReadError::TooLarge { .. })) => Err(unknown(error.into())),
         Ok(Err(error)) => Err(usage(error)),
         Err(mpsc::RecvTimeoutError::Timeout) => Err(unknown(anyhow!(

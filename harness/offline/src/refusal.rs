@@ -1,16 +1,30 @@
-//! The error message for a file that cannot be checked. It shows one of the file's records, the
-//! record that Labrys needs, and the skeleton of a Python filter that converts one to the other.
+//! The error message for a file that cannot be checked. It shows one of the file's records, and the
+//! command that gets past the refusal. If there is none, it shows the record that Labrys needs, and
+//! the skeleton of a Python filter that converts one to the other.
 
 use std::collections::BTreeSet;
 
-use labrys_checker::{CheckError, CheckSpec, ModelError, models_with_field};
-use labrys_history::{Input, ReadError, ReadOptions};
+use labrys_checker::{
+    CheckError, CheckSpec, ModelError, ModelId, detect, fields_of, models_with_field, require_parts,
+};
+use labrys_history::{History, Input, ReadError, ReadOptions, Remedy, Text, argument};
 use labrys_sanitize::text;
 use serde_json::value::RawValue;
 
-use crate::arguments::{command, name_of, quoted};
+use crate::arguments::{command, files_argument, name_of, quoted};
 use crate::files::{Found, Origin};
 use crate::outline::{Layout, Outline, shortened};
+use crate::read::Refused;
+
+/// How often a file is read again to find out what else it needs. A reader reports all unknown
+/// fields at once, but only one outcome, and few programs have more of those than this.
+const MAX_TRIALS: usize = 8;
+
+/// More unknown fields than this are not listed in a command.
+const MAX_FIELDS: usize = 20;
+
+/// The condition under which fields may be ignored.
+const IF_NOTES: &str = "If they say nothing about what an operation does or returns";
 
 const NEEDED: &str = concat!(
     r#"{"client": 0, "op": "get", "key": "x", "result": 7, "#,
@@ -30,109 +44,276 @@ const BLANKS: &str = r#"    history.append({
         "end": ?,     # three by "type" ("invoke", or the status) and, if known, "time"
     })"#;
 
-/// Returns the message for a file that cannot be read.
-pub fn of_reader(error: &ReadError, input: &Input<'_>, found: &Found, spec: &CheckSpec) -> String {
-    let mut message = text::line(error);
-    let offset = match error {
-        ReadError::Io { .. } | ReadError::TooLarge { .. } => return message,
+/// Returns the message for a file that cannot be read. If it is refused for fields that could be
+/// ignored, also returns the options that do so.
+pub fn of_reader(refused: &Refused, found: &Found, spec: &CheckSpec) -> (String, Vec<Remedy>) {
+    let Refused { error, input } = refused;
+    let message = text::line(error);
+    let with_filter = |offset| filter_advice(input, offset, found, spec);
+    let advice = match error {
         // The line is not a record at all, as opposed to a damaged record.
         ReadError::Malformed { location, .. }
             if location.line > 1
                 && location.column == 1
                 && location.offset < input.text().len() =>
         {
-            Some(location.offset)
+            with_filter(Some(location.offset))
         }
-        ReadError::Malformed { .. } => return message,
-        ReadError::UnknownFormat { .. } => None,
+        ReadError::Io { .. } | ReadError::TooLarge { .. } | ReadError::Malformed { .. } => {
+            String::new()
+        }
+        ReadError::UnknownFormat { .. } => with_filter(None),
+        ReadError::Record { location, remedy: Some(remedy), .. } => {
+            let trial = Trial::of(vec![remedy.clone()], input, spec);
+            command_advice(&trial.remedies, found, spec)
+                + &shown_record(input, Some(location.offset))
+        }
         ReadError::Record { location, .. } | ReadError::Inconsistent { location, .. } => {
-            Some(location.offset)
+            with_filter(Some(location.offset))
         }
         ReadError::UnknownFields { location, fields }
             if fields.iter().any(|name| name.parse::<f64>().is_ok()) =>
         {
-            message += "\nA table needs a header with the names of its columns.";
-            Some(location.offset)
+            "\nA table needs a header with the names of its columns.".to_owned()
+                + &with_filter(Some(location.offset))
         }
         ReadError::UnknownFields { location, fields } => {
-            message += "\nIf only a name differs, add e.g. --field t0=start, or --ignore-field \
-                        trace. Other codes, nesting, or \"\" for null need a filter.";
-            let models: BTreeSet<_> = fields
-                .iter()
-                .filter_map(|path| path.rsplit('.').next())
-                .flat_map(models_with_field)
-                .collect();
-            if !models.is_empty() {
-                message += &format!(
-                    "\nSome are checked with --model {} (docs/models.md).",
-                    models.into_iter().collect::<Vec<_>>().join(" or --model ")
-                );
-            }
-            Some(location.offset)
+            let (advice, ignored) = field_advice(fields, location.offset, input, found, spec);
+            return (message + &advice, ignored);
         }
     };
-    let advice = advice(&message, input, offset, found, spec);
-    message + &advice
+    (message + &advice, Vec::new())
+}
+
+/// What a file needs in order to be read.
+struct Trial {
+    remedies: Vec<Remedy>,
+    /// What is read with those, or why it is still refused.
+    history: Result<History, String>,
+}
+
+impl Trial {
+    /// Reads `input` with `remedies`, and adds those of further refusals.
+    fn of(mut remedies: Vec<Remedy>, input: &Input<'_>, spec: &CheckSpec) -> Trial {
+        let mut trials = 0;
+        loop {
+            let mut options = spec.read.clone();
+            remedies.iter().for_each(|remedy| remedy.try_in(&mut options));
+            let error = match input.read(&options) {
+                Ok(read) => return Trial { remedies, history: with_parts(read.history, spec) },
+                Err(error) => error,
+            };
+            let mut further = match &error {
+                ReadError::Record { remedy, .. } => remedy.iter().cloned().collect(),
+                // The first reading may have ended before these.
+                ReadError::UnknownFields { fields, .. } => ignoring(fields),
+                _ => Vec::new(),
+            };
+            further.retain(|remedy| !remedies.contains(remedy));
+            trials += 1;
+            if further.is_empty() || trials == MAX_TRIALS {
+                return Trial { remedies, history: Err(text::line(error)) };
+            }
+            remedies.append(&mut further);
+        }
+    }
+}
+
+/// Fails if `history` is empty, or lacks a part that a built-in model needs and no option supplies.
+fn with_parts(history: History, spec: &CheckSpec) -> Result<History, String> {
+    if history.each_operation().len() == 0 {
+        return Err("no operation would be left".to_owned());
+    }
+    match require_parts(&history) {
+        Err(CheckError::Record { message, remedies, .. })
+            if remedies.is_empty() && !spec.read.literal =>
+        {
+            Err(text::line(message))
+        }
+        Ok(()) | Err(_) => Ok(history),
+    }
+}
+
+fn ignoring(fields: &BTreeSet<Text>) -> Vec<Remedy> {
+    if fields.len() > MAX_FIELDS {
+        return vec![Remedy::IgnoreField("*".into())];
+    }
+    fields.iter().cloned().map(Remedy::IgnoreField).collect()
+}
+
+/// Returns the user's command with further options.
+fn command_with(options: impl Iterator<Item = String>, found: &Found, spec: &CheckSpec) -> String {
+    let command = command(&files_argument(&found.names), spec);
+    text::line(options.fold(command, |command, option| format!("{command} {option}")))
+}
+
+/// Returns the end of a sentence that asks the user to run the command with `remedies`.
+fn run_with(remedies: &[Remedy], found: &Found, spec: &CheckSpec) -> String {
+    let command = command_with(remedies.iter().map(Remedy::argument), found, spec);
+    let has_blank = |remedy| matches!(remedy, &Remedy::NameUnit { .. } | &Remedy::Outcome(_, None));
+    if remedies.iter().any(has_blank) {
+        return format!("fill in the capitals and run: {command}");
+    }
+    format!("run: {command}")
+}
+
+fn command_advice(remedies: &[Remedy], found: &Found, spec: &CheckSpec) -> String {
+    let run = run_with(remedies, found, spec);
+    if remedies.iter().any(|remedy| matches!(remedy, Remedy::IgnoreField(_))) {
+        return format!("\nThere are unknown fields too. {IF_NOTES}, {run}");
+    }
+    format!("\nThen {run}")
+}
+
+/// Returns what the user can do about unknown `fields`, and the options that ignore them if that is
+/// enough. Only the user knows what they mean, so each command comes with its condition.
+fn field_advice(
+    fields: &BTreeSet<Text>,
+    offset: usize,
+    input: &Input<'_>,
+    found: &Found,
+    spec: &CheckSpec,
+) -> (String, Vec<Remedy>) {
+    let renamings =
+        fields.iter().take(MAX_FIELDS).map(|name| argument("field", &format!("{name}=FIELD")));
+    let renamed = command_with(renamings, found, spec);
+    let mut models: BTreeSet<&str> = fields.iter().flat_map(|path| readers_of(path)).collect();
+    let Trial { mut remedies, history } = Trial::of(ignoring(fields), input, spec);
+    let history = match history {
+        Ok(history) => history,
+        Err(obstacle) => {
+            let advice = format!(
+                "{}\nIgnoring them all would not do: {obstacle}\n\
+                 Give each its standard name (see --help), or drop it with --ignore-field, and \
+                 run: {renamed}",
+                any_of(&models)
+            );
+            return (advice + &filter_advice(input, Some(offset), found, spec), Vec::new());
+        }
+    };
+    let record = shown_record(input, Some(offset));
+    // The fields of a model cannot be ignored while it is the model.
+    if spec.model.is_none()
+        && let Ok(CheckSpec { model: Some(detected), .. }) = detect(&history)
+        && models.contains(&*detected)
+    {
+        return (model_advice(&detected, fields, input, found, spec) + &record, Vec::new());
+    }
+    models.retain(|model| has_functions(model, &history));
+    let checked = match models.first() {
+        Some(only) if models.len() == 1 => model_advice(only, fields, input, found, spec),
+        Some(_) | None => any_of(&models),
+    };
+    let advice = format!(
+        "\n{IF_NOTES}, {}{checked}\n\
+         Otherwise name them as --help or a model (docs/models.md) does: {renamed}",
+        run_with(&remedies, found, spec)
+    );
+    remedies.retain(|remedy| matches!(remedy, Remedy::IgnoreField(_)));
+    (advice + &record, remedies)
+}
+
+/// Returns the built-in models that read the field at `path`.
+fn readers_of(path: &str) -> impl Iterator<Item = &'static str> {
+    models_with_field(path.rsplit('.').next().unwrap_or(path))
+}
+
+fn has_functions(model: &str, history: &History) -> bool {
+    let Some(model) = ModelId::named(model).map(ModelId::declaration) else { return false };
+    history.each_operation().all(|operation| model.function(operation.f()).is_some())
+}
+
+/// Returns a line that names `models`, if there are any.
+fn any_of(models: &BTreeSet<&str>) -> String {
+    if models.is_empty() {
+        return String::new();
+    }
+    let models: Vec<&str> = models.iter().copied().collect();
+    format!("\nSome are checked with --model {} (docs/models.md)", models.join(" or --model "))
+}
+
+/// Returns a line with the command under which `model` reads its `fields`, and the others are
+/// ignored.
+fn model_advice(
+    model: &str,
+    fields: &BTreeSet<Text>,
+    input: &Input<'_>,
+    found: &Found,
+    spec: &CheckSpec,
+) -> String {
+    let (read, others): (BTreeSet<Text>, BTreeSet<Text>) =
+        fields.iter().cloned().partition(|path| readers_of(path).any(|reader| reader == model));
+    let mut spec = CheckSpec { model: Some(model.to_owned()), ..spec.clone() };
+    spec.read.model_fields = fields_of(model);
+    let remedies = Trial::of(ignoring(&others), input, &spec).remedies;
+    let read: Vec<String> = read.iter().map(text::line).collect();
+    format!("\nTo check {}, {}", read.join(", "), run_with(&remedies, found, &spec))
 }
 
 /// Returns the message for a history that cannot be checked. Its text was freed before the check,
 /// so this loads it again if it can.
 pub fn of_checker(error: &CheckError, found: &Found, spec: &CheckSpec) -> String {
-    let message = format!("{}: {error}", name_of(&found.names));
-    let (offset, event) = match error {
-        CheckError::Record { offset, event, .. } => (*offset, *event),
+    let mut message = format!("{}: {error}", name_of(&found.names));
+    let (offset, event, remedies) = match error {
+        CheckError::Record { offset, event, remedies, .. } => (*offset, *event, &remedies[..]),
         CheckError::Model(
             ModelError::UnknownFunction { event, .. } | ModelError::WrongShape { event, .. },
-        ) => (None, Some(*event)),
+        ) => (None, Some(*event), &[][..]),
         CheckError::ModelChoice(_)
         | CheckError::Program(_)
         | CheckError::Usage(_)
         | CheckError::Convention { .. } => return message,
     };
-    let Some(Ok(input)) = is_on_disk(found).then(|| Input::load(&found.files, &spec.read)) else {
-        return message;
-    };
+    let input = if is_on_disk(found) { Input::load(&found.files, &spec.read).ok() } else { None };
+    if let (Some(input), Some(offset)) = (&input, offset) {
+        message = format!("{}: {error}", input.location(offset));
+    }
+    if !remedies.is_empty() {
+        message += &command_advice(remedies, found, spec);
+    }
+    let Some(input) = input else { return message };
     let shown = offset.or_else(|| input.offset_of_event(event?, &spec.read));
-    let advice = advice(&message, &input, shown, found, spec);
-    offset.map_or(message, |offset| format!("{}: {error}", input.location(offset))) + &advice
-}
-
-/// Returns whether `message` spells out an option that renames what was refused. The skeleton of a
-/// filter would bury it.
-fn proposes_renaming(message: &str) -> bool {
-    let message = message.to_ascii_lowercase();
-    ["add --outcome ", "add --function ", "add --field "]
-        .into_iter()
-        .any(|option| message.contains(option))
+    if remedies.is_empty() {
+        message + &filter_advice(&input, shown, found, spec)
+    } else {
+        message + &shown_record(&input, shown)
+    }
 }
 
 fn is_on_disk(found: &Found) -> bool {
     found.files.iter().all(|file| file.path.is_file())
 }
 
-fn advice(
-    message: &str,
+fn outline_at(input: &Input<'_>, offset: Option<usize>) -> Option<Outline> {
+    Outline::of(input.file_at(offset.unwrap_or(0)))
+}
+
+/// Returns a paragraph with the record at `offset`, or else with the first.
+fn record_paragraph(input: &Input<'_>, offset: Option<usize>, outline: &Outline) -> String {
+    let record = offset.and_then(|offset| record_at(input.text().get(offset..)?, outline));
+    let label = if record.is_some() { "your record" } else { "first record" };
+    let record = shortened(&record.unwrap_or_else(|| outline.first.to_string()), 240);
+    format!("\n\n{label:12}  {}", text::line(record))
+}
+
+/// Returns the end of a message that has a command. The skeleton of a filter would bury that.
+fn shown_record(input: &Input<'_>, offset: Option<usize>) -> String {
+    let Some(outline) = outline_at(input, offset) else { return String::new() };
+    record_paragraph(input, offset, &outline)
+        + "\nIf no option fits, convert the records with a filter (docs/formats.md#filters)."
+}
+
+/// Returns the end of a message about a record that no option repairs.
+fn filter_advice(
     input: &Input<'_>,
     offset: Option<usize>,
     found: &Found,
     spec: &CheckSpec,
 ) -> String {
-    let (Origin::Unknown, Some(outline)) =
-        (&found.origin, Outline::of(input.file_at(offset.unwrap_or(0))))
-    else {
+    let (Origin::Unknown, Some(outline)) = (&found.origin, outline_at(input, offset)) else {
         return String::new();
     };
-    let record = offset.and_then(|offset| record_at(input.text().get(offset..)?, &outline));
-    let label = if record.is_some() { "your record" } else { "first record" };
-    let record = shortened(&record.unwrap_or_else(|| outline.first.to_string()), 240);
-    if proposes_renaming(message) {
-        return format!(
-            "\n\n{label:12}  {}\n\
-             If no option fits, convert the records with a filter (docs/formats.md#filters).",
-            text::line(record)
-        );
-    }
-    let mut advice = format!("\n\n{label:12}  {}\nLabrys needs  {NEEDED}", text::line(record));
+    let mut advice = record_paragraph(input, offset, &outline) + "\nLabrys needs  " + NEEDED;
     // An array of standard fields from a pipe is the output of a filter already.
     let is_standard = |name: &String| labrys_history::is_field_name(name);
     if !is_on_disk(found)

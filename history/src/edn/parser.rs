@@ -178,7 +178,7 @@ impl<'a> Parser<'a> {
 
     /// Returns an error at the current offset.
     pub(super) fn error(&self, message: impl Into<String>) -> Diagnostic {
-        Diagnostic { offset: self.offset, message: message.into() }
+        Diagnostic::new(self.offset, message.into())
     }
 
     /// Returns an "expected …, found …" error at the current offset.

@@ -82,6 +82,9 @@ fn read(reader: &mut Reader<'_>) -> Result<(), Diagnostic> {
         }
         reader.push_record(interpreter.interpret(&mut record), offset)?;
     }
+    if !text.ends_with(b"\n") {
+        reader.warn(reader.range.end, "the last row has no line break, so it may be cut off");
+    }
     Ok(())
 }
 

@@ -141,13 +141,13 @@ fn rest_of_line(line: &str, offset: usize) -> Option<Value> {
 fn part(parser: &mut Parser<'_>, expected: &str) -> Result<(usize, Value), Diagnostic> {
     if parser.peek_or_end(MAX_DEPTH)?.is_none() {
         let message = format!("expected {expected}, found the end of the line");
-        return Err(Diagnostic { offset: parser.offset(), message });
+        return Err(Diagnostic::new(parser.offset(), message));
     }
     parser.value_and_start()
 }
 
 fn wrong(offset: usize, expected: &str, found: &Value) -> Diagnostic {
-    Diagnostic { offset, message: format!("expected {expected}, found `{found}`") }
+    Diagnostic::new(offset, format!("expected {expected}, found `{found}`"))
 }
 
 /// Returns the byte offset in `line` at which its operation starts, if it has one. That is either

@@ -27,9 +27,9 @@ fn read(reader: &mut Reader<'_>) -> Result<(), Diagnostic> {
     for line in lines::events(text, reader.range.start) {
         match line {
             Ok((offset, (event, recorded))) => reader.push(event, offset, recorded),
-            Err(BadLine { diagnostic: Diagnostic { offset, message }, is_torn: true, .. })
-                if !reader.is_piped =>
-            {
+            Err(BadLine {
+                diagnostic: Diagnostic { offset, message, .. }, is_torn: true, ..
+            }) => {
                 reader.warn(offset, format!("the last line is torn and was dropped ({message})"));
                 reader.source.omissions.push(
                     "the last line is torn, so the file may be truncated. Remove that line to \

@@ -109,6 +109,12 @@ impl Format {
         matches!(self, Format::Edn | Format::JepsenLog)
     }
 
+    /// Returns whether the reader of this format interprets each [record](crate::record) itself.
+    /// The others yield events, whose names and details are interpreted afterwards.
+    pub(crate) fn has_records(self) -> bool {
+        matches!(self, Format::Json | Format::Csv | Format::Porcupine)
+    }
+
     /// Detects the format of a text that is neither JSON nor EDN.
     pub(crate) fn of_other_text(text: &[u8]) -> Option<Format> {
         let detect = |format: &Format| format.spec().detect.is_some_and(|detect| detect(text));

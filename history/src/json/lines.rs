@@ -65,9 +65,8 @@ fn events_between(text: &[u8], start: usize, end: usize) -> Vec<Line> {
 
 /// Parses one line. The error includes whether it is a syntax error.
 fn event(line: &[u8], names: &Names) -> Result<(Event, Recorded), (Diagnostic, bool)> {
-    let line = std::str::from_utf8(line).map_err(|error| {
-        (Diagnostic { offset: error.valid_up_to(), message: "expected UTF-8".to_owned() }, true)
-    })?;
+    let line = std::str::from_utf8(line)
+        .map_err(|error| (Diagnostic::new(error.valid_up_to(), "expected UTF-8"), true))?;
     read_all(line, |json| json.deserialize_map(EventSeed { names }))
         .map_err(|error| (message::diagnostic(&error, line, "line"), !error.is_data()))
 }

@@ -8,7 +8,7 @@ pub(super) fn diagnostic(error: &serde_json::Error, text: &str, whole: &str) -> 
     let message = error.to_string();
     // Drop serde_json's position, which is relative to `text`.
     let message = message.rfind(" at line ").map_or(message.as_str(), |end| &message[..end]);
-    Diagnostic { offset, message: reworded(message, &text[offset..], whole) }
+    Diagnostic::new(offset, reworded(message, &text[offset..], whole))
 }
 
 /// Returns the byte offset of an error. serde_json counts lines and byte columns from 1; column 0

@@ -1,4 +1,4 @@
-//! The extra fields of events in EDN and in Labrys's own format.
+//! The extra fields and the errors of events in Jepsen's formats and in Labrys's own.
 //!
 //! A field such as `result` means the same as in a JSON record. The remaining fields need an
 //! option, except for Jepsen's own metadata.
@@ -8,7 +8,7 @@ use crate::answers::{is_answer, is_read_by_a_model};
 use crate::foreign::Recorded;
 use crate::order::ORIGINAL_TIME;
 use crate::times::Time;
-use crate::{Details, Event, EventKind, Format, Text, Value};
+use crate::{Details, Event, EventKind, Outcome, Refusal, Text, Value, code};
 
 /// Extra fields that Labrys itself defines, in any format.
 pub(super) const KNOWN: [&str; 2] = [ORIGINAL_TIME, crate::TRANSACTION_ORDER];
@@ -32,16 +32,20 @@ pub(super) fn is_metadata(name: &str, kind: Option<EventKind>) -> bool {
     JEPSEN.contains(&name) || matches!(kind, Some(EventKind::Fail | EventKind::Info))
 }
 
-/// Returns whether `value` would be an observation if it were the error of a failed `f`. Where the
+/// Returns whether `value` would say more about a failed `f` if it were its error. Where the
 /// error is missing, that is no metadata.
-pub(super) fn may_be_the_error(f: &str, value: &Value) -> bool {
-    is_answer(EventKind::Fail, Some(value))
+pub(super) fn may_be_the_error(f: &str, name: &str, value: &Value) -> bool {
+    let is_code = Outcome::of_code(&code(value))
+        .is_some_and(|outcome| outcome.is_observation() || outcome == Outcome::Info);
+    is_code && !JEPSEN.contains(&name)
+        || is_answer(EventKind::Fail, Some(value))
         || value.as_text().is_some_and(|text| is_read_by_a_model(f, text))
 }
 
 impl Interpreter<'_> {
     /// Applies the extra fields of `event` that have a meaning, and returns the names of those that
     /// need an option. Unless the file `has_processes`, a field such as `client` gives the process.
+    /// If it `keeps_extras`, only the error is applied.
     ///
     /// # Errors
     /// Returns what was expected, if the fields contradict each other.
@@ -50,11 +54,13 @@ impl Interpreter<'_> {
         event: &mut Event,
         recorded: &mut Recorded,
         has_processes: bool,
-    ) -> Result<Vec<Text>, String> {
-        let mut record = Record { is_jepsen: self.format == Format::Edn, ..Record::default() };
+        keeps_extras: bool,
+    ) -> Result<Vec<Text>, Refusal> {
+        let mut record = Record { is_jepsen: true, ..Record::default() };
         let mut rest = Vec::new();
         for (name, value) in event.extra() {
             match self.binding_of_extra(name, value, event, has_processes) {
+                _ if keeps_extras => rest.push((name.clone(), value.clone())),
                 Binding::Ignored => rest.push((name.clone(), value.clone())),
                 Binding::Unknown => record.unknown.push((name.clone(), value.clone())),
                 Binding::Standard(_) | Binding::Nested | Binding::Kept => {
@@ -62,7 +68,9 @@ impl Interpreter<'_> {
                 }
             }
         }
-        if rest.len() == event.extra().len() {
+        let ignores_error = self.options.ignore_fields.contains("error");
+        let reads_error = event.error().is_some() && (event.kind == EventKind::Ok || ignores_error);
+        if rest.len() == event.extra().len() && !reads_error {
             return Ok(Vec::new());
         }
         let own = [
@@ -71,7 +79,7 @@ impl Interpreter<'_> {
             ("process", has_processes.then(|| event.process.to_string().into())),
             ("key", event.key.clone()),
             ("value", recorded.argument.then(|| event.value.clone())),
-            ("error", if event.kind == EventKind::Ok { None } else { event.error().cloned() }),
+            ("error", event.error().cloned()),
         ];
         for (name, value) in own.into_iter().filter_map(|(name, value)| Some((name, value?))) {
             self.add(&mut record, name, value)?;
@@ -82,6 +90,9 @@ impl Interpreter<'_> {
             Content::Operation { .. } | Content::Skipped => return Ok(Vec::new()),
         };
         read.extra.extend(rest);
+        if read.error.is_none() && !ignores_error {
+            read.error = event.error().cloned();
+        }
         *recorded = Recorded { success: recorded.success, ..read.recorded };
         *event = Event {
             index: read.index.unwrap_or(event.index),
@@ -91,7 +102,7 @@ impl Interpreter<'_> {
             f: if event.f.is_empty() { read.f.unwrap_or_default() } else { event.f.clone() },
             key: read.key,
             value: read.value,
-            details: Details::new(read.error.or_else(|| event.error().cloned()), read.extra),
+            details: Details::new(read.error, read.extra),
         };
         Ok(Vec::new())
     }
@@ -120,13 +131,15 @@ impl Interpreter<'_> {
             Binding::Unknown => {
                 event.kind == EventKind::Fail
                     && event.error().is_none()
-                    && may_be_the_error(&event.f, value)
+                    && may_be_the_error(&event.f, name, value)
             }
         };
-        let is_metadata = self.format == Format::Edn && is_metadata(name, Some(event.kind));
         if is_meaningful {
             binding
-        } else if value.is_nil() || is_metadata || self.options.accepts(name) {
+        } else if value.is_nil()
+            || is_metadata(name, Some(event.kind))
+            || self.options.accepts(name)
+        {
             Binding::Ignored
         } else {
             Binding::Unknown

@@ -8,21 +8,21 @@ use crate::event::unsigned;
 use crate::foreign::{ForeignEvent, Recorded};
 use crate::functions::{argument_of, can_be_transaction, is_update, mapped, only_returns};
 use crate::times::{self, Time};
-use crate::{EventKind, Format, Outcome, Process, Text, Value, code, is_read};
+use crate::{EventKind, Format, Outcome, Process, Refusal, Remedy, Text, Value, code, is_read};
 
 impl Interpreter<'_> {
     /// Returns the event or the operation in `record`.
-    pub(super) fn content(&mut self, record: &mut Record) -> Result<Content, String> {
+    pub(super) fn content(&mut self, record: &mut Record) -> Result<Content, Refusal> {
         let options = self.options;
         let is_operation = record.has(Role::Start) || !record.has(Role::Type);
         let f = self.take_function(record);
         let mut ending = record.take_ending(&f, options)?;
-        // Jepsen defines what its own records mean, and a model of the user's own sees all of a
-        // record.
-        let is_ours = !record.is_jepsen && !options.literal;
-        if is_ours && matches!(ending.outcome.kind(), EventKind::Fail | EventKind::Info) {
+        // A model of the user's own sees all of a record.
+        if !options.literal && matches!(ending.outcome.kind(), EventKind::Fail | EventKind::Info) {
             record.check_failure(&mut ending, &f, options)?;
         }
+        // This is how elle-cli reads Jepsen's histories, whose times are nanoseconds.
+        let is_in_ns = record.is_jepsen && record.has(Role::Index);
         let mut event = ForeignEvent {
             kind: Some(ending.outcome.kind()),
             error: ending.error,
@@ -32,25 +32,15 @@ impl Interpreter<'_> {
             recorded: Recorded {
                 success: ending.says_ok,
                 expected: record.has(Role::Expected),
-                time_without_unit: !record.is_jepsen
+                time_without_unit: !is_in_ns
                     && (record.lacks_unit(Role::Start) || record.lacks_unit(Role::Time)),
+                time_of_day: record.get(Role::Start).is_some_and(times::is_time_of_day),
                 ..Recorded::default()
             },
             f: Some(f.clone()),
             ..ForeignEvent::default()
         };
         if let Some(node) = record.take(Role::Node) {
-            let is_call = (is_operation || ending.outcome == Outcome::Invoke)
-                && event.process.as_ref().is_none_or(Process::is_client);
-            let has_object = event.key.is_some() || matches!(&*f, "txn" | "transfer");
-            if is_ours && is_call && !has_object && !options.fields.values().any(|to| to == "node")
-            {
-                return Err(
-                    "without a key, `node` may name the object or its server. Add --field \
-                     node=key, or --field node=node"
-                        .to_owned(),
-                );
-            }
             event.extra.push((arcstr::literal!("node"), node));
         }
         let value = record.take_value(&f)?;
@@ -63,25 +53,6 @@ impl Interpreter<'_> {
             record.standard[Role::Result as usize].take_if(|result| result.is_nil());
         }
         let result = record.take_result(&f, value.as_ref(), &mut event)?;
-        // A count that happens to equal the argument would pass for an echo of it.
-        if matches!(&*f, "add" | "increment" | "decrement" | "remove")
-            && !options.keep_fields
-            && event.kind == Some(EventKind::Ok)
-            && matches!(result, Some(Value::Int(_)))
-            && result == value
-        {
-            return Err(crate::shapes::ambiguous_total(&f));
-        }
-        if f == "append"
-            && is_ours
-            && !is_transaction
-            && result == value
-            && !result.as_ref().is_none_or(is_unset)
-        {
-            return Err("this append returned its argument, which may be the whole new value. \
-                        Leave out that result, or write a model"
-                .to_owned());
-        }
         let value_is_result = !is_operation
             || only_returns(&f)
             || matches!(&*f, "batch" | "list" | "remove")
@@ -101,7 +72,8 @@ impl Interpreter<'_> {
                 "the field `{}` means nothing in this {}",
                 NAMES[unused].0.name(),
                 visible(&f)
-            )),
+            )
+            .into()),
             None => Ok(content),
         }
     }
@@ -112,12 +84,14 @@ impl Interpreter<'_> {
         mut event: ForeignEvent,
         value: Value,
         result: Option<Value>,
-    ) -> Result<Content, String> {
+    ) -> Result<Content, Refusal> {
         if let Some(index) = record.take(Role::Index) {
             // Jepsen writes a negative index for an event that has none.
             event.index = unsigned(&index);
             if event.index.is_none() && index.as_int().is_none() {
-                return Err(format!("expected an index: an integer, found {}", visible(index)));
+                return Err(
+                    format!("expected an index: an integer, found {}", visible(index)).into()
+                );
             }
         }
         event.time = record.take_time(Role::Time)?.map(|(time, _)| time);
@@ -125,7 +99,7 @@ impl Interpreter<'_> {
             None => value,
             Some(Value::Nil) if event.kind != Some(EventKind::Ok) || self.options.literal => value,
             Some(_) if event.kind == Some(EventKind::Invoke) => {
-                return Err("expected an invocation without a `result`".to_owned());
+                return Err("expected an invocation without a `result`".into());
             }
             Some(result) => {
                 if !value.is_nil() && !self.options.literal {
@@ -143,11 +117,11 @@ impl Interpreter<'_> {
         mut completion: ForeignEvent,
         value: Value,
         result: Option<Value>,
-    ) -> Result<Content, String> {
-        let (start, end) = record.take_interval()?;
+    ) -> Result<Content, Refusal> {
+        let (start, end) = self.take_interval(record)?;
         if completion.kind == Some(EventKind::Invoke) {
             return Err(
-                "expected an invocation to have a `type` and a `time`, and no `start`".to_owned()
+                "expected an invocation to have a `type` and a `time`, and no `start`".into()
             );
         }
         let f = completion.f.as_deref().unwrap_or_default();
@@ -158,8 +132,7 @@ impl Interpreter<'_> {
         };
         if end.is_none() && completion.kind == Some(EventKind::Ok) && shows_success() {
             return Err(
-                "expected the `end` of this operation, because it has a result or succeeded"
-                    .to_owned(),
+                "expected the `end` of this operation, because it has a result or succeeded".into(),
             );
         }
         if self.options.literal {
@@ -206,27 +179,11 @@ impl Interpreter<'_> {
             format!("expected a process: an integer from 0 or a name, found {}", visible(&name))
         })
     }
-}
-
-fn missing_unit(name: &str) -> String {
-    format!(
-        "expected the names of the start, and of the end or duration, to have units: _ns, _us, \
-         _ms or _s. The {name} has none. If your field is called `{name}` and is in microseconds, \
-         add --field {name}={name}_us"
-    )
-}
-
-impl Record {
-    /// Returns whether the record has this time, and neither its name nor its value gives a unit.
-    fn lacks_unit(&self, role: Role) -> bool {
-        self.units_ns[role as usize] == 0
-            && self.get(role).is_some_and(|time| !times::has_unit(time))
-    }
 
     /// Returns the start and the end, which is `None` if the operation never ended.
-    fn take_interval(&mut self) -> Result<(Time, Option<Time>), String> {
-        self.standard[Role::End as usize].take_if(|end| *end == Value::Int(i64::MAX));
-        let (start, start_has_unit) = self
+    fn take_interval(&self, record: &mut Record) -> Result<(Time, Option<Time>), Refusal> {
+        record.standard[Role::End as usize].take_if(|end| *end == Value::Int(i64::MAX));
+        let (start, start_has_unit) = record
             .take_time(Role::Start)?
             .ok_or("expected a `type`, such as `invoke` or `ok`, or a `start` and an `end`")?;
         // A start and an end without units share one, unless they are Unix times of different
@@ -234,7 +191,7 @@ impl Record {
         let is_alike = |end: Time| {
             start.number() < 1e9 || end.number() < 100.0 * start.number() || end.number() > 9e18
         };
-        let end = match (self.take_time(Role::End)?, self.take_time(Role::Duration)?) {
+        let end = match (record.take_time(Role::End)?, record.take_time(Role::Duration)?) {
             (None, None) => return Ok((start, None)),
             (Some((end, has_unit)), _)
                 if has_unit == start_has_unit && (has_unit || is_alike(end)) =>
@@ -244,11 +201,26 @@ impl Record {
             (None, Some((duration, true))) if start_has_unit => {
                 Time::Whole(start.in_ns(1).saturating_add(duration.in_ns(1)))
             }
-            _ if !start_has_unit => return Err(missing_unit("start")),
-            (Some(_), _) => return Err(missing_unit("end")),
-            (None, Some(_)) => return Err(missing_unit("duration")),
+            _ if !start_has_unit => return Err(self.missing_unit(Role::Start)),
+            (Some(_), _) => return Err(self.missing_unit(Role::End)),
+            (None, Some(_)) => return Err(self.missing_unit(Role::Duration)),
         };
         Ok((start, Some(end)))
+    }
+
+    fn missing_unit(&self, role: Role) -> Refusal {
+        let field = self.name_without_unit(role);
+        let message =
+            format!("expected the name `{}` to have a unit: ns, us, ms or s", visible(&field));
+        Refusal { message, remedy: Some(Remedy::NameUnit { field, standard: role.name() }) }
+    }
+}
+
+impl Record {
+    /// Returns whether the record has this time, and neither its name nor its value gives a unit.
+    fn lacks_unit(&self, role: Role) -> bool {
+        self.units_ns[role as usize] == 0
+            && self.get(role).is_some_and(|time| !times::has_unit(time))
     }
 
     /// Returns a time, unless it is missing or negative, and whether its unit is known. If it is,

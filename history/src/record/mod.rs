@@ -27,7 +27,7 @@ use crate::json::{Name, ValueSeed};
 use crate::names::Names;
 use crate::times::Time;
 use crate::value::without_colon;
-use crate::{EventKind, Format, Outcome, Process, ReadOptions, Text, Value, code};
+use crate::{EventKind, Format, Outcome, Process, ReadOptions, Refusal, Text, Value, code};
 
 /// The content of a record.
 pub(crate) enum Content {
@@ -84,7 +84,8 @@ pub(crate) struct Record {
     /// Likewise for the completion and `Output`.
     returned: Vec<(Text, Value)>,
     unknown: Vec<(Text, Value)>,
-    /// Whether this is one of Jepsen's events, which may have its metadata and any error.
+    /// Whether this is an event in Jepsen's terms, in whatever format. It may have Jepsen's
+    /// metadata, and any error.
     is_jepsen: bool,
 }
 
@@ -105,11 +106,8 @@ impl<'a> Interpreter<'a> {
     /// # Errors
     /// Returns what was expected, if all fields are accounted for and the record is still neither
     /// an event nor an operation.
-    pub(crate) fn interpret(&mut self, record: &mut Record) -> Result<Content, String> {
-        // elle-cli reads Jepsen's own format as JSON.
-        record.is_jepsen |= [Role::Index, Role::Time, Role::Type, Role::Process, Role::F]
-            .into_iter()
-            .all(|role| record.has(role));
+    pub(crate) fn interpret(&mut self, record: &mut Record) -> Result<Content, Refusal> {
+        record.is_jepsen |= record.has_jepsens_fields();
         if record.is_jepsen && !record.unknown.is_empty() {
             record.keep_metadata();
         }
@@ -134,6 +132,15 @@ impl<'a> Interpreter<'a> {
     pub(crate) fn role(&mut self, name: &str) -> Option<Role> {
         let Binding::Standard(field) = self.binding(name) else { return None };
         Some(field.role)
+    }
+
+    /// Returns the file's name for the time with this role, which has no unit.
+    fn name_without_unit(&self, role: Role) -> Text {
+        let names = self.bindings.iter().filter_map(|(name, binding)| match binding {
+            Binding::Standard(field) if field.role == role && field.unit_ns == 0 => Some(name),
+            _ => None,
+        });
+        names.min().cloned().unwrap_or_else(|| role.name().into())
     }
 
     /// Adds a field to `record`. Fails if it contradicts an earlier one.
@@ -214,7 +221,7 @@ impl<'a> Interpreter<'a> {
 
 /// Reads a JSON object. The inner error is about its meaning.
 impl<'de> Visitor<'de> for &mut Interpreter<'_> {
-    type Value = Result<Content, String>;
+    type Value = Result<Content, Refusal>;
 
     fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         formatter.write_str("an object")
@@ -236,11 +243,17 @@ impl<'de> Visitor<'de> for &mut Interpreter<'_> {
             };
             all_added = all_added.and(added);
         }
-        Ok(all_added.and_then(|()| self.interpret(&mut record)))
+        Ok(all_added.map_err(Refusal::from).and_then(|()| self.interpret(&mut record)))
     }
 }
 
 impl Record {
+    /// Returns whether the record is an event with a process, a function and one of Jepsen's types.
+    fn has_jepsens_fields(&self) -> bool {
+        let kind = self.get(Role::Type).and_then(Value::as_name).and_then(EventKind::named);
+        kind.is_some() && self.has(Role::Process) && self.has(Role::F) && !self.has(Role::Start)
+    }
+
     /// Returns whether the record has nothing that an operation or an event has, except perhaps
     /// times, or the type of a remark.
     fn is_bare(&self, options: &ReadOptions) -> bool {
@@ -261,7 +274,7 @@ impl Record {
         self.extra.extend(self.unknown.extract_if(.., |(name, value)| {
             is_fault
                 || extras::is_metadata(name, kind)
-                    && !(lacks_error && extras::may_be_the_error(&f, value))
+                    && !(lacks_error && extras::may_be_the_error(&f, name, value))
         }));
     }
 

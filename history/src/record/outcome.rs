@@ -1,11 +1,10 @@
-//! How the operation of a record has ended. The text of an error is never taken as a hint, except
-//! to refuse the record.
+//! How the operation of a record has ended. The text of an error is never taken as a hint.
 
 use super::{Record, Role};
 use crate::answers::is_read_by_a_model;
 use crate::diagnostic::visible;
 use crate::functions::only_returns;
-use crate::{EventKind, Outcome, ReadOptions, Value, argument, code, is_read};
+use crate::{EventKind, Outcome, ReadOptions, Refusal, Remedy, Value, code, is_read};
 
 pub(super) struct Ending {
     pub outcome: Outcome,
@@ -14,14 +13,32 @@ pub(super) struct Ending {
     pub says_ok: bool,
 }
 
-fn unknown_code(value: &Value) -> String {
+fn unknown_code(value: &Value) -> Refusal {
     let names = Outcome::CODES.map(|(outcome, _)| outcome.name()).join(", ");
-    let option = argument("outcome", &format!("{}=OUTCOME", code(value)));
-    format!(
-        "the outcome {} is not a standard code. If it always means one of {names}, add {option} \
-         (for an absent key or a false condition, `fail` would hide a wrong answer)",
+    let message = format!(
+        "the outcome {} is not a standard code. Say which of {names} it always means (for an \
+         absent key or a false condition, `fail` would hide a wrong answer)",
         visible(value)
-    )
+    );
+    Refusal { message, remedy: Some(Remedy::Outcome(code(value).into(), None)) }
+}
+
+/// Fails if a record that reports success has a `reason` that denies it, and that the user has not
+/// mapped.
+fn check_success(reason: &Value, options: &ReadOptions) -> Result<(), Refusal> {
+    let outcome = options.outcome(reason);
+    if !matches!(outcome, Some(Outcome::Fail | Outcome::Info))
+        || options.outcomes.contains_key(&code(reason))
+    {
+        return Ok(());
+    }
+    let remedy = Remedy::Outcome(code(reason).into(), outcome);
+    let message = format!(
+        "this record reports success, and also {}. If that is how it ended, add {}",
+        visible(reason),
+        remedy.argument()
+    );
+    Err(Refusal { message, remedy: Some(remedy) })
 }
 
 impl Record {
@@ -30,7 +47,11 @@ impl Record {
     /// If the type or status says `fail` or `info`, that is the outcome, and the error can only
     /// refine it. Otherwise an error, an unknown status or `"ok": false` means that the operation
     /// did not succeed, and the first of these must be a standard code, or be mapped.
-    pub(super) fn take_ending(&mut self, f: &str, options: &ReadOptions) -> Result<Ending, String> {
+    pub(super) fn take_ending(
+        &mut self,
+        f: &str,
+        options: &ReadOptions,
+    ) -> Result<Ending, Refusal> {
         let meaning = |value: &Option<Value>| options.outcome(value.as_ref()?);
         let kind = self
             .take(Role::Type)
@@ -45,14 +66,15 @@ impl Record {
         let of_status = meaning(&status);
         let says_ok =
             ok == Some(true) || kind == Some(Outcome::Ok) || of_status == Some(Outcome::Ok);
-        let denies = |reason: &Value| {
-            matches!(options.outcome(reason), Some(Outcome::Fail | Outcome::Info))
-                && !options.outcomes.contains_key(&code(reason))
-        };
-        if says_ok && (is_unknown || error.iter().chain(&status).any(denies)) {
-            return Err("this record reports success, and also a failure or an unknown outcome. \
-                        Drop the wrong one with --ignore-field"
-                .to_owned());
+        if says_ok && is_unknown {
+            return Err(
+                "this record reports success, and also an unknown outcome. Drop the wrong \
+                        field with --ignore-field"
+                    .into(),
+            );
+        }
+        if says_ok {
+            error.iter().chain(&status).try_for_each(|reason| check_success(reason, options))?;
         }
         let is_success = |outcome: &Outcome| matches!(outcome, Outcome::Ok | Outcome::Return);
         if of_status.as_ref().is_some_and(is_success) {
@@ -115,18 +137,19 @@ impl Record {
         })
     }
 
-    /// Fails if a failure is contradicted, as by a timeout or by a result, or if its reason is
-    /// unknown and may be an observation.
+    /// Fails if a failure is contradicted by a result, or if its reason is unknown and may be an
+    /// observation.
     pub(super) fn check_failure(
         &self,
         Ending { outcome, error, .. }: &mut Ending,
         f: &str,
         options: &ReadOptions,
-    ) -> Result<(), String> {
-        // Without a key, the `value` of a get may be its key.
+    ) -> Result<(), Refusal> {
+        // Without a key, the `value` of a get may be its key. In Jepsen's terms, that of a failure
+        // only repeats the invocation's.
         let value = self.get(Role::Value).filter(|value| {
             let may_be_key = f != "read" && !self.has(Role::Key);
-            is_read(f) && !may_be_key && value.as_sequence().is_none()
+            is_read(f) && !may_be_key && !self.is_jepsen && value.as_sequence().is_none()
         });
         let result = self.get(Role::Result).or(value).unwrap_or(&Value::Nil);
         let is_contradicted = match outcome {
@@ -140,7 +163,8 @@ impl Record {
                 "expected no result beside {}, found {}",
                 outcome.name(),
                 visible(result)
-            ));
+            )
+            .into());
         }
         if *outcome != Outcome::Fail {
             return Ok(());
@@ -157,27 +181,14 @@ impl Record {
         let may_observe = only_returns(f)
             || matches!(f, "" | "add" | "cas" | "contains" | "delete" | "remove")
             || may_have_condition;
-        // A code may stand in a sentence, as in `i/o timeout`.
-        let mut codes = text.split(|c: char| !c.is_alphabetic()).filter_map(Outcome::of_code);
-        match options
-            .outcome(reason)
-            .or_else(|| codes.find(|code| *code == Outcome::Info && !is_read(f)))
-        {
-            _ if is_read_by_a_model(f, &text) || options.outcomes.contains_key(&text) => {}
-            Some(Outcome::Info) if !is_read(f) => {
-                let option = argument("outcome", &format!("{text}=info"));
-                return Err(format!(
-                    "this {f} is marked as failed, but its error says that it may have taken \
-                     effect. Add {option}, or =fail"
-                ));
-            }
-            None if may_observe => {
-                let outcome = options.outcomes.get("*").ok_or_else(|| unknown_code(reason))?;
-                if outcome.is_observation() {
-                    *reason = outcome.name().into();
-                }
-            }
-            _ => {}
+        if !may_observe || is_read_by_a_model(f, &text) || options.outcome(reason).is_some() {
+            return Ok(());
+        }
+        match options.outcomes.get("*") {
+            Some(outcome) if outcome.is_observation() => *reason = outcome.name().into(),
+            // In Jepsen's terms, an error is only a remark. The verdict lists those of reads.
+            None if !self.is_jepsen => return Err(unknown_code(reason)),
+            Some(_) | None => {}
         }
         Ok(())
     }

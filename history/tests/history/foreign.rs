@@ -61,15 +61,18 @@ fn missing_indices_and_times_are_filled_in() {
 
 #[test]
 fn both_orders_are_kept_if_the_times_contradict_the_lines() {
-    let history = read(
-        "{:type :invoke, :f :read, :process 1, :time 100} {:type :invoke, :f :read, :process 2, \
-         :time 40}",
-    )
-    .history;
+    let invocations = "{:type :invoke, :f :read, :process 1, :time 100, :index 0} \
+        {:type :invoke, :f :read, :process 2, :time 40, :index 1}";
+    assert!(read(invocations).history.ordered_by_time().is_none(), "neither precedes the other");
+    let completion = "{:type :ok, :f :read, :value 1, :process 2, :time 50, :index 2}";
+    let history = read(&format!("{invocations} {completion}")).history;
     let processes = |history: &labrys_history::History| {
         history.events().iter().map(|event| event.process.to_string()).collect::<String>()
     };
-    assert_eq!([processes(&history), processes(&history.ordered_by_time().unwrap())], ["12", "21"]);
+    assert_eq!(
+        [processes(&history), processes(&history.ordered_by_time().unwrap())],
+        ["122", "221"]
+    );
 }
 
 #[test]

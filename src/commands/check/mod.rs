@@ -2,6 +2,7 @@
 
 mod options;
 
+use std::cell::RefCell;
 use std::path::{Path, PathBuf};
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::{Duration, Instant};
@@ -13,8 +14,7 @@ use labrys_checker::verdict::{UnknownKind, Validity, Verdict};
 use labrys_config::error::ErrorKind;
 use labrys_config::files::write_file;
 use labrys_offline::{
-    Check, Checked, Extent, Found, command, files_argument, find, memory_limit_bytes, name_of,
-    possible_parts,
+    Check, Checked, Found, command, files_argument, find, memory_limit_bytes, name_of,
 };
 use labrys_reports::ci::Suite;
 use labrys_reports::{Inputs, RunDescription, linearizations, report, scope, summary};
@@ -105,34 +105,21 @@ fn check_all(found: &[Found], arguments: &Arguments, pipeline: &mut Pipeline<'_>
         own_checkers: arguments.own_checkers(),
         all: arguments.all,
         linearization: arguments.linearization,
+        unknown_fields: RefCell::default(),
     };
-    let (mut rows, extents): (Vec<Row>, Vec<Option<Extent>>) =
-        histories.iter().map(|found| check_and_show(&check, found, arguments, pipeline)).unzip();
-    let mut codes: Vec<u8> = rows.iter().map(|row| row.code).collect();
-    let groups =
-        if arguments.files.is_none() { possible_parts(found, &extents) } else { Vec::new() };
-    if arguments.files.is_none()
-        && let Some(command) = check.command_that_joins(found, &extents)
-    {
-        eprintln!("labrys: note: if the files are the parts of one history, run: {command}");
+    if arguments.files.is_none() {
+        check.refuse_possible_parts(found).map_err(Failure::of)?;
     }
-    for parts in groups {
-        let separate = parts.iter().filter_map(|part| rows[*part].validity()).max();
-        let whole =
-            Found::joined(&parts.iter().map(|part| found[*part].clone()).collect::<Vec<_>>());
-        if let Some(joined) =
-            separate.and_then(|separate| check.compare_with_joined(&whole, separate))
-        {
-            let row = show_joined(&whole, joined, pipeline);
-            parts.iter().for_each(|part| codes[*part] = row.code);
-            rows.push(row);
-        }
-    }
+    let rows: Vec<Row> =
+        histories.iter().map(|found| check_and_show(&check, found, arguments, pipeline)).collect();
     if arguments.json {
         print_json(&rows)?;
     }
     if rows.len() > 1 {
         print!("{}", table(&rows));
+        if let Some(command) = check.command_past_unknown_fields(arguments.files.is_some()) {
+            eprintln!("labrys: note: to ignore the unknown fields of all files, run: {command}");
+        }
     }
     // This comes last, so that the verdicts are printed even if the page cannot be written.
     if let Some(page) = arguments.counterexamples.as_ref()
@@ -140,7 +127,7 @@ fn check_all(found: &[Found], arguments: &Arguments, pipeline: &mut Pipeline<'_>
     {
         write_counterexamples(page, arguments, &rows).map_err(Failure::environment)?;
     }
-    Ok(codes.into_iter().max_by_key(|code| severity(*code)).unwrap_or(exit::USAGE))
+    Ok(rows.iter().map(|row| row.code).max_by_key(|code| severity(*code)).unwrap_or(exit::USAGE))
 }
 
 /// Ranks exit codes from best to worst: valid, unknown, invalid, and then errors.
@@ -150,24 +137,6 @@ fn severity(code: u8) -> u8 {
         2 => 1,
         other => other,
     }
-}
-
-/// Prints that the files of `whole` have another verdict if they are one history, and returns the
-/// row that says so.
-fn show_joined(
-    whole: &Found,
-    Checked { read, verdict, .. }: Checked,
-    pipeline: &mut Pipeline<'_>,
-) -> Row {
-    let name = name_of(&whole.names);
-    let history = &read.history;
-    let run = RunDescription { name: name.clone(), ..RunDescription::default() };
-    println!("{name}: unknown, because {}", verdict.checks[0].reason);
-    print!("{}", scope::text(&verdict));
-    pipeline.add(Suite::of(&Inputs { history, verdict: &verdict, run: &run }, None));
-    let code = exit::of(verdict.validity);
-    let operations = history.each_operation().len();
-    Row { file: name, verdict: Some(verdict), operations, code, ..Row::default() }
 }
 
 /// Runs `work`. If that takes long, shows its stage: with a spinner on a terminal, and otherwise in
@@ -210,7 +179,7 @@ fn check_and_show(
     found: &Found,
     arguments: &Arguments,
     pipeline: &mut Pipeline<'_>,
-) -> (Row, Option<Extent>) {
+) -> Row {
     let started = Instant::now();
     let mut warnings = Vec::new();
     let checked = with_spinner(name_of(&found.names), |spinner| {
@@ -229,10 +198,9 @@ fn check_and_show(
         milliseconds: started.elapsed().as_secs_f64() * 1e3,
         ..Row::default()
     };
-    let mut extent = None;
-    let shown = checked.and_then(|mut checked| {
+    let shown = checked.and_then(|checked| {
         let shown = show(&mut row, found, &checked, arguments, pipeline);
-        (row.verdict, extent) = (Some(checked.verdict), checked.extent.take());
+        row.verdict = Some(checked.verdict);
         // A large history has millions of small allocations. Nothing needs to wait until they are
         // freed.
         let _ = std::thread::Builder::new().spawn(move || drop(checked.read));
@@ -248,7 +216,7 @@ fn check_and_show(
         row.code = failure.code;
         row.error = row.verdict.is_none().then_some(message);
     }
-    (row, extent)
+    row
 }
 
 /// Prints a verdict, fills in its row, and writes its report if one was requested.

@@ -169,9 +169,8 @@ pub struct Arguments {
     /// Format of the files, see the list below [default: detected from the content]
     #[arg(long, value_name = "FORMAT", value_parser = format_named, hide_short_help = true)]
     format: Option<Format>,
-    /// Whether the files are separate histories, or parts of one, such as per-client logs. If they
-    /// could be either, and the two verdicts disagree, the result is unknown [default: check both
-    /// ways]
+    /// Whether the files are separate histories, or parts of one, such as per-client logs. Needed
+    /// for several files, unless Jepsen, etcd's tests or a run of Labrys wrote them
     #[arg(
         long,
         value_name = "separate|joined",

@@ -5,7 +5,6 @@
 //! one history.
 
 mod archive;
-mod extent;
 mod jepsen;
 
 use std::collections::BTreeSet;
@@ -19,7 +18,6 @@ use labrys_history::{FUNCTIONS, File, Input, ReadError, ReadOptions};
 use labrys_sanitize::text;
 use tempfile::TempDir;
 
-pub use extent::Extent;
 pub use jepsen::{FromRun, JepsenRun};
 
 /// Extensions of files that are never histories.

@@ -70,7 +70,7 @@ impl Requests {
             }
             "txn" => self
                 .steps_of_transaction(request, response, outcome.0)
-                .map_err(|message| Diagnostic { offset, message })?,
+                .map_err(|message| Diagnostic::new(offset, message))?,
             other => {
                 if other == "leaseRevoke" && outcome.0 != EventKind::Fail {
                     self.revoked.push((

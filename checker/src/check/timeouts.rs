@@ -1,0 +1,72 @@
+//! Failures whose errors speak of a timeout. `fail` means that an operation had no effect, but a
+//! client that gave up cannot know that. No history is invalid for such a failure alone. O(n).
+
+use std::collections::BTreeSet;
+
+use labrys_history::{Event, EventKind, History, Outcome, ReadOptions, Remedy, Value, code};
+
+use super::question::Question;
+use super::{CheckSpec, rewrite};
+use crate::builtin::declaration::Mode;
+use crate::types::checker::CheckError;
+
+/// Errors can be sentences that all differ, and a command must stay readable.
+const MAX_REMEDIES: usize = 20;
+
+/// Returns the history in which these failures have unknown outcomes, and the refusal for a
+/// violation that it lacks. Returns `None` if there are no such failures.
+pub(super) fn as_unknown(
+    history: &History,
+    spec: &CheckSpec,
+    question: &Question,
+) -> Option<(History, CheckError)> {
+    if question.is_run {
+        return None;
+    }
+    let only_reads = |event: &Event| {
+        let function = question.model().and_then(|model| model.function(&event.f));
+        function.is_some_and(|function| function.mode == Mode::Read)
+    };
+    let is_doubtful = |event: &Event| {
+        event.kind == EventKind::Fail
+            && event.process.is_client()
+            && event.error().is_some_and(|error| speaks_of_timeout(error, &spec.read))
+            && !only_reads(event)
+    };
+    let failures = || history.events().iter().filter(|event| is_doubtful(event));
+    let Event { index, f, .. } = failures().next()?;
+    let codes: BTreeSet<String> = failures().filter_map(Event::error).map(code).collect();
+    let remedy = |code: String| Remedy::Outcome(code.into(), Some(Outcome::Info));
+    let refusal = CheckError::Record {
+        message: format!(
+            "event {index}: this {f} is marked as failed, but its error says that it may have \
+             taken effect, and the verdict depends on such failures. Say with --outcome whether \
+             the error means `info` or `fail`"
+        ),
+        offset: None,
+        event: Some(*index),
+        remedies: codes.into_iter().take(MAX_REMEDIES).map(remedy).collect(),
+    };
+    let history = rewrite::rewritten(history, |event| {
+        if is_doubtful(event) {
+            event.kind = EventKind::Info;
+        }
+    });
+    Some((history, refusal))
+}
+
+/// Returns whether `error` has the code of a timeout among its words, or is an HTTP status that
+/// leaves the outcome unknown. What the user has mapped is settled.
+fn speaks_of_timeout(error: &Value, options: &ReadOptions) -> bool {
+    let code = code(error);
+    if options.outcomes.contains_key(&code) {
+        return false;
+    }
+    if code.parse::<u16>().is_ok() {
+        return options.outcome(error) == Some(Outcome::Info);
+    }
+    let words = format!(" {} ", code.to_lowercase().replace(|c: char| !c.is_alphabetic(), " "));
+    [" timeout ", " timed out ", " timedout ", " deadline exceeded ", " deadlineexceeded "]
+        .iter()
+        .any(|phrase| words.contains(phrase))
+}
