@@ -339,7 +339,8 @@ fn the_second_result_of_a_queued_run_counts_even_after_a_resume() {
         eventually(60, "the result", || submit.0.try_wait().unwrap().ok_or("still running"));
     assert_eq!(status.code(), Some(UNKNOWN), "{}", fs::read_to_string(&log).unwrap());
     let merged = &results_in(&directory.join("out"))["campaigns"]["a"][0];
-    assert_eq!(merged["undecided"], only("recovery"));
+    let undecided = json!([{"checker": "recovery", "unknown_kind": "incomplete", "message": ""}]);
+    assert_eq!(merged["undecided"], undecided);
     assert_eq!([0, 1].map(|index| &merged["violates"][index]["checker"]), ["linearizable", "set"]);
 }
 
