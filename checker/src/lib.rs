@@ -46,7 +46,7 @@ pub use builtin::catalog::ModelId;
 pub use builtin::transactions::Isolation;
 pub use check::{
     CheckConfig, check, check_with, checker_names, consistency_names, detect, fields_of, inside_of,
-    is_only_vacuous, is_path, isolation, model_names, models_with_field, notes, require_parts,
+    is_path, isolation, model_names, models_with_field, notes, require_parts,
 };
 pub use labrys_search::budget::Budget;
 pub use linearizable::Linearizable;

@@ -1,15 +1,19 @@
 //! What the completion of an operation says about the system that served it. Workloads use this to
 //! decide whether to try again, and the checker to decide what a run covered.
 
-use crate::{EventKind, Value};
+use crate::functions::{Signature, is_transaction};
+use crate::{EventKind, MicroOp, Value};
 
 /// The error of an insertion that found a row.
 const NOT_EMPTY: &str = "not-empty";
 
+/// The error of any operation with a lease that has ended.
+const LEASE_UNKNOWN: &str = "lease-unknown";
+
 /// Errors with which a healthy system rejects an operation because the stored data does not meet
 /// the operation's condition.
 const REJECTIONS: [&str; 6] =
-    ["precondition-failed", "not-found", NOT_EMPTY, "held", "not-holder", "lease-unknown"];
+    ["precondition-failed", "not-found", NOT_EMPTY, "held", "not-holder", LEASE_UNKNOWN];
 
 /// The name of the error for a reply that arrived but could not be understood:
 /// `["unreadable-reply", "what arrived"]`.
@@ -31,14 +35,7 @@ pub fn is_answer(kind: EventKind, error: Option<&Value>) -> bool {
 /// Returns whether a built-in model takes this error of the function `f` for an observation,
 /// although it is no standard outcome.
 pub(crate) fn is_read_by_a_model(f: &str, error: &str) -> bool {
-    matches!(
-        (f, error),
-        ("dequeue" | "pop" | "remove" | "remove-min", "empty")
-            | ("add", "present")
-            | ("remove", "absent")
-            | ("acquire", "unavailable")
-            | (_, "lease-unknown")
-    )
+    error == LEASE_UNKNOWN || Signature::of(f).answers.contains(&error)
 }
 
 /// Returns whether the completion of a built-in workload's final operation shows what its key
@@ -62,9 +59,7 @@ pub fn is_lost_result(error: &Value) -> bool {
 /// commits those.
 #[must_use]
 pub fn operation_kind<'f>(f: &'f str, value: &Value) -> &'f str {
-    let is_read =
-        |step: &Value| step.as_sequence().and_then(|step| step.first()?.as_text()) == Some("r");
-    if f == "txn" && value.as_sequence().is_some_and(|steps| steps.iter().all(is_read)) {
+    if is_transaction(value) && MicroOp::all_in(value).all(|step| step.f == "r") {
         "read-only txn"
     } else {
         f

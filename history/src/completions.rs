@@ -186,7 +186,7 @@ fn match_result(
     };
     if let Some(outcome) = outcome {
         completion.value = invocation.value.clone();
-        set_outcome(completion, outcome);
+        set_outcome(completion, outcome, options);
     }
     Ok(())
 }
@@ -247,10 +247,10 @@ pub(crate) fn apply_outcome(event: &mut Event, options: &ReadOptions) {
     else {
         return;
     };
-    let is_empty_read = outcome == Outcome::NotFound && is_read(&event.f);
+    let is_empty_read = outcome == Outcome::NotFound && options.is_read(&event.f);
     let needs_standard_code = outcome.is_observation() && error.as_text() != Some(outcome.name());
     if is_empty_read || needs_standard_code {
-        set_outcome(event, outcome);
+        set_outcome(event, outcome, options);
     } else if !outcome.is_observation() && error.as_text().and_then(Outcome::named).is_some() {
         // The user says that this error reveals nothing about the state.
         event.kind = outcome.kind();
@@ -260,8 +260,8 @@ pub(crate) fn apply_outcome(event: &mut Event, options: &ReadOptions) {
     }
 }
 
-fn set_outcome(completion: &mut Event, outcome: Outcome) {
-    if outcome == Outcome::NotFound && is_read(&completion.f) {
+fn set_outcome(completion: &mut Event, outcome: Outcome, options: &ReadOptions) {
+    if outcome == Outcome::NotFound && options.is_read(&completion.f) {
         (completion.kind, completion.value) = (EventKind::Ok, Value::Nil);
         completion.details = Details::new(None, completion.extra().to_vec());
         completion.add_extra(FOUND, Value::Bool(false));

@@ -71,7 +71,7 @@ impl ForeignEvent {
             details: Details::new(self.error, self.extra),
         };
         if self.independent && event.key.is_none() {
-            split_key(&mut event)?;
+            split_key(&mut event, false)?;
         }
         Ok(event)
     }

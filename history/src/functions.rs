@@ -44,30 +44,84 @@ pub(crate) fn mapped<'n>(name: &'n str, options: &'n ReadOptions) -> &'n str {
     options.functions.get(name).or(options.functions.get(standard)).map_or(standard, String::as_str)
 }
 
+/// What a function takes and returns.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Form {
+    /// It returns a value without changing it.
+    Read,
+    /// It updates, and has a result but no argument.
+    Take,
+    /// It stores its argument, and only acknowledges that.
+    Store,
+    /// It is another update that needs no result.
+    Change,
+    Other,
+}
+
+/// What a reader must know about a function. A file is read before its model is chosen, so this is
+/// only what all built-in models agree on.
+pub(crate) struct Signature {
+    form: Form,
+    /// Whether it can fail because of the state, so that the reason for a failure matters.
+    pub may_observe: bool,
+    /// The errors that say something about the state, besides the standard outcomes.
+    pub answers: &'static [&'static str],
+}
+
+impl Signature {
+    pub(crate) fn of(f: &str) -> Signature {
+        let (form, may_observe, answers): (Form, bool, &[&str]) = match f {
+            "read" | "r" | "get" => (Form::Read, true, &[]),
+            "dequeue" | "pop" | "remove-min" => (Form::Take, true, &["empty"]),
+            "drain" | "generate" => (Form::Take, true, &[]),
+            "write" | "w" | "put" | "append" => (Form::Store, false, &[]),
+            "enqueue" | "push" | "insert" | "transfer" => (Form::Store, false, &[]),
+            "cas" => (Form::Store, true, &[]),
+            "add" => (Form::Change, true, &["present"]),
+            "delete" => (Form::Change, true, &[]),
+            "increment" | "decrement" | "release" => (Form::Change, false, &[]),
+            "remove" => (Form::Other, true, &["absent", "empty"]),
+            "contains" => (Form::Other, true, &[]),
+            "acquire" => (Form::Other, false, &["unavailable"]),
+            _ => (Form::Other, false, &[]),
+        };
+        Signature { form, may_observe, answers }
+    }
+}
+
 /// Returns whether `f` reads a value without changing it.
 #[must_use]
 pub fn is_read(f: &str) -> bool {
-    matches!(f, "read" | "r" | "get")
+    Signature::of(f).form == Form::Read
+}
+
+impl ReadOptions {
+    /// Like [`is_read`], but false for a user's model, whose names mean nothing to Labrys.
+    pub(crate) fn is_read(&self, f: &str) -> bool {
+        !self.literal && is_read(f)
+    }
+
+    /// Returns whether `f` is a standard function, which none of a user's model is.
+    pub(crate) fn is_standard(&self, f: &str) -> bool {
+        !self.literal && standard(f).is_some()
+    }
 }
 
 /// Returns whether `f` has a result but no argument.
 #[must_use]
 pub fn only_returns(f: &str) -> bool {
-    is_read(f) || matches!(f, "dequeue" | "drain" | "pop" | "remove-min" | "generate")
+    matches!(Signature::of(f).form, Form::Read | Form::Take)
 }
 
 /// Returns whether `f` stores its argument.
 pub(crate) fn stores_argument(f: &str) -> bool {
-    matches!(
-        f,
-        "write" | "w" | "put" | "append" | "cas" | "enqueue" | "push" | "insert" | "transfer"
-    )
+    Signature::of(f).form == Form::Store
 }
 
 /// Returns whether the built-in models expect no result from `f`, other than an acknowledgement.
 #[must_use]
 pub fn is_update(f: &str) -> bool {
-    stores_argument(f) || matches!(f, "add" | "increment" | "decrement" | "delete" | "release")
+    matches!(Signature::of(f).form, Form::Store | Form::Change)
 }
 
 /// A micro-operation of a transaction.

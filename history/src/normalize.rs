@@ -6,7 +6,7 @@ use rustc_hash::FxHashSet;
 
 use crate::diagnostic::visible;
 use crate::event::MISSING;
-use crate::functions::{argument_of, standard};
+use crate::functions::argument_of;
 use crate::history::is_invocation;
 use crate::order::RawEvents;
 use crate::{Details, Event, EventKind, Process, ReadOptions, Text, is_read};
@@ -25,7 +25,7 @@ pub(crate) fn rename_reserved_clients(events: &mut [Event], options: &ReadOption
     let functions: FxHashSet<Text> = client_events.map(|event| event.f.clone()).collect();
     let is_on_data = |event: &Event| {
         functions.contains(&event.f)
-            || standard(&event.f).is_some()
+            || options.is_standard(&event.f)
             || options.functions.contains_key(&*event.f)
             || event.process == Process::observer()
     };
@@ -44,7 +44,11 @@ pub(crate) fn rename_reserved_clients(events: &mut [Event], options: &ReadOption
 /// Gives each completion an invocation, if the file has no invocations at all, as in Elle's
 /// examples. Returns whether any were added. If the file `lacks_clients`, nothing orders its
 /// operations, so each gets a process of its own.
-pub(crate) fn add_invocations(raw: &mut RawEvents, lacks_clients: bool) -> bool {
+pub(crate) fn add_invocations(
+    raw: &mut RawEvents,
+    lacks_clients: bool,
+    options: &ReadOptions,
+) -> bool {
     let is_result = |event: &Event| event.process.is_client() && event.kind == EventKind::Ok;
     if raw.events.iter().any(is_invocation) || !raw.events.iter().any(is_result) {
         return false;
@@ -56,7 +60,11 @@ pub(crate) fn add_invocations(raw: &mut RawEvents, lacks_clients: bool) -> bool 
             if lacks_clients {
                 completion.process = Process::Client(raw.events.len() as u64 / 2);
             }
-            let value = argument_of(&completion.f, &completion.value);
+            let value = if options.literal {
+                completion.value.clone()
+            } else {
+                argument_of(&completion.f, &completion.value)
+            };
             raw.push(
                 Event {
                     kind: EventKind::Invoke,
@@ -72,15 +80,33 @@ pub(crate) fn add_invocations(raw: &mut RawEvents, lacks_clients: bool) -> bool 
     true
 }
 
+/// Gives each successful operation its `value` as its result too, if no record of its function has
+/// a `result`. This is for a user's model, which alone knows which of the two the value is.
+pub(crate) fn values_as_results(raw: &mut RawEvents) {
+    let with_results: FxHashSet<Text> = (raw.events.iter().zip(&raw.origins))
+        .filter(|(_, origin)| origin.recorded.result_field)
+        .map(|(event, _)| event.f.clone())
+        .collect();
+    // Each record is still two adjacent events.
+    for operation in raw.events.chunks_exact_mut(2) {
+        if let [invocation, completion] = operation
+            && completion.kind == EventKind::Ok
+            && !with_results.contains(&completion.f)
+        {
+            completion.value = invocation.value.clone();
+        }
+    }
+}
+
 /// Removes the events of each non-standard function that clients never invoke, but only mention in
 /// `info` events without a value. Old versions of Jepsen record a test's own steps, such as
 /// collecting logs, in this way. Returns the assumption, if there were any.
-pub(crate) fn remove_remarks(raw: &mut RawEvents) -> Option<String> {
+pub(crate) fn remove_remarks(raw: &mut RawEvents, options: &ReadOptions) -> Option<String> {
     let clients = || raw.events.iter().filter(|event| event.process.is_client());
     let may_be_remark = |event: &Event| event.kind == EventKind::Info && event.value.is_nil();
     let mut remarks: BTreeSet<Text> =
         clients().filter(|event| may_be_remark(event)).map(|event| event.f.clone()).collect();
-    remarks.retain(|f| !f.is_empty() && standard(f).is_none());
+    remarks.retain(|f| !f.is_empty() && !options.is_standard(f));
     let mut others = clients().filter(|event| !may_be_remark(event));
     while !remarks.is_empty()
         && let Some(event) = others.next()

@@ -539,7 +539,7 @@ impl<'a> Reader<'a> {
         self.check_options_apply()?;
         let order_by = self.order(format)?;
         if format.is_jepsen() && !self.is_verbatim {
-            self.source.assumptions.extend(normalize::remove_remarks(&mut self.raw));
+            self.source.assumptions.extend(normalize::remove_remarks(&mut self.raw, self.options));
         }
         self.interpret_results()?;
         Ok(if embedded.is_ordered_by_time {
@@ -590,6 +590,9 @@ impl<'a> Reader<'a> {
         let are_intervals = self.operations > 0;
         if are_intervals {
             self.check_intervals().map_err(|message| self.raw.error_at(0, message))?;
+            if self.options.literal {
+                normalize::values_as_results(&mut self.raw);
+            }
         }
         // A unit that the file names is believed.
         if !self.fractions.is_empty() || self.source.lacks_time_unit && format.has_records() {
@@ -621,7 +624,7 @@ impl<'a> Reader<'a> {
         self.source.untimed +=
             self.raw.events.iter().filter(|event| event.time_ns == MISSING).count() as u64;
         let lacks_invocations = format != Format::JsonLines
-            && normalize::add_invocations(&mut self.raw, self.source.lacks_clients);
+            && normalize::add_invocations(&mut self.raw, self.source.lacks_clients, self.options);
         self.source.lacks_real_time |= lacks_invocations;
         self.split_keys(format)?;
         if self.operations > 0 || lacks_invocations {
@@ -685,13 +688,13 @@ impl<'a> Reader<'a> {
         let is_detected = || {
             format != Format::JsonLines
                 && !self.is_verbatim
-                && keys::must_be_split(&self.raw.events)
+                && keys::must_be_split(&self.raw.events, self.options.literal)
         };
         if !self.options.independent.unwrap_or_else(is_detected) {
             return Ok(());
         }
         self.source.assumptions.push(keys::ASSUMPTION.to_owned());
-        keys::split(&mut self.raw.events)
+        keys::split(&mut self.raw.events, self.options.literal)
             .map_err(|(position, message)| self.raw.error_at(position, message))
     }
 

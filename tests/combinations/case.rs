@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 use std::fmt::Debug;
 
-use labrys_checker::declaration::Mode;
 use labrys_checker::spec::{CheckSpec, NilRead};
 use labrys_checker::verdict::Validity;
 use labrys_checker::{Context, ModelId};
@@ -69,77 +68,12 @@ fn draw(subject: &Subject, start: Start, is_valid: bool, seed: Seed) -> Draw {
     draw
 }
 
-/// Returns whether each function succeeded at least once and some result can show an update, as
-/// Labrys requires. Labrys also counts rejections and versions as results.
-fn is_complete(history: &History, model: ModelId, start: Start) -> bool {
+/// Returns whether each function succeeded at least once, and some result shows an update.
+fn is_complete(history: &History) -> bool {
     let operations = &history.operations;
     let has_succeeded =
         |f| operations.iter().any(|operation| operation.call.f == f && operation.outcome.is_ok());
-    let accesses: Vec<Access> =
-        operations.iter().flat_map(|operation| Access::all_of(operation, model)).collect();
-    // A store that drops everything stays empty too.
-    let leaves_empty = |update: &Access| {
-        start.is_empty() && matches!(update.operation.call.f, "delete" | "remove")
-    };
-    operations.iter().all(|operation| has_succeeded(operation.call.f))
-        && accesses.iter().any(|result| {
-            accesses.iter().any(|update| result.can_show(update) && !leaves_empty(update))
-        })
-}
-
-/// What an operation, or a step of it, does with one key.
-struct Access<'h> {
-    operation: &'h Operation,
-    key: Option<&'h Data>,
-    /// The element of a set, unless it reads them all.
-    element: Option<&'h Data>,
-    updates: bool,
-    observes: bool,
-}
-
-impl<'h> Access<'h> {
-    fn all_of(operation: &'h Operation, model: ModelId) -> Vec<Access<'h>> {
-        let Operation { call, outcome, .. } = operation;
-        let element = (model == ModelId::Set && call.f != "read").then_some(&call.argument);
-        let access = |key, updates: bool, observes: bool| Access {
-            operation,
-            key,
-            element,
-            updates: updates && matches!(outcome, Outcome::Ok(..) | Outcome::Unknown),
-            observes: observes && outcome.is_ok(),
-        };
-        if matches!(call.f, "txn" | "batch") {
-            let of_step = |step: &'h Data| {
-                let is_read = matches!(step.items()[0], Data::Name("r" | "get"));
-                access(step.items().get(1), !is_read, is_read)
-            };
-            return call.argument.items().iter().map(of_step).collect();
-        }
-        let (updates, observes) = match model.declaration().function(call.f).unwrap().mode {
-            Mode::Read => (false, true),
-            Mode::Write => (
-                true,
-                outcome.result().is_some_and(|result| !result.is_nil() && *result != call.argument),
-            ),
-            Mode::ReadWrite => (outcome.result() != Some(&Data::Nil), true),
-        };
-        vec![access(call.key.as_ref(), updates, observes)]
-    }
-
-    fn can_show(&self, update: &Access) -> bool {
-        let Operation { call, outcome, .. } = self.operation;
-        let is_range =
-            call.f == "list" || call.field("prefix").or(call.field("range_end")).is_some();
-        let has_found_keys =
-            is_range && outcome.result().is_some_and(|found| !found.items().is_empty());
-        let covers_key = self.key == update.key || has_found_keys;
-        let covers_element = self.element.is_none() || self.element == update.element;
-        self.observes
-            && update.updates
-            && covers_key
-            && covers_element
-            && !self.operation.precedes(update.operation)
-    }
+    operations.iter().all(|operation| has_succeeded(operation.call.f)) && history.shows_update
 }
 
 /// Returns whether two keys use one lease, as they may with that of the initial state. Labrys
@@ -191,7 +125,7 @@ impl<'s> Case<'s> {
             let mut draw = draw(subject, start, is_valid, seed.fork_index((attempt / 100) as u64));
             draw.rng = seed.fork("history").fork_index(attempt as u64).rng();
             let Some(mut history) = (subject.generate)(&mut draw) else { continue };
-            if history.is_valid != is_valid || !is_complete(&history, subject.model, start) {
+            if history.is_valid != is_valid || !is_complete(&history) {
                 continue;
             }
             if subject.model == ModelId::Lease && has_shared_lease(&history) {

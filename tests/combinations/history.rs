@@ -92,6 +92,8 @@ pub struct History {
     pub is_valid: bool,
     /// Whether the history may be invalid from an empty state, but valid from another one.
     pub depends_on_initial: bool,
+    /// Whether a store that drops every update could not have given these results.
+    pub shows_update: bool,
     /// Whether the verdict depends on the order of operations of different processes.
     pub needs_real_time: bool,
     /// Whether a checker that is nearly right could get this history wrong. Such histories are

@@ -144,6 +144,28 @@ impl<O: Object> System<O> {
         self.timeline.push(process, call, outcome, draw);
     }
 
+    /// Returns whether some object has results that none of its possible initial states gives all
+    /// of.
+    fn shows_update(&self, start: Start) -> bool {
+        self.replicas.iter().any(|replica| {
+            let is_relevant = |operation: &&Operation| {
+                (O::HOLDS_KEYS || operation.call.key == replica.key)
+                    && operation.outcome != Outcome::Failed
+            };
+            let operations: Vec<_> = self.timeline.operations.iter().filter(is_relevant).collect();
+            let mut starts = replica.states[0].alike();
+            if start.is_hidden() {
+                starts.push(self.empty.clone());
+                starts.extend(self.empty.initial_states(&operations));
+            }
+            let is_refused = |state: &O, Operation { process, call, outcome, .. }: &Operation| {
+                *outcome != Outcome::Unknown
+                    && state.answers(*process, call).iter().all(|(answer, _)| answer != outcome)
+            };
+            starts.iter().all(|state| operations.iter().any(|other| is_refused(state, other)))
+        })
+    }
+
     /// Returns whether the operations on each object are linearizable from one of the states that
     /// `starts` returns for it.
     fn is_valid_from(
@@ -233,6 +255,7 @@ pub fn generate<O: Object>(empty: O, draw: &mut Draw) -> Option<History> {
     Some(History {
         is_valid: if draw.start.is_hidden() { from_any } else { from_actual },
         depends_on_initial: from_any && !from_empty,
+        shows_update: system.shows_update(draw.start),
         needs_real_time: true,
         is_telling: draw.start.is_empty() || !draw.is_valid || !from_empty,
         initial: system.initial.clone(),

@@ -103,6 +103,7 @@ pub fn generate(guarantee: Guarantee, draw: &mut Draw) -> Option<History> {
         initial: if draw.keys == Keys::None { old(0) } else { Data::Map(by_key.collect()) },
         is_valid,
         depends_on_initial: is_valid && !is_empty,
+        shows_update: true,
         needs_real_time: false,
         is_telling: true,
         oracle: None,

@@ -395,6 +395,7 @@ impl Database {
             operations: self.operations,
             is_valid,
             depends_on_initial: is_valid && !draw.start.is_empty(),
+            shows_update: true,
             needs_real_time: false,
             is_telling: true,
             oracle: None,

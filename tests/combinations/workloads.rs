@@ -17,6 +17,7 @@ fn history(timeline: Timeline, initial: Data, draw: &Draw) -> Option<History> {
         initial,
         is_valid: draw.is_valid,
         depends_on_initial: draw.is_valid && !draw.start.is_empty(),
+        shows_update: true,
         needs_real_time: true,
         is_telling: true,
         oracle: None,

@@ -155,7 +155,7 @@ labrys.client(execute)";
          20",
     )
     .expect_code(UNKNOWN)
-    .expect_words(&["`dequeue of an element` never succeeded"]);
+    .expect_words(&["a store that drops everything would pass"]);
 }
 
 #[requires("python3")]

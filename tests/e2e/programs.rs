@@ -170,11 +170,13 @@ fn a_built_in_model_reads_its_own_fields_and_no_others() {
     };
     let model = " --model versioned-register";
     check(writes("a", true), "").expect_one_clear_error(USAGE, &["not standard: ETag", model]);
+    // A store that drops the first write would reject the second one too.
     for (etag, result, code) in
-        [("a", true, 0), ("b", false, 0), ("b", true, INVALID), ("a", false, INVALID)]
+        [("a", true, 0), ("b", false, UNKNOWN), ("b", true, INVALID), ("a", false, INVALID)]
     {
         check(writes(etag, result), model).expect_code(code);
     }
+    check(writes("b", false), &format!("{model} --allow-vacuous")).expect_code(0);
     check(json!([{"f": "put", "key": "x", "value": 1, "ttl": 5}]), model)
         .expect_one_clear_error(USAGE, &["not standard: ttl"]);
     for (deleted, code) in [(1, 0), (2, INVALID)] {
@@ -202,7 +204,7 @@ fn a_model_sees_the_records_as_they_were_written() {
         .take();
     assert_eq!(
         verdict["checks"][0]["reason"],
-        "[('set', 1, None, None, {'amount': 2, 'index': 3}), ('get', None, None, 404, {})]"
+        "[('set', 1, 1, None, {'amount': 2, 'index': 3}), ('get', None, None, 404, {})]"
     );
 }
 
@@ -371,11 +373,33 @@ fn a_lost_key_is_not_valid_for_a_model_that_skips_failed_operations() {
         check(&option).expect_code(INVALID);
         check(&format!("--outcome {status}=fail")).expect_code(0);
     }
-    write_history(
-        directory.path(),
-        [put, json!({"f": "lookup-release", "key": "x", "status": "404"})].iter(),
-    );
-    check("--allow-vacuous")
+    for f in ["lookup", "release-notes", "get"] {
+        let found = json!({"f": f, "key": "x", "result": "a"});
+        let absent = json!({"f": f, "key": "x", "status": "404"});
+        let model = std::fs::read_to_string(directory.path().join("versioned.py")).unwrap();
+        std::fs::write(directory.path().join("renamed.py"), model.replace("get", f)).unwrap();
+        write_history(directory.path(), [&put, &found, &absent].into_iter());
+        let check = |options: &str| {
+            run(directory.path(), &format!("check history.jsonl --model renamed.py {options}"))
+        };
+        check("").expect_code(UNKNOWN).expect_words(&[&format!("a {f} failed with 404")]);
+        check("--outcome 404=not-found").expect_code(INVALID);
+    }
+}
+
+#[requires("python3")]
+#[test]
+fn a_users_model_is_asked_whether_a_result_depends_on_an_update() {
+    let directory = examples();
+    let put = json!({"f": "put", "key": "x", "value": "a", "version": 0});
+    let check = |other: serde_json::Value| {
+        write_history(directory.path(), [&put, &other].into_iter());
+        run(directory.path(), "check history.jsonl --model versioned.py")
+    };
+    check(json!({"f": "get", "key": "y", "result": null}))
         .expect_code(UNKNOWN)
-        .expect_words(&["a lookup-release failed with 404", "--outcome 404=fail"]);
+        .expect_words(&["drops everything"]);
+    check(json!({"f": "get", "key": "x", "result": "a"})).expect_code(0);
+    check(json!({"f": "get", "key": "x", "value": "a"})).expect_code(0);
+    check(json!({"f": "put", "key": "x", "value": "b", "version": 1})).expect_code(0);
 }

@@ -186,8 +186,13 @@ fn expect_exit_codes(cases: &str) {
         let [file, options, codes, _] = row.split('\t').collect::<Vec<_>>()[..] else {
             panic!("{row}")
         };
-        // These are plain files, which do not say that each is a history.
-        let options = if file == "dir-history-dot" { "--files separate" } else { options };
+        let options = match file {
+            // These are plain files, which do not say that each is a history.
+            "dir-history-dot" => "--files separate",
+            // Its only update changes nothing.
+            "initial-set.csv" => "--model set --initial unknown --allow-vacuous",
+            _ => options,
+        };
         // The verdict must not depend on the speed of the machine.
         let finished = run(&directory, &format!("check {file} {options} --check-time-limit 1h"));
         assert!(

@@ -142,7 +142,7 @@ fn cases() -> Vec<Case> {
         (
             "crashed-drain.edn",
             edn("0 enqueue 1; 0 dequeue nil → 9; 1 drain? nil; 2 drain nil → []"),
-            "--initial [9]",
+            "--initial [9] --allow-vacuous",
             0,
             "valid",
         ),

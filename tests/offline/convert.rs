@@ -68,8 +68,8 @@ fn a_converted_history_has_the_same_verdict() {
 {"index":1,"time_ns":1,"process":0,"kind":"ok","f":"read","value":5}"#;
     let initial = concat!(
         r#"{"initial_value":0,"history":[{"op":"read","result":0,"start":0,"end":1},"#,
-        r#"{"op":"write","value":0,"start":2,"end":3},"#,
-        r#"{"op":"read","result":0,"start":4,"end":5}]}"#
+        r#"{"op":"write","value":1,"start":2,"end":3},"#,
+        r#"{"op":"read","result":1,"start":4,"end":5}]}"#
     );
     // Two clients each complete one operation and invoke the next at the same timestamp, which no
     // event order can express.

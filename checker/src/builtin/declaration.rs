@@ -65,9 +65,14 @@ pub enum Mode {
     Read,
     /// It updates, and shows something of the state only if it returns a result.
     Write,
-    /// Its success alone says something, as that of a compare-and-set. This is also the mode of a
+    /// It updates, and shows something of the state, as a dequeue does. This is also the mode of a
     /// model that stores nothing.
     ReadWrite,
+    /// It updates only if a condition holds, as a compare-and-set does. Its success shows that, and
+    /// its failure does not count against the availability of the system.
+    Conditional,
+    /// It concerns only the client, as a subscription does.
+    Unrelated,
 }
 
 /// The argument of a function.
@@ -246,6 +251,12 @@ impl Declaration {
     #[must_use]
     pub fn function(&self, f: &str) -> Option<&'static Function> {
         self.functions.iter().find(|function| function.names.contains(&f))
+    }
+
+    /// Returns whether the function `f` only reads.
+    #[must_use]
+    pub fn reads_state(&self, f: &str) -> bool {
+        self.function(f).is_some_and(|function| function.mode == Mode::Read)
     }
 
     /// Returns whether the model reads the extra field `name`, which is spelled as in a history

@@ -2,7 +2,7 @@
 
 use labrys_history::{History, Operation};
 
-use crate::builtin::declaration::{Declaration, Keys};
+use crate::builtin::declaration::{Declaration, Keys, Mode};
 use crate::types::checker::CheckError;
 
 /// Fails unless the key field means the same throughout. That of a transaction names a database of
@@ -19,8 +19,7 @@ pub(super) fn refuse_mixed_keys(history: &History, model: &Declaration) -> Resul
             && (model.keys == Keys::InField || txn.names.contains(&operation.f()))
     };
     let has_data = |operation: &&Operation<'_>| {
-        model.function(operation.f()).is_some()
-            && !matches!(operation.f(), "assign" | "subscribe" | "crash" | "debug-topic-partitions")
+        model.function(operation.f()).is_some_and(|function| function.mode != Mode::Unrelated)
     };
     let operations = history.operations();
     let inside = operations.iter().filter(has_data).find(names_database);

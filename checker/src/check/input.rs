@@ -4,15 +4,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use labrys_history::{
-    Completion, EventKind, Format, History, Operation, Outcome, Part, Process, Refusal, Remedy,
-    Value, argument, code, is_read,
+    Completion, EventKind, History, Operation, Outcome, Part, Process, Refusal, Remedy, Value,
+    argument, code,
 };
 
 use super::detection::Sample;
-use super::{CheckSpec, is_run, unfit, usage};
+use super::{CheckSpec, is_run, usage};
 use crate::builtin::catalog::declarations;
 use crate::builtin::declaration::{
-    Argument, Declaration, Detection, Function, Keys, Property, Returns, Time, is_field,
+    Argument, Declaration, Detection, Function, Keys, Mode, Property, Returns, Time, is_field,
 };
 use crate::builtin::models::field_in;
 use crate::run::invariants::Available;
@@ -178,32 +178,6 @@ fn error_in(operation: &Operation<'_>, Refusal { message, remedy }: Refusal) -> 
     }
 }
 
-/// Fails if the model would be detected from fencing tokens that could all be flags.
-pub(super) fn refuse_flags_as_tokens(
-    history: &History,
-    spec: &CheckSpec,
-) -> Result<(), CheckError> {
-    if spec.model.is_some() || history.source().format.is_none_or(Format::is_jepsen) {
-        return Ok(());
-    }
-    let acquisitions = history.events().iter().filter(|event| &*event.f == "acquire");
-    let mut numbers = acquisitions.filter(|event| event.value.as_int().is_some());
-    // A number in an invocation counts permits.
-    if numbers.clone().count() > 1
-        && numbers.all(|event| {
-            event.kind != EventKind::Invoke && matches!(event.value, Value::Int(0 | 1))
-        })
-        && !history.events().iter().any(|event| &*event.f == "write-if-held")
-        && !is_run(history, spec)
-    {
-        return unfit(
-            "acquire returns only 0 or 1. If these are fencing tokens, add --model fenced-lock. \
-             Otherwise record true or false",
-        );
-    }
-    Ok(())
-}
-
 /// Returns an error message if `operation` has no key although the operation `keyed` has one.
 /// Without this error, `operation` would be checked against a separate object, which no keyed
 /// operation touches.
@@ -217,8 +191,11 @@ fn missing_key(
         Keys::InArguments => operation.value().is_nil(),
         Keys::InField => false,
     };
-    let has_no_effect = is_read(operation.f()) && operation.completion().kind() != EventKind::Ok;
-    if operation.key().is_some() || !needs_key || has_no_effect {
+    if operation.key().is_some() || !needs_key {
+        return None;
+    }
+    // A read without a result constrains nothing.
+    if model.reads_state(operation.f()) && operation.completion().kind() != EventKind::Ok {
         return None;
     }
     let keyed = keyed?;
@@ -477,7 +454,7 @@ fn reads_argument(function: &Function, operation: &Operation<'_>) -> bool {
     // nothing. The argument of a delete would be a condition.
     let is_result = || {
         function.result == Returns::Value
-            && operation.f() != "delete"
+            && function.mode != Mode::Write
             && match operation.completion() {
                 Completion::Ok { value, .. } => value == argument,
                 Completion::Fail { .. } | Completion::Info { .. } => true,

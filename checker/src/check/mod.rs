@@ -14,7 +14,7 @@
 //! - `readings` finds the plausible readings and combines their verdicts; `rewrite` applies a
 //!   reading to a history.
 //! - `timeouts` finds failures that may have taken effect after all.
-//! - `observed` finds histories in which no result depends on an update.
+//! - `vacuity` finds histories in which no result depends on an update.
 //! - `own` runs the user's own checkers in place of a built-in model.
 //! - `notes` says which other consistency levels hold.
 //! - `scope` lists what a verdict assumes and what it leaves unchecked.
@@ -31,11 +31,13 @@ mod readings;
 mod rewrite;
 mod scope;
 mod timeouts;
+mod vacuity;
 
 use std::time::Duration;
 
 use labrys_history::{Event, History, Operation, Process};
 
+use crate::builtin::declaration::{Declaration, Mode};
 use crate::builtin::transactions::Isolation;
 use crate::run::coverage;
 use crate::run::invariants::{Available, add_command_scope, has_commands};
@@ -47,7 +49,7 @@ use crate::types::spec::{Availability, CheckSpec, Compare, NilRead};
 use crate::types::verdict::{CheckVerdict, UnknownKind, Validity, Verdict};
 pub use config::{CheckConfig, inside_of};
 pub use input::require_parts;
-pub use notes::{is_only_vacuous, notes};
+pub use notes::notes;
 pub use own::check_with;
 use question::{Judge, Question};
 pub use question::{consistency_names, fields_of, is_path, model_names, models_with_field};
@@ -84,7 +86,6 @@ pub fn check(
     if spec.run.is_some() && spec.model.is_none() && !has_operations(history) {
         return check_without_clients(history, spec, context);
     }
-    input::refuse_flags_as_tokens(history, spec)?;
     match check_sampled(history, spec, context, SAMPLED_TRANSACTIONS) {
         Err(_) if history.events().len() > SAMPLED_TRANSACTIONS => {
             check_sampled(history, spec, context, usize::MAX)
@@ -194,7 +195,8 @@ fn check_without_clients(
     spec: &CheckSpec,
     context: &Context<'_>,
 ) -> Result<Verdict, CheckError> {
-    let checkers = other_checkers(history, &CheckSpec { allow_vacuous: true, ..spec.clone() });
+    let checkers =
+        other_checkers(history, &CheckSpec { allow_vacuous: true, ..spec.clone() }, None);
     let verdict = CheckConfig { context: *context, ..checkers }.check(history)?;
     let not_checked: Vec<_> = (!has_commands(history))
         .then(|| "consistency, because the run had no clients".to_owned())
@@ -214,29 +216,24 @@ fn complete(
     question: &Question,
     context: &Context<'_>,
 ) -> Result<Verdict, CheckError> {
-    let others = CheckConfig { context: *context, ..other_checkers(history, spec) };
+    let others =
+        CheckConfig { context: *context, ..other_checkers(history, spec, question.model()) };
     let others = others.check(history)?.checks;
     let gap_under = |spec: &CheckSpec| {
         let (kind, reason) = match scope::gap(history, question) {
             Some(reason) => (UnknownKind::Incomplete, reason),
-            None => (UnknownKind::NothingTested, scope::vacuity(history, spec, question)?),
+            None => (UnknownKind::NothingTested, scope::vacuity(history, spec, question, context)?),
         };
         Some(CheckVerdict::new(COMPLETE_INPUT, Validity::Unknown(kind), reason, Vec::new()))
     };
     for reading in &mut verdict.readings {
-        for check in others.iter().chain(&gap_under(&reading.spec)) {
+        let gap = if reading.validity == Validity::Valid { gap_under(&reading.spec) } else { None };
+        for check in others.iter().chain(&gap) {
             readings::include(reading, check);
         }
     }
-    let gap = gap_under(spec);
     verdict.checks.extend(others);
     verdict.validity = Verdict::worst(&verdict.checks);
-    if let Some(gap) = gap
-        && verdict.validity == Validity::Valid
-    {
-        verdict.validity = gap.validity;
-        verdict.checks.insert(0, gap);
-    }
     verdict.assumptions = scope::assumptions(history, question, &verdict);
     verdict.not_checked = scope::not_checked(history, question, &verdict);
     let own = match &question.judge {
@@ -244,6 +241,12 @@ fn complete(
         Judge::BuiltIn(..) => &[],
     };
     coverage::add_to(&mut verdict, history, own, context);
+    if verdict.validity == Validity::Valid
+        && let Some(gap) = gap_under(spec)
+    {
+        verdict.validity = gap.validity;
+        verdict.checks.insert(0, gap);
+    }
     verdict.set_files("FILE");
     Ok(verdict)
 }
@@ -279,8 +282,12 @@ fn has_operations(history: &History) -> bool {
     history.events().iter().any(|event| event.process.is_client())
 }
 
-/// Returns the checkers that do not depend on the model.
-fn other_checkers<'a>(history: &History, spec: &CheckSpec) -> CheckConfig<'a> {
+/// Returns the checkers of what is not the model's property.
+fn other_checkers<'a>(
+    history: &History,
+    spec: &CheckSpec,
+    model: Option<&Declaration>,
+) -> CheckConfig<'a> {
     let mut config = CheckConfig::default();
     if !spec.allow_vacuous && !coverage::applies_to(history) {
         config = config.with(Statistics);
@@ -294,7 +301,12 @@ fn other_checkers<'a>(history: &History, spec: &CheckSpec) -> CheckConfig<'a> {
     if spec.run.as_ref().is_some_and(|run| run.is_black_box) {
         config = config.without_internal_checkers(|_| true);
     }
-    let limits = Available::from(spec.availability);
+    let functions = model.map_or(&[][..], |model| model.functions).iter();
+    let conditional = functions.filter(|function| function.mode == Mode::Conditional);
+    let limits = Available {
+        conditional: conditional.flat_map(|function| function.names).copied().collect(),
+        ..Available::from(spec.availability)
+    };
     if limits.is_limited() { config.with(limits) } else { config }
 }
 
@@ -312,6 +324,7 @@ impl From<Availability> for Available {
                 .min_success_percent
                 .filter(|percent| *percent > 0)
                 .map(f64::from),
+            conditional: Vec::new(),
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Notes on the consistency levels that were not requested: which ones hold, and which ones do not.
 
-use labrys_history::{EventKind, History};
+use labrys_history::History;
 use labrys_search::budget::{Budget, Meter};
 
 use crate::builtin::catalog::{self, ModelId};
@@ -9,7 +9,6 @@ use crate::builtin::transactions::Isolation;
 use crate::builtin::transactions::consistency::{Level, Levels};
 use crate::builtin::transactions::sessions::{Guarantee, Sessions};
 use crate::linearizable::Linearizable;
-use crate::run::statistics::Statistics;
 use crate::types::checker::Context;
 use crate::types::spec::CheckSpec;
 use crate::types::verdict::{
@@ -118,19 +117,6 @@ fn check_within(history: &History, spec: &CheckSpec, budget: Budget<'_>) -> Opti
 
 fn model_of(spec: &CheckSpec) -> Option<&'static Declaration> {
     ModelId::named(spec.model.as_deref()?).map(ModelId::declaration)
-}
-
-/// Returns whether the verdict is unknown only because some kind of operation, such as `read`,
-/// never succeeded. Returns false if no operation succeeded at all, because such a test is broken
-/// and must not pass.
-#[must_use]
-pub fn is_only_vacuous(history: &History, verdict: &Verdict) -> bool {
-    let not_valid = verdict.checks.iter().filter(|check| check.validity != Validity::Valid);
-    not_valid.map(|check| &check.checker).eq([Statistics::NAME])
-        && history
-            .events()
-            .iter()
-            .any(|event| event.process.is_client() && event.kind == EventKind::Ok)
 }
 
 /// Returns `None` if there are no names.

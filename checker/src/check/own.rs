@@ -1,12 +1,13 @@
 //! [`check_with`]: checks the operations with the user's own checkers in place of a built-in model.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use labrys_history::{
-    Completion, Details, EventKind, History, Operation, Outcome, Value, argument, code, is_read,
+    Completion, Details, EventKind, History, Operation, Outcome, Value, argument, code,
 };
-use labrys_sort::SharedSort as _;
 
+use super::input::says_nothing;
 use super::question::{Judge, Question};
 use super::{
     COMPLETE_INPUT, CheckSpec, Compare, NilRead, complete, has_operations, is_run, readings, usage,
@@ -46,6 +47,12 @@ pub fn check_with(
              the option"
         ));
     }
+    let absences = Absences::of(history, spec, own);
+    let are_reads = spec.read.outcomes.values().any(|outcome| *outcome == Outcome::NotFound);
+    let (history, doubtful) = match &absences {
+        Some(absences) if are_reads => (&absences.as_reads, None),
+        _ => (history, absences.as_ref()),
+    };
     let judge = Judge::Own(model, own.to_vec());
     let is_run = is_run(history, spec);
     let question = Question { judge, is_detected: false, are_transactions: false, is_run };
@@ -66,74 +73,94 @@ pub fn check_with(
     {
         (spec.initial, spec.nil_read, spec.compare) = (None, None, None);
     }
-    let mut verdict = complete(verdict, history, spec, &question, context)?;
     if verdict.validity == Validity::Valid
-        && let Some(reason) = unexplained_absence(history, spec, own, context)
+        && let Some(absences) = doubtful
+        && !absences.are_accepted(context)
     {
-        verdict.validity = Validity::Unknown(UnknownKind::Ambiguous);
-        let check = CheckVerdict::new(COMPLETE_INPUT, verdict.validity, reason, Vec::new());
-        verdict.checks.insert(0, check);
+        let doubt = Some((UnknownKind::Ambiguous, absences.doubt(is_run)));
+        verdict.checks.insert(0, CheckVerdict::unknown_if(COMPLETE_INPUT, doubt));
     }
-    Ok(verdict)
+    complete(verdict, history, spec, &question, context)
 }
 
-/// Returns why the history is not valid, if a model has skipped reads that found no key, and does
-/// not accept them as reads of nil. That proves no violation, because the model may have another
-/// value for an absent key.
-fn unexplained_absence(
-    history: &History,
-    spec: &CheckSpec,
-    own: &[Arc<dyn Checker>],
-    context: &Context<'_>,
-) -> Option<String> {
-    let model = own.iter().find(|checker| checker.skips_failed_operations())?;
-    let mut absent = Vec::new();
-    for operation in history.each_operation() {
-        if let Completion::Fail { index, error: Some(error), .. } = operation.completion()
-            && spec.read.outcome(error) == Some(Outcome::NotFound)
-            && may_be_read(&operation)
-        {
-            absent.push((index, operation.f(), code(error)));
+/// The operations that failed with `not-found` and may be reads, if the model does not get failed
+/// operations. Skipping them would hide a lost key.
+struct Absences<'a> {
+    model: &'a dyn Checker,
+    functions: BTreeSet<&'a str>,
+    /// The first error.
+    error: String,
+    /// The history in which they have succeeded with nil.
+    as_reads: History,
+}
+
+impl<'a> Absences<'a> {
+    fn of(
+        history: &'a History,
+        spec: &CheckSpec,
+        own: &'a [Arc<dyn Checker>],
+    ) -> Option<Absences<'a>> {
+        let model = own.iter().find(|checker| checker.skips_failed_operations())?;
+        let mut is_read = BTreeMap::new();
+        let mut functions = BTreeSet::new();
+        let mut errors = BTreeMap::new();
+        for operation in history.each_operation() {
+            if let Completion::Fail { index, error: Some(error), .. } = operation.completion()
+                && spec.read.outcome(error) == Some(Outcome::NotFound)
+                && *is_read
+                    .entry((operation.f(), operation.value().is_nil()))
+                    .or_insert_with(|| may_be_read(&operation, history))
+            {
+                functions.insert(operation.f());
+                errors.insert(index, error);
+            }
         }
-    }
-    absent.shared_sort();
-    let (_, f, error) = absent.first()?;
-    let mut events = history.events().to_vec();
-    for event in &mut events {
-        if absent.binary_search_by_key(&event.index, |(index, ..)| *index).is_ok() {
+        let error = code(errors.values().next()?);
+        let mut events = history.events().to_vec();
+        for event in events.iter_mut().filter(|event| errors.contains_key(&event.index)) {
             (event.kind, event.value) = (EventKind::Ok, Value::Nil);
             event.details = Details::new(None, event.extra().to_vec());
         }
+        Some(Absences { model, functions, error, as_reads: history.with_events(events) })
     }
-    let as_reads = model.check(&history.with_events(events), context);
-    if as_reads.is_ok_and(|verdict| verdict.validity == Validity::Valid) {
-        return None;
+
+    /// Returns whether the model accepts them as reads of nil. If not, that proves no violation,
+    /// because the model may have another value for an absent key.
+    fn are_accepted(&self, context: &Context<'_>) -> bool {
+        let verdict = self.model.check(&self.as_reads, context);
+        verdict.is_ok_and(|verdict| verdict.validity == Validity::Valid)
     }
-    let outcome = |name| argument("outcome", &format!("{error}={name}"));
-    let remedy = if is_run(history, spec) {
-        "record null as the result".to_owned()
-    } else if is_read(f) {
-        format!("add {}", outcome("not-found"))
-    } else {
-        format!("record null as the result. If no read fails in this way, add {}", outcome("fail"))
-    };
-    Some(format!(
-        "a key may have been lost: a {f} failed with {error}, and the model does not get failed \
-         operations. If that is a read of null, {remedy}. To let the model judge the error, give \
-         it `include = [\"failed\"]`"
-    ))
+
+    fn doubt(&self, is_run: bool) -> String {
+        let error = &self.error;
+        let functions = self.functions.iter().copied().collect::<Vec<_>>().join(" and a ");
+        let outcome = |name| argument("outcome", &format!("{error}={name}"));
+        let remedy = if is_run {
+            "record null as the result".to_owned()
+        } else {
+            format!("add {}. If it says nothing, add {}", outcome("not-found"), outcome("fail"))
+        };
+        format!(
+            "a key may have been lost: a {functions} failed with {error}, and the model does not \
+             get failed operations. If that always is a read of null, {remedy}. To let the model \
+             judge the error, give it `include = [\"failed\"]`"
+        )
+    }
 }
 
-/// Returns whether `operation` may be a read. A user's reads can have any name, such as `lookup`.
-fn may_be_read(operation: &Operation<'_>) -> bool {
-    const UPDATES: [&str; 7] = ["del", "delete", "release", "remove", "renew", "revoke", "unlock"];
-    let is_update = operation
-        .f()
-        .to_lowercase()
-        .split(['-', '_'])
-        .next()
-        .is_some_and(|verb| UPDATES.contains(&verb));
-    is_read(operation.f()) || operation.value().is_nil() && !is_update
+/// Returns whether the operation `failed` may be a read. It is none if its function succeeds
+/// without returning anything, or only acknowledges an argument.
+fn may_be_read(failed: &Operation<'_>, history: &History) -> bool {
+    let mut has_succeeded = false;
+    for other in history.each_operation().filter(|other| other.f() == failed.f()) {
+        let Completion::Ok { value, .. } = other.completion() else { continue };
+        let acknowledges = says_nothing(&other, value) || *value == Value::Bool(true);
+        if !acknowledges || (failed.value().is_nil() && !value.is_nil()) {
+            return true;
+        }
+        has_succeeded = true;
+    }
+    !has_succeeded
 }
 
 impl Checker for Arc<dyn Checker> {
@@ -143,6 +170,10 @@ impl Checker for Arc<dyn Checker> {
 
     fn skips_failed_operations(&self) -> bool {
         (**self).skips_failed_operations()
+    }
+
+    fn shows_update(&self, history: &History, context: &Context<'_>) -> Option<bool> {
+        (**self).shows_update(history, context)
     }
 
     fn check(&self, history: &History, context: &Context<'_>) -> Result<CheckVerdict, CheckError> {

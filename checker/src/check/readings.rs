@@ -173,29 +173,9 @@ impl Readings<'_> {
         self.verdicts.last().is_some_and(|verdict| verdict.validity == Validity::Invalid)
     }
 
-    fn history_under(&self, spec: &CheckSpec) -> Cow<'_, History> {
-        let mut history = Cow::Borrowed(self.history);
-        if spec.nil_read == Some(NilRead::Any) {
-            history = Cow::Owned(rewrite::without_nil_reads(&history));
-        }
-        if spec.compare == Some(Compare::Loose) {
-            history = Cow::Owned(rewrite::loosened(&history));
-        }
-        history
-    }
-
     fn check(&self, spec: &CheckSpec, initial: &Initial) -> Result<Verdict, CheckError> {
-        let history = self.history_under(spec);
-        // The keys of an initial map must match those of the rewritten history.
-        let initial = match initial {
-            Initial::ByKey(_) | Initial::Value(Value::Map(_)) => {
-                &self.question.initial(&history, spec.initial.as_deref())?
-            }
-            Initial::Value(value) if spec.compare == Some(Compare::Loose) => {
-                &Initial::Value(rewrite::loosen(value, rewrite::has_numbers(&history)))
-            }
-            initial => initial,
-        };
+        let history = history_under(self.history, spec);
+        let initial = &matched(initial, &history, spec, self.question)?;
         let config = CheckConfig { context: *self.context, ..self.question.checkers(initial)? };
         let mut verdict = config.check(&history)?;
         if *initial == Initial::Unknown
@@ -214,15 +194,18 @@ impl Readings<'_> {
     /// Returns whether it added any.
     fn relax_initial(&mut self, spec: &CheckSpec) -> Result<bool, CheckError> {
         let Some(invalid) = self.verdicts.last() else { return Ok(false) };
-        let evident =
-            match self.question.earlier_state(&self.history_under(spec), invalid, self.context)? {
-                EarlierState::NotShown => return Ok(false),
-                EarlierState::Shown => None,
-                EarlierState::Evident(value) => {
-                    let _notation = Notation::Edn.enter();
-                    Some(value.to_string())
-                }
-            };
+        let evident = match self.question.earlier_state(
+            &history_under(self.history, spec),
+            invalid,
+            self.context,
+        )? {
+            EarlierState::NotShown => return Ok(false),
+            EarlierState::Shown => None,
+            EarlierState::Evident(value) => {
+                let _notation = Notation::Edn.enter();
+                Some(value.to_string())
+            }
+        };
         let with = |initial: &str| CheckSpec { initial: Some(initial.to_owned()), ..spec.clone() };
         let unknown = self.check(&with(CheckSpec::UNKNOWN), &Initial::Unknown)?;
         if unknown.validity == Validity::Valid
@@ -236,6 +219,45 @@ impl Readings<'_> {
         self.verdicts.push(unknown);
         Ok(true)
     }
+}
+
+/// Returns `history` as the checkers get it under the reading `spec`.
+pub(super) fn history_under<'h>(history: &'h History, spec: &CheckSpec) -> Cow<'h, History> {
+    let mut history = Cow::Borrowed(history);
+    if spec.nil_read == Some(NilRead::Any) {
+        history = Cow::Owned(rewrite::without_nil_reads(&history));
+    }
+    if spec.compare == Some(Compare::Loose) {
+        history = Cow::Owned(rewrite::loosened(&history));
+    }
+    history
+}
+
+/// Returns the initial state for a history that [`history_under`] has returned.
+pub(super) fn initial_under(
+    history: &History,
+    spec: &CheckSpec,
+    question: &Question,
+) -> Result<Initial, CheckError> {
+    matched(&question.initial(history, spec.initial.as_deref())?, history, spec, question)
+}
+
+/// Returns `initial` with its keys and values spelled as in the rewritten `history`.
+fn matched(
+    initial: &Initial,
+    history: &History,
+    spec: &CheckSpec,
+    question: &Question,
+) -> Result<Initial, CheckError> {
+    Ok(match initial {
+        Initial::ByKey(_) | Initial::Value(Value::Map(_)) => {
+            question.initial(history, spec.initial.as_deref())?
+        }
+        Initial::Value(value) if spec.compare == Some(Compare::Loose) => {
+            Initial::Value(rewrite::loosen(value, rewrite::has_numbers(history)))
+        }
+        Initial::Value(_) | Initial::Unknown => initial.clone(),
+    })
 }
 
 /// Returns whether `"4"` may stand for 4. In EDN it does not: Clojure prints each value with its
@@ -269,7 +291,7 @@ fn undecided(reason: &str) -> Verdict {
     )])
 }
 
-pub(super) fn is_empty(initial: &Initial) -> bool {
+fn is_empty(initial: &Initial) -> bool {
     let is_empty = |value: &Value| match value {
         Value::Vector(elements) | Value::List(elements) | Value::Set(elements) => {
             elements.is_empty()

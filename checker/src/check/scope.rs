@@ -4,19 +4,19 @@
 use std::collections::BTreeSet;
 
 use labrys_history::{
-    Completion, EventKind, FOUND, Format, History, OrderBy, Outcome, Value, code, is_read,
+    Completion, EventKind, FOUND, Format, History, OrderBy, Outcome, Value, code,
 };
 
-use super::observed::{is_any_update_observed, may_mix_clocks};
+use super::observed::may_mix_clocks;
 use super::question::{Judge, Property, Question};
 use super::{CheckSpec, Compare, NilRead, models_with_field};
 use crate::builtin::catalog::ModelId;
-use crate::builtin::declaration::{DataModel, InitialValue, Time};
+use crate::builtin::declaration::{DataModel, Declaration, InitialValue, Returns, Time};
 use crate::builtin::transactions::Isolation;
 use crate::builtin::transactions::consistency::Level;
+use crate::run::coverage;
 use crate::run::invariants::{ONE_LEADER_PER_TERM, REPLICAS_AGREE};
-use crate::types::checker::Checker as _;
-use crate::types::initial::Initial;
+use crate::types::checker::{Checker as _, Context};
 use crate::types::observer::{Observation, observations};
 use crate::types::verdict::{Validity, Verdict};
 
@@ -52,37 +52,24 @@ pub(super) fn gap(history: &History, question: &Question) -> Option<String> {
     })
 }
 
-/// Returns why an imported history could not have failed. Runs and isolation levels have stricter
-/// conditions of their own.
-pub(super) fn vacuity(history: &History, spec: &CheckSpec, question: &Question) -> Option<String> {
-    if spec.allow_vacuous || question.is_run {
+/// Returns why a history without a violation could not have had one.
+pub(super) fn vacuity(
+    history: &History,
+    spec: &CheckSpec,
+    question: &Question,
+    context: &Context<'_>,
+) -> Option<String> {
+    // In a run, the user's own checkers are tried on scrambled results instead.
+    if spec.allow_vacuous || (question.model().is_none() && coverage::applies_to(history)) {
         return None;
     }
-    if needs_real_time(question) && may_mix_clocks(history) {
+    if !question.is_run && needs_real_time(question) && may_mix_clocks(history) {
         let reason = "operations last hundreds of times as long as the time between their starts, \
             so they are hardly ordered. Check that starts and ends have the same unit and clock. \
             If they do, add --allow-vacuous";
         return Some(reason.to_owned());
     }
-    let is_exempt = matches!(question.property()?, Property::Isolation(..));
-    let model = question.model()?;
-    let initial = question.initial(history, spec.initial.as_deref()).unwrap_or(Initial::Unknown);
-    let is_observed = |history: &History| {
-        is_any_update_observed(history, spec, model, &initial, needs_real_time(question))
-    };
-    let is_observed_by_time = || history.ordered_by_time().as_ref().map(is_observed);
-    let is_observed_in_order = || match spec.read.order_by {
-        Some(OrderBy::Record) => is_observed(history),
-        Some(OrderBy::Time) => is_observed_by_time().unwrap_or_else(|| is_observed(history)),
-        None => is_observed(history) || is_observed_by_time() == Some(true),
-    };
-    if is_exempt || is_observed_in_order() {
-        return None;
-    }
-    let reason = "no result concerns an object that the history updates, so a store that drops \
-        everything would pass. Record reads of the same keys after the updates, with their \
-        results, or add --allow-vacuous";
-    Some(reason.to_owned())
+    super::vacuity::reason(history, spec, question, context)
 }
 
 pub(super) fn assumptions(
@@ -205,11 +192,7 @@ pub(super) fn not_checked(
         gaps.push(format!("the ignored fields: {}", ignored.collect::<Vec<_>>().join(", ")));
     }
     if spec.allow_vacuous {
-        gaps.push(
-            "whether each function succeeded at least once, and any update was observed \
-             (--allow-vacuous)"
-                .to_owned(),
-        );
+        gaps.push("whether any result depends on an update (--allow-vacuous)".to_owned());
     }
     gaps.extend(verdict.checks.iter().flat_map(|check| &check.not_checked).cloned());
     if !question.is_run {
@@ -225,10 +208,12 @@ pub(super) fn not_checked(
     }
     if question.is_run {
         gaps.extend(hidden_node_state(history, verdict));
-    } else if verdict.validity == Validity::Valid {
-        gaps.extend(unobserved(history));
-        gaps.extend(unanswered_reads(history, spec));
-        gaps.extend(echoed_amounts(history, question));
+    } else if verdict.validity == Validity::Valid
+        && let Some(model) = question.model()
+    {
+        gaps.extend(unobserved(history, model));
+        gaps.extend(unanswered_reads(history, spec, model));
+        gaps.extend(echoed_amounts(history, model));
     }
     gaps
 }
@@ -273,13 +258,14 @@ fn hidden_node_state(history: &History, verdict: &Verdict) -> Option<String> {
 
 /// Describes a property that could not be checked in a history from another program, because no
 /// result observes it.
-fn unobserved(history: &History) -> Option<String> {
+fn unobserved(history: &History, model: &Declaration) -> Option<String> {
     let failures = history.detailed_events().filter(|event| event.kind == EventKind::Fail);
     if failures.clone().any(|event| event.f == "acquire") {
         return Some("whether the lock was held when an acquire failed".to_owned());
     }
-    let errors =
-        failures.filter(|event| is_read(&event.f)).filter_map(|event| event.error().map(code));
+    let errors = failures
+        .filter(|event| model.reads_state(&event.f))
+        .filter_map(|event| event.error().map(code));
     let errors: BTreeSet<String> = errors.collect();
     (!errors.is_empty()).then(|| {
         format!(
@@ -292,13 +278,13 @@ fn unobserved(history: &History) -> Option<String> {
 
 /// Describes the reads that ended with an unknown outcome for another reason than a timeout or the
 /// like. An exception in a test, such as Python's `KeyError`, may have been the answer.
-fn unanswered_reads(history: &History, spec: &CheckSpec) -> Option<String> {
+fn unanswered_reads(history: &History, spec: &CheckSpec, model: &Declaration) -> Option<String> {
     let mut count = 0_usize;
     let mut errors = BTreeSet::new();
     for event in history.events() {
         if event.kind == EventKind::Info
             && event.process.is_client()
-            && is_read(&event.f)
+            && model.reads_state(&event.f)
             && event.error().and_then(|error| spec.read.outcome(error)) != Some(Outcome::Info)
         {
             count += 1;
@@ -319,17 +305,18 @@ fn unanswered_reads(history: &History, spec: &CheckSpec) -> Option<String> {
 
 /// Describes the updates of a counter that complete with their own argument. Recorders write that
 /// for no result, but a counter that is stuck returns it too.
-fn echoed_amounts(history: &History, question: &Question) -> Option<String> {
-    if question.model() != Some(ModelId::Counter.declaration())
-        || history.source().format != Some(Format::JsonLines)
+fn echoed_amounts(history: &History, model: &Declaration) -> Option<String> {
+    if model != ModelId::Counter.declaration() || history.source().format != Some(Format::JsonLines)
     {
         return None;
     }
     let echo = history.each_operation().find(|operation| {
         let Completion::Ok { value, .. } = operation.completion() else { return false };
-        matches!(operation.f(), "add" | "increment" | "decrement")
-            && !value.is_nil()
+        !value.is_nil()
             && value == operation.value()
+            && model
+                .function(operation.f())
+                .is_some_and(|function| function.result != Returns::Value)
     })?;
     let f = echo.f();
     Some(format!(

@@ -10,6 +10,7 @@
 //!   [`labrys_search`].
 //! - `polynomial` decides well-known data types without a search. Either kind of algorithm ends
 //!   with an order or an `impasse`.
+//! - `frozen` finds out whether any result depends on an update.
 //! - `in_sequence` keeps a client's operations in program order when their timestamps tie.
 //! - `linearization` replays every order found before the verdict is `valid`.
 //! - `explain`, `surviving`, `bad_read`, `minimal`, `anomaly` and `reason` build the evidence for
@@ -21,6 +22,7 @@ mod bad_read;
 mod erased;
 mod explain;
 mod facts;
+mod frozen;
 mod further;
 mod impasse;
 mod in_sequence;
@@ -86,6 +88,11 @@ impl Linearizable {
         verdict_of(&*self.model, || operations.to_vec(), context)
     }
 
+    /// See [`shows_update`].
+    pub(crate) fn shows_update_in(&self, operations: &[Operation]) -> bool {
+        frozen::shows_update(&*self.model, operations)
+    }
+
     /// Checks that the model can interpret every operation. Used to detect the model of a history.
     ///
     /// # Errors
@@ -107,6 +114,13 @@ pub fn check_with(
     verdict_of(model, || operations.to_vec(), context)
 }
 
+/// Returns whether a store that drops every update could not have given the results of
+/// `operations`.
+#[must_use]
+pub fn shows_update(model: &impl Model, operations: &[Operation]) -> bool {
+    frozen::shows_update(model, operations)
+}
+
 /// Checks the operations and explains a violation. `operations` is a closure so that the list can
 /// be freed during the search and rebuilt for the explanation.
 pub(crate) fn verdict_of<'h>(
@@ -124,6 +138,10 @@ pub(crate) fn verdict_of<'h>(
 impl Checker for Linearizable {
     fn name(&self) -> &str {
         Self::NAME
+    }
+
+    fn shows_update(&self, history: &History, _: &Context<'_>) -> Option<bool> {
+        Some(self.shows_update_in(&history.operations()))
     }
 
     fn check(&self, history: &History, context: &Context<'_>) -> Result<CheckVerdict, CheckError> {

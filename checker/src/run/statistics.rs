@@ -1,13 +1,7 @@
-//! [`Statistics`]: counts outcomes by function, and detects vacuous histories.
+//! [`Statistics`]: counts outcomes by function, and names the functions that never succeeded.
 //!
-//! An imported history is *unknown* if
-//!
-//! - it has no client operation that completed `ok`;
-//! - a function was attempted and never completed `ok`. This does not apply to functions whose
-//!   failure is a valid response (`cas`, `revoke`), nor to Jepsen operations that access no data
-//!   (`crash`, which replaces a client);
-//! - a client has lost results, e.g. with the error `["client-bug", …]`: they could show a
-//!   violation.
+//! An imported history is *unknown* if no operation succeeded, or if a client has lost results,
+//! e.g. with the error `["client-bug", …]`: they could show a violation.
 //!
 //! A run of Labrys is held to the stricter conditions of [`crate::coverage`] instead.
 //! This checker never reports *invalid*. O(n log n).
@@ -15,15 +9,11 @@
 use std::collections::BTreeMap;
 
 use labrys_history::{Completion, EventKind, History, Operation, Value, is_lost_result};
-use labrys_sort::InsertAll as _;
 use serde::Serialize;
 use serde_json::json;
 
 use crate::types::checker::{CheckError, Checker, Context};
 use crate::types::verdict::{CheckVerdict, UnknownKind};
-
-/// Functions that may never succeed in a run, even if the system is correct.
-const MAY_ALWAYS_FAIL: [&str; 4] = ["cas", "crash", "debug-topic-partitions", "revoke"];
 
 /// The checker `operations-succeeded`.
 #[derive(Clone, Copy, Debug)]
@@ -58,32 +48,19 @@ pub(super) fn error_of<'h>(operation: &Operation<'h>) -> Option<&'h Value> {
     }
 }
 
-/// Returns the reason why the run is vacuous, if it has no operations or some function never
-/// succeeded. The reason lists each function that never succeeded, with that function's most
-/// frequent error.
-fn vacuity(functions: &BTreeMap<&str, Counts>, operations: &[Operation<'_>]) -> Option<String> {
-    if functions.is_empty() {
-        return Some("the history has no client operations".to_owned());
-    }
-    let none_succeeded = functions.values().all(|counts| counts.ok == 0);
-    let must_succeed = |name: &str| none_succeeded || !MAY_ALWAYS_FAIL.contains(&name);
-    let never_ok = functions.iter().filter(|(name, counts)| counts.ok == 0 && must_succeed(name));
-    let mut attempts: BTreeMap<&str, Vec<Operation<'_>>> =
-        never_ok.map(|(&name, _)| (name, Vec::new())).insert_all();
-    if attempts.is_empty() {
-        return None;
-    }
-    for operation in operations {
-        if let Some(of_function) = attempts.get_mut(operation.f()) {
-            of_function.push(*operation);
-        }
-    }
-    let describe = |(name, attempts): (&str, Vec<Operation<'_>>)| {
+/// Lists the functions that never succeeded, each with its most frequent error.
+fn never_succeeded(
+    functions: &BTreeMap<&str, Counts>,
+    operations: &[Operation<'_>],
+) -> Option<String> {
+    let describe = |(name, _): (&&str, &Counts)| {
+        let attempts: Vec<Operation<'_>> =
+            operations.iter().filter(|operation| operation.f() == *name).copied().collect();
         format!("{name} (attempts: {}{})", attempts.len(), most_frequent_error(&attempts))
     };
-    let list = attempts.into_iter().map(describe).collect::<Vec<_>>().join(", ");
-    let summary = if none_succeeded { "no operation succeeded" } else { "never succeeded" };
-    Some(format!("{summary}: {list}"))
+    let list: Vec<String> =
+        functions.iter().filter(|(_, counts)| counts.ok == 0).map(describe).collect();
+    (!list.is_empty()).then(|| list.join(", "))
 }
 
 fn client_bug(operations: &[Operation<'_>]) -> Option<String> {
@@ -123,8 +100,20 @@ impl Checker for Statistics {
     fn check(&self, history: &History, _: &Context<'_>) -> Result<CheckVerdict, CheckError> {
         let operations = history.operations();
         let functions = functions(&operations);
-        let mut doubt =
-            vacuity(&functions, &operations).map(|why| (UnknownKind::NothingTested, why));
+        let mut doubt = None;
+        let mut not_checked = Vec::new();
+        match never_succeeded(&functions, &operations) {
+            None if functions.is_empty() => {
+                let reason = "the history has no client operations".to_owned();
+                doubt = Some((UnknownKind::NothingTested, reason));
+            }
+            None => {}
+            Some(list) if functions.values().all(|counts| counts.ok == 0) => {
+                let reason = format!("no operation succeeded: {list}");
+                doubt = Some((UnknownKind::NothingTested, reason));
+            }
+            Some(list) => not_checked.push(format!("what never succeeded: {list}")),
+        }
         if doubt.is_none()
             && history.detailed_events().any(|event| event.error().is_some_and(is_lost_result))
         {
@@ -139,6 +128,6 @@ impl Checker for Statistics {
             statistics.insert(format!("f.{name}"), json!(counts));
         }
         statistics.insert("total".to_owned(), json!(total));
-        Ok(CheckVerdict { statistics, ..CheckVerdict::unknown_if(self.name(), doubt) })
+        Ok(CheckVerdict { statistics, not_checked, ..CheckVerdict::unknown_if(self.name(), doubt) })
     }
 }

@@ -21,6 +21,13 @@ pub trait Checker: Send + Sync {
     /// Fails if the checker cannot interpret the history. That is a usage error, never a violation.
     fn check(&self, history: &History, context: &Context<'_>) -> Result<CheckVerdict, CheckError>;
 
+    /// Returns whether a store that drops every update could not have given the results of
+    /// `history`, or `None` if this checker has no model to ask.
+    fn shows_update(&self, history: &History, context: &Context<'_>) -> Option<bool> {
+        let _ = (history, context);
+        None
+    }
+
     /// Returns whether this is a user's model that is not given the failed operations.
     fn skips_failed_operations(&self) -> bool {
         false

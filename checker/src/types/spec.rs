@@ -42,7 +42,7 @@ pub struct CheckSpec {
     /// How the file is read.
     #[serde(skip_serializing_if = "is_default")]
     pub read: ReadOptions,
-    /// Accepts a history in which some function never succeeded.
+    /// Accepts a history in which no result depends on an update.
     #[serde(skip_serializing_if = "is_default")]
     pub allow_vacuous: bool,
     /// Limits on outages.

@@ -7,6 +7,7 @@ mod conditional;
 mod coverage;
 mod examples;
 mod explanation;
+mod functions;
 mod leases;
 mod locks;
 mod manifest;

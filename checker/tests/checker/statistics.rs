@@ -36,11 +36,6 @@ fn a_run_that_exercised_nothing_is_unknown() {
             "0 inv w1; 0 info; 1 inv r; 1 fail",
             "no operation succeeded: read (attempts: 1), write (attempts: 1)",
         ),
-        ("0 inv w1; 0 ok; 1 inv r; 1 fail", "never succeeded: read (attempts: 1)"),
-        (
-            "0 inv w1; 0 info; 1 inv w1; 1 fail; 2 inv r; 2 ok nil",
-            "never succeeded: write (attempts: 2)",
-        ),
     ] {
         let verdict = statistics_of(text);
         assert_eq!(
@@ -65,27 +60,9 @@ fn a_function_that_never_succeeded_is_reported_with_its_own_error() {
         events.extend([event(EventKind::Invoke, at), event(end, at + 1).with_error(error)]);
     }
     assert_eq!(
-        checked(&History::new(events).unwrap()).reason,
-        "never succeeded: append (attempts: 1; the most frequent error, 1 times: \"no-auth\"), \
-         write (attempts: 1; the most frequent error, 1 times: \"read-only\")"
+        checked(&History::new(events).unwrap()).not_checked,
+        ["what never succeeded: append (attempts: 1; the most frequent error, 1 times: \
+          \"no-auth\"), cas (attempts: 3; the most frequent error, 3 times: \"conflict\"), write \
+          (attempts: 1; the most frequent error, 1 times: \"read-only\")"]
     );
-}
-
-#[test]
-fn a_cas_may_fail_every_time() {
-    let verdict = statistics_of("0 inv c1>2; 0 fail; 1 inv r; 1 ok nil");
-    assert_eq!(verdict.validity, Validity::Valid, "{}", verdict.reason);
-}
-
-#[test]
-fn jepsens_crash_operation_need_not_succeed() {
-    let event = |index, kind, f| Event::new(index, index, Process::Client(0), kind, f, Value::Nil);
-    let events = vec![
-        event(0, EventKind::Invoke, "read"),
-        event(1, EventKind::Ok, "read"),
-        event(2, EventKind::Invoke, "crash"),
-        event(3, EventKind::Info, "crash"),
-    ];
-    let verdict = checked(&History::new(events).unwrap());
-    assert_eq!(verdict.validity, Validity::Valid, "{}", verdict.reason);
 }

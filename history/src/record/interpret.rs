@@ -126,7 +126,8 @@ impl Interpreter<'_> {
         }
         let f = completion.f.as_deref().unwrap_or_default();
         let shows_success = || {
-            let value_is_result = only_returns(f) && !value.is_nil() && value.as_text() != Some("");
+            let has_value = !value.is_nil() && value.as_text() != Some("");
+            let value_is_result = has_value && !self.options.literal && only_returns(f);
             let has_result = result.as_ref().is_some_and(|result| !result.is_nil());
             completion.recorded.success || value_is_result || has_result
         };
@@ -146,7 +147,7 @@ impl Interpreter<'_> {
                 (value.clone(), value)
             }
             Some(result) => (value, result),
-            None if self.options.literal && !only_returns(f) => (value, Value::Nil),
+            None if self.options.literal => (value, Value::Nil),
             None => (argument_of(f, &value), value),
         };
         let given = std::mem::take(&mut record.given);

@@ -203,10 +203,8 @@ impl<'a> Interpreter<'a> {
             _ if options.fields.keys().chain(&options.ignore_fields).any(is_inside) => {
                 Binding::Nested
             }
-            Some(field)
-                if options.literal && mapped.is_none() && field.role.is_function_specific() =>
-            {
-                Binding::Unknown
+            Some(field) if options.literal && field.role.is_function_specific() => {
+                if mapped.is_some() { Binding::Kept } else { Binding::Unknown }
             }
             Some(field) => Binding::Standard(field),
             None if mapped.is_some() => Binding::Kept,

@@ -3,7 +3,7 @@
 use super::{Record, Role};
 use crate::answers::is_read_by_a_model;
 use crate::diagnostic::visible;
-use crate::functions::only_returns;
+use crate::functions::Signature;
 use crate::{EventKind, Outcome, ReadOptions, Refusal, Remedy, Value, code, is_read};
 
 pub(super) struct Ending {
@@ -106,6 +106,7 @@ impl Record {
                 let is_ambiguous = |reason: &Value| {
                     status.is_some()
                         && meaning(&error) == Some(Outcome::Info)
+                        && !options.literal
                         && is_read_by_a_model(f, &code(reason))
                 };
                 let not_ok = ok.filter(|ok| !ok).map(Value::Bool);
@@ -178,9 +179,7 @@ impl Record {
         let text = code(reason);
         let may_have_condition =
             matches!(f, "create" | "list" | "put" | "write") && !options.model_fields.is_empty();
-        let may_observe = only_returns(f)
-            || matches!(f, "" | "add" | "cas" | "contains" | "delete" | "remove")
-            || may_have_condition;
+        let may_observe = f.is_empty() || Signature::of(f).may_observe || may_have_condition;
         if !may_observe || is_read_by_a_model(f, &text) || options.outcome(reason).is_some() {
             return Ok(());
         }

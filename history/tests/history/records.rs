@@ -2,7 +2,7 @@
 //! `tests/corpus/verdicts.txt`, at the root of the repository, lists more examples with their
 //! verdicts.
 
-use labrys_history::{ReadOptions, read_bytes};
+use labrys_history::{FUNCTIONS, Outcome, ReadOptions, read_bytes};
 
 use crate::support::{error_of, formatted_operations, read};
 
@@ -203,4 +203,43 @@ fn the_schema_has_the_fields_that_are_read() {
     let fields = schema["$defs"]["record"]["properties"].as_object().unwrap();
     assert!(fields.keys().all(|name| labrys_history::is_field_name(name)));
     assert!(labrys_history::field_names().all(|names| fields.contains_key(names[0])));
+}
+
+#[test]
+fn the_names_in_a_users_model_mean_nothing() {
+    let texts = [
+        r#"{"client":0,"op":"NAME","value":1,"start":0,"end":1}"#,
+        r#"{"client":0,"op":"NAME","value":1,"status":"timeout","start":0,"end":1}"#,
+        r#"{"client":0,"op":"NAME","value":[1,2],"result":false,"start":0,"end":1}"#,
+        r#"{"client":0,"op":"NAME","status":"gone","start":0,"end":1}"#,
+        r#"{"client":0,"op":"NAME","status":429,"error":"unavailable","start":0,"end":1}"#,
+        r#"[{"ClientId":0,"Input":{"Op":"NAME","Value":""},"Call":0,"Output":0,"Return":1}]"#,
+        "{:process 0 :type :ok :f :NAME :value 1}",
+        "{:process 0 :type :info :f :NAME :value nil}",
+        "{:process 0 :type :invoke :f :NAME :value [1 nil]}",
+        "{:process 0 :type :invoke :f :NAME :value [1 2 nil]}",
+        "{:process :nemesis :type :invoke :f :NAME :value nil}",
+    ];
+    let options = ReadOptions {
+        literal: true,
+        keep_fields: true,
+        outcomes: [("gone".to_owned(), Outcome::NotFound)].into(),
+        ..ReadOptions::default()
+    };
+    for text in texts {
+        let read_with = |name: &str| {
+            let report = read_bytes(text.replace("NAME", name).as_bytes(), "h", &options);
+            let mut events = report.ok()?.history.into_events();
+            for event in &mut events {
+                assert_eq!(event.f, name);
+                event.f = "f".into();
+            }
+            Some(events)
+        };
+        let expected = read_with("mine");
+        assert!(expected.is_some(), "{text}");
+        for name in FUNCTIONS.concat() {
+            assert_eq!(read_with(name), expected, "{name} in {text}");
+        }
+    }
 }

@@ -266,9 +266,6 @@ fn show(
     if verdict.validity == Validity::Invalid && page.is_none() {
         println!("next    add --report DIR for the timeline and the details");
     }
-    if labrys_checker::is_only_vacuous(history, verdict) {
-        println!("next    if you expect these operations to fail, add --allow-vacuous");
-    }
     Ok(())
 }
 

@@ -136,7 +136,7 @@ pub struct Arguments {
     /// writes-follow-reads]
     #[arg(long, value_name = "PROPERTY", hide_short_help = true)]
     assume: Option<String>,
-    /// Accept a history in which some function never succeeded; otherwise its verdict is unknown
+    /// Accept a history in which no result depends on an update; otherwise its verdict is unknown
     #[arg(long, hide_short_help = true)]
     allow_vacuous: bool,
     /// Whether the test ran to its end. Only then is a value lost if the last reads of set-full,

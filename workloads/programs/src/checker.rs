@@ -96,6 +96,11 @@ impl Checker for ProgramChecker {
         self.1 == Capability::Step && !self.0.hello.include.contains(&Include::Failed)
     }
 
+    fn shows_update(&self, history: &History, context: &Context<'_>) -> Option<bool> {
+        (self.1 == Capability::Step)
+            .then(|| crate::model::shows_update(&self.0, &history.operations(), context.budget))
+    }
+
     fn check(&self, history: &History, context: &Context<'_>) -> Result<CheckVerdict, CheckError> {
         let operations = history.operations();
         let checked = match self.1 {

@@ -17,7 +17,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
-use labrys_checker::linearizable::check_with;
+use labrys_checker::linearizable::{self, check_with};
 use labrys_checker::verdict::CheckVerdict;
 use labrys_checker::{Budget, Context, Linearizable, Meaning, Model, ModelError};
 use labrys_history::{EventKind, Operation, Value};
@@ -57,6 +57,17 @@ pub(crate) fn check(
             Ok(out_of_budget(Linearizable::NAME, &out_of_time(&context.budget)))
         }
     }
+}
+
+/// Returns whether a store that drops every update could not have given the results of
+/// `operations`. An error in `step` counts as a refusal.
+pub(crate) fn shows_update(program: &Program, operations: &[Operation], budget: Budget) -> bool {
+    let shows = |operations: &[Operation]| {
+        ProgramModel::new(program, operations, budget)
+            .map_or(true, |model| linearizable::shows_update(&model, operations))
+    };
+    // The first operations nearly always suffice, and sending them all takes long.
+    operations.split_at_checked(BATCH).is_some_and(|(first, _)| shows(first)) || shows(operations)
 }
 
 fn out_of_time(budget: &Budget) -> String {

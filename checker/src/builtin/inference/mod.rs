@@ -296,6 +296,27 @@ impl Checker for FromInitial {
         Linearizable::NAME
     }
 
+    fn shows_update(&self, history: &History, _: &Context<'_>) -> Option<bool> {
+        let shows = |initial: &Value, operations: &[Operation<'_>]| {
+            (self.start)(initial).is_ok_and(|model| model.shows_update_in(operations))
+        };
+        Some(match &self.initial {
+            Initial::Value(value) => shows(value, &history.operations()),
+            Initial::ByKey(_) => history
+                .by_key()
+                .iter()
+                .any(|(key, operations)| shows(&self.initial.of(*key), operations)),
+            // The store may have been frozen in any state.
+            Initial::Unknown => self.partitions(history).ok()?.values().any(|operations| {
+                let mut starts = vec![Value::Nil];
+                if let Inference::Candidates { candidates, .. } = self.model.inference {
+                    starts.extend(candidates(operations).values);
+                }
+                starts.iter().all(|initial| shows(initial, operations))
+            }),
+        })
+    }
+
     fn check(&self, history: &History, context: &Context<'_>) -> Result<CheckVerdict, CheckError> {
         let mut verdict = match &self.initial {
             Initial::Value(value) => return (self.start)(value)?.check(history, context),

@@ -40,9 +40,9 @@ pub(crate) static FENCED_REGISTER: Declaration = Declaration {
     description: "one value that only the latest holder of a lock may write: acquire, \
         write-if-held, release, read; --initial VALUE (default: nil)",
     functions: &[
-        Function::new(&["acquire"], Argument::None, Returns::Value).with_mode(Mode::ReadWrite),
-        Function::update(&["write-if-held"]).with_mode(Mode::ReadWrite),
-        Function::update(&["release"]).requiring(&[]).with_mode(Mode::ReadWrite),
+        Function::new(&["acquire"], Argument::None, Returns::Value).with_mode(Mode::Conditional),
+        Function::update(&["write-if-held"]).with_mode(Mode::Conditional),
+        Function::update(&["release"]).requiring(&[]).with_mode(Mode::Conditional),
         Function::query(&["read"]),
     ],
     fields: &[],

@@ -55,8 +55,8 @@ pub(crate) static LEASE: Declaration = Declaration {
     functions: &[
         Function::call(&["grant"]),
         Function::update(&["put"]),
-        Function::update(&["keep-alive"]).with_mode(Mode::ReadWrite),
-        Function::update(&["revoke"]).with_mode(Mode::ReadWrite),
+        Function::update(&["keep-alive"]).with_mode(Mode::Conditional),
+        Function::update(&["revoke"]).with_mode(Mode::Conditional),
         Function::query(&["read"]),
     ],
     fields: &[],

@@ -53,9 +53,9 @@ use crate::types::model::{Meaning, Model, ModelError};
 /// The argument of a lock without permits.
 const CLIENT: Argument = Argument::Fields(&["client"]);
 const ACQUIRE: Function =
-    Function::new(&["acquire"], CLIENT, Returns::Acknowledgement).with_mode(Mode::ReadWrite);
+    Function::new(&["acquire"], CLIENT, Returns::Acknowledgement).with_mode(Mode::Conditional);
 const RELEASE: Function =
-    Function::new(&["release"], CLIENT, Returns::Acknowledgement).with_mode(Mode::ReadWrite);
+    Function::new(&["release"], CLIENT, Returns::Acknowledgement).with_mode(Mode::Conditional);
 
 pub(crate) static MUTEX: Declaration = Declaration {
     name: "mutex",
@@ -106,8 +106,8 @@ pub(crate) static SEMAPHORE: Declaration = Declaration {
     name: "semaphore",
     description: "acquire, release of N permits; --initial PERMITS (default: 1)",
     functions: &[
-        Function::update(&["acquire"]).requiring(&[]).with_mode(Mode::ReadWrite),
-        Function::update(&["release"]).requiring(&[]).with_mode(Mode::ReadWrite),
+        Function::update(&["acquire"]).requiring(&[]).with_mode(Mode::Conditional),
+        Function::update(&["release"]).requiring(&[]).with_mode(Mode::Conditional),
     ],
     fields: &[],
     keys: Keys::Independent,
@@ -130,7 +130,7 @@ pub(crate) static FENCED_LOCK: Declaration = Declaration {
     functions: &[
         Function::new(&["acquire"], CLIENT, Returns::Value)
             .requiring(&[])
-            .with_mode(Mode::ReadWrite),
+            .with_mode(Mode::Conditional),
         RELEASE,
     ],
     fields: &[],
@@ -295,7 +295,10 @@ impl Lock {
 /// or a `release` failed with `not-holder`.
 fn shows_holders(operations: &[Operation]) -> bool {
     operations.iter().any(|operation| match (operation.f(), operation.completion()) {
-        ("acquire", Completion::Ok { value, .. }) => !value.is_nil() && value != operation.value(),
+        // 0 and 1 may be flags, so they are tokens only beside others, or with `--model`.
+        ("acquire", Completion::Ok { value, .. }) => {
+            !matches!(value, Value::Nil | Value::Int(0 | 1)) && value != operation.value()
+        }
         ("release", Completion::Fail { error, .. }) => shape::is_text(error, "not-holder"),
         _ => false,
     })

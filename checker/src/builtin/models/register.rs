@@ -54,7 +54,7 @@ pub(crate) static CAS_REGISTER: Declaration = Declaration {
     functions: &[
         Function::query(&["read", "r"]),
         Function::update(&["write", "w"]),
-        Function::update(&["cas"]).with_mode(Mode::ReadWrite),
+        Function::update(&["cas"]).with_mode(Mode::Conditional),
     ],
     fields: &[],
     keys: Keys::Independent,

@@ -55,11 +55,11 @@ pub(crate) static VERSIONED_REGISTER: Declaration = Declaration {
             .with_fields(CONDITIONS, STAMPS),
         Function::call(&["create"])
             .requiring(&[Part::Argument])
-            .with_mode(Mode::ReadWrite)
+            .with_mode(Mode::Conditional)
             .with_fields(CONDITIONS, STAMPS),
         Function::call(&["cas"])
             .requiring(&[Part::Argument])
-            .with_mode(Mode::ReadWrite)
+            .with_mode(Mode::Conditional)
             .with_fields(CONDITIONS, STAMPS),
         Function::query(&["delete"])
             .requiring(&[])

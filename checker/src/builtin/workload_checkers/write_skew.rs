@@ -22,7 +22,7 @@ use crate::types::verdict::Anomaly;
 pub(crate) static WRITE_SKEW: Declaration = Declaration {
     name: "write-skew",
     description: "insert if absent: at most one succeeds per key (Jepsen's adya)",
-    functions: &[Function::update(&["insert"]).with_mode(Mode::ReadWrite)],
+    functions: &[Function::update(&["insert"]).with_mode(Mode::Conditional)],
     fields: &[],
     keys: Keys::Independent,
     initial: InitialValue::None,

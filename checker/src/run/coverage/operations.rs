@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use labrys_history::{Completion, Operation, Value, is_lost_result, shows_final_state};
+use labrys_history::{MicroOp, Operation, Value, is_lost_result, shows_final_state};
 use labrys_sort::InsertAll as _;
 use rustc_hash::FxHashMap;
 
@@ -58,7 +58,6 @@ pub(super) fn gaps(run: &Run<'_>, functions: &BTreeMap<String, FunctionCoverage>
             .filter_map(|(name, function)| function_gap(run, name, function, during_faults)),
     );
     gaps.extend(mixed_transactions(run));
-    gaps.extend(deliveries(run));
     gaps.extend(final_reads(run));
     gaps.extend(failing_nodes(run, functions));
     gaps.extend(idle_nodes(run));
@@ -101,11 +100,9 @@ fn function_gap(
 
 /// Most anomalies of isolation need transactions that both read and write.
 fn mixed_transactions(run: &Run<'_>) -> Option<Gap> {
-    let is_read =
-        |step: &Value| step.as_sequence().and_then(|step| step.first()?.as_text()) == Some("r");
     let is_mixed = |operation: &&Operation<'_>| {
-        kind_of(operation) == "txn"
-            && operation.value().as_sequence().is_some_and(|steps| steps.iter().any(is_read))
+        let steps = || MicroOp::all_in(operation.value());
+        steps().any(|step| step.f == "r") && steps().any(|step| step.f != "r")
     };
     let mixed: Vec<&Operation<'_>> = run.operations.iter().filter(is_mixed).collect();
     (mixed.len() as u64 >= FAILURES_ON_A_NODE && !mixed.iter().any(|operation| is_ok(operation)))
@@ -113,25 +110,6 @@ fn mixed_transactions(run: &Run<'_>) -> Option<Gap> {
             function: "txn that reads and writes".to_owned(),
             attempts: attempts(mixed),
         })
-}
-
-/// A dequeue with an unknown outcome explains any missing element, so a queue that only answers
-/// when it is empty would pass.
-fn deliveries(run: &Run<'_>) -> Option<Gap> {
-    let finds_nothing = |operation: &Operation<'_>| {
-        matches!(operation.completion(), Completion::Ok { value: Value::Nil, .. })
-    };
-    let others: Vec<_> = run
-        .operations
-        .iter()
-        .filter(|operation| kind_of(operation) == "dequeue" && !finds_nothing(operation))
-        .collect();
-    (!others.is_empty() && !others.iter().any(|operation| is_ok(operation))).then(|| {
-        Gap::NeverSucceeded {
-            function: "dequeue of an element".to_owned(),
-            attempts: attempts(others),
-        }
-    })
 }
 
 /// Only a final read can reveal the loss of an acknowledged write that no later operation observed.

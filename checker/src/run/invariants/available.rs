@@ -16,7 +16,7 @@
 
 use std::time::Duration;
 
-use labrys_history::{Completion, EventKind, History, Operation};
+use labrys_history::{Completion, EventKind, History, Operation, is_answer};
 
 use crate::support::spans::{merged, span};
 use crate::types::checker::{CheckError, Checker, Context};
@@ -27,12 +27,8 @@ use crate::types::verdict::{Anomaly, CheckVerdict, Evidence, UnknownKind, Validi
 /// normal.
 pub const COUNTED_OUTAGE: Duration = Duration::from_millis(500);
 
-/// Conditional operations. An available system can reject them because the condition does not hold,
-/// so those that end in `fail` are left out of the success rate.
-const CONDITIONAL: [&str; 6] = ["acquire", "cas", "insert", "release", "revoke", "write-if-held"];
-
 /// The checker `available`.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct Available {
     /// Maximum length of an outage.
     pub longest: Option<Duration>,
@@ -42,6 +38,10 @@ pub struct Available {
     pub recovery: Option<Duration>,
     /// Minimum share of operations that succeed.
     pub min_success_percent: Option<f64>,
+    /// The functions that the model declares to have a condition. An available system can reject
+    /// them, so their failures are not counted. Neither is any failure with an error such as
+    /// `precondition-failed`.
+    pub conditional: Vec<&'static str>,
 }
 
 /// An interval of history time.
@@ -74,12 +74,8 @@ struct Metrics {
 }
 
 impl Metrics {
-    fn of(history: &History) -> Metrics {
-        Metrics::until(history, u64::MAX)
-    }
-
     /// The longest outage and the longest recovery count only up to `end_ns`.
-    fn until(history: &History, end_ns: u64) -> Metrics {
+    fn until(history: &History, end_ns: u64, conditional: &[&str]) -> Metrics {
         let cut =
             |span: &Span| Span { from_ns: span.from_ns.min(end_ns), to_ns: span.to_ns.min(end_ns) };
         let (outages, measured) = outages(history);
@@ -96,7 +92,7 @@ impl Metrics {
             outages: counted.len(),
             outage_percent: 100.0 * share,
             recovery: longest(&recoveries(history, outages)).unwrap_or_default(),
-            success_percent: success_percent(history),
+            success_percent: success_percent(history, conditional),
         }
     }
 }
@@ -160,7 +156,7 @@ impl Checker for Available {
     }
 
     fn check(&self, history: &History, _: &Context<'_>) -> Result<CheckVerdict, CheckError> {
-        let metrics = Metrics::of(history);
+        let metrics = Metrics::until(history, u64::MAX, &self.conditional);
         let mut violations = self.violations(&metrics);
         let mut excuse = None;
         let cut_short =
@@ -169,8 +165,9 @@ impl Checker for Available {
         {
             excuse = violations.first().map(|(message, _)| format!("{message}. But {what}"));
             // A share of the whole run says nothing about the time before.
-            let durations = Available { max_percent: None, min_success_percent: None, ..*self };
-            violations = durations.violations(&Metrics::until(history, lost_ns));
+            let durations =
+                Available { max_percent: None, min_success_percent: None, ..self.clone() };
+            violations = durations.violations(&Metrics::until(history, lost_ns, &self.conditional));
         }
         let tenths = |number: f64| (number * 10.0).round() / 10.0;
         let milliseconds = |span: Span| span.duration().as_millis() as u64;
@@ -293,8 +290,8 @@ fn recoveries(history: &History, mut outages: Vec<Span>) -> Vec<Span> {
     active.iter().zip(next_ns).filter_map(recovery).collect()
 }
 
-fn success_percent(history: &History) -> f64 {
-    let attempts = attempts(history);
+fn success_percent(history: &History, conditional: &[&str]) -> f64 {
+    let attempts = attempts(history, conditional);
     let succeeded = attempts.iter().filter(|operation| is_success(operation)).count();
     if attempts.is_empty() { 100.0 } else { 100.0 * succeeded as f64 / attempts.len() as f64 }
 }
@@ -304,13 +301,17 @@ fn is_success(operation: &Operation<'_>) -> bool {
 }
 
 /// Returns the operations that count towards availability: those invoked before the wait for
-/// recovery, except conditional operations that ended in `fail`.
-fn attempts(history: &History) -> Vec<Operation<'_>> {
+/// recovery, except those that the system has rejected because of a condition.
+fn attempts<'h>(history: &'h History, conditional: &[&str]) -> Vec<Operation<'h>> {
     let recovery_wait_start_ns = recovery_wait_start_ns(history).unwrap_or(u64::MAX);
     let mut operations = history.operations();
     operations.retain(|operation| {
-        let is_failed_condition = operation.completion().kind() == EventKind::Fail
-            && CONDITIONAL.contains(&operation.f());
+        let is_failed_condition = match operation.completion() {
+            Completion::Fail { error, .. } => {
+                conditional.contains(&operation.f()) || is_answer(EventKind::Fail, error)
+            }
+            Completion::Ok { .. } | Completion::Info { .. } => false,
+        };
         operation.invoke_time_ns() < recovery_wait_start_ns && !is_failed_condition
     });
     operations
@@ -453,6 +454,7 @@ mod tests {
             max_percent: Some(0.0),
             recovery: Some(Duration::from_millis(1)),
             min_success_percent: Some(100.0),
+            conditional: Vec::new(),
         };
         assert_eq!(checked(limits, &history(&[], None)).validity, Valid);
     }
@@ -509,9 +511,15 @@ mod tests {
         for kind in [EventKind::Invoke, EventKind::Fail] {
             events.push(Event::new(0, 80_000_000, Process::Client(9), kind, "cas", Value::Nil));
         }
+        let event = |kind| Event::new(0, 90_000_000, Process::Client(9), kind, "swap", Value::Nil);
+        let rejected = event(EventKind::Fail).with_error(Some("precondition-failed".into()));
+        events.extend([event(EventKind::Invoke), rejected]);
         let history = in_order(events);
-        let at_least =
-            |percent| Available { min_success_percent: Some(percent), ..Available::default() };
+        let at_least = |percent| Available {
+            min_success_percent: Some(percent),
+            conditional: vec!["cas"],
+            ..Available::default()
+        };
         assert_eq!(checked(at_least(75.0), &history).validity, Valid);
         let verdict = checked(at_least(76.0), &history);
         assert_eq!(verdict.validity, Invalid);

@@ -6,12 +6,13 @@
 use anyhow::{Result, bail};
 use labrys_catalog::clients::{ClusterSettings, register_probe};
 use labrys_catalog::description::Description;
-use labrys_checker::is_path;
+use labrys_checker::declaration::Declaration;
+use labrys_checker::{ModelId, is_path};
 use labrys_config::NO_WORKLOAD;
 use labrys_history::Value;
 use labrys_programs::{Program, Session};
 use labrys_workloads::generator::{BoxGenerator, GeneratorExt, clients, from_iter, phases};
-use labrys_workloads::{Op, Workload, WorkloadEntry, WorkloadOptions};
+use labrys_workloads::{CheckedBy, Op, Workload, WorkloadEntry, WorkloadOptions};
 
 use crate::interpreter::Stop;
 
@@ -52,6 +53,15 @@ impl Source {
             Source::None
         } else {
             Source::BuiltIn(labrys_workloads::entry(name)?)
+        })
+    }
+
+    /// Returns the model that declares the functions of a built-in workload.
+    pub fn model(&self) -> Option<&'static Declaration> {
+        let Source::BuiltIn(entry) = self else { return None };
+        Some(match entry.checked_by {
+            CheckedBy::Model(model) => model.declaration(),
+            CheckedBy::SessionGuarantees => ModelId::Register.declaration(),
         })
     }
 

@@ -249,12 +249,11 @@ impl Operation {
             if has_role(path, &["expected", "new"]) && f != "cas" {
                 return true;
             }
-            path.starts_with("Output.")
-                && has_role(path, &["version"])
-                && is_update(f)
-                && !options.literal
+            path.starts_with("Output.") && has_role(path, &["version"]) && is_update(f)
         };
-        fields.retain(|(path, value)| !(is_irrelevant(path, value) && is_zero(value)));
+        if !options.literal {
+            fields.retain(|(path, value)| !(is_irrelevant(path, value) && is_zero(value)));
+        }
         fields.extend(self.others);
         fields
     }

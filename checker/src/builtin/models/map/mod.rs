@@ -59,7 +59,7 @@ pub(crate) static KV: Declaration = Declaration {
         Function::new(&["get", "read"], Argument::Key, Returns::Value).with_mode(Mode::Read),
         Function::update(&["put", "write"]),
         Function::update(&["append"]),
-        Function::update(&["cas"]).with_mode(Mode::ReadWrite),
+        Function::update(&["cas"]).with_mode(Mode::Conditional),
         Function::new(&["delete", "remove"], Argument::Key, Returns::Nothing),
         Function::call(&["txn"]),
     ],

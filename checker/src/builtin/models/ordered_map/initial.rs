@@ -24,6 +24,7 @@ pub(super) fn candidates(operations: &[Operation<'_>]) -> Candidates {
     // completion.
     let mut puts: BTreeMap<Value, Vec<(Value, u64, Option<u64>)>> = BTreeMap::new();
     let mut sightings = Vec::new();
+    let mut deleted_ranges = Vec::new();
     for operation in operations {
         let began = operation.invoked_at();
         let ended = operation.completed_at();
@@ -49,7 +50,7 @@ pub(super) fn candidates(operations: &[Operation<'_>]) -> Candidates {
                 OrderedStep::Delete(Keys::One(key), 1.., _) => {
                     sightings.push(((key, None), began, ended))
                 }
-                OrderedStep::Delete(..) => {}
+                OrderedStep::Delete(keys, least, _) => deleted_ranges.push((keys, least, ended)),
             }
         }
     }
@@ -63,6 +64,18 @@ pub(super) fn candidates(operations: &[Operation<'_>]) -> Candidates {
             let value = initial.entry(key).or_default();
             *value = value.take().or(seen);
         }
+    }
+    // A delete that counts more keys than had been put does not name them. Any will do as a guess.
+    let deletes_more = |(keys, least, ended): &(Keys, usize, Option<u64>)| {
+        let put_before = puts.iter().filter(|(key, puts)| {
+            keys.includes(key) && puts.iter().any(|(_, began, _)| Some(*began) <= *ended)
+        });
+        put_before.take(*least).count() < *least
+    };
+    if initial.is_empty()
+        && let Some((keys, ..)) = deleted_ranges.into_iter().find(deletes_more)
+    {
+        initial.insert(Region { keys, last: None }.interval().0, None);
     }
     let entries: Vec<_> = initial
         .into_iter()

@@ -11,15 +11,12 @@ use labrys_workloads::{Op, Outcome, WorkloadOptions};
 
 use super::{StepResult, Trial, UNTESTED, WARM_UP_TIMEOUT, fails, limited, works};
 use crate::interpreter::{Components, Interpreter, InterpreterConfig, MemorySink, NoNemesis, Stop};
-use crate::workload::{Generators, after, ensure_healthy};
+use crate::workload::{Generators, Source, after, ensure_healthy};
 
 /// The limits of the sample. A larger one is likelier to include each function of the workload, but
 /// keeps the user waiting.
 const OPERATIONS: u64 = 200;
 const TIME_LIMIT_MS: u64 = 5_000;
-
-/// Functions of the built-in workloads that change nothing.
-const READS: [&str; 4] = ["fetch", "get", "poll", "read"];
 
 impl Trial<'_> {
     /// Runs the workload's set-up and its first operations, with clients on all nodes. The step
@@ -109,8 +106,11 @@ impl Trial<'_> {
         } else {
             None
         };
-        let is_read =
-            |op: &Op| READS.contains(&&*op.f) || probe.is_some_and(|probe| probe.f == op.f);
+        let model = self.workload.and_then(Source::model);
+        let is_read = |op: &Op| {
+            model.is_some_and(|model| model.reads_state(&op.f))
+                || probe.is_some_and(|probe| probe.f == op.f)
+        };
         let mut unknown = Vec::new();
         let mut failed = Vec::new();
         let mut untested = UNTESTED.to_owned();
