@@ -9,6 +9,7 @@
 //!   verdict.
 //! - `user`, `hints`: run the commands that Labrys proposes.
 //! - `properties`: four more tests, which edit these histories and those of the corpus.
+//! - `invariance`: tests of the changes that must leave a verdict as it is.
 //!
 //! `LABRYS_COMBINATIONS=N` checks N times the full number of histories; by default, about a third
 //! is checked. A failure prints a line such as `LABRYS_COMBINATION=queue/7`: the subject and the
@@ -22,6 +23,7 @@ mod data;
 mod habits;
 mod hints;
 mod history;
+mod invariance;
 mod linearizable;
 mod objects;
 mod properties;

@@ -97,6 +97,17 @@ impl Style {
             .any(|format| Style::all_of(format).contains(&self))
     }
 
+    pub fn is_porcupine(self) -> bool {
+        Style::all_of(Format::Porcupine).contains(&self)
+    }
+
+    /// Returns whether both styles leave the same things unsaid.
+    pub fn has_conventions_of(self, other: Style) -> bool {
+        let questions =
+            [Style::is_jepsen, Style::has_keys_in_values, Style::is_by_session, Style::has_times];
+        questions.iter().all(|question| question(self) == question(other))
+    }
+
     /// Returns whether a key is written as part of the value, `[key value]`.
     pub fn has_keys_in_values(self) -> bool {
         self == Style::ElleJson || self.is_jepsen() && self != Style::EdnWithKeys

@@ -101,28 +101,6 @@ fn the_skeleton_runs_only_once_each_blank_is_filled_in() {
 
 #[requires("python3")]
 #[test]
-fn a_pipe_is_read_like_a_file_and_assumed_to_be_whole() {
-    let directory = tempfile::tempdir().unwrap();
-    let event = r#"{"process":0,"kind":"invoke","f":"write","value":1}"#;
-    for text in [
-        "start,end,op,value\n0,1,write,1\n2,3,read,1",
-        "start,end,op,value\n0,1,write,1\n2,3,read,1\n",
-        "{\"start\":0,\"end\":1,\"op\":\"write\",\"value\":1}\n",
-        &format!("{event}\n"),
-        "0 :invoke :write 1",
-        &format!("{event}\n{}", &event[..9]),
-    ] {
-        write(&directory.path().join("h"), text);
-        let of_file = run(directory.path(), "check h");
-        assert!(of_file.code != Some(USAGE) && !of_file.printed().contains("pipe"), "{of_file:?}");
-        filtered(directory.path(), "print(open(0).read(), end='')", "h", "")
-            .expect_code(of_file.code.unwrap())
-            .expect_words(&["the input from the pipe is the whole history"]);
-    }
-}
-
-#[requires("python3")]
-#[test]
 fn every_history_of_the_corpus_has_its_verdict() {
     let corpus = fs::read_to_string(root().join("tests/corpus/verdicts.txt")).unwrap();
     let lines: Vec<&str> =
