@@ -184,9 +184,13 @@ class Models(unittest.TestCase):
         module = sys.modules[__name__]
         for unit, first in [(1, 0), (1e-12, 0), (10**15, -(10**18))]:
             at = lambda start, end: {"start": first + unit * start, "end": first + unit * end}
-            stale = lambda start, **outcome: [Op("read", **at(start, 9)), Op("write", value=1, **at(0, 5), **outcome)]
+            stale = lambda start, **outcome: [
+                Op("read", **at(start, 8)),
+                Op("write", value=1, **at(0, 5), **outcome),
+                Op("read", result=1, **at(9, 9)),
+            ]
             found = [validity(history, module) for history in (stale(5), stale(6), stale(6, unknown=True))]
-            self.assertEqual(found, ["valid", "invalid", "unknown"], unit)  # In the last, no write succeeded.
+            self.assertEqual(found, ["valid", "invalid", "valid"], unit)
         records = [{"process": 0, "f": "write", "value": 1, "start": 0, "end": 5}, {"process": 1, "f": "read", "result": 2, "start": 3, "end": 9}]
         self.assertEqual(validity(records, module), "invalid")
 
