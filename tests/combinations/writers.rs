@@ -103,8 +103,13 @@ impl Style {
 
     /// Returns whether both styles leave the same things unsaid.
     pub fn has_conventions_of(self, other: Style) -> bool {
-        let questions =
-            [Style::is_jepsen, Style::has_keys_in_values, Style::is_by_session, Style::has_times];
+        let questions = [
+            Style::is_jepsen,
+            Style::has_keys_in_values,
+            Style::is_by_session,
+            Style::has_times,
+            |style| style == Style::EdnCompletions,
+        ];
         questions.iter().all(|question| question(self) == question(other))
     }
 
