@@ -6,10 +6,10 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use anyhow::{anyhow, bail, ensure};
-use labrys_config::memory::memory_budget_bytes;
 use labrys_history::{
     Format, History, ReadOptions, ReadReport, WriteError, read_history, write_history,
 };
+use labrys_import::memory::memory_budget_bytes;
 
 use crate::commands::format_named;
 use crate::commands::reading::Reading;
@@ -109,7 +109,7 @@ fn read(arguments: &Arguments) -> anyhow::Result<ReadReport> {
     arguments.reading.apply(&mut options);
     let report = read_history(&arguments.source, &options)?;
     // The other formats would have nil in its place.
-    labrys_checker::require_parts(&report.history)
+    labrys_import::require_parts(&report.history)
         .map_err(|error| anyhow!("{}: {error}", arguments.source.display()))?;
     ensure!(
         !report.history.source().is_order_ambiguous,

@@ -102,8 +102,7 @@ fn report_absence_as_error(history: &mut History) {
 /// Returns the exit code of `labrys check` for a file with `text`.
 pub fn exit_code(text: &str, spec: &CheckSpec) -> i32 {
     let Ok(read) = read_bytes(text.as_bytes(), "history", &spec.read) else { return USAGE };
-    let verdict =
-        labrys_checker::check(&read.history.timed_from_start(), spec, &Context::default());
+    let verdict = labrys_import::check(&read.history.timed_from_start(), spec, &Context::default());
     verdict.map_or(USAGE, |verdict| match verdict.validity {
         Validity::Valid => 0,
         Validity::Invalid => INVALID,

@@ -275,6 +275,13 @@ impl Declaration {
         }
     }
 
+    /// Returns whether this is a map of registers, whose transactions the isolation checker can
+    /// judge too.
+    #[must_use]
+    pub fn has_transactions(&self) -> bool {
+        self.levels() == Levels::OfRegisters && self.keys == Keys::InArguments
+    }
+
     /// Returns the error for an operation whose function the model does not have.
     pub(crate) fn unknown_function(&self, operation: &Operation<'_>) -> ModelError {
         let known: Vec<&str> = self.functions.iter().map(|function| function.names[0]).collect();
@@ -349,7 +356,7 @@ impl Function {
 
 /// Returns whether `written`, a field name as spelled in a file, matches `name`. Ignores case, `-`
 /// and `_`.
-pub(crate) fn is_field(written: &str, name: &str) -> bool {
+pub fn is_field(written: &str, name: &str) -> bool {
     let is_letter = |byte: &u8| !matches!(byte, b'-' | b'_');
     written
         .bytes()

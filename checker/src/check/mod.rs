@@ -1,96 +1,123 @@
-//! Checks a history against a [`CheckSpec`]. This is the only place that chooses checkers, for runs
-//! and for files alike.
-//!
-//! A guess never decides a verdict. Where the options and the history file leave something open,
-//! the history is checked under each plausible interpretation, called a *reading*, and the verdict
-//! is unknown if the readings disagree.
+//! Checks a history against a complete [`CheckSpec`]. This is the only place that chooses checkers,
+//! for runs and for files alike. It infers nothing: that is for the package `labrys-import`.
 //!
 //! - `config` runs a list of checkers.
 //! - `question` resolves the model, the consistency level and the initial value, and refuses
 //!   options that would do nothing.
-//! - `detection` finds the model if none is given.
-//! - `independence` refuses keys that would separate operations on the same data.
-//! - `input` refuses operations with parts that the model would ignore.
-//! - `readings` finds the plausible readings and combines their verdicts; `rewrite` applies a
-//!   reading to a history.
-//! - `timeouts` finds failures that may have taken effect after all.
+//! - `rewrite` applies `--compare` and `--nil-read` to a history.
 //! - `vacuity` finds histories in which no result depends on an update.
-//! - `own` runs the user's own checkers in place of a built-in model.
-//! - `notes` says which other consistency levels hold.
-//! - `scope` lists what a verdict assumes and what it leaves unchecked.
+//! - `scope` lists what a verdict leaves unchecked.
 
 mod config;
-mod detection;
-mod independence;
-mod input;
-mod notes;
-mod observed;
-mod own;
 mod question;
-mod readings;
-mod rewrite;
+pub mod rewrite;
 mod scope;
-mod timeouts;
 mod vacuity;
 
+use std::sync::Arc;
 use std::time::Duration;
 
-use labrys_history::{Event, History, Operation, Process};
+use labrys_history::{Event, History, Process};
 
 use crate::builtin::declaration::{Declaration, Mode};
-use crate::builtin::transactions::Isolation;
 use crate::run::coverage;
 use crate::run::invariants::{Available, add_command_scope, has_commands};
 use crate::run::statistics::Statistics;
-use crate::types::checker::{CheckError, Context};
-use crate::types::model::ModelError;
+use crate::types::checker::{CheckError, Checker, Context};
+use crate::types::initial::Initial;
 use crate::types::observer::observations;
-use crate::types::spec::{Availability, CheckSpec, Compare, NilRead};
-use crate::types::verdict::{CheckVerdict, UnknownKind, Validity, Verdict};
+use crate::types::spec::{Availability, CheckSpec};
+use crate::types::verdict::{CheckVerdict, Reading, UnknownKind, Validity, Verdict};
 pub use config::{CheckConfig, inside_of};
-pub use input::require_parts;
-pub use notes::notes;
-pub use own::check_with;
-use question::{Judge, Question};
-pub use question::{consistency_names, fields_of, is_path, model_names, models_with_field};
-
-/// The number of transactions from which the model is detected. If the check then returns an error,
-/// detection is repeated on all transactions. Always examining all of them would take a third of
-/// the time of the check.
-const SAMPLED_TRANSACTIONS: usize = 10_000;
+pub use question::{
+    Property, Question, consistency_names, fields_of, is_path, keys_in_argument, model_names,
+    models_with_field,
+};
+pub use scope::listed;
 
 /// The name of the check that the input has all that a verdict needs.
-const COMPLETE_INPUT: &str = "complete-input";
+pub const COMPLETE_INPUT: &str = "complete-input";
 
-/// Returns a `CheckSpec` with the model that the operations imply. All its other options are unset.
+/// Checks `history` as `spec` says. Only a run without clients needs no model.
 ///
 /// # Errors
-/// Fails if no model fits, or several do.
-pub fn detect(history: &History) -> Result<CheckSpec, CheckError> {
-    let question = Question::of(history, &CheckSpec::default(), usize::MAX)?;
-    Ok(CheckSpec { model: Some(question.name().to_owned()), ..CheckSpec::default() })
-}
-
-/// Checks `history`, which must have been read with `spec.read`.
-///
-/// # Errors
-/// Fails if the operations do not fit the model, or if the check would ignore an option in `spec`
-/// or a part of an operation.
+/// Fails if the operations do not fit the model, or if the check would ignore an option in `spec`.
 pub fn check(
     history: &History,
     spec: &CheckSpec,
     context: &Context<'_>,
 ) -> Result<Verdict, CheckError> {
     let _notation = history.notation().enter();
-    let context = &context_for(spec, context);
     if spec.run.is_some() && spec.model.is_none() && !has_operations(history) {
-        return check_without_clients(history, spec, context);
+        return check_without_clients(history, spec, &context_for(spec, context));
     }
-    match check_sampled(history, spec, context, SAMPLED_TRANSACTIONS) {
-        Err(_) if history.events().len() > SAMPLED_TRANSACTIONS => {
-            check_sampled(history, spec, context, usize::MAX)
+    Question::of(history, spec, &[])?.check(history, spec, context)
+}
+
+impl Question {
+    /// Returns the verdict on `history`. `spec` may differ from the one that this question was made
+    /// of, but not in the model or the level.
+    ///
+    /// # Errors
+    /// See [`check`].
+    pub fn check(
+        &self,
+        history: &History,
+        spec: &CheckSpec,
+        context: &Context<'_>,
+    ) -> Result<Verdict, CheckError> {
+        let context = &context_for(spec, context);
+        let rewritten = &*rewrite::under(history, spec);
+        let initial = self.initial_under(history, rewritten, spec)?;
+        let mut checks = if has_operations(history) || spec.allow_vacuous {
+            self.judge(rewritten, &initial, context)?
+        } else {
+            Vec::new()
+        };
+        let others = other_checkers(history, spec, self.model());
+        checks.extend(CheckConfig { context: *context, ..others }.check(history)?.checks);
+        let mut verdict = Verdict { spec: spec.clone(), ..Verdict::of(checks) };
+        verdict.not_checked = scope::not_checked(history, self, &verdict);
+        coverage::add_to(&mut verdict, history, self.own_checkers(), context);
+        if verdict.validity != Validity::Valid {
+            return Ok(verdict);
         }
-        verdict => verdict,
+        if let Some(reason) = scope::gap(history, self) {
+            verdict.doubt(COMPLETE_INPUT, UnknownKind::Incomplete, reason);
+        } else if let Some(reason) = vacuity::reason(rewritten, spec, self, initial, context) {
+            verdict.doubt(COMPLETE_INPUT, UnknownKind::NothingTested, reason);
+        }
+        Ok(verdict)
+    }
+
+    /// Returns the verdicts of the model's checkers.
+    fn judge(
+        &self,
+        history: &History,
+        initial: &Initial,
+        context: &Context<'_>,
+    ) -> Result<Vec<CheckVerdict>, CheckError> {
+        let unknown = |checker, kind, reason: &str| {
+            Ok(vec![CheckVerdict::unknown_if(checker, Some((kind, reason.to_owned())))])
+        };
+        if history.source().lacks_clients && self.needs_clients(history) {
+            let reason = "this check needs to know which operations are those of one client, and \
+                the input does not say. Record a `client` that has one operation in flight and is \
+                unique across files, or choose another --consistency or --model";
+            return unknown(COMPLETE_INPUT, UnknownKind::Incomplete, reason);
+        }
+        let verdict =
+            CheckConfig { context: *context, ..self.checkers(initial)? }.check(history)?;
+        if *initial == Initial::Unknown
+            && verdict.validity == Validity::Invalid
+            && self.may_rewrite_initial_value(history)?
+        {
+            let reason = "a value was read before it was written. If it was also the initial \
+                value, values are not unique, which this check needs. If the history began with \
+                an empty state, use --initial nil";
+            return unknown(Reading::CHECKER, UnknownKind::Ambiguous, reason);
+        }
+        Ok(verdict.checks)
     }
 }
 
@@ -100,92 +127,6 @@ fn context_for<'c>(spec: &CheckSpec, context: &Context<'c>) -> Context<'c> {
         all: context.all || spec.run.is_some(),
         finished: spec.finished.or(context.finished),
         ..*context
-    }
-}
-
-fn check_sampled(
-    history: &History,
-    spec: &CheckSpec,
-    context: &Context<'_>,
-    sampled: usize,
-) -> Result<Verdict, CheckError> {
-    let as_read = judge(history, spec, context, sampled);
-    let may_have_keys = spec.read.independent.is_none() && !is_run(history, spec);
-    let with_keys = if may_have_keys { history.with_split_keys() } else { None };
-    let other = with_keys.map(|history| {
-        let mut spec = spec.clone();
-        spec.read.independent = Some(true);
-        // A `cas` on pairs begins with a pair in any case, so it is no sign of keys.
-        let suggests_keys = |operation: &Operation<'_>| {
-            operation.f() != "cas" || operation.key().is_none_or(|key| key.as_sequence().is_none())
-        };
-        (judge(&history, &spec, context, sampled), history.operations().iter().any(suggests_keys))
-    });
-    let (question, verdict) = match (as_read, other) {
-        (Err(error), Some((Err(other), _))) if other.to_string() == error.to_string() => {
-            return Err(error);
-        }
-        (Err(error), Some(_)) => {
-            return usage(format!("{error}. If each value is [key value], add --independent"));
-        }
-        (Ok((question, as_read)), Some((Ok((_, with_keys)), true))) => {
-            (question, readings::with_or_without_keys(with_keys, as_read, spec))
-        }
-        (as_read, _) => as_read?,
-    };
-    complete(verdict, history, spec, &question, context)
-}
-
-/// Resolves `spec`, and returns the verdict of the model's checkers.
-fn judge(
-    history: &History,
-    spec: &CheckSpec,
-    context: &Context<'_>,
-    sampled: usize,
-) -> Result<(Question, Verdict), CheckError> {
-    let question = readings::question(history, spec, sampled)
-        .or_else(|error| input::require_parts_of_fitting_models(history).and(Err(error)))?;
-    if let Some(model) = question.model() {
-        input::validate(history, spec, model)?;
-        independence::refuse_mixed_keys(history, model)?;
-        if spec.model.is_none()
-            && !question.is_run
-            && matches!(spec.initial.as_deref(), None | Some("nil" | CheckSpec::UNKNOWN))
-        {
-            detection::refuse_other_types(history, model)?;
-        }
-    }
-    let spec = CheckSpec { model: Some(question.name().to_owned()), ..spec.clone() };
-    if !has_operations(history) && !spec.allow_vacuous {
-        return Ok((question, Verdict { spec, ..Verdict::of(Vec::new()) }));
-    }
-    if history.source().lacks_clients && question.needs_clients(history) {
-        let reason = "this check needs to know which operations are those of one client, and the \
-            input does not say. Record a `client` that has one operation in flight and is unique \
-            across files, or choose another --consistency or --model";
-        let check = CheckVerdict::new(
-            COMPLETE_INPUT,
-            Validity::Unknown(UnknownKind::Incomplete),
-            reason.to_owned(),
-            Vec::new(),
-        );
-        return Ok((question, Verdict { spec, ..Verdict::of(vec![check]) }));
-    }
-    match readings::check(history, &spec, &question, context) {
-        Err(CheckError::Model(ref error @ ModelError::UnknownFunction { event, .. }))
-            if !question.is_run =>
-        {
-            let message = format!(
-                "{error}. If the file has another name for one of these, map it with --function"
-            );
-            Err(CheckError::Record {
-                message,
-                offset: None,
-                event: Some(event),
-                remedies: Vec::new(),
-            })
-        }
-        verdict => Ok((question, verdict?)),
     }
 }
 
@@ -208,73 +149,20 @@ fn check_without_clients(
     Ok(verdict)
 }
 
-/// Adds the model-independent checks to the model's `verdict`, and states the verdict's scope.
-fn complete(
-    mut verdict: Verdict,
-    history: &History,
-    spec: &CheckSpec,
-    question: &Question,
-    context: &Context<'_>,
-) -> Result<Verdict, CheckError> {
-    let others =
-        CheckConfig { context: *context, ..other_checkers(history, spec, question.model()) };
-    let others = others.check(history)?.checks;
-    let gap_under = |spec: &CheckSpec| {
-        let (kind, reason) = match scope::gap(history, question) {
-            Some(reason) => (UnknownKind::Incomplete, reason),
-            None => (UnknownKind::NothingTested, scope::vacuity(history, spec, question, context)?),
-        };
-        Some(CheckVerdict::new(COMPLETE_INPUT, Validity::Unknown(kind), reason, Vec::new()))
-    };
-    for reading in &mut verdict.readings {
-        let gap = if reading.validity == Validity::Valid { gap_under(&reading.spec) } else { None };
-        for check in others.iter().chain(&gap) {
-            readings::include(reading, check);
-        }
-    }
-    verdict.checks.extend(others);
-    verdict.validity = Verdict::worst(&verdict.checks);
-    verdict.assumptions = scope::assumptions(history, question, &verdict);
-    verdict.not_checked = scope::not_checked(history, question, &verdict);
-    let own = match &question.judge {
-        Judge::Own(_, own) => &own[..],
-        Judge::BuiltIn(..) => &[],
-    };
-    coverage::add_to(&mut verdict, history, own, context);
-    if verdict.validity == Validity::Valid
-        && let Some(gap) = gap_under(spec)
-    {
-        verdict.validity = gap.validity;
-        verdict.checks.insert(0, gap);
-    }
-    verdict.set_files("FILE");
-    Ok(verdict)
-}
-
 /// Returns the names of the checkers that judge the operations of a run.
 ///
 /// # Errors
 /// Fails if there is no such model or level.
 pub fn checker_names(spec: &CheckSpec) -> Result<Vec<String>, CheckError> {
     let history = History::default();
-    let question = Question { is_run: true, ..Question::of(&history, spec, 0)? };
+    let question = Question { is_run: true, ..Question::of(&history, spec, &[])? };
     let config = question.checkers(&question.initial(&history, spec.initial.as_deref())?)?;
     Ok(config.checkers.iter().map(|checker| checker.name().to_owned()).collect())
 }
 
-/// Returns the isolation checker for a history of transactions, e.g. to find a small
-/// counterexample.
-///
-/// # Errors
-/// See [`check`].
-pub fn isolation(history: &History, spec: &CheckSpec) -> Result<Isolation, CheckError> {
-    let question = Question::of(history, spec, usize::MAX)?;
-    Ok(question.isolation(&question.initial(history, spec.initial.as_deref())?))
-}
-
-/// Returns whether the harness or the simulator recorded `history`. Such a history is unambiguous,
-/// so it has only one reading.
-fn is_run(history: &History, spec: &CheckSpec) -> bool {
+/// Returns whether the harness or the simulator recorded `history`.
+#[must_use]
+pub fn is_run(history: &History, spec: &CheckSpec) -> bool {
     spec.run.is_some() || history.named(Process::OBSERVER).any(Event::marks_run)
 }
 
@@ -333,11 +221,20 @@ fn usage<T>(message: impl Into<String>) -> Result<T, CheckError> {
     Err(CheckError::Usage(message.into()))
 }
 
-fn unfit<T>(message: impl Into<String>) -> Result<T, CheckError> {
-    Err(CheckError::Record {
-        message: message.into(),
-        offset: None,
-        event: None,
-        remedies: Vec::new(),
-    })
+impl Checker for Arc<dyn Checker> {
+    fn name(&self) -> &str {
+        (**self).name()
+    }
+
+    fn skips_failed_operations(&self) -> bool {
+        (**self).skips_failed_operations()
+    }
+
+    fn shows_update(&self, history: &History, context: &Context<'_>) -> Option<bool> {
+        (**self).shows_update(history, context)
+    }
+
+    fn check(&self, history: &History, context: &Context<'_>) -> Result<CheckVerdict, CheckError> {
+        (**self).check(history, context)
+    }
 }

@@ -7,7 +7,7 @@ use labrys_history::{History, MicroOp, Operation, Value, argument, read_value};
 use labrys_sort::InsertAll as _;
 use rustc_hash::FxHashMap;
 
-use super::{CheckConfig, CheckSpec, detection, is_run, unfit, usage};
+use super::{CheckConfig, CheckSpec, is_run, rewrite, usage};
 use crate::builtin::catalog::{ModelId, declarations};
 use crate::builtin::declaration::{
     self, DataModel, Declaration, Inference, InitialValue, Keys, Levels, Time,
@@ -18,7 +18,7 @@ use crate::builtin::transactions::sessions::{Guarantee, Sessions};
 use crate::builtin::transactions::{AnomaliesFirst, Assumption, Isolation};
 use crate::types::checker::{CheckError, Checker, Context};
 use crate::types::initial::Initial;
-use crate::types::model::ModelChoiceError;
+use crate::types::spec::Compare;
 use crate::types::verdict::Verdict;
 
 /// The default consistency level for operations that are not transactions.
@@ -62,47 +62,70 @@ pub(super) enum Judge {
 /// The property that the operations must have: the model's own, or the one that `--consistency`
 /// selects.
 #[derive(Clone, Copy)]
-pub(super) enum Property {
+pub enum Property {
+    /// Linearizability, which for transactions is strict serializability.
     Linearizable,
+    /// An isolation level of transactions.
     Isolation(DataModel, Level, Assumption),
+    /// A session guarantee of single reads and writes.
     Sessions(Guarantee),
+    /// Whatever a workload checker checks.
     Workload,
 }
 
-pub(super) struct Question {
-    pub judge: Judge,
-    pub is_detected: bool,
-    pub are_transactions: bool,
+/// The model and the property that a history is checked against.
+pub struct Question {
+    pub(super) judge: Judge,
+    pub(super) are_transactions: bool,
+    /// Whether Labrys itself has recorded the history.
     pub is_run: bool,
 }
 
 impl Question {
-    /// Resolves `spec`. If the model must be detected, detection looks only at the first `sampled`
-    /// transactions.
-    pub fn of(history: &History, spec: &CheckSpec, sampled: usize) -> Result<Question, CheckError> {
-        let operations = history.operations();
-        let are_transactions =
-            !operations.is_empty() && operations.iter().all(|operation| operation.f() == "txn");
-        // Naming the default level changes nothing.
+    /// Resolves `spec`. If there are checkers in `own`, they judge the operations, and `spec.model`
+    /// is only the name under which they are reported.
+    ///
+    /// # Errors
+    /// Fails if there is no such model or level, or if an option would do nothing.
+    pub fn of(
+        history: &History,
+        spec: &CheckSpec,
+        own: &[Arc<dyn Checker>],
+    ) -> Result<Question, CheckError> {
+        let Some(name) = spec.model.as_deref() else {
+            return usage("the history has operations, so it needs a model. Add --model");
+        };
+        let is_run = is_run(history, spec);
+        if !own.is_empty() {
+            refuse_built_in_options(spec, name)?;
+            let judge = Judge::Own(name.to_owned(), own.to_vec());
+            return Ok(Question { judge, are_transactions: false, is_run });
+        }
+        let model = built_in(name)?;
+        let judge = Judge::BuiltIn(model, property(model, Question::level_of(spec), spec)?);
+        Ok(Question { judge, are_transactions: Question::are_transactions(history), is_run })
+    }
+
+    /// Returns the level that `spec` names, unless that is the default one.
+    #[must_use]
+    pub fn level_of(spec: &CheckSpec) -> Option<&str> {
         let is_default =
             |name: &str| name == LINEARIZABLE || Level::named(name) == Some(Level::default());
-        let level = spec.consistency.as_deref().filter(|name| !is_default(name));
-        let needs_isolation = are_transactions && (level.is_some() || spec.assume.is_some());
-        let given = spec.model.as_deref().map(built_in).transpose()?;
-        let model = match given {
-            _ if needs_isolation && given.is_none_or(has_transactions) => {
-                data_model(history, sampled)?.declaration()
-            }
-            Some(model) => model,
-            None if are_transactions => detect(&operations[..sampled.min(operations.len())])?,
-            None => detect(&operations)?,
-        };
-        Ok(Question {
-            judge: Judge::BuiltIn(model, property(model, level, spec)?),
-            is_detected: given != Some(model),
-            are_transactions,
-            is_run: is_run(history, spec),
-        })
+        spec.consistency.as_deref().filter(|name| !is_default(name))
+    }
+
+    /// Returns whether there are operations, and all of them are transactions.
+    #[must_use]
+    pub fn are_transactions(history: &History) -> bool {
+        let mut operations = history.each_operation();
+        operations.len() > 0 && operations.all(|operation| operation.f() == "txn")
+    }
+
+    pub(super) fn own_checkers(&self) -> &[Arc<dyn Checker>] {
+        match &self.judge {
+            Judge::Own(_, own) => own,
+            Judge::BuiltIn(..) => &[],
+        }
     }
 
     /// Returns the model's name.
@@ -134,9 +157,21 @@ impl Question {
         self.model().is_some_and(|model| model.keys != Keys::Independent)
     }
 
+    /// Returns whether the verdict depends on the order of operations in real time.
+    pub fn needs_real_time(&self) -> bool {
+        match self.judge {
+            Judge::BuiltIn(_, Property::Isolation(_, level, _)) => level.orders_by_real_time(),
+            Judge::BuiltIn(_, Property::Sessions(_)) => false,
+            Judge::BuiltIn(model, Property::Linearizable | Property::Workload) => {
+                !matches!(model.time, Time::Ignored)
+            }
+            Judge::Own(..) => true,
+        }
+    }
+
     /// Returns whether the verdict depends on which operations are those of one client, beyond what
     /// real time implies.
-    pub fn needs_clients(&self, history: &History) -> bool {
+    pub(super) fn needs_clients(&self, history: &History) -> bool {
         let is = |model: ModelId| self.model() == Some(model.declaration());
         match self.property() {
             Some(Property::Sessions(_)) => true,
@@ -194,6 +229,24 @@ impl Question {
         }
     }
 
+    /// Returns the initial state, with its keys and values spelled as in `rewritten`, which is
+    /// `history` under `spec`.
+    pub(super) fn initial_under(
+        &self,
+        history: &History,
+        rewritten: &History,
+        spec: &CheckSpec,
+    ) -> Result<Initial, CheckError> {
+        let text = spec.initial.as_deref();
+        Ok(match self.initial(history, text)? {
+            Initial::ByKey(_) | Initial::Value(Value::Map(_)) => self.initial(rewritten, text)?,
+            Initial::Value(value) if spec.compare == Some(Compare::Loose) => {
+                Initial::Value(rewrite::loosen(&value, rewrite::has_numbers(rewritten)))
+            }
+            initial @ (Initial::Value(_) | Initial::Unknown) => initial,
+        })
+    }
+
     /// Matches the keys of an initial map to those of the history. `:x`, `"x"` and `x` are the same
     /// key, and so are `1` and `"1"`.
     fn initial_by_key(
@@ -239,7 +292,7 @@ impl Question {
     }
 
     /// Returns the checkers that judge the clients' operations.
-    pub fn checkers<'a>(&self, initial: &Initial) -> Result<CheckConfig<'a>, CheckError> {
+    pub(super) fn checkers<'a>(&self, initial: &Initial) -> Result<CheckConfig<'a>, CheckError> {
         let config = CheckConfig::default();
         let model = match self.judge {
             Judge::Own(_, ref own) => {
@@ -255,7 +308,7 @@ impl Question {
         };
         let mut config = CheckConfig::of_model(model, initial.clone())
             .or_else(|error| usage(format!("--initial: {error}")))?;
-        if self.are_transactions && has_transactions(model) {
+        if self.are_transactions && model.has_transactions() {
             let search = config.checkers.remove(0);
             config.checkers.insert(0, Box::new(AnomaliesFirst::new(initial.clone(), search)));
         }
@@ -301,7 +354,7 @@ impl Question {
     /// Returns whether the checker needs values that differ from the initial ones, and a value was
     /// read before it was written. If the initial state is unknown, a violation may then be due to
     /// an initial value that was written again.
-    pub fn may_rewrite_initial_value(&self, history: &History) -> Result<bool, CheckError> {
+    pub(super) fn may_rewrite_initial_value(&self, history: &History) -> Result<bool, CheckError> {
         Ok(match self.judge {
             Judge::BuiltIn(_, Property::Isolation(data, ..)) => {
                 history.by_key().iter().any(|(_, operations)| data.reads_before_write(operations))
@@ -316,6 +369,21 @@ impl Question {
     }
 }
 
+fn refuse_built_in_options(spec: &CheckSpec, model: &str) -> Result<(), CheckError> {
+    let options = [
+        ("initial", spec.initial.as_ref().is_some_and(|initial| initial != "nil")),
+        ("consistency", spec.consistency.is_some()),
+        ("assume", spec.assume.is_some()),
+        ("nil-read", spec.nil_read.is_some()),
+        ("compare", spec.compare.is_some()),
+    ];
+    let Some((option, _)) = options.into_iter().find(|(_, is_set)| *is_set) else { return Ok(()) };
+    usage(format!(
+        "--{option} does nothing: it applies only to built-in models, not to {model}. Remove the \
+         option"
+    ))
+}
+
 /// Looks up a built-in model.
 fn built_in(name: &str) -> Result<&'static Declaration, CheckError> {
     if is_path(name) {
@@ -327,12 +395,6 @@ fn built_in(name: &str) -> Result<&'static Declaration, CheckError> {
     }
     crate::builtin::catalog::declaration(name)
         .or_else(|error| usage(format!("{error}, or a file (docs/models.md)")))
-}
-
-/// Returns whether `model` is a map of registers, whose transactions the isolation checker can
-/// judge too.
-fn has_transactions(model: &Declaration) -> bool {
-    model.levels() == Levels::OfRegisters && model.keys == Keys::InArguments
 }
 
 /// Returns `entries` with their keys replaced by the equivalent ones in `keys`; `None` if no key of
@@ -359,7 +421,8 @@ fn map_of(entries: BTreeMap<Value, Value>) -> Value {
 }
 
 /// Returns the keys that an operation on a map names in its argument.
-pub(super) fn keys_in_argument<'h>(operation: &Operation<'h>) -> Vec<&'h Value> {
+#[must_use]
+pub fn keys_in_argument<'h>(operation: &Operation<'h>) -> Vec<&'h Value> {
     let argument = operation.value();
     match (operation.f(), argument.as_sequence()) {
         ("txn", _) => MicroOp::all_in(argument).map(|step| step.key).collect(),
@@ -432,31 +495,4 @@ fn assumption(name: &str) -> Result<Assumption, CheckError> {
             Assumption::NAMED.map(|(name, _)| name).join(", ")
         )),
     }
-}
-
-/// Detects the data model with which to check the transactions' isolation level.
-fn data_model(history: &History, sampled: usize) -> Result<DataModel, CheckError> {
-    let Some(data) = DataModel::meant_by(history, sampled) else {
-        let obstacle = DataModel::obstacle(history)
-            .map_or_else(|| "values are not unique".to_owned(), |error| error.to_string());
-        return usage(format!("the isolation level cannot be checked: {obstacle}"));
-    };
-    Ok(data)
-}
-
-/// Returns the model that the operations imply.
-fn detect(operations: &[Operation<'_>]) -> Result<&'static Declaration, CheckError> {
-    detection::detect(operations).or_else(|error| {
-        if let ModelChoiceError::SeveralMatch { models, .. } = &error {
-            usage(format!("{error}. Add --model {}", models.join(" or --model ")))
-        } else if let ModelChoiceError::NoneMatches { nearly: Some(_), .. } = &error {
-            unfit(format!(
-                "cannot detect the model: {error}. Fix the history, or choose a model with --model"
-            ))
-        } else {
-            unfit(format!(
-                "cannot detect the model: {error}. Rename a function with --function NAME=FUNCTION"
-            ))
-        }
-    })
 }

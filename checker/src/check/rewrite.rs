@@ -1,20 +1,33 @@
-//! Applies a reading to a history. Events keep their indices, so evidence refers to the original
-//! history too. O(size of the history).
+//! Applies `--compare` and `--nil-read` to a history. Events keep their indices, so evidence refers
+//! to the original history too. O(size of the history).
 
-use labrys_history::{
-    Event, EventKind, FOUND, History, MicroOp, NULL_WORDS, Value, is_read, only_returns,
-};
-use rustc_hash::{FxHashMap, FxHashSet};
+use std::borrow::Cow;
 
-use super::question::{Question, keys_in_argument};
-use crate::builtin::models::elements;
-use crate::types::initial::Initial;
+use labrys_history::{Event, EventKind, FOUND, History, MicroOp, NULL_WORDS, Value, is_read};
 
-fn client_events(history: &History) -> impl Iterator<Item = &Event> {
+use crate::types::model::elements;
+use crate::types::spec::{CheckSpec, Compare, NilRead};
+
+/// Returns `history` as the checkers get it under `spec`.
+#[must_use]
+pub fn under<'h>(history: &'h History, spec: &CheckSpec) -> Cow<'h, History> {
+    let mut history = Cow::Borrowed(history);
+    if spec.nil_read == Some(NilRead::Any) {
+        history = Cow::Owned(without_nil_reads(&history));
+    }
+    if spec.compare == Some(Compare::Loose) {
+        history = Cow::Owned(loosened(&history));
+    }
+    history
+}
+
+/// Returns the events of the clients.
+pub fn client_events(history: &History) -> impl Iterator<Item = &Event> {
     history.events().iter().filter(|event| event.process.is_client())
 }
 
-pub(super) fn rewritten(history: &History, rewrite: impl Fn(&mut Event)) -> History {
+/// Returns a copy of the history, with `rewrite` applied to the events of the clients.
+pub fn rewritten(history: &History, rewrite: impl Fn(&mut Event)) -> History {
     let mut events = history.events().to_vec();
     events.iter_mut().filter(|event| event.process.is_client()).for_each(rewrite);
     history.with_events(events)
@@ -38,7 +51,9 @@ fn is_committed_transaction(event: &Event) -> bool {
     event.kind == EventKind::Ok && &*event.f == "txn"
 }
 
-pub(super) fn has_nil_reads(history: &History) -> bool {
+/// Returns whether [`NilRead::Any`] changes anything.
+#[must_use]
+pub fn has_nil_reads(history: &History) -> bool {
     client_events(history).any(|event| {
         reads_nil(event)
             || is_committed_transaction(event)
@@ -48,7 +63,7 @@ pub(super) fn has_nil_reads(history: &History) -> bool {
 
 /// Returns a copy of the history in which reads of nil have no result, so that they match any
 /// state.
-pub(super) fn without_nil_reads(history: &History) -> History {
+fn without_nil_reads(history: &History) -> History {
     rewritten(history, |event| {
         if reads_nil(event) {
             event.kind = EventKind::Info;
@@ -66,7 +81,8 @@ pub(super) fn without_nil_reads(history: &History) -> History {
 
 /// Returns the canonical form of a scalar under loose comparison, if that differs from the scalar
 /// itself.
-fn canonical(value: &Value) -> Option<Value> {
+#[must_use]
+pub fn canonical(value: &Value) -> Option<Value> {
     // C's `%.17g` prints the float 0.1 as 0.10000000000000001.
     const FLOAT_DIGITS: usize = 17;
     if let Value::Decimal(text) = value {
@@ -85,78 +101,6 @@ fn canonical(value: &Value) -> Option<Value> {
         Value::Symbol(_) if NULL_WORDS.contains(&text) => Some(Value::Nil),
         _ => number.or_else(|| Some(Value::from(text))),
     }
-}
-
-/// Returns whether two of `values` differ, but are equal under loose comparison.
-fn have_collision<'v>(values: impl Iterator<Item = &'v Value> + Clone) -> bool {
-    let mut spellings = FxHashMap::default();
-    for value in values.clone() {
-        if canonical(value).is_some_and(|form| *spellings.entry(form).or_insert(value) != value) {
-            return true;
-        }
-    }
-    !spellings.is_empty() && values.clone().any(|value| spellings.contains_key(value))
-}
-
-/// Returns whether the history spells one key in two ways, such as `1` and `"1"`.
-pub(super) fn has_similar_keys(history: &History, question: &Question) -> bool {
-    if history.has_keys()
-        && have_collision(history.events().iter().filter_map(|event| event.key.as_ref()))
-    {
-        return true;
-    }
-    if !question.is_map() {
-        return false;
-    }
-    let keys: FxHashSet<&Value> =
-        history.each_operation().flat_map(|operation| keys_in_argument(&operation)).collect();
-    have_collision(keys.iter().copied().filter(|key| !key.is_nil()))
-}
-
-/// Returns whether a table has a word such as `None` as a value. Taking it for null can create a
-/// violation, as well as remove one.
-pub(super) fn has_null_words(history: &History) -> bool {
-    history.source().format == Some(labrys_history::Format::Csv)
-        && client_events(history).any(|event| matches!(event.value, Value::Symbol(_)))
-}
-
-/// Adds `value` to `scalars`, or else its elements at any depth.
-fn collect<'v>(value: &'v Value, scalars: &mut FxHashSet<&'v Value>) {
-    match elements(value) {
-        Some(elements) => elements.iter().for_each(|element| collect(element, scalars)),
-        None => drop(scalars.insert(value)),
-    }
-}
-
-/// Returns whether the history spells one value in two ways.
-pub(super) fn has_similar_values(history: &History, initial: &Initial) -> bool {
-    let mut scalars = FxHashSet::default();
-    scalars.insert(&Value::Nil);
-    client_events(history).for_each(|event| collect(&event.value, &mut scalars));
-    initial.values().into_iter().for_each(|value| collect(value, &mut scalars));
-    // An empty string that is written, or is the initial value, is a value, not a way to spell nil.
-    let empty = Value::from("");
-    if initial.values().contains(&&empty)
-        || client_events(history).any(|event| {
-            event.kind == EventKind::Invoke
-                && !only_returns(&event.f)
-                && &*event.f != "delete"
-                && event.value == empty
-        })
-    {
-        scalars.retain(|value| **value != empty);
-    }
-    have_collision(scalars.iter().copied()) || appends_numbers_to_text(history)
-}
-
-fn appends_numbers_to_text(history: &History) -> bool {
-    client_events(history)
-        .any(|event| &*event.f == "append" && matches!(event.value, Value::Int(_)))
-        && client_events(history).any(|event| {
-            is_read(&event.f)
-                && event.kind == EventKind::Ok
-                && matches!(event.value, Value::String(_) | Value::Int(_))
-        })
 }
 
 /// Replaces the scalars in `value` by their canonical forms. A string of digits becomes a number if
@@ -185,7 +129,8 @@ pub(super) fn has_numbers(history: &History) -> bool {
 }
 
 /// Returns the history with all keys and values in their canonical form.
-pub(super) fn loosened(history: &History) -> History {
+#[must_use]
+pub fn loosened(history: &History) -> History {
     // A value that is appended to a string must stay a string, even if it consists of digits.
     let is_text = client_events(history).any(|event| &*event.f == "append")
         && !client_events(history).any(|event| event.value.as_sequence().is_some());

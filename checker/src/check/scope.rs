@@ -1,38 +1,19 @@
-//! Describes a verdict's assumptions and the properties that it leaves unchecked, as human-readable
-//! sentences. O(n).
+//! Describes what a verdict leaves unchecked, in sentences. O(n).
 
 use std::collections::BTreeSet;
 
-use labrys_history::{
-    Completion, EventKind, FOUND, Format, History, OrderBy, Outcome, Value, code,
-};
+use labrys_history::{Completion, EventKind, FOUND, Format, History, Outcome, Value, code};
 
-use super::observed::may_mix_clocks;
-use super::question::{Judge, Property, Question};
-use super::{CheckSpec, Compare, NilRead, models_with_field};
+use super::{CheckSpec, Question, models_with_field};
 use crate::builtin::catalog::ModelId;
-use crate::builtin::declaration::{DataModel, Declaration, InitialValue, Returns, Time};
-use crate::builtin::transactions::Isolation;
-use crate::builtin::transactions::consistency::Level;
-use crate::run::coverage;
+use crate::builtin::declaration::{Declaration, Returns, Time};
 use crate::run::invariants::{ONE_LEADER_PER_TERM, REPLICAS_AGREE};
-use crate::types::checker::{Checker as _, Context};
+use crate::types::checker::Checker as _;
 use crate::types::observer::{Observation, observations};
 use crate::types::verdict::{Validity, Verdict};
 
 /// Maximum number of keys or errors that a sentence lists.
 const LISTED: usize = 3;
-
-fn needs_real_time(question: &Question) -> bool {
-    match question.judge {
-        Judge::BuiltIn(_, Property::Isolation(_, level, _)) => level.orders_by_real_time(),
-        Judge::BuiltIn(_, Property::Sessions(_)) => false,
-        Judge::BuiltIn(model, Property::Linearizable | Property::Workload) => {
-            !matches!(model.time, Time::Ignored)
-        }
-        Judge::Own(..) => true,
-    }
-}
 
 /// Returns why the history cannot be called valid even if no violation is found.
 pub(super) fn gap(history: &History, question: &Question) -> Option<String> {
@@ -43,7 +24,7 @@ pub(super) fn gap(history: &History, question: &Question) -> Option<String> {
         (false, _) => "sequential",
     };
     source.omissions.first().cloned().or_else(|| {
-        (source.lacks_real_time && needs_real_time(question)).then(|| {
+        (source.lacks_real_time && question.needs_real_time()).then(|| {
             format!(
                 "no violation was found, but the file has no real-time order. Check a level that \
                  needs none, e.g. --consistency {level}"
@@ -52,123 +33,8 @@ pub(super) fn gap(history: &History, question: &Question) -> Option<String> {
     })
 }
 
-/// Returns why a history without a violation could not have had one.
-pub(super) fn vacuity(
-    history: &History,
-    spec: &CheckSpec,
-    question: &Question,
-    context: &Context<'_>,
-) -> Option<String> {
-    // In a run, the user's own checkers are tried on scrambled results instead.
-    if spec.allow_vacuous || (question.model().is_none() && coverage::applies_to(history)) {
-        return None;
-    }
-    if !question.is_run && needs_real_time(question) && may_mix_clocks(history) {
-        let reason = "operations last hundreds of times as long as the time between their starts, \
-            so they are hardly ordered. Check that starts and ends have the same unit and clock. \
-            If they do, add --allow-vacuous";
-        return Some(reason.to_owned());
-    }
-    super::vacuity::reason(history, spec, question, context)
-}
-
-pub(super) fn assumptions(
-    history: &History,
-    question: &Question,
-    verdict: &Verdict,
-) -> Vec<String> {
-    let spec = &verdict.spec;
-    let mut assumptions = Vec::new();
-    let detected = if question.is_detected {
-        " (detected from the operations; change with --model)"
-    } else {
-        ""
-    };
-    let is_by_anomalies = verdict.checks.iter().any(|check| check.checker == Isolation::NAME);
-    let mut model = question.name().to_owned();
-    let rw_register = DataModel::RwRegister.name();
-    let level = match question.property() {
-        // See `AnomaliesFirst`.
-        Some(Property::Linearizable) if is_by_anomalies => {
-            model = if question.is_detected {
-                rw_register.to_owned()
-            } else {
-                format!("{model}, checked as {rw_register}")
-            };
-            Some(Level::default().name())
-        }
-        Some(Property::Linearizable) => Some("linearizable"),
-        Some(Property::Isolation(_, level, _)) => Some(level.name()),
-        Some(Property::Sessions(guarantee)) => Some(guarantee.name()),
-        Some(Property::Workload) | None => None,
-    };
-    let level =
-        level.map(|level| format!(", and the consistency level is {level}")).unwrap_or_default();
-    assumptions.push(format!("the model is {model}{detected}{level}"));
-    assumptions.extend(initial_state(history, question, verdict));
-    assumptions.extend(
-        spec.assume.as_ref().map(|property| format!("single keys satisfy {property} (--assume)")),
-    );
-    if spec.nil_read == Some(NilRead::Any) {
-        assumptions.push(format!(
-            "a read of {} has no result, and matches any state (--nil-read)",
-            Value::Nil
-        ));
-    }
-    if spec.compare == Some(Compare::Loose) {
-        assumptions.push(format!(
-            "\"1\" equals 1, \"\" equals {}, and 0.10000000000000001 equals 0.1 (--compare)",
-            Value::Nil
-        ));
-    }
-    let read = &spec.read;
-    let outcomes =
-        read.outcomes.iter().map(|(text, outcome)| format!("{text:?} means {}", outcome.name()));
-    let names =
-        read.fields.iter().chain(&read.functions).map(|(from, to)| format!("{from} means {to}"));
-    let mappings: Vec<String> = names.chain(outcomes).collect();
-    if !mappings.is_empty() {
-        assumptions.push(mappings.join(", "));
-    }
-    if history.order_by() == OrderBy::Time
-        && history.has_keys()
-        && matches!(question.property(), Some(Property::Linearizable))
-    {
-        assumptions.push(
-            "operations on different keys that touch in time are concurrent, even those of one \
-             client"
-                .to_owned(),
-        );
-    }
-    assumptions.extend(history.source().assumptions.iter().cloned());
-    assumptions
-}
-
-fn initial_state(history: &History, question: &Question, verdict: &Verdict) -> Option<String> {
-    if let Some("nil" | CheckSpec::UNKNOWN) = verdict.spec.initial.as_deref()
-        && let Some(InitialValue::MapOrObserved(assumption)) =
-            question.model().map(|model| model.initial)
-    {
-        return Some(format!("{assumption} (--initial)"));
-    }
-    Some(match verdict.spec.initial.as_deref() {
-        None => {
-            format!("the initial value is {}, as the file says", history.source().initial.as_ref()?)
-        }
-
-        Some("nil") => "the initial state is empty (change with --initial)".to_owned(),
-        Some(CheckSpec::UNKNOWN) => {
-            let held: Vec<String> =
-                verdict.checks.iter().flat_map(|check| &check.held_before).cloned().collect();
-            let examples =
-                if held.is_empty() { String::new() } else { format!(": {}", listed(held)) };
-            format!("the initial state is whatever explains the results{examples} (--initial)")
-        }
-        Some(value) => format!("the initial value is {value}"),
-    })
-}
-
-fn listed(items: impl IntoIterator<Item = String>) -> String {
+/// Returns the first few items, and the number of the others.
+pub fn listed(items: impl IntoIterator<Item = String>) -> String {
     let items: Vec<String> = items.into_iter().collect();
     match items.split_at_checked(LISTED) {
         Some((first, more @ [_, ..])) => format!("{}, and {} more", first.join(", "), more.len()),

@@ -8,13 +8,15 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use labrys_history::{Completion, History, Operation, OrderBy, Outcome, Value};
+use labrys_history::{Completion, History, Operation, Outcome};
 
+use super::CheckSpec;
 use super::question::{Judge, Property, Question};
-use super::{CheckSpec, readings};
 use crate::builtin::declaration::{self, Declaration, Mode, Returns, Time};
 use crate::builtin::inference::FromInitial;
+use crate::run::coverage;
 use crate::types::checker::{Checker, Context};
+use crate::types::initial::Initial;
 use crate::types::model::elements;
 
 /// Returns why a history without a violation is not valid, if it tested nothing.
@@ -22,9 +24,13 @@ pub(super) fn reason(
     history: &History,
     spec: &CheckSpec,
     question: &Question,
+    initial: Initial,
     context: &Context<'_>,
 ) -> Option<String> {
-    let history = &*readings::history_under(history, spec);
+    // In a run, the user's own checkers are tried on scrambled results instead.
+    if spec.allow_vacuous || (question.model().is_none() && coverage::applies_to(history)) {
+        return None;
+    }
     let shows_update = match question.judge {
         Judge::Own(_, ref own) => return reason_of_own(own, history, spec, context),
         Judge::BuiltIn(_, Property::Isolation(..) | Property::Sessions(_)) => return None,
@@ -32,15 +38,9 @@ pub(super) fn reason(
             let declaration::Property::Linearizable { start, .. } = model.property else {
                 return None;
             };
-            let initial = readings::initial_under(history, spec, question).ok()?;
             FromInitial { model, start, initial }.shows_update(history, context)?
         }
-        Judge::BuiltIn(model, Property::Workload) => {
-            let may_be_by_time = spec.read.order_by != Some(OrderBy::Record);
-            let reads = |history: &History| reads_after_update(history, model);
-            reads(history)
-                || (may_be_by_time && history.ordered_by_time().as_ref().is_some_and(reads))
-        }
+        Judge::BuiltIn(model, Property::Workload) => reads_after_update(history, model, &initial),
     };
     (!shows_update).then(|| no_update_shown(spec))
 }
@@ -88,8 +88,9 @@ fn reason_of_own(
     ))
 }
 
-/// Returns whether some key has a successful update, and a result that may have come after it.
-fn reads_after_update(history: &History, model: &Declaration) -> bool {
+/// Returns whether some key has a successful update, and a result that may have come after it and
+/// is not the initial value.
+fn reads_after_update(history: &History, model: &Declaration, initial: &Initial) -> bool {
     let has_both = |operations: &[Operation<'_>]| {
         let mut updated_at = None;
         let mut read_at = None;
@@ -105,9 +106,14 @@ fn reads_after_update(history: &History, model: &Declaration) -> bool {
             if updates {
                 updated_at.get_or_insert(operation.invoked_at());
             }
-            let has_found_nothing = function.result == Returns::Value
-                && (value.is_nil() || elements(value).is_some_and(<[Value]>::is_empty));
-            if reads && !has_found_nothing {
+            let is_untouched = || {
+                let before = initial.of(operation.key());
+                match (elements(value), elements(&before)) {
+                    (Some(now), Some(before)) => now.iter().all(|found| before.contains(found)),
+                    _ => value.is_nil() || *value == before,
+                }
+            };
+            if reads && !(function.result == Returns::Value && is_untouched()) {
                 read_at = read_at.max(operation.completed_at());
             }
         }

@@ -42,7 +42,7 @@ impl Initial {
     }
 
     /// Returns the values that are given.
-    pub(crate) fn values(&self) -> Vec<&Value> {
+    pub fn values(&self) -> Vec<&Value> {
         match self {
             Initial::Value(value) => vec![value],
             Initial::ByKey(by_key) => by_key.values().collect(),

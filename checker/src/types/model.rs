@@ -251,7 +251,7 @@ pub enum ModelChoiceError {
 }
 
 /// Returns the elements of a vector, list or set. Nil is empty.
-pub(crate) fn elements(value: &Value) -> Option<&[Value]> {
+pub fn elements(value: &Value) -> Option<&[Value]> {
     match value {
         Value::Nil => Some(&[]),
         Value::Vector(elements) | Value::List(elements) | Value::Set(elements) => Some(elements),

@@ -7,14 +7,14 @@ use serde::{Deserialize, Serialize};
 /// The specification of a check. A run stores it as `check.json`, and a verdict contains the
 /// specification that produced it.
 ///
-/// The fields are the options of `labrys check`. A field that is `None` is left open: an open model
-/// is detected from the history, and the verdict must hold under every plausible value of any other
-/// open field (see [`crate::check()`]).
+/// The fields are the options of `labrys check`. The checker needs a model, and takes any other
+/// field that is `None` literally: it starts from the state that the file declares or else from an
+/// empty one, and compares exactly. `labrys-import` leaves such a field open, and infers it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct CheckSpec {
     /// The name of a model, of a transactional data model, or of a workload checker; or the path of
-    /// a program, which only [`check_with`](crate::check_with) accepts. `None` for a run without
+    /// a program, which only [`Question`](crate::Question) accepts. `None` for a run without
     /// clients.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub model: Option<String>,

@@ -95,6 +95,12 @@ impl Verdict {
         worst.unwrap_or(Validity::Unknown(UnknownKind::NothingTested))
     }
 
+    /// Makes a verdict without a violation unknown, and shows `reason` first.
+    pub fn doubt(&mut self, checker: &str, kind: UnknownKind, reason: String) {
+        self.validity = self.validity.max(Validity::Unknown(kind));
+        self.checks.insert(0, CheckVerdict::unknown_if(checker, Some((kind, reason))));
+    }
+
     /// Fills in, for each of the `readings`, the command that checks that reading alone. `files` is
     /// the history's path, quoted for a shell.
     pub fn set_files(&mut self, files: &str) {

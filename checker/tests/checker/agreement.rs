@@ -317,7 +317,7 @@ fn an_unknown_initial_value_is_any_that_explains_the_history() {
                 allow_vacuous: true,
                 ..CheckSpec::of_model("cas-register")
             };
-            let validity = labrys_checker::check(&history_of(&ops).0, &spec, &Default::default())
+            let validity = labrys_import::check(&history_of(&ops).0, &spec, &Default::default())
                 .unwrap()
                 .validity;
             let is_correct = match validity {

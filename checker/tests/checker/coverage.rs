@@ -6,8 +6,9 @@ use std::sync::Arc;
 use labrys_checker::coverage::{self, Coverage, Gap};
 use labrys_checker::observer::{Observation, Planned, RequestedFaults};
 use labrys_checker::verdict::{CheckVerdict, UnknownKind, Validity};
-use labrys_checker::{CheckError, CheckSpec, Checker, Context, check, check_with};
+use labrys_checker::{CheckError, CheckSpec, Checker, Context};
 use labrys_history::{Draft, Event, EventKind, History, Process, Value};
+use labrys_import::{check, check_with};
 use labrys_synthetic::in_order;
 
 /// The end of the main phase. All times are in milliseconds.

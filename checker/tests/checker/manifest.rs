@@ -69,7 +69,7 @@ fn verdict(row: &Row) -> Verdict {
         allow_vacuous: true,
         ..CheckSpec::of_model(&row.model)
     };
-    labrys_checker::check(&history, &spec, &Default::default())
+    labrys_import::check(&history, &spec, &Default::default())
         .unwrap_or_else(|error| panic!("{}: {error}", row.file.display()))
 }
 

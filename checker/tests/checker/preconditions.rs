@@ -28,7 +28,7 @@ fn check(spec: &CheckSpec, text: &str) -> Result<Validity, String> {
     }
     let mut spec = spec.clone();
     spec.read.independent = Some(false);
-    let verdict = labrys_checker::check(&History::new(events).unwrap(), &spec, &Context::default());
+    let verdict = labrys_import::check(&History::new(events).unwrap(), &spec, &Context::default());
     verdict.map(|verdict| verdict.validity).map_err(|error| error.to_string())
 }
 

@@ -106,7 +106,7 @@ fn without_initial(model: &str) -> CheckSpec {
 #[test]
 fn the_value_of_a_failed_write_is_not_taken_for_the_initial_value() {
     let verdict = |text: &str| {
-        labrys_checker::check(
+        labrys_import::check(
             &mini::history(text),
             &without_initial("register"),
             &Default::default(),
@@ -123,7 +123,7 @@ fn the_value_of_a_failed_write_is_not_taken_for_the_initial_value() {
 #[test]
 fn the_element_of_a_failed_append_is_not_taken_for_an_initial_one() {
     let validity = |text: &str| {
-        labrys_checker::check(&mini::history(text), &without_initial("list"), &Default::default())
+        labrys_import::check(&mini::history(text), &without_initial("list"), &Default::default())
             .expect("a verdict")
             .validity
     };
@@ -168,7 +168,7 @@ fn a_history_that_needs_an_initial_value_is_valid_only_with_initial_unknown() {
         {
             let spec = CheckSpec { initial, allow_vacuous: true, ..CheckSpec::of_model(model) };
             let verdict =
-                labrys_checker::check(&mini::history(text), &spec, &Default::default()).unwrap();
+                labrys_import::check(&mini::history(text), &spec, &Default::default()).unwrap();
             assert_eq!(verdict.validity, expected, "{text}, {spec:?}: {verdict:#?}");
         }
     }

@@ -135,7 +135,7 @@ fn verdict(history: &History) -> Validity {
         allow_vacuous: true,
         ..CheckSpec::of_model("cas-register")
     };
-    labrys_checker::check(history, &spec, &Default::default()).unwrap().validity
+    labrys_import::check(history, &spec, &Default::default()).unwrap().validity
 }
 
 fn expected(is_valid: bool) -> Validity {

@@ -419,7 +419,7 @@ fn records_at_the_end_of_a_log_that_were_never_polled_may_be_lost() {
 #[test]
 fn the_checker_is_detected_from_the_arguments() {
     let detected = |history: &History| {
-        labrys_checker::detect(history).expect("a model").model.expect("its name")
+        labrys_import::detect(history).expect("a model").model.expect("its name")
     };
     for (operation, model) in [
         (":f :send, :value [[:send 0 5]]", "kafka"),

@@ -31,6 +31,11 @@ impl ErrorKind {
     pub fn of(error: &anyhow::Error) -> ErrorKind {
         if let Some(Error { kind, .. }) = error.downcast_ref() {
             *kind
+        } else if let Some(error) = error.downcast_ref() {
+            match error {
+                labrys_import::Error::Usage(_) => ErrorKind::Usage,
+                labrys_import::Error::Undecided(kind, _) => ErrorKind::Undecided(*kind),
+            }
         } else if let Some(Unavailable { obstacle, .. }) = error.downcast_ref() {
             ErrorKind::Unavailable(*obstacle)
         } else if error

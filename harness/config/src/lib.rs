@@ -2,17 +2,14 @@
 //!
 //! - [`TestOptions`] and [`TestConfig`]: the options of a test, before and after they are resolved.
 //!   [`inventory`]: the machines that it may use. [`shard`]: this machine's part of many runs.
-//! - [`run_directory`]: the files of a run. [`archive`]: the same, packed. [`output`]: directories
-//!   of output. [`verdict`]: checks the history of a run as its options say.
-//! - [`error`]: the kinds of errors. [`interrupt`]: signals that stop a command early. [`memory`]:
-//!   the memory limit of this process.
+//! - [`run_directory`]: the files of a run. [`output`]: directories of output. [`verdict`]: checks
+//!   the history of a run as its options say.
+//! - [`error`]: the kinds of errors. [`interrupt`]: signals that stop a command early.
 
-pub mod archive;
 pub mod error;
 pub mod files;
 pub mod interrupt;
 pub mod inventory;
-pub mod memory;
 mod options;
 pub mod output;
 pub mod run_directory;

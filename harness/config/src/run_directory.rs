@@ -12,6 +12,7 @@ use anyhow::{Context, Result, anyhow, bail, ensure};
 use labrys_checker::CheckSpec;
 use labrys_checker::verdict::Verdict;
 use labrys_history::{History, ReadOptions, read_history};
+use labrys_import::StoredRun;
 use labrys_seed::Seed;
 
 use crate::output::{self, Content};
@@ -28,7 +29,7 @@ pub struct RunDirectory {
 
 /// Defines one method per file, which returns its path.
 macro_rules! files {
-    ($($(#[$doc:meta])* $method:ident: $name:literal;)*) => {
+    ($($(#[$doc:meta])* $method:ident: $name:expr;)*) => {
         #[allow(missing_docs, reason = "most names are self-explanatory")]
         impl RunDirectory {
             $($(#[$doc])* pub fn $method(&self) -> PathBuf { self.path.join($name) })*
@@ -37,12 +38,12 @@ macro_rules! files {
 }
 
 files! {
-    config: "test.toml";
+    config: StoredRun::CONFIG;
     /// The options of a series of simulated runs, stored with the first violation.
     campaign: "campaign.toml";
     /// The settings with which the history is checked, such as the model.
-    spec: "internal/check.json";
-    history: "history.jsonl";
+    spec: StoredRun::SPEC;
+    history: StoredRun::HISTORY;
     /// The faults that were injected.
     schedule: "internal/schedule.jsonl";
     /// The write-ahead journal of faults.
@@ -189,14 +190,11 @@ impl RunDirectory {
         let shown = path.display();
         let canonical =
             std::fs::canonicalize(path).map_err(|error| anyhow!("{shown}: {error}. {HINT}"))?;
-        let directory = RunDirectory { path: canonical };
-        let is_run = directory.config().is_file();
-        ensure!(is_run, "{shown} is not a run directory: test.toml is missing. {HINT}");
         ensure!(
-            !directory.internal().is_symlink(),
-            "{shown}/internal is a symbolic link, which no run creates. Remove it"
+            StoredRun::at(path)?.is_some(),
+            "{shown} is not a run directory: test.toml is missing. {HINT}"
         );
-        Ok(directory)
+        Ok(RunDirectory { path: canonical })
     }
 
     /// Returns the directory's path.
@@ -235,19 +233,6 @@ impl RunDirectory {
         labrys_sanitize::fs::create_dir(&self.internal())
             .with_context(|| self.internal().display().to_string())?;
         write_atomically(&self.spec(), (serde_json::to_string_pretty(spec)? + "\n").as_bytes())
-    }
-
-    /// Reads `check.json`.
-    pub fn read_spec(&self) -> Result<CheckSpec> {
-        let path = self.spec();
-        ensure!(
-            path.is_file(),
-            "{} is missing, so it is unknown what the run must satisfy. Copy the history \
-             elsewhere to check it by itself",
-            path.display()
-        );
-        let read = || -> Result<CheckSpec> { Ok(serde_json::from_slice(&std::fs::read(&path)?)?) };
-        read().with_context(|| path.display().to_string())
     }
 
     /// Writes `campaign.toml`.

@@ -10,8 +10,8 @@ use labrys_checker::transactions::sessions::{Guarantee, Sessions};
 use labrys_checker::verdict::Verdict;
 use labrys_checker::{Budget, CheckSpec, Checker, Context, ModelId};
 use labrys_history::History;
+use labrys_import::memory::memory_budget_bytes;
 
-use crate::memory::memory_budget_bytes;
 use crate::{Checks, NO_WORKLOAD, TestConfig};
 
 /// Checks the history of a run against the specification that [`spec_of`] derives from its
@@ -32,7 +32,7 @@ pub fn check_run_with(
     history: &History,
     budget: Budget<'_>,
 ) -> anyhow::Result<Verdict> {
-    Ok(labrys_checker::check_with(
+    Ok(labrys_import::check_with(
         history,
         &spec_of(config)?,
         own,

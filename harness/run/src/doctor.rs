@@ -11,9 +11,9 @@ use std::sync::{Arc, LazyLock};
 
 use labrys_catalog::system::{System, find_programs};
 use labrys_config::TestbedKind;
-use labrys_config::memory::mount_point;
 use labrys_faults::types::{DiskKind, Family};
 use labrys_host::{Host, find_libfaketime};
+use labrys_import::memory::mount_point;
 use labrys_nemesis::RuleKind;
 use labrys_testbed::LocalHost;
 use labrys_testbed::disks::{self, Disks};

@@ -244,7 +244,7 @@ impl Circumstances<'_> {
         };
         within_limits(self.config, |budget| {
             let context = labrys_checker::Context { budget, all: true, ..Default::default() };
-            Ok(labrys_checker::check_with(&history, &spec, &checkers, &context)?)
+            Ok(labrys_import::check_with(&history, &spec, &checkers, &context)?)
         })
     }
 }

@@ -13,11 +13,13 @@ use labrys_checker::CheckSpec;
 use labrys_checker::verdict::{UnknownKind, Validity, Verdict};
 use labrys_config::error::ErrorKind;
 use labrys_config::files::write_file;
-use labrys_offline::{
+use labrys_import::{
     Check, Checked, Found, command, files_argument, find, memory_limit_bytes, name_of,
 };
 use labrys_reports::ci::Suite;
-use labrys_reports::{Inputs, RunDescription, linearizations, report, scope, summary};
+use labrys_reports::{
+    Inputs, RunDescription, counterexample, linearizations, report, scope, summary,
+};
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -246,7 +248,7 @@ fn show(
         eprintln!("labrys: note: {note}");
     }
     if arguments.counterexamples.is_some() {
-        row.counterexample = checked.counterexample_section(&paths[0]);
+        row.counterexample = counterexample_section(checked, &paths[0]);
     }
     let run = RunDescription {
         history: if read.lines_are_events { row.file.clone() } else { String::new() },
@@ -267,6 +269,18 @@ fn show(
         println!("next    add --report DIR for the timeline and the details");
     }
     Ok(())
+}
+
+/// Returns a history's section of the `--counterexamples` page, or `None` if no subset of its
+/// operations was found that is invalid by itself.
+fn counterexample_section(checked: &Checked, file: &Path) -> Option<String> {
+    let history = &checked.read.history;
+    let title = file.file_name().unwrap_or_default().to_string_lossy();
+    // Writing to memory does not fail.
+    counterexample::markdown(&title, &checked.verdict, history).unwrap_or_default().or_else(|| {
+        let found = checked.invalid_transactions()?;
+        counterexample::markdown_of_transactions(&title, &found, history).ok()
+    })
 }
 
 fn write_counterexamples(page: &Path, arguments: &Arguments, rows: &[Row]) -> anyhow::Result<()> {

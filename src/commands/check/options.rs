@@ -16,7 +16,7 @@ use labrys_config::unknown_name;
 use labrys_history::{
     FUNCTIONS, Format, Outcome, Value, field_names, read_value, with_exact_numbers,
 };
-use labrys_offline::has_levels;
+use labrys_import::has_levels;
 use labrys_programs::{Model, ProgramError};
 
 use crate::commands::format_named;

@@ -23,7 +23,7 @@ const VIOLATIONS_SHOWN: usize = 20;
 pub struct Model {
     /// The path of a model or checker program, or else the name of a built-in model.
     pub name: String,
-    /// The program's checkers, for [`labrys_checker::check_with`]. Empty for a built-in model.
+    /// The program's checkers, for `labrys_import::check_with`. Empty for a built-in model.
     pub checkers: Vec<Arc<dyn Checker>>,
 }
 

@@ -177,7 +177,7 @@ fn check_row(
             algorithm: row.kind.algorithm(),
             ..Default::default()
         };
-        let verdict = labrys_checker::check(&history, &spec, &context)?;
+        let verdict = labrys_import::check(&history, &spec, &context)?;
         times.push((started.elapsed(), cpu_used()?.saturating_sub(before)));
         if begun.elapsed() >= REPEAT_FOR || times.len() >= ROUNDS_LIMIT as usize {
             break verdict;

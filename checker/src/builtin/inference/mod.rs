@@ -330,7 +330,7 @@ impl Checker for FromInitial {
 
 /// Whether the results of a history suggest that it did not begin with an empty state.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum EarlierState {
+pub enum EarlierState {
     /// They do not.
     NotShown,
     /// They do.
@@ -340,7 +340,7 @@ pub(crate) enum EarlierState {
 }
 
 impl EarlierState {
-    pub fn shown_if(is_shown: bool) -> EarlierState {
+    pub(crate) fn shown_if(is_shown: bool) -> EarlierState {
         if is_shown { EarlierState::Shown } else { EarlierState::NotShown }
     }
 

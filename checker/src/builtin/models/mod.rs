@@ -43,7 +43,8 @@ pub use register::{PRECONDITION_FAILED, Register};
 pub use register_call::RegisterCall;
 pub use session_register::SessionRegister;
 pub use set::Set;
-pub(crate) use shape::{field_in, wrong_argument, wrong_initial, wrong_result};
+pub use shape::field_in;
+pub(crate) use shape::{wrong_argument, wrong_initial, wrong_result};
 pub use versioned_register::VersionedRegister;
 
 pub use crate::types::model::ModelChoiceError;

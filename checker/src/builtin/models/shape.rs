@@ -50,7 +50,7 @@ pub(crate) fn wrong_field(
 
 /// Returns the field `name` of `fields`. Nil and the empty string count as missing: Go programs and
 /// CSV files write them for unset fields.
-pub(crate) fn field_in<'h>(fields: &'h [(Text, Value)], name: &str) -> Option<&'h Value> {
+pub fn field_in<'h>(fields: &'h [(Text, Value)], name: &str) -> Option<&'h Value> {
     let (_, value) = fields.iter().find(|(written, _)| is_field(written, name))?;
     (!value.is_nil() && value.as_text() != Some("")).then_some(value)
 }

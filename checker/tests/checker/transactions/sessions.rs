@@ -236,7 +236,7 @@ fn the_value_of_a_failed_write_is_initial_only_if_the_user_allows_it() {
     let not_said =
         labrys_checker::CheckSpec { consistency: Some("causal".to_owned()), ..Default::default() };
     let verdict =
-        labrys_checker::check(&history, &not_said, &Default::default()).expect("registers");
+        labrys_import::check(&history, &not_said, &Default::default()).expect("registers");
     assert_eq!(verdict.validity, Validity::Invalid, "{verdict:#?}");
 }
 

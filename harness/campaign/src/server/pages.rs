@@ -6,10 +6,10 @@ use axum::http::header;
 use axum::response::{IntoResponse, Redirect, Response};
 use labrys_checker::verdict::Verdict;
 use labrys_checker::{Budget, is_path};
-use labrys_config::memory::memory_budget_bytes;
 use labrys_config::run_directory::RunDirectory;
 use labrys_config::verdict::check_run;
 use labrys_history::{History, ReadOptions, read_history};
+use labrys_import::memory::memory_budget_bytes;
 use labrys_reports::Inputs;
 use labrys_reports::runs::{self as render, Links};
 use labrys_run::recorded::runs;
@@ -40,7 +40,7 @@ pub(super) fn archive(root: &Root, path: &str) -> Result<Response, HttpError> {
     let disposition =
         [(header::CONTENT_DISPOSITION, format!("attachment; filename=\"{name}.tar.gz\""))];
     let body = response::stream("application/gzip", move |out| {
-        labrys_config::archive::write(directory.path(), &name, |_| true, out)
+        labrys_import::archive::write(directory.path(), &name, |_| true, out)
     });
     Ok((disposition, body).into_response())
 }

@@ -15,9 +15,9 @@ use labrys_checker::verdict::Verdict;
 use labrys_checker::violation::{Violation, ViolationId};
 use labrys_checker::{Budget, Checker, is_path};
 use labrys_config::TestConfig;
-use labrys_config::memory::memory_budget_bytes;
 use labrys_config::run_directory::RunDirectory;
 use labrys_config::verdict::check_run_with;
+use labrys_import::memory::memory_budget_bytes;
 
 use super::{RunRequest, Until};
 

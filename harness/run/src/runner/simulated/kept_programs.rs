@@ -8,8 +8,8 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, ensure};
 use labrys_catalog::system::System;
-use labrys_config::archive::Extractor;
 use labrys_config::run_directory::RunDirectory;
+use labrys_import::archive::Extractor;
 use labrys_simulator::Config;
 use labrys_sort::SharedSort as _;
 use tempfile::TempDir;

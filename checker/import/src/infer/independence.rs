@@ -1,9 +1,8 @@
 //! Refuses histories whose operations would be checked apart although they may share data. O(n).
 
+use labrys_checker::CheckError;
+use labrys_checker::declaration::{Declaration, Keys, Mode};
 use labrys_history::{History, Operation};
-
-use crate::builtin::declaration::{Declaration, Keys, Mode};
-use crate::types::checker::CheckError;
 
 /// Fails unless the key field means the same throughout. That of a transaction names a database of
 /// its own, which neither a transaction without the field nor an operation on a single key can

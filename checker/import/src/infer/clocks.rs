@@ -1,12 +1,29 @@
 //! Finds histories whose operations are hardly ordered. O(n).
 
+use labrys_checker::verdict::{UnknownKind, Verdict};
+use labrys_checker::{COMPLETE_INPUT, Question};
 use labrys_history::{EventKind, History};
 use rustc_hash::FxHashSet;
+
+/// Makes a verdict that has passed unknown, if its operations are hardly ordered.
+pub(super) fn doubt(verdict: &mut Verdict, history: &History, question: &Question) {
+    if !super::passes(verdict) || verdict.spec.allow_vacuous || question.is_run {
+        return;
+    }
+    if question.needs_real_time() && may_mix_clocks(history) {
+        let reason = "operations last hundreds of times as long as the time between their starts, \
+            so they are hardly ordered. Check that starts and ends have the same unit and clock. \
+            If they do, add --allow-vacuous";
+        // That explains why nothing was tested.
+        verdict.checks.retain(|check| check.checker != COMPLETE_INPUT);
+        verdict.doubt(COMPLETE_INPUT, UnknownKind::NothingTested, reason.to_owned());
+    }
+}
 
 /// Returns whether the ends of operations seem to have a finer unit or another clock than their
 /// starts. They would then overlap, and a stale read would pass. A unit that the file names is
 /// believed.
-pub(super) fn may_mix_clocks(history: &History) -> bool {
+fn may_mix_clocks(history: &History) -> bool {
     /// Units differ by a factor of 1,000. This leaves room for pauses between operations.
     const MIN_FACTOR: u64 = 200;
     if !history.source().lacks_time_unit {

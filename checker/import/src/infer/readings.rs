@@ -18,18 +18,16 @@
 //! violations. They are tried one after the other, and only while the history is invalid, so they
 //! cost nothing for a valid history.
 
-use std::borrow::Cow;
-
+use labrys_checker::declaration::DataModel;
+use labrys_checker::inference::EarlierState;
+use labrys_checker::initial::Initial;
+use labrys_checker::invariants::Available;
+use labrys_checker::spec::{Compare, NilRead};
+use labrys_checker::verdict::{CheckVerdict, Reading, UnknownKind, Validity, Verdict};
+use labrys_checker::{CheckError, CheckSpec, Context, Question, rewrite};
 use labrys_history::{Format, History, Notation, OrderBy, Value};
 
-use super::CheckConfig;
-use super::question::Question;
-use super::{CheckSpec, Compare, NilRead, rewrite, timeouts};
-use crate::builtin::declaration::DataModel;
-use crate::builtin::inference::EarlierState;
-use crate::types::checker::{CheckError, Context};
-use crate::types::initial::Initial;
-use crate::types::verdict::{CheckVerdict, Reading, UnknownKind, Validity, Verdict};
+use super::{clocks, passes, spellings, timeouts};
 
 /// Checks one history under all readings that share an event order and a way of comparing keys.
 struct Readings<'a> {
@@ -41,29 +39,10 @@ struct Readings<'a> {
     verdicts: Vec<Verdict>,
 }
 
-const PROPOSE_LOOSE: &str = "If \"1\" means 1 and \"\" means no value, add --compare loose";
+pub(super) const PROPOSE_LOOSE: &str =
+    "If \"1\" means 1 and \"\" means no value, add --compare loose";
 
-/// Resolves `spec` as [`Question::of`] does. Numbers that are written as text can keep every model
-/// from fitting, so if that fails, tries the loose comparison, or proposes it.
-pub(super) fn question(
-    history: &History,
-    spec: &CheckSpec,
-    sampled: usize,
-) -> Result<Question, CheckError> {
-    let error = match Question::of(history, spec, sampled) {
-        Err(error) if spec.compare != Some(Compare::Exact) => error,
-        resolved => return resolved,
-    };
-    match Question::of(&rewrite::loosened(history), spec, sampled) {
-        Ok(question) if spec.compare == Some(Compare::Loose) => Ok(question),
-        Ok(question) if is_comparison_open(history, spec, &question) => {
-            super::usage(format!("{error}. {PROPOSE_LOOSE}"))
-        }
-        Ok(_) | Err(_) => Err(error),
-    }
-}
-
-/// Returns the verdict of the model's checkers.
+/// Returns the verdict on which all plausible readings agree, or else an unknown one.
 pub(super) fn check(
     history: &History,
     spec: &CheckSpec,
@@ -77,7 +56,7 @@ pub(super) fn check(
         None => vec![(history, spec.read.order_by)],
     };
     let needs_both = is_comparison_open(history, spec, question)
-        && (rewrite::has_similar_keys(history, question) || rewrite::has_null_words(history));
+        && (spellings::has_similar_keys(history, question) || spellings::has_null_words(history));
     let comparisons = if needs_both {
         vec![Some(Compare::Loose), Some(Compare::Exact)]
     } else {
@@ -100,6 +79,11 @@ pub(super) fn check(
 impl Readings<'_> {
     fn check_all(&mut self, mut spec: CheckSpec) -> Result<(), CheckError> {
         let history = self.history;
+        if self.question.model().is_none() {
+            // The user's own model knows its initial state, and how it compares.
+            self.verdicts.push(self.check(&CheckSpec { initial: None, ..spec })?);
+            return Ok(());
+        }
         let source = self.history.source();
         let is_initial_open =
             spec.initial.is_none() && source.initial.is_none() && !self.question.is_run;
@@ -107,10 +91,10 @@ impl Readings<'_> {
             spec.initial = Some("nil".to_owned());
         }
         let mut initial = self.question.initial(history, spec.initial.as_deref())?;
-        let first = self.check(&spec, &initial);
+        let first = self.check(&spec);
         let may_be_loose = |spec: &CheckSpec| {
             is_comparison_open(history, spec, self.question)
-                && rewrite::has_similar_values(history, &initial)
+                && spellings::has_similar_values(history, &initial)
         };
         self.verdicts.push(match first {
             Err(CheckError::Model(error)) if may_be_loose(&spec) => {
@@ -120,7 +104,7 @@ impl Readings<'_> {
         });
         if self.is_invalid() && may_be_loose(&spec) {
             let loose = CheckSpec { compare: Some(Compare::Loose), ..spec.clone() };
-            if self.relax(&loose, &initial, |spec| spec.compare = Some(Compare::Exact)) {
+            if self.relax(&loose, |spec| spec.compare = Some(Compare::Exact)) {
                 spec = loose;
             }
         }
@@ -138,7 +122,7 @@ impl Readings<'_> {
             && rewrite::has_nil_reads(history)
         {
             spec.nil_read = Some(NilRead::Any);
-            self.relax(&spec, &initial, |spec| spec.nil_read = Some(NilRead::Absent));
+            self.relax(&spec, |spec| spec.nil_read = Some(NilRead::Absent));
         }
         Ok(())
     }
@@ -146,8 +130,8 @@ impl Readings<'_> {
     /// Checks the history under a more lenient reading and adds the verdict, unless the check
     /// returns an error. Returns whether the verdict was added. If it was, calls `pin` on the
     /// `CheckSpec` of each earlier verdict, to make its stricter choice explicit.
-    fn relax(&mut self, spec: &CheckSpec, initial: &Initial, pin: fn(&mut CheckSpec)) -> bool {
-        let Ok(verdict) = self.check(spec, initial) else { return false };
+    fn relax(&mut self, spec: &CheckSpec, pin: fn(&mut CheckSpec)) -> bool {
+        let Ok(verdict) = self.check(spec) else { return false };
         self.verdicts.iter_mut().for_each(|verdict| pin(&mut verdict.spec));
         self.verdicts.push(verdict);
         true
@@ -155,39 +139,26 @@ impl Readings<'_> {
 
     /// Fails if a violation rests on failures that may have taken effect after all.
     fn refuse_timeouts(&self) -> Result<(), CheckError> {
-        let invalid = self.verdicts.iter().rfind(|verdict| verdict.validity == Validity::Invalid);
+        let invalid = self.verdicts.iter().rfind(|verdict| violates_model(verdict));
         let Some(Verdict { spec, .. }) = invalid else { return Ok(()) };
         let Some((history, refusal)) = timeouts::as_unknown(self.history, spec, self.question)
         else {
             return Ok(());
         };
-        let initial = self.question.initial(&history, spec.initial.as_deref())?;
-        match (Readings { history: &history, verdicts: Vec::new(), ..*self }).check(spec, &initial)
-        {
-            Ok(verdict) if verdict.validity == Validity::Invalid => Ok(()),
+        match self.question.check(&history, spec, self.context) {
+            Ok(verdict) if violates_model(&verdict) => Ok(()),
             Ok(_) | Err(_) => Err(refusal),
         }
     }
 
     fn is_invalid(&self) -> bool {
-        self.verdicts.last().is_some_and(|verdict| verdict.validity == Validity::Invalid)
+        self.verdicts.last().is_some_and(violates_model)
     }
 
-    fn check(&self, spec: &CheckSpec, initial: &Initial) -> Result<Verdict, CheckError> {
-        let history = history_under(self.history, spec);
-        let initial = &matched(initial, &history, spec, self.question)?;
-        let config = CheckConfig { context: *self.context, ..self.question.checkers(initial)? };
-        let mut verdict = config.check(&history)?;
-        if *initial == Initial::Unknown
-            && verdict.validity == Validity::Invalid
-            && self.question.may_rewrite_initial_value(&history)?
-        {
-            let reason = "a value was read before it was written. If it was also the initial \
-                value, values are not unique, which this check needs. If the history began with \
-                an empty state, use --initial nil";
-            verdict = undecided(reason);
-        }
-        Ok(Verdict { spec: spec.clone(), ..verdict })
+    fn check(&self, spec: &CheckSpec) -> Result<Verdict, CheckError> {
+        let mut verdict = self.question.check(self.history, spec, self.context)?;
+        clocks::doubt(&mut verdict, self.history, self.question);
+        Ok(verdict)
     }
 
     /// Adds the readings in which the initial state is not empty, if the results suggest one.
@@ -195,7 +166,7 @@ impl Readings<'_> {
     fn relax_initial(&mut self, spec: &CheckSpec) -> Result<bool, CheckError> {
         let Some(invalid) = self.verdicts.last() else { return Ok(false) };
         let evident = match self.question.earlier_state(
-            &history_under(self.history, spec),
+            &rewrite::under(self.history, spec),
             invalid,
             self.context,
         )? {
@@ -207,12 +178,11 @@ impl Readings<'_> {
             }
         };
         let with = |initial: &str| CheckSpec { initial: Some(initial.to_owned()), ..spec.clone() };
-        let unknown = self.check(&with(CheckSpec::UNKNOWN), &Initial::Unknown)?;
-        if unknown.validity == Validity::Valid
+        let unknown = self.check(&with(CheckSpec::UNKNOWN))?;
+        if passes(&unknown)
             && let Some(text) = evident
-            && let Ok(initial) = self.question.initial(self.history, Some(&text))
-            && let Ok(verdict) = self.check(&with(&text), &initial)
-            && verdict.validity == Validity::Valid
+            && let Ok(verdict) = self.check(&with(&text))
+            && passes(&verdict)
         {
             self.verdicts.push(verdict);
         }
@@ -221,49 +191,17 @@ impl Readings<'_> {
     }
 }
 
-/// Returns `history` as the checkers get it under the reading `spec`.
-pub(super) fn history_under<'h>(history: &'h History, spec: &CheckSpec) -> Cow<'h, History> {
-    let mut history = Cow::Borrowed(history);
-    if spec.nil_read == Some(NilRead::Any) {
-        history = Cow::Owned(rewrite::without_nil_reads(&history));
-    }
-    if spec.compare == Some(Compare::Loose) {
-        history = Cow::Owned(rewrite::loosened(&history));
-    }
-    history
-}
-
-/// Returns the initial state for a history that [`history_under`] has returned.
-pub(super) fn initial_under(
-    history: &History,
-    spec: &CheckSpec,
-    question: &Question,
-) -> Result<Initial, CheckError> {
-    matched(&question.initial(history, spec.initial.as_deref())?, history, spec, question)
-}
-
-/// Returns `initial` with its keys and values spelled as in the rewritten `history`.
-fn matched(
-    initial: &Initial,
-    history: &History,
-    spec: &CheckSpec,
-    question: &Question,
-) -> Result<Initial, CheckError> {
-    Ok(match initial {
-        Initial::ByKey(_) | Initial::Value(Value::Map(_)) => {
-            question.initial(history, spec.initial.as_deref())?
-        }
-        Initial::Value(value) if spec.compare == Some(Compare::Loose) => {
-            Initial::Value(rewrite::loosen(value, rewrite::has_numbers(history)))
-        }
-        Initial::Value(_) | Initial::Unknown => initial.clone(),
-    })
+/// An outage is the same under all readings.
+fn violates_model(verdict: &Verdict) -> bool {
+    let mut checks = verdict.checks.iter();
+    checks.any(|check| check.validity == Validity::Invalid && check.checker != Available::NAME)
 }
 
 /// Returns whether `"4"` may stand for 4. In EDN it does not: Clojure prints each value with its
 /// type.
-fn is_comparison_open(history: &History, spec: &CheckSpec, question: &Question) -> bool {
+pub(super) fn is_comparison_open(history: &History, spec: &CheckSpec, question: &Question) -> bool {
     spec.compare.is_none()
+        && question.model().is_some()
         && !question.is_run
         && !history.source().format.is_some_and(Format::is_jepsen)
 }
@@ -279,16 +217,6 @@ pub(super) fn with_or_without_keys(
     }
     as_read.spec.read.independent = Some(false);
     combine(vec![with_keys, as_read], spec)
-}
-
-/// Returns the verdict on a history that can be read in several ways.
-fn undecided(reason: &str) -> Verdict {
-    Verdict::of(vec![CheckVerdict::new(
-        Reading::CHECKER,
-        Validity::Unknown(UnknownKind::Ambiguous),
-        reason.to_owned(),
-        Vec::new(),
-    )])
 }
 
 fn is_empty(initial: &Initial) -> bool {
@@ -332,7 +260,14 @@ fn combine(mut verdicts: Vec<Verdict>, spec: &CheckSpec) -> Verdict {
         open.into_iter().filter(|(differs, _)| *differs).map(|(_, what)| what).collect();
     let reason =
         format!("the verdict depends on what the file does not specify: {}", open.join(", and "));
-    Verdict { spec: spec.clone(), readings, ..undecided(&reason) }
+    let ambiguous = Validity::Unknown(UnknownKind::Ambiguous);
+    let check = CheckVerdict::new(Reading::CHECKER, ambiguous, reason, Vec::new());
+    Verdict {
+        spec: spec.clone(),
+        readings,
+        not_checked: last.not_checked,
+        ..Verdict::of(vec![check])
+    }
 }
 
 fn reading(verdict: &Verdict) -> Reading {
@@ -341,13 +276,6 @@ fn reading(verdict: &Verdict) -> Reading {
         validity: verdict.validity,
         reason: reason_of(verdict),
         command: String::new(),
-    }
-}
-
-/// Makes `reading` announce what its command will print, which also runs `check`.
-pub(super) fn include(reading: &mut Reading, check: &CheckVerdict) {
-    if reading.validity < check.validity {
-        (reading.validity, reading.reason) = (check.validity, check.reason.clone());
     }
 }
 

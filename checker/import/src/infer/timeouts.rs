@@ -3,12 +3,10 @@
 
 use std::collections::BTreeSet;
 
+use labrys_checker::CheckError;
+use labrys_checker::declaration::Mode;
+use labrys_checker::{CheckSpec, Question, rewrite};
 use labrys_history::{Event, EventKind, History, Outcome, ReadOptions, Remedy, Value, code};
-
-use super::question::Question;
-use super::{CheckSpec, rewrite};
-use crate::builtin::declaration::Mode;
-use crate::types::checker::CheckError;
 
 /// Errors can be sentences that all differ, and a command must stay readable.
 const MAX_REMEDIES: usize = 20;

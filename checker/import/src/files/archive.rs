@@ -5,12 +5,13 @@ use std::path::Path;
 
 use anyhow::{bail, ensure};
 use flate2::bufread::DeflateDecoder;
-use labrys_config::archive::Extractor;
 use labrys_history::{File, read_start};
 use rawzip::{CompressionMethod, ZipArchive};
 use tempfile::TempDir;
 
 use super::has_extension;
+
+use crate::archive::Extractor;
 
 /// Returns whether `path` is a file with the name of an archive.
 pub fn is_archive(path: &Path) -> bool {

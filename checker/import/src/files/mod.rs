@@ -6,6 +6,7 @@
 
 mod archive;
 mod jepsen;
+mod stored_run;
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -13,12 +14,12 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, bail, ensure};
 use labrys_checker::CheckSpec;
 use labrys_checker::verdict::Validity;
-use labrys_config::run_directory::RunDirectory;
 use labrys_history::{FUNCTIONS, File, Input, ReadError, ReadOptions};
 use labrys_sanitize::text;
 use tempfile::TempDir;
 
 pub use jepsen::{FromRun, JepsenRun};
+pub use stored_run::StoredRun;
 
 /// Extensions of files that are never histories.
 const NOT_HISTORIES: [&str; 9] = ["html", "md", "pdf", "png", "sarif", "svg", "toml", "xml", "gif"];
@@ -45,7 +46,7 @@ pub struct Found {
 pub enum Origin {
     /// Any program. The file may be only a part of a history.
     Unknown,
-    Labrys(RunDirectory),
+    Labrys(StoredRun),
     Jepsen(JepsenRun),
     EtcdReport,
 }
@@ -131,7 +132,7 @@ pub fn find(paths: &[PathBuf], limit_bytes: usize) -> anyhow::Result<Histories> 
 fn origin_of(file: &File) -> anyhow::Result<Origin> {
     let Ok(path) = file.path.canonicalize() else { return Ok(Origin::Unknown) };
     let directory = File::at(path.parent().unwrap_or(&path));
-    if let Some(run) = run_in(&directory)?
+    if let Some(run) = StoredRun::at(&directory.path)?
         && run.history() == path
     {
         return Ok(Origin::Labrys(run));
@@ -141,10 +142,6 @@ fn origin_of(file: &File) -> anyhow::Result<Origin> {
     }
     let run = entries(&directory).ok().and_then(|entries| JepsenRun::of(&directory, &entries));
     Ok(run.map_or(Origin::Unknown, Origin::Jepsen))
-}
-
-fn run_in(directory: &File) -> anyhow::Result<Option<RunDirectory>> {
-    RunDirectory::is_at(&directory.path).then(|| RunDirectory::open(&directory.path)).transpose()
 }
 
 impl Histories {
@@ -193,10 +190,11 @@ impl Histories {
         if !self.visit(directory)? {
             return Ok(());
         }
-        if let Some(run) = run_in(directory)?
+        if let Some(run) = StoredRun::at(&directory.path)?
             && (run.spec().exists() || run.history().exists())
         {
-            self.found.push(Found::single(child(directory, "history.jsonl"), Origin::Labrys(run)));
+            let history = child(directory, StoredRun::HISTORY);
+            self.found.push(Found::single(history, Origin::Labrys(run)));
             return Ok(());
         }
         let mut entries = entries(directory)?;

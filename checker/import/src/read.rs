@@ -6,12 +6,12 @@ use std::time::Duration;
 use anyhow::{Result, anyhow};
 use labrys_checker::verdict::UnknownKind;
 use labrys_checker::{Budget, CheckSpec};
-use labrys_config::error::{ErrorKind, usage};
-use labrys_config::memory::memory_budget_bytes;
 use labrys_history::{Input, ReadError, ReadOptions, ReadReport};
 
 use crate::arguments::name_of;
+use crate::error::{Error, usage};
 use crate::files::Found;
+use crate::memory::memory_budget_bytes;
 
 /// Minimum time allowed for reading, so that a tiny time limit stops the checker rather than the
 /// reading of the file.
@@ -55,12 +55,12 @@ pub fn read(found: &Found, spec: &CheckSpec) -> Result<Result<ReadReport, Box<Re
                 input.read(&options).map_err(|error| Box::new(Refused { error, input }))
             }));
     })?;
-    let unknown = |error: anyhow::Error| ErrorKind::Undecided(UnknownKind::Limit).wrap(error);
+    let unknown = |message| Error::Undecided(UnknownKind::Limit, message).into();
     match receiver.recv_timeout(time_limit(spec).max(MIN_READING_TIME)) {
         Ok(Ok(read)) => Ok(read),
-        Ok(Err(error @ ReadError::TooLarge { .. })) => Err(unknown(error.into())),
+        Ok(Err(error @ ReadError::TooLarge { .. })) => Err(unknown(error.to_string())),
         Ok(Err(error)) => Err(usage(error)),
-        Err(mpsc::RecvTimeoutError::Timeout) => Err(unknown(anyhow!(
+        Err(mpsc::RecvTimeoutError::Timeout) => Err(unknown(format!(
             "{}: the time limit ran out while reading it. Raise --check-time-limit",
             name_of(paths)
         ))),

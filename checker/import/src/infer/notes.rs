@@ -1,19 +1,18 @@
 //! Notes on the consistency levels that were not requested: which ones hold, and which ones do not.
 
-use labrys_history::History;
-use labrys_search::budget::{Budget, Meter};
-
-use crate::builtin::catalog::{self, ModelId};
-use crate::builtin::declaration::{self, DataModel, Declaration, Property};
-use crate::builtin::transactions::Isolation;
-use crate::builtin::transactions::consistency::{Level, Levels};
-use crate::builtin::transactions::sessions::{Guarantee, Sessions};
-use crate::linearizable::Linearizable;
-use crate::types::checker::Context;
-use crate::types::spec::CheckSpec;
-use crate::types::verdict::{
+use labrys_checker::CheckSpec;
+use labrys_checker::Context;
+use labrys_checker::Linearizable;
+use labrys_checker::catalog::{self, ModelId};
+use labrys_checker::declaration::{self, DataModel, Declaration, Property};
+use labrys_checker::transactions::Isolation;
+use labrys_checker::transactions::consistency::{Level, Levels};
+use labrys_checker::transactions::sessions::{Guarantee, Sessions};
+use labrys_checker::verdict::{
     Anomaly, CheckVerdict, Evidence, LevelsVerdict, UnknownKind, Validity, Verdict,
 };
+use labrys_history::History;
+use labrys_search::budget::{Budget, Meter};
 
 /// For a history with more events, the note on which isolation levels hold is omitted: it needs one
 /// check per level, which would take too long.
@@ -95,7 +94,7 @@ fn held_at_first(history: &History, verdict: &Verdict, budget: Budget<'_>) -> Op
     let needs_holder = |found: &Evidence| {
         matches!(found.anomaly(), Anomaly::LostLock | Anomaly::SpuriousLockDenial)
     };
-    if super::is_run(history, &verdict.spec)
+    if labrys_checker::is_run(history, &verdict.spec)
         || verdict.spec.initial.as_deref() != Some("nil")
         || !violations.any(needs_holder)
     {

@@ -4,15 +4,14 @@
 
 use std::collections::BTreeSet;
 
-use labrys_checker::{
-    CheckError, CheckSpec, ModelError, ModelId, detect, fields_of, models_with_field, require_parts,
-};
+use labrys_checker::{CheckError, CheckSpec, ModelError, ModelId, fields_of, models_with_field};
 use labrys_history::{History, Input, ReadError, ReadOptions, Remedy, Text, argument};
 use labrys_sanitize::text;
 use serde_json::value::RawValue;
 
 use crate::arguments::{command, files_argument, name_of, quoted};
 use crate::files::{Found, Origin};
+use crate::infer::{detect, require_parts};
 use crate::outline::{Layout, Outline, shortened};
 use crate::read::Refused;
 

@@ -2,23 +2,70 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use labrys_checker::catalog::{ModelId, declarations};
+use labrys_checker::declaration::{
+    Argument, DataModel, Declaration, Detection, Keys, Levels, Property,
+};
+use labrys_checker::model::{ModelChoiceError, ModelError, elements};
+use labrys_checker::{CheckError, CheckSpec, Question};
 use labrys_history::{Event, EventKind, History, MicroOp, Operation, Value};
 
-use crate::builtin::catalog::{ModelId, declarations};
-use crate::builtin::declaration::{Argument, Declaration, Detection, Keys, Levels, Property};
-use crate::types::checker::CheckError;
-use crate::types::model::{ModelChoiceError, ModelError, elements};
+use super::{unfit, usage};
 
 /// The number of operations per function that a model must be able to interpret.
 const SAMPLED: usize = 1_000;
 
+/// Returns the model that the operations imply, or `None` if the one in `spec` is to be used. Looks
+/// only at the first `sampled` transactions.
+pub(super) fn model(
+    history: &History,
+    spec: &CheckSpec,
+    sampled: usize,
+) -> Result<Option<&'static Declaration>, CheckError> {
+    let are_transactions = Question::are_transactions(history);
+    let has_level = Question::level_of(spec).is_some() || spec.assume.is_some();
+    let may_be_replaced =
+        |name| ModelId::named(name).is_some_and(|model| model.declaration().has_transactions());
+    if are_transactions && has_level && spec.model.as_deref().is_none_or(may_be_replaced) {
+        return Ok(Some(data_model(history, sampled)?.declaration()));
+    }
+    if spec.model.is_some() {
+        return Ok(None);
+    }
+    let limit = if are_transactions { sampled } else { usize::MAX };
+    let operations: Vec<Operation<'_>> = history.each_operation().take(limit).collect();
+    detect(&operations).map(Some)
+}
+
+/// Detects the data model with which to check the transactions' isolation level.
+fn data_model(history: &History, sampled: usize) -> Result<DataModel, CheckError> {
+    let Some(data) = DataModel::meant_by(history, sampled) else {
+        let obstacle = DataModel::obstacle(history)
+            .map_or_else(|| "values are not unique".to_owned(), |error| error.to_string());
+        return usage(format!("the isolation level cannot be checked: {obstacle}"));
+    };
+    Ok(data)
+}
+
 /// Returns the model that the operations imply.
-///
-/// # Errors
-/// Fails unless a model recognizes their shape, or exactly one fits.
-pub(super) fn detect(
-    operations: &[Operation<'_>],
-) -> Result<&'static Declaration, ModelChoiceError> {
+fn detect(operations: &[Operation<'_>]) -> Result<&'static Declaration, CheckError> {
+    choose(operations).or_else(|error| {
+        if let ModelChoiceError::SeveralMatch { models, .. } = &error {
+            usage(format!("{error}. Add --model {}", models.join(" or --model ")))
+        } else if let ModelChoiceError::NoneMatches { nearly: Some(_), .. } = &error {
+            unfit(format!(
+                "cannot detect the model: {error}. Fix the history, or choose a model with --model"
+            ))
+        } else {
+            unfit(format!(
+                "cannot detect the model: {error}. Rename a function with --function NAME=FUNCTION"
+            ))
+        }
+    })
+}
+
+/// Fails unless a model recognizes the shape of the operations, or exactly one fits.
+fn choose(operations: &[Operation<'_>]) -> Result<&'static Declaration, ModelChoiceError> {
     if operations.is_empty() {
         return Ok(ModelId::Register.declaration());
     }
@@ -134,7 +181,7 @@ pub(super) fn refuse_other_types(history: &History, model: &Declaration) -> Resu
     if matches!(kind, Type::Boolean | Type::Number | Type::Text) && !has_several_results {
         return Ok(());
     }
-    super::unfit(format!(
+    unfit(format!(
         "cannot detect the model: values such as {written} are written, but all that are read \
          have another type, such as {read}. Record both in the same form, and call a write that \
          adds to a collection `add` or `append`. To check them as they are, add --model {}",

@@ -3,20 +3,21 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use labrys_checker::CheckError;
+use labrys_checker::catalog::declarations;
+use labrys_checker::declaration::{
+    Argument, Declaration, Detection, Function, Keys, Mode, Property, Returns, Time, is_field,
+};
+use labrys_checker::invariants::Available;
+use labrys_checker::models::field_in;
+use labrys_checker::{CheckSpec, is_run};
 use labrys_history::{
     Completion, EventKind, History, Operation, Outcome, Part, Process, Refusal, Remedy, Value,
     argument, code,
 };
 
 use super::detection::Sample;
-use super::{CheckSpec, is_run, usage};
-use crate::builtin::catalog::declarations;
-use crate::builtin::declaration::{
-    Argument, Declaration, Detection, Function, Keys, Mode, Property, Returns, Time, is_field,
-};
-use crate::builtin::models::field_in;
-use crate::run::invariants::Available;
-use crate::types::checker::CheckError;
+use super::usage;
 
 pub(super) fn validate(
     history: &History,

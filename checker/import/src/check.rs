@@ -1,19 +1,19 @@
 //! [`Check`]: from the files of a history to its verdict.
 
 use std::cell::RefCell;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, anyhow};
+use labrys_checker::transactions::Counterexample;
 use labrys_checker::verdict::{UnknownKind, Validity, Verdict};
-use labrys_checker::{Budget, CheckSpec, Checker, Context, Isolation};
-use labrys_config::error::{ErrorKind, usage};
+use labrys_checker::{Budget, CheckSpec, Checker, Context, Isolation, Question};
 use labrys_history::{ReadReport, Remedy};
-use labrys_reports::counterexample;
 use labrys_sanitize::text;
 
 use crate::arguments::{command, files_argument, name_of, quoted};
+use crate::error::{Error, usage};
 use crate::files::{Found, FromRun, Origin};
 use crate::parts::possible_parts;
 use crate::read::{budget, read};
@@ -53,7 +53,7 @@ impl Check<'_> {
     /// Reads and checks a history. `on_read` is called between the two.
     ///
     /// # Errors
-    /// A usage error if the history is refused, and an [undecided](ErrorKind::Undecided) one if it
+    /// A usage error if the history is refused, and an [undecided](Error::Undecided) one if it
     /// exceeds a limit.
     pub fn history(&self, found: &Found, on_read: impl FnOnce(&ReadReport)) -> Result<Checked> {
         let spec = (self.spec)(found.stored_spec().map_err(usage)?);
@@ -90,17 +90,16 @@ impl Check<'_> {
             finished: from_run.finished,
             ..Context::default()
         };
-        let mut verdict =
-            labrys_checker::check_with(&read.history, &spec, self.own_checkers, &context)
-                .map_err(|error| usage(anyhow!(refusal::of_checker(&error, found, &spec))))?;
+        let mut verdict = crate::check_with(&read.history, &spec, self.own_checkers, &context)
+            .map_err(|error| usage(anyhow!(refusal::of_checker(&error, found, &spec))))?;
         if let (Some(levels), Validity::Invalid) = (from_run.unclear_levels, verdict.validity) {
-            let error = anyhow!(
+            let message = format!(
                 "{}: the transactions are not strictly serializable, but the test asked for {}, \
                  which is no single level of Labrys. Choose one with --consistency",
                 name_of(paths),
                 text::line(levels)
             );
-            return Err(ErrorKind::Undecided(UnknownKind::Ambiguous).wrap(error));
+            return Err(Error::Undecided(UnknownKind::Ambiguous, message).into());
         }
         verdict.assumptions.extend(from_run.assumptions);
         let _notation = read.history.notation().enter();
@@ -153,24 +152,18 @@ impl Checked {
         let budget = Budget::unlimited()
             .with_time_limit(&clock, NOTES_TIME_LIMIT)
             .with_memory_limit_bytes(NOTES_MEMORY_LIMIT_BYTES);
-        labrys_checker::notes(&self.read.history, &self.verdict, budget)
+        crate::notes(&self.read.history, &self.verdict, budget)
     }
 
-    /// Returns this history's section of the `--counterexamples` page, or `None` if no subset of
-    /// its operations was found that is invalid by itself.
-    pub fn counterexample_section(&self, file: &Path) -> Option<String> {
-        let Checked { read: ReadReport { history, .. }, verdict, .. } = self;
-        let title = file.file_name().unwrap_or_default().to_string_lossy();
-        // Writing to memory does not fail.
-        counterexample::markdown(&title, verdict, history).unwrap_or_default().or_else(|| {
-            let isolation = verdict.checks.iter().find(|check| check.checker == Isolation::NAME)?;
-            let started = Instant::now();
-            let clock = || started.elapsed();
-            let context = Context { budget: budget(&verdict.spec, &clock), ..Context::default() };
-            let found = labrys_checker::isolation(history, &verdict.spec)
-                .ok()?
-                .counterexample(history, isolation, &context)?;
-            counterexample::markdown_of_transactions(&title, &found, history).ok()
-        })
+    /// Returns a few transactions that violate the isolation level by themselves, if it finds some.
+    pub fn invalid_transactions(&self) -> Option<Counterexample> {
+        let Checked { read: ReadReport { history, .. }, verdict } = self;
+        let check = verdict.checks.iter().find(|check| check.checker == Isolation::NAME)?;
+        let started = Instant::now();
+        let clock = || started.elapsed();
+        let context = Context { budget: budget(&verdict.spec, &clock), ..Context::default() };
+        let question = Question::of(history, &verdict.spec, &[]).ok()?;
+        let initial = question.initial(history, verdict.spec.initial.as_deref()).ok()?;
+        question.isolation(&initial).counterexample(history, check, &context)
     }
 }

@@ -1,0 +1,24 @@
+//! From other people's files to a complete [`CheckSpec`](labrys_checker::CheckSpec) and a verdict.
+//! Whatever must be inferred about a history is inferred here, and shown as an assumption.
+//!
+//! [`find`] returns the histories in files, directories and archives, and [`Check`] gives each its
+//! verdict. [`check()`] does that for a history in memory. This crate prints nothing.
+
+pub mod archive;
+mod arguments;
+mod check;
+mod error;
+mod files;
+mod infer;
+pub mod memory;
+mod outline;
+mod parts;
+mod read;
+mod refusal;
+
+pub use arguments::{command, files_argument, has_levels, name_of};
+pub use check::{Check, Checked};
+pub use error::Error;
+pub use files::{Found, Histories, StoredRun, find};
+pub use infer::{check, check_with, detect, notes, require_parts};
+pub use read::memory_limit_bytes;
