@@ -180,6 +180,7 @@ impl RawEvents {
         source: &mut Source,
     ) -> Result<OrderBy, Diagnostic> {
         let is_indexed = self.sort_by_index();
+        source.is_indexed = is_indexed;
         if wanted == Some(OrderBy::Time) {
             return self.sort_by_time();
         }

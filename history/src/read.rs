@@ -246,6 +246,11 @@ impl<'a> Input<'a> {
         let mut format = options.format;
         for (file, range) in &self.files {
             reader.open(range.clone());
+            // A client that did nothing says nothing about the format of the others.
+            let is_blank = |text: &[u8]| text.trim_ascii().is_empty();
+            if format.is_none() && is_blank(&self.text[range.clone()]) && !is_blank(&self.text) {
+                continue;
+            }
             let detected =
                 format.map_or_else(|| detect(&self.text[reader.range.clone()], file), Ok);
             let detected = detected

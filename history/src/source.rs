@@ -12,6 +12,8 @@ pub struct Source {
     pub initial: Option<Value>,
     /// Number of events without a time. Their position is used instead.
     pub untimed: u64,
+    /// Whether the file gives each event an index.
+    pub is_indexed: bool,
     /// Whether the file has times without a unit, so that durations are a guess.
     pub lacks_time_unit: bool,
     /// Whether the file gives only the order within each process. All processes are then

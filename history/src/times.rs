@@ -123,6 +123,12 @@ pub(crate) fn has_unit(value: &Value) -> bool {
         || value.as_text().is_some_and(|text| text.parse::<f64>().is_err())
 }
 
+/// Returns whether a date has a time zone; `None` for any other timestamp.
+pub(crate) fn has_zone(value: &Value) -> Option<bool> {
+    let (_, time) = value.as_text()?.split_once(':')?;
+    Some(time.contains(['Z', 'z', '+', '-']))
+}
+
 /// Returns whether a timestamp is a time of day, such as `10:00:00.5`.
 pub(crate) fn is_time_of_day(value: &Value) -> bool {
     let is_clock = |text: &str| text.contains(':') && text.parse::<jiff::SignedDuration>().is_ok();

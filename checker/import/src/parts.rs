@@ -59,7 +59,9 @@ fn begins_like_jepsen(history: &History) -> bool {
     const DAY_NS: u64 = 86_400_000_000_000;
     let events = history.events();
     let clients = || events.iter().map(|event| &event.process).filter(|one| one.is_client());
-    events.first().is_some_and(|first| first.index == 0 && first.time_ns < DAY_NS)
+    // Without an index, small times may be the seconds or milliseconds of a host's own clock.
+    (history.source().is_indexed || history.source().untimed > 0)
+        && events.first().is_some_and(|first| first.index == 0 && first.time_ns < DAY_NS)
         && clients().any(|client| *client == Process::Client(0))
         && clients().any(|client| *client != Process::Client(0))
 }

@@ -74,12 +74,16 @@ impl Question {
         } else {
             Vec::new()
         };
+        let is_model_valid = Verdict::worst(&checks) == Validity::Valid;
         let others = other_checkers(history, spec, self.model());
         checks.extend(CheckConfig { context: *context, ..others }.check(history)?.checks);
         let mut verdict = Verdict { spec: spec.clone(), ..Verdict::of(checks) };
         verdict.not_checked = scope::not_checked(history, self, &verdict);
         coverage::add_to(&mut verdict, history, self.own_checkers(), context);
-        if verdict.validity != Validity::Valid {
+        // Another violation of a run, such as a crash, may have a waiver.
+        let is_decided = verdict.checks.iter().all(|check| check.validity.unknown_kind().is_none());
+        let may_pass = self.is_run && is_model_valid && is_decided;
+        if verdict.validity != Validity::Valid && !may_pass {
             return Ok(verdict);
         }
         if let Some(reason) = scope::gap(history, self) {

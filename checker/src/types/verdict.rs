@@ -95,7 +95,7 @@ impl Verdict {
         worst.unwrap_or(Validity::Unknown(UnknownKind::NothingTested))
     }
 
-    /// Makes a verdict without a violation unknown, and shows `reason` first.
+    /// Adds an unknown check, which is shown first.
     pub fn doubt(&mut self, checker: &str, kind: UnknownKind, reason: String) {
         self.validity = self.validity.max(Validity::Unknown(kind));
         self.checks.insert(0, CheckVerdict::unknown_if(checker, Some((kind, reason))));

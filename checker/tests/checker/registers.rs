@@ -113,10 +113,10 @@ fn the_value_of_a_failed_write_is_not_taken_for_the_initial_value() {
         )
         .expect("a verdict")
     };
-    let visible = verdict("0 inv w1; 0 fail timed-out; 1 inv r; 1 ok 1");
+    let visible = verdict("0 inv w1; 0 fail rejected; 1 inv r; 1 ok 1");
     assert_eq!(visible.validity, Validity::Invalid, "{visible:#?}");
     assert!(visible.checks[0].reason.contains("That operation failed"), "{visible:#?}");
-    let before = verdict("1 inv r; 1 ok 1; 0 inv w1; 0 fail timed-out");
+    let before = verdict("1 inv r; 1 ok 1; 0 inv w1; 0 fail rejected");
     assert_eq!(before.validity, Validity::Unknown(UnknownKind::Ambiguous), "{before:#?}");
 }
 

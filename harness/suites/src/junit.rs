@@ -28,8 +28,6 @@ pub(super) struct Tests {
     has_other_error: bool,
     /// Whether a report counts more tests than it has results.
     is_incomplete: bool,
-    /// Whether a report is from pytest, whose exit code says if it has stopped early.
-    is_of_pytest: bool,
 }
 
 impl Tests {
@@ -45,8 +43,7 @@ impl Tests {
         if self.failures.is_empty() {
             return exit_code == 0;
         }
-        let has_stopped_early = self.is_incomplete || (self.is_of_pytest && exit_code > 1);
-        exit_code < FIRST_ABNORMAL_CODE && !has_stopped_early
+        exit_code < FIRST_ABNORMAL_CODE && !self.is_incomplete
     }
 
     /// Adds the tests of a report.
@@ -63,8 +60,6 @@ impl Tests {
             }
             self.has_other_error |= errors_of(node).next().is_some();
             self.is_incomplete |= node.has_tag_name("testcase") || lacks_results(node);
-            self.is_of_pytest |=
-                node.has_tag_name("testsuite") && node.attribute("name") == Some("pytest");
         }
         Ok(())
     }
@@ -107,10 +102,12 @@ fn errors_of<'a, 'input>(node: Node<'a, 'input>) -> impl Iterator<Item = Node<'a
     node.children().filter(|child| FAILURES.contains(&child.tag_name().name()))
 }
 
-/// Returns whether a suite announces more tests than it lists.
+/// Returns whether a suite announces more tests than it lists. An error in the teardown of a test
+/// may count as one more.
 fn lacks_results(suite: Node<'_, '_>) -> bool {
     let announced = suite.attribute("tests").and_then(|count| count.parse::<usize>().ok());
-    announced.is_some_and(|count| suite.descendants().filter(is_test).take(count).count() < count)
+    let results = suite.descendants().filter(|node| is_test(node) || node.has_tag_name("error"));
+    announced.is_some_and(|count| results.take(count).count() < count)
 }
 
 /// Returns the lines of an error's message, or else of its text.
@@ -199,8 +196,7 @@ mod tests {
             ("", "<testcase/>", 1, false),
             ("", "<error message='no database'/>", 1, false),
             ("", crash, 1, false),
-            ("name='pytest'", "", 1, true),
-            ("name='pytest'", "", 2, false),
+            ("tests='3'", "<testcase name='b'><error/></testcase>", 1, true),
         ] {
             let xml = format!(
                 "<testsuite {attributes}><testcase name='a'><failure/></testcase>{others}\

@@ -184,6 +184,10 @@ impl Interpreter<'_> {
     /// Returns the start and the end, which is `None` if the operation never ended.
     fn take_interval(&self, record: &mut Record) -> Result<(Time, Option<Time>), Refusal> {
         record.standard[Role::End as usize].take_if(|end| *end == Value::Int(i64::MAX));
+        let has_zone = |role| record.get(role).and_then(times::has_zone);
+        if has_zone(Role::Start).zip(has_zone(Role::End)).is_some_and(|(start, end)| start != end) {
+            return Err("expected a time zone in both the start and the end, or in neither".into());
+        }
         let (start, start_has_unit) = record
             .take_time(Role::Start)?
             .ok_or("expected a `type`, such as `invoke` or `ok`, or a `start` and an `end`")?;

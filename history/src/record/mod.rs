@@ -101,13 +101,25 @@ impl<'a> Interpreter<'a> {
         }
     }
 
+    /// Returns whether `record` is an event with one of Jepsen's types, and with its names for the
+    /// process and the function, or else with an index and a time too.
+    fn is_jepsens_event(&self, record: &Record) -> bool {
+        let kind = record.get(Role::Type).and_then(Value::as_name).and_then(EventKind::named);
+        if kind.is_none() || !record.has(Role::Process) || record.has(Role::Start) {
+            return false;
+        }
+        let is_numbered = record.has(Role::Index) && record.has(Role::Time);
+        let is_named = |role: Role| self.bindings.contains_key(role.name());
+        record.has(Role::F) && (is_numbered || [Role::Process, Role::F].into_iter().all(is_named))
+    }
+
     /// Interprets a record.
     ///
     /// # Errors
     /// Returns what was expected, if all fields are accounted for and the record is still neither
     /// an event nor an operation.
     pub(crate) fn interpret(&mut self, record: &mut Record) -> Result<Content, Refusal> {
-        record.is_jepsen |= record.has_jepsens_fields();
+        record.is_jepsen |= self.is_jepsens_event(record);
         if record.is_jepsen && !record.unknown.is_empty() {
             record.keep_metadata();
         }
@@ -246,12 +258,6 @@ impl<'de> Visitor<'de> for &mut Interpreter<'_> {
 }
 
 impl Record {
-    /// Returns whether the record is an event with a process, a function and one of Jepsen's types.
-    fn has_jepsens_fields(&self) -> bool {
-        let kind = self.get(Role::Type).and_then(Value::as_name).and_then(EventKind::named);
-        kind.is_some() && self.has(Role::Process) && self.has(Role::F) && !self.has(Role::Start)
-    }
-
     /// Returns whether the record has nothing that an operation or an event has, except perhaps
     /// times, or the type of a remark.
     fn is_bare(&self, options: &ReadOptions) -> bool {

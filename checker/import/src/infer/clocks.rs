@@ -10,14 +10,37 @@ pub(super) fn doubt(verdict: &mut Verdict, history: &History, question: &Questio
     if !super::passes(verdict) || verdict.spec.allow_vacuous || question.is_run {
         return;
     }
-    if question.needs_real_time() && may_mix_clocks(history) {
-        let reason = "operations last hundreds of times as long as the time between their starts, \
-            so they are hardly ordered. Check that starts and ends have the same unit and clock. \
-            If they do, add --allow-vacuous";
-        // That explains why nothing was tested.
-        verdict.checks.retain(|check| check.checker != COMPLETE_INPUT);
-        verdict.doubt(COMPLETE_INPUT, UnknownKind::NothingTested, reason.to_owned());
+    if !question.needs_real_time() {
+        return;
     }
+    let sign = if last_for_years(history) {
+        "most operations last more than a year"
+    } else if may_mix_clocks(history) {
+        "operations last hundreds of times as long as the time between their starts"
+    } else {
+        return;
+    };
+    let reason = format!(
+        "{sign}, so they are hardly ordered. Check that starts and ends have the same unit and \
+         clock. If they do, add --allow-vacuous"
+    );
+    // That explains why nothing was tested.
+    verdict.checks.retain(|check| check.checker != COMPLETE_INPUT);
+    verdict.doubt(COMPLETE_INPUT, UnknownKind::NothingTested, reason);
+}
+
+/// Returns whether most successes took as long as from the start of one clock to the time of
+/// another.
+fn last_for_years(history: &History) -> bool {
+    const YEAR_NS: u64 = 365 * 86_400 * 1_000_000_000;
+    let successes =
+        history.each_operation().filter(|operation| operation.completion().kind() == EventKind::Ok);
+    let long = successes.clone().filter(|operation| {
+        let end_ns = operation.completion().time_ns().unwrap_or(0);
+        end_ns.saturating_sub(operation.invoke_time_ns()) > YEAR_NS
+    });
+    let long = long.count();
+    long > 0 && 2 * long > successes.count()
 }
 
 /// Returns whether the ends of operations seem to have a finer unit or another clock than their

@@ -1,17 +1,5 @@
 //! Checks a history under every plausible *reading*: an interpretation of the points that neither
-//! the options nor the file settle.
-//!
-//! What may be open, and when several readings are plausible:
-//!
-//! - The order of events, by line or by time: if line order and timestamps contradict each other.
-//! - Whether values are `[key value]` or just pairs: if every argument is a pair, and the model can
-//!   interpret both readings.
-//! - Exact or loose comparison: if a key or a value is spelled in two ways, in a format other than
-//!   Jepsen's.
-//! - An empty or unknown initial state: if a result shows something that no operation had written
-//!   by then.
-//! - Whether a read of nil means absent or any value: if the file is in Jepsen's format, and the
-//!   initial state is not empty.
+//! the options nor the file settle. `docs/inferences.md` lists them.
 //!
 //! A different event order, splitting off keys, or treating two spellings of a key as one key, can
 //! create a violation, so those readings are always checked. The other readings can only remove

@@ -6,10 +6,12 @@ use std::collections::BTreeSet;
 use labrys_checker::CheckError;
 use labrys_checker::declaration::Mode;
 use labrys_checker::{CheckSpec, Question, rewrite};
-use labrys_history::{Event, EventKind, History, Outcome, ReadOptions, Remedy, Value, code};
+use labrys_history::{
+    Event, EventKind, Format, History, Outcome, ReadOptions, Remedy, Value, code,
+};
 
 /// Errors can be sentences that all differ, and a command must stay readable.
-const MAX_REMEDIES: usize = 20;
+const MAX_REMEDIES: usize = 5;
 
 /// Returns the history in which these failures have unknown outcomes, and the refusal for a
 /// violation that it lacks. Returns `None` if there are no such failures.
@@ -21,6 +23,7 @@ pub(super) fn as_unknown(
     if question.is_run {
         return None;
     }
+    let is_jepsen = history.source().format.is_some_and(Format::is_jepsen);
     let only_reads = |event: &Event| {
         let function = question.model().and_then(|model| model.function(&event.f));
         function.is_some_and(|function| function.mode == Mode::Read)
@@ -28,12 +31,15 @@ pub(super) fn as_unknown(
     let is_doubtful = |event: &Event| {
         event.kind == EventKind::Fail
             && event.process.is_client()
-            && event.error().is_some_and(|error| speaks_of_timeout(error, &spec.read))
+            && event.error().is_some_and(|error| speaks_of_timeout(error, &spec.read, is_jepsen))
             && !only_reads(event)
     };
     let failures = || history.events().iter().filter(|event| is_doubtful(event));
     let Event { index, f, .. } = failures().next()?;
-    let codes: BTreeSet<String> = failures().filter_map(Event::error).map(code).collect();
+    let mut codes: BTreeSet<String> = failures().filter_map(Event::error).map(code).collect();
+    if codes.len() > MAX_REMEDIES {
+        codes = BTreeSet::from([Outcome::Fail.name().to_owned()]);
+    }
     let remedy = |code: String| Remedy::Outcome(code.into(), Some(Outcome::Info));
     let refusal = CheckError::Record {
         message: format!(
@@ -43,7 +49,7 @@ pub(super) fn as_unknown(
         ),
         offset: None,
         event: Some(*index),
-        remedies: codes.into_iter().take(MAX_REMEDIES).map(remedy).collect(),
+        remedies: codes.into_iter().map(remedy).collect(),
     };
     let history = rewrite::rewritten(history, |event| {
         if is_doubtful(event) {
@@ -53,18 +59,19 @@ pub(super) fn as_unknown(
     Some((history, refusal))
 }
 
-/// Returns whether `error` has the code of a timeout among its words, or is an HTTP status that
-/// leaves the outcome unknown. What the user has mapped is settled.
-fn speaks_of_timeout(error: &Value, options: &ReadOptions) -> bool {
+/// Returns whether `error` is a code that leaves the outcome unknown, or speaks of a timeout. What
+/// the user has mapped is settled.
+fn speaks_of_timeout(error: &Value, options: &ReadOptions, is_jepsen: bool) -> bool {
     let code = code(error);
     if options.outcomes.contains_key(&code) {
         return false;
     }
-    if code.parse::<u16>().is_ok() {
-        return options.outcome(error) == Some(Outcome::Info);
+    if let Some(outcome) = options.outcome(error) {
+        return outcome == Outcome::Info;
     }
-    let words = format!(" {} ", code.to_lowercase().replace(|c: char| !c.is_alphabetic(), " "));
-    [" timeout ", " timed out ", " timedout ", " deadline exceeded ", " deadlineexceeded "]
-        .iter()
-        .any(|phrase| words.contains(phrase))
+    let text = format!(" {} ", code.to_lowercase().replace(|c: char| !c.is_alphabetic(), " "));
+    let phrases = ["timeout", "timed out", "timedout", "deadline exceeded", "deadlineexceeded"];
+    // A test of Jepsen decides for each class of exception whether it is a definite failure.
+    let border = if is_jepsen { " " } else { "" };
+    phrases.iter().any(|phrase| text.contains(&format!("{border}{phrase}{border}")))
 }

@@ -404,7 +404,7 @@ fn results_in(output: &Path) -> Result<Results> {
             }
         } else if file
             .file_name()
-            .is_some_and(|name| name.as_encoded_bytes().starts_with(b"history-"))
+            .is_some_and(|name| name.as_encoded_bytes().starts_with(b"history"))
         {
             let history =
                 output.with_extension(format!("history-{}.jsonl", results.histories.len() + 1));
