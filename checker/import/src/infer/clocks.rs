@@ -71,9 +71,13 @@ fn may_mix_clocks(history: &History) -> bool {
             durations_ns.push(end_ns.saturating_sub(start_ns));
         }
     }
-    let gaps_ns = starts_ns.windows(2).map(|pair| pair[0].abs_diff(pair[1])).collect();
+    let gap_ns = |times_ns: &[u64]| {
+        median_above_zero(times_ns.windows(2).map(|pair| pair[0].abs_diff(pair[1])).collect())
+    };
+    // If all starts are equal, they may never have been set.
+    let gap_ns = gap_ns(&starts_ns).or_else(|| gap_ns(&durations_ns));
     median_above_zero(durations_ns)
-        .zip(median_above_zero(gaps_ns))
+        .zip(gap_ns)
         .is_some_and(|(duration_ns, gap_ns)| duration_ns / MIN_FACTOR >= gap_ns)
 }
 
