@@ -34,7 +34,8 @@ pub fn is_answer(kind: EventKind, error: Option<&Value>) -> bool {
 
 /// Returns whether a built-in model takes this error of the function `f` for an observation,
 /// although it is no standard outcome.
-pub(crate) fn is_read_by_a_model(f: &str, error: &str) -> bool {
+#[must_use]
+pub fn is_read_by_a_model(f: &str, error: &str) -> bool {
     error == LEASE_UNKNOWN || Signature::of(f).answers.contains(&error)
 }
 

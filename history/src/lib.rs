@@ -48,7 +48,10 @@ mod validate;
 mod value;
 mod write;
 
-pub use answers::{UNREADABLE_REPLY, is_answer, is_lost_result, operation_kind, shows_final_state};
+pub use answers::{
+    UNREADABLE_REPLY, is_answer, is_lost_result, is_read_by_a_model, operation_kind,
+    shows_final_state,
+};
 /// An immutable, reference-counted string, the size of a pointer.
 pub use arcstr::ArcStr as Text;
 pub use clock::{Clock, ManualClock, MonotonicClock};

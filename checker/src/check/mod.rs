@@ -79,8 +79,9 @@ impl Question {
         checks.extend(CheckConfig { context: *context, ..others }.check(history)?.checks);
         let mut verdict = Verdict { spec: spec.clone(), ..Verdict::of(checks) };
         verdict.not_checked = scope::not_checked(history, self, &verdict);
-        coverage::add_to(&mut verdict, history, self.own_checkers(), context);
         // Another violation of a run, such as a crash, may have a waiver.
+        let satisfied = if is_model_valid { self.own_checkers() } else { &[] };
+        coverage::add_to(&mut verdict, history, satisfied, context);
         let is_decided = verdict.checks.iter().all(|check| check.validity.unknown_kind().is_none());
         let may_pass = self.is_run && is_model_valid && is_decided;
         if verdict.validity != Validity::Valid && !may_pass {

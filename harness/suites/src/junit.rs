@@ -28,6 +28,8 @@ pub(super) struct Tests {
     has_other_error: bool,
     /// Whether a report counts more tests than it has results.
     is_incomplete: bool,
+    /// Whether a report is from pytest, whose exit code alone says if it has stopped early.
+    is_of_pytest: bool,
 }
 
 impl Tests {
@@ -43,7 +45,8 @@ impl Tests {
         if self.failures.is_empty() {
             return exit_code == 0;
         }
-        exit_code < FIRST_ABNORMAL_CODE && !self.is_incomplete
+        let has_stopped_early = self.is_incomplete || (self.is_of_pytest && exit_code > 1);
+        exit_code < FIRST_ABNORMAL_CODE && !has_stopped_early
     }
 
     /// Adds the tests of a report.
@@ -60,6 +63,8 @@ impl Tests {
             }
             self.has_other_error |= errors_of(node).next().is_some();
             self.is_incomplete |= node.has_tag_name("testcase") || lacks_results(node);
+            self.is_of_pytest |=
+                node.has_tag_name("testsuite") && node.attribute("name") == Some("pytest");
         }
         Ok(())
     }
@@ -196,6 +201,8 @@ mod tests {
             ("", "<testcase/>", 1, false),
             ("", "<error message='no database'/>", 1, false),
             ("", crash, 1, false),
+            ("name='pytest'", "", 1, true),
+            ("name='pytest'", "", 2, false),
             ("tests='3'", "<testcase name='b'><error/></testcase>", 1, true),
         ] {
             let xml = format!(

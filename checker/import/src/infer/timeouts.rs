@@ -8,10 +8,11 @@ use labrys_checker::declaration::Mode;
 use labrys_checker::{CheckSpec, Question, rewrite};
 use labrys_history::{
     Event, EventKind, Format, History, Outcome, ReadOptions, Remedy, Value, code,
+    is_read_by_a_model,
 };
 
 /// Errors can be sentences that all differ, and a command must stay readable.
-const MAX_REMEDIES: usize = 5;
+const MAX_REMEDIES: usize = 20;
 
 /// Returns the history in which these failures have unknown outcomes, and the refusal for a
 /// violation that it lacks. Returns `None` if there are no such failures.
@@ -31,15 +32,14 @@ pub(super) fn as_unknown(
     let is_doubtful = |event: &Event| {
         event.kind == EventKind::Fail
             && event.process.is_client()
-            && event.error().is_some_and(|error| speaks_of_timeout(error, &spec.read, is_jepsen))
+            && event
+                .error()
+                .is_some_and(|error| speaks_of_timeout(&event.f, error, &spec.read, is_jepsen))
             && !only_reads(event)
     };
     let failures = || history.events().iter().filter(|event| is_doubtful(event));
     let Event { index, f, .. } = failures().next()?;
-    let mut codes: BTreeSet<String> = failures().filter_map(Event::error).map(code).collect();
-    if codes.len() > MAX_REMEDIES {
-        codes = BTreeSet::from([Outcome::Fail.name().to_owned()]);
-    }
+    let codes: BTreeSet<String> = failures().filter_map(Event::error).map(code).collect();
     let remedy = |code: String| Remedy::Outcome(code.into(), Some(Outcome::Info));
     let refusal = CheckError::Record {
         message: format!(
@@ -49,7 +49,7 @@ pub(super) fn as_unknown(
         ),
         offset: None,
         event: Some(*index),
-        remedies: codes.into_iter().map(remedy).collect(),
+        remedies: codes.into_iter().take(MAX_REMEDIES).map(remedy).collect(),
     };
     let history = rewrite::rewritten(history, |event| {
         if is_doubtful(event) {
@@ -61,13 +61,17 @@ pub(super) fn as_unknown(
 
 /// Returns whether `error` is a code that leaves the outcome unknown, or speaks of a timeout. What
 /// the user has mapped is settled.
-fn speaks_of_timeout(error: &Value, options: &ReadOptions, is_jepsen: bool) -> bool {
+fn speaks_of_timeout(f: &str, error: &Value, options: &ReadOptions, is_jepsen: bool) -> bool {
     let code = code(error);
     if options.outcomes.contains_key(&code) {
         return false;
     }
-    if let Some(outcome) = options.outcome(error) {
-        return outcome == Outcome::Info;
+    if code.parse::<u16>().is_ok() {
+        return options.outcome(error) == Some(Outcome::Info);
+    }
+    if !is_jepsen && options.outcome(error) == Some(Outcome::Info) {
+        // A semaphore that is `unavailable` has answered, unlike a server.
+        return !is_read_by_a_model(f, &code);
     }
     let text = format!(" {} ", code.to_lowercase().replace(|c: char| !c.is_alphabetic(), " "));
     let phrases = ["timeout", "timed out", "timedout", "deadline exceeded", "deadlineexceeded"];

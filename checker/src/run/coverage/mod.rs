@@ -34,7 +34,7 @@ pub use crate::types::account::{
 };
 use crate::types::checker::{Checker, Context};
 use crate::types::observer::{Observation, groups, observations};
-use crate::types::verdict::{CheckVerdict, Validity, Verdict};
+use crate::types::verdict::{CheckVerdict, Verdict};
 
 /// The name of the check that fails if a run has a decisive gap.
 pub const NAME: &str = "coverage";
@@ -91,12 +91,12 @@ pub fn of(history: &History) -> Option<Coverage> {
     Some(coverage)
 }
 
-/// Adds the account of a run to the verdict of all other checks, of which `own` are the user's.
-/// Does nothing for other histories.
+/// Adds the account of a run to the verdict of all other checks. `satisfied` are the user's own
+/// checkers, if they have found nothing. Does nothing for other histories.
 pub(crate) fn add_to(
     verdict: &mut Verdict,
     history: &History,
-    own: &[Arc<dyn Checker>],
+    satisfied: &[Arc<dyn Checker>],
     context: &Context<'_>,
 ) {
     let Some(mut coverage) = of(history) else { return };
@@ -107,8 +107,9 @@ pub(crate) fn add_to(
     if verdict.spec.availability.max_outage_ms.is_some() {
         coverage.gaps.retain(|gap| !matches!(gap, Gap::Down { .. }));
     }
-    if verdict.validity == Validity::Valid && !coverage.gaps.iter().any(Gap::is_decisive) {
-        let blind = own.iter().filter(|checker| !scramble::objects(&***checker, history, context));
+    if !coverage.gaps.iter().any(Gap::is_decisive) {
+        let blind =
+            satisfied.iter().filter(|checker| !scramble::objects(&***checker, history, context));
         coverage.gaps.splice(
             ..0,
             blind.map(|checker| Gap::BlindChecker { checker: checker.name().to_owned() }),
