@@ -165,6 +165,9 @@ pub struct Draw {
 }
 
 impl Draw {
+    /// From this number of drawn values on, each is greater than all before it.
+    pub const MANY: usize = 1_000;
+
     pub fn chance(&mut self, probability: f64) -> bool {
         self.rng.random_bool(probability)
     }
@@ -180,6 +183,9 @@ impl Draw {
     /// Returns a value to write.
     pub fn value(&mut self) -> Data {
         self.drawn += 1;
+        if self.drawn > Draw::MANY {
+            return Data::count(self.drawn);
+        }
         let number = if self.repeats_values { 1 + self.below(3) } else { 1 + self.drawn * 7 % 47 };
         self.value_shape.value(number)
     }

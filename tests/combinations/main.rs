@@ -9,6 +9,7 @@
 //!   verdict.
 //! - `user`, `hints`: run the commands that Labrys proposes.
 //! - `properties`: four more tests, which edit these histories and those of the corpus.
+//! - `planted`: a test of the proofs of anomalies in long histories.
 //! - `invariance`: tests of the changes that must leave a verdict as it is.
 //!
 //! `LABRYS_COMBINATIONS=N` checks N times the full number of histories; by default, about a third
@@ -26,6 +27,7 @@ mod history;
 mod invariance;
 mod linearizable;
 mod objects;
+mod planted;
 mod properties;
 mod sessions;
 mod table;
