@@ -100,6 +100,17 @@ impl<'a> Meter<'a> {
         Meter { budget, held_bytes: AtomicUsize::new(0) }
     }
 
+    /// Runs `work` with a time limit of its own, which begins now. That is `allowance`, or the
+    /// limit of the check if that is less, and it ends no later than that long after the latter.
+    /// Without a time limit, `work` has none either.
+    pub fn with_more_time<T>(&self, allowance: Duration, work: impl FnOnce(&Meter<'_>) -> T) -> T {
+        let Some((clock, limit)) = self.budget.time else { return work(self) };
+        let began = clock().min(limit);
+        let since = || clock().saturating_sub(began);
+        let budget = self.budget.with_time_limit(&since, allowance.min(limit));
+        work(&Meter { budget, held_bytes: AtomicUsize::new(self.held_bytes()) })
+    }
+
     /// Fails if the time is up or the check was cancelled.
     pub fn check_time(&self) -> Result<(), Exhausted> {
         self.check_time_at(self.elapsed())

@@ -6,6 +6,7 @@
 //! without roles.
 
 use labrys_history::Value;
+use rustc_hash::{FxHashMap, FxHashSet};
 
 use super::erased::{Call, Erased};
 use crate::types::class::{Class, Role};
@@ -40,7 +41,10 @@ pub(super) fn name(
             })
         });
     Some(match model.role(&offending.call)? {
-        Role::Read(value) => of_list(value, earlier)?,
+        Role::Read(value) => {
+            let Class::Register { initial } = model.class()? else { return None };
+            of_list(value, &initial, earlier)?
+        }
         Role::CompareAndSet { .. } => Anomaly::ImpossibleCas,
         Role::CompareUnequal(_) => Anomaly::SpuriousCasFailure,
         Role::Remove(value) if model.class()? != Class::Set => of_removal(value, earlier),
@@ -48,7 +52,7 @@ pub(super) fn name(
         Role::Contains(_, true) => Anomaly::UnexpectedElement,
         Role::Total(total) | Role::AddAndTotal(_, total) => of_total(total, earlier)?,
         Role::Send(..) => Anomaly::InconsistentOffset,
-        Role::Poll(..) => Anomaly::InconsistentPoll,
+        Role::Poll(from, records, _) => of_poll(from, records, earlier),
         Role::Acquire(..) => Anomaly::MutualExclusion,
         Role::Release(..) | Role::Unheld => Anomaly::LostLock,
         Role::Denied => Anomaly::SpuriousLockDenial,
@@ -56,22 +60,111 @@ pub(super) fn name(
     })
 }
 
-/// Recognizes a read that lacks a completed append. Applies only if the register is never
-/// overwritten.
-fn of_list<'c>(list: &Value, earlier: impl Iterator<Item = Earlier<'c>>) -> Option<Anomaly> {
+/// Names a read of a list or text by what it lacks, repeats or invents. Applies only if the
+/// register is never overwritten.
+fn of_list<'c>(
+    list: &Value,
+    initial: &Value,
+    earlier: impl Iterator<Item = Earlier<'c>>,
+) -> Option<Anomaly> {
+    let elements = list.as_sequence().unwrap_or_default();
+    let read: FxHashSet<&Value> = elements.iter().collect();
     let has = |part: &Value| match (list.as_text(), part.as_text()) {
         (Some(text), Some(part)) => text.contains(part),
-        _ => list.as_sequence().is_some_and(|elements| elements.contains(part)),
+        _ => read.contains(part),
     };
+    let mut added: Vec<&Value> = initial.as_sequence().unwrap_or_default().iter().collect();
     let mut is_missing = false;
     for other in earlier {
         match other.role {
-            Role::Append(part) => is_missing = is_missing || other.precedes && !has(part),
+            Role::Append(part) => {
+                is_missing = is_missing || other.precedes && !has(part);
+                added.push(part);
+            }
             role if !role.is_pure() => return None,
             _ => {}
         }
     }
-    is_missing.then_some(Anomaly::MissingAppend)
+    if is_missing {
+        return Some(Anomaly::MissingAppend);
+    }
+    if added.is_empty() {
+        return None;
+    }
+    surplus(elements.iter(), added, Anomaly::DuplicateElement, Anomaly::UnexpectedElement)
+}
+
+/// Names a poll by the records that it repeats, invents or lacks.
+fn of_poll<'c>(
+    from: u64,
+    records: &[(u64, Value)],
+    earlier: impl Iterator<Item = Earlier<'c>>,
+) -> Anomaly {
+    let polled: FxHashSet<&Value> = records.iter().map(|(_, value)| value).collect();
+    let last = records.last().map_or(u64::MAX, |(offset, _)| *offset);
+    let mut sent = Vec::new();
+    let mut is_skipped = false;
+    for other in earlier {
+        let Role::Send(value, offset) = other.role else { continue };
+        sent.push(value);
+        let is_due = other.precedes && offset.is_some_and(|at| (from..=last).contains(&at));
+        is_skipped |= is_due && !polled.contains(value);
+    }
+    let values = records.iter().map(|(_, value)| value);
+    let other = if is_skipped { Anomaly::SkippedRecord } else { Anomaly::InconsistentPoll };
+    surplus(values, sent, Anomaly::DuplicateRecord, Anomaly::UnexpectedRecord).unwrap_or(other)
+}
+
+/// Returns `invented` if a `read` value was never `added`, and `repeated` if it was less often.
+fn surplus<'v>(
+    mut read: impl Iterator<Item = &'v Value>,
+    added: Vec<&'v Value>,
+    repeated: Anomaly,
+    invented: Anomaly,
+) -> Option<Anomaly> {
+    let mut left: FxHashMap<&Value, usize> = FxHashMap::default();
+    for value in added {
+        *left.entry(value).or_default() += 1;
+    }
+    read.find_map(|value| match left.get_mut(value) {
+        None => Some(invented),
+        Some(0) => Some(repeated),
+        Some(times) => {
+            *times -= 1;
+            None
+        }
+    })
+}
+
+/// Names a `removal` that passed over the values of `inserts`. One of them is lost if no operation
+/// ever got it, although a later removal found the container empty or, in a queue, passed it again.
+pub(super) fn of_passed(
+    model: &Erased<'_>,
+    intervals: &[Interval<Call>],
+    removal: u32,
+    inserts: &[u32],
+) -> Anomaly {
+    let role = |position: u32| model.role(&intervals[position as usize].call);
+    let roles = || intervals.iter().filter_map(|other| Some((other, model.role(&other.call)?)));
+    let ended_at = intervals[removal as usize].completed.map(|completed| completed.at);
+    let is_passed_again = roles().any(|(other, role)| {
+        let passes = match role {
+            Role::Remove(_) => model.class() == Some(Class::Queue),
+            role => role == Role::Empty,
+        };
+        passes && Some(other.invoked_at) > ended_at
+    });
+    let is_never_removed = |&insert: &u32| {
+        let Some(Role::Insert(value)) = role(insert) else { return false };
+        roles().all(|(_, role)| role != Role::Remove(value))
+    };
+    if is_passed_again && inserts.first().is_some_and(is_never_removed) {
+        Anomaly::LostMessage
+    } else if role(removal) == Some(Role::Empty) {
+        Anomaly::MissingElement
+    } else {
+        Anomaly::OutOfOrderDelivery
+    }
 }
 
 fn of_removal<'c>(value: &Value, earlier: impl Iterator<Item = Earlier<'c>>) -> Anomaly {

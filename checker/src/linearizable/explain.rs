@@ -21,8 +21,8 @@ use rustc_hash::FxHashSet;
 use super::anomaly;
 use super::bad_read::{BadRead, Origin, Writes};
 use super::erased::{Call, Erased, Operations, State};
-use super::impasse::{Impasse, Order, guarded};
-use super::minimal::Prefix;
+use super::impasse::{Impasse, Order, Witness, guarded};
+use super::minimal::{Minimal, Prefix};
 use super::reason::{self, Reason, Replayed};
 use super::surviving::{self, Cut};
 use crate::support::sort::sort_by_numbers;
@@ -47,7 +47,7 @@ pub(crate) fn explain(
     impasse: Impasse,
     meter: &Meter<'_>,
 ) -> NonLinearizable {
-    let Impasse { blocked, order, cut_short } = impasse;
+    let Impasse { blocked, order, witness, cut_short } = impasse;
     let ending = Ending::of(intervals, blocked);
     let mut evidence = NonLinearizable { cut_short, ..unexplained(&ending) };
     let call = &intervals[blocked as usize].call;
@@ -61,6 +61,7 @@ pub(crate) fn explain(
         intervals,
         ending,
         order: order.as_ref().map(|order| &*order.positions),
+        witness: witness.as_ref(),
         meter,
     };
     let found = guarded(ExplanationPart::MinimalHistory, &mut evidence.cut_short, || {
@@ -91,6 +92,9 @@ pub(crate) fn explain(
         None => refused(in_history),
     };
     evidence.minimal = minimal;
+    if let Some(claim) = witness.and_then(|witness| witness.claim) {
+        evidence.operation = intervals[claim.culprit() as usize].operation;
+    }
     set_reason(&mut evidence, reason, intervals, key);
     evidence
 }
@@ -153,6 +157,11 @@ fn counterexample(
     prefix: &Prefix<'_>,
     anomaly: Option<Anomaly>,
 ) -> Result<(MinimalHistory, Shown), String> {
+    if let Some(Witness { positions, claim: Some(claim) }) = prefix.witness {
+        let minimal = Minimal { start: None, positions: positions.clone(), is_minimal: true };
+        let replayed = Replayed::of(prefix, minimal);
+        return Ok((replayed.evidence(), Shown::Reason(reason::of_claim(prefix, claim))));
+    }
     prefix.meter.check_time().map_err(|why| why.to_string())?;
     let writes = Writes::of(&prefix.model, prefix.intervals);
     if let Some(bad_read) = writes.bad_reads(prefix.ending.blocked).next() {
@@ -212,6 +221,7 @@ pub(super) fn blame_failed_write(
         intervals: &intervals,
         ending: Ending::of(&intervals, blocked),
         order: None,
+        witness: None,
         meter,
     };
     let mut attempts = (first_attempt as u32..intervals.len() as u32).rev();

@@ -51,6 +51,7 @@ pub(super) fn further(
             intervals: &intervals,
             ending: Ending::of(&intervals, position),
             order: None,
+            witness: None,
             meter,
         };
         for bad_read in writes.bad_reads(position).take_while(|_| writes.work() < WORK_LIMIT) {

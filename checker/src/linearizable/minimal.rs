@@ -2,7 +2,8 @@
 //! first that gives a few operations wins.
 //!
 //! 1. A [`BadRead`] names two or three operations that contradict each other by real time alone.
-//! 2. A model with a class has rules by which operations can be dropped. This module applies them.
+//! 2. A model with a class has rules by which operations can be dropped. This module applies them,
+//!    to the algorithm's [`Witness`] if there is one.
 //! 3. [`labrys_search::counterexample`] works for any model.
 //!
 //! # The rules
@@ -28,6 +29,7 @@ use rustc_hash::FxHashSet;
 use super::bad_read::{BadRead, Origin};
 use super::erased::{Call, Erased, State};
 use super::explain::Ending;
+use super::impasse::Witness;
 use super::is_non_linearizable;
 use super::polynomial::{self, Answer};
 use super::removal::Removal;
@@ -76,6 +78,8 @@ pub(super) struct Prefix<'p> {
     pub ending: Ending,
     /// A legal order of all operations that complete before the blocked one, if one is known.
     pub order: Option<&'p [u32]>,
+    /// The operations that prove the violation, if the algorithm knows them.
+    pub witness: Option<&'p Witness>,
     pub meter: &'p Meter<'p>,
 }
 
@@ -93,13 +97,13 @@ impl Prefix<'_> {
             Some(Class::Queue | Class::Stack | Class::Bag | Class::PriorityQueue)
         );
         let fewest = if is_container { 2 } else { 1 };
-        let reduced = match self.model.class().map(|_| by_rules(self, &[])) {
+        let reduced = match self.model.class().map(|_| by_rules(self)) {
             Some(Ok(minimal)) if (fewest..=SMALL).contains(&minimal.positions.len()) => {
                 return Ok(minimal);
             }
             reduced => reduced,
         };
-        let Prefix { model, intervals, ending, order, meter } = *self;
+        let Prefix { model, intervals, ending, order, meter, .. } = *self;
         let violation = order.map(|order| Violation {
             machine: &model,
             intervals,
@@ -111,7 +115,7 @@ impl Prefix<'_> {
             Some(found) => {
                 Ok(Minimal { start: found.start, positions: found.positions, is_minimal: true })
             }
-            None => reduced.unwrap_or_else(|| by_rules(self, &[])),
+            None => reduced.unwrap_or_else(|| by_rules(self)),
         }
     }
 
@@ -152,17 +156,6 @@ impl Prefix<'_> {
         if let Some(overwriter) = overwriter_from(&model.init()) {
             return minimal(None, [source, Some(overwriter)]);
         }
-        // Without an order, the prefix may have an earlier violation, and the rules would reduce it
-        // to that one.
-        if model.class().is_some()
-            && self.order.is_some()
-            && !bad_read.is_absence()
-            && let Ok(reduced) =
-                by_rules(self, &source.into_iter().chain(latest).collect::<Vec<_>>())
-            && reduced.positions.len() <= SMALL
-        {
-            return (reduced, latest);
-        }
         let start = source.or(latest).and_then(|first| self.state_before(first));
         match start.as_ref().and_then(overwriter_from) {
             Some(overwriter) => minimal(start, [source, Some(overwriter)]),
@@ -181,22 +174,17 @@ impl Prefix<'_> {
     }
 }
 
-/// Drops operations by the rules of [`Removal`], except those at `keep`.
-fn by_rules(whole: &Prefix<'_>, keep: &[u32]) -> Result<Minimal, String> {
+/// Drops operations by the rules of [`Removal`].
+fn by_rules(whole: &Prefix<'_>) -> Result<Minimal, String> {
     let Prefix { model, intervals, ref ending, meter, .. } = *whole;
     meter.check_time().map_err(|why| why.to_string())?;
     let mut account = Account::open(meter);
-    let prefix = prefix(model, intervals, ending, &mut account)?;
+    let prefix = prefix(whole, &mut account)?;
     let prefix = with_fewer_pure(model, prefix, ending.operation, meter);
     let blocked = prefix.iter().position(|interval| interval.operation == ending.operation);
     let blocked = blocked.expect("the prefix has the operation that ends it");
     let mut removal = Removal::of(&model, &prefix);
-    for (removable, interval) in removal.removable.iter_mut().zip(&prefix) {
-        *removable &= keep
-            .iter()
-            .chain([&ending.blocked])
-            .all(|&kept| intervals[kept as usize].operation != interval.operation);
-    }
+    removal.removable[blocked] = false;
     let unremovable = removal.removable.iter().filter(|&&is_removable| !is_removable).count();
     if unremovable > MINIMAL_LIMIT {
         return Err(format!("{unremovable} of {} operations cannot be removed", prefix.len()));
@@ -232,14 +220,14 @@ fn by_rules(whole: &Prefix<'_>, keep: &[u32]) -> Result<Minimal, String> {
     })
 }
 
-/// Returns the operations of the prefix, sorted by invocation. Those in flight at its end become
-/// incomplete, or are dropped if they are pure.
-fn prefix(
-    model: Erased<'_>,
-    intervals: &[Interval<Call>],
-    ending: &Ending,
-    account: &mut Account<'_>,
-) -> Result<Vec<Interval<Call>>, String> {
+/// Returns the operations of the prefix, or of its witness, sorted by invocation. Those in flight
+/// at its end become incomplete, or are dropped if they are pure.
+fn prefix(whole: &Prefix<'_>, account: &mut Account<'_>) -> Result<Vec<Interval<Call>>, String> {
+    let Prefix { model, intervals, ending, witness, .. } = *whole;
+    let of_witness: Option<Vec<Interval<Call>>> = witness.map(|witness| {
+        witness.positions.iter().map(|&position| intervals[position as usize].clone()).collect()
+    });
+    let intervals = of_witness.as_deref().unwrap_or(intervals);
     let is_required = |interval: &Interval<Call>| {
         interval.operation == ending.operation || ending.completes_within(interval)
     };
@@ -284,7 +272,7 @@ fn with_fewer_pure(
             only_unequal && !matches!(model.role(&interval.call), Some(Role::CompareUnequal(_)))
         };
         let rest: Vec<Interval<Call>> = prefix.iter().filter(is_kept).cloned().collect();
-        if let Ok(Some(Answer::NonLinearizable)) = polynomial::decide(&model, &rest, meter) {
+        if let Ok(Some(Answer::NonLinearizable(_))) = polynomial::decide(&model, &rest, meter) {
             return rest;
         }
     }
@@ -506,7 +494,7 @@ impl Reduction<'_> {
         let part: Vec<Interval<Call>> =
             positions.iter().map(|&position| self.prefix[position as usize].clone()).collect();
         match polynomial::decide(&self.model, &part, self.meter) {
-            Ok(Some(answer)) => answer == Answer::NonLinearizable,
+            Ok(Some(answer)) => matches!(answer, Answer::NonLinearizable(_)),
             Ok(None) => self.is_violation_by_search(&part),
             Err(exhausted) => self.reject_undecided(Some(exhausted)),
         }

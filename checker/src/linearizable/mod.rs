@@ -51,7 +51,7 @@ use crate::types::model::{Model, ModelError};
 use crate::types::verdict::{
     CheckVerdict, CutShort, ExplanationPart, NonLinearizable, Validity, statistics,
 };
-use impasse::{Impasse, Order};
+use impasse::{Impasse, Order, with_allowance};
 pub(crate) use parts::combine;
 use polynomial::Checked;
 use problem::Problem;
@@ -60,6 +60,8 @@ use search::Found;
 
 /// Default algorithm name in verdicts.
 const ALGORITHM: &str = "wgl";
+/// Maximum number of steps of a search that only locates a violation.
+const LOCATING_STEPS: u64 = 1 << 20;
 
 /// The `linearizable` checker, for any [`Model`].
 pub struct Linearizable {
@@ -130,7 +132,7 @@ pub(crate) fn verdict_of<'h>(
 ) -> Result<CheckVerdict, ModelError> {
     let (mut verdict, partitions) = parts::check_operations(model, operations(), context)?;
     if verdict.validity == Validity::Invalid {
-        parts::blame_failed_writes(model, &operations(), &mut verdict, partitions);
+        parts::blame_failed_writes(model, operations, &mut verdict, partitions);
     }
     Ok(verdict)
 }
@@ -215,6 +217,10 @@ pub(crate) fn answer(
         _ => Ok(None),
     };
     let result = match checked {
+        Ok(Some(Checked { outcome: Err(impasse), algorithm, peak_bytes })) => {
+            let outcome = Err(located(operations, impasse, meter));
+            Ok(AlgorithmResult::of(operations, Checked { algorithm, outcome, peak_bytes }))
+        }
         Ok(Some(checked)) => Ok(AlgorithmResult::of(operations, checked)),
         Ok(None) => search(operations, algorithm, meter, turn),
         Err(exhausted) => Err(exhausted),
@@ -224,6 +230,21 @@ pub(crate) fn answer(
         algorithm: ALGORITHM,
         statistics: BTreeMap::new(),
     })
+}
+
+/// Lets a short search locate a violation that a polynomial algorithm has proved, if that knows
+/// neither a witness nor the order before it.
+fn located(operations: &Operations<'_>, impasse: Impasse, meter: &Meter<'_>) -> Impasse {
+    if impasse.witness.is_some() || impasse.order.is_some() {
+        return impasse;
+    }
+    let searched = with_allowance(meter, operations.intervals.len(), |meter| {
+        search(operations, Algorithm::Auto, meter, Turn::of(LOCATING_STEPS))
+    });
+    match searched.map(|result| result.outcome) {
+        Ok(Outcome::NonLinearizable(found)) if found.order.is_some() => found,
+        _ => impasse,
+    }
 }
 
 /// Decides a partition by search.
@@ -254,6 +275,7 @@ fn search(
         Found::Nothing { level, longest } => Outcome::NonLinearizable(Impasse {
             blocked: problem.completes_at(level),
             order: Some(Order { positions: problem.order(&longest), is_longest: true }),
+            witness: None,
             cut_short: Vec::new(),
         }),
         Found::GivenUp(exhausted)
@@ -265,7 +287,12 @@ fn search(
             let parts = [ExplanationPart::ShortestPrefix, ExplanationPart::LongestLinearization];
             let cut_short = parts.map(|part| CutShort { part, reason: exhausted.to_string() });
             let blocked = problem.completes_at(solved.bound.expect("the guard has checked it"));
-            Outcome::NonLinearizable(Impasse { blocked, order: None, cut_short: cut_short.into() })
+            Outcome::NonLinearizable(Impasse {
+                blocked,
+                order: None,
+                witness: None,
+                cut_short: cut_short.into(),
+            })
         }
         Found::GivenUp(Exhausted::Steps) => Outcome::TurnIsOver,
         Found::GivenUp(exhausted) => Outcome::Unknown(format!(
@@ -296,7 +323,9 @@ fn explained(
     meter: &Meter<'_>,
 ) -> NonLinearizable {
     let (model, intervals) = operations.erased();
-    explain::explain(model, &intervals, key, impasse, meter)
+    with_allowance(meter, intervals.len(), |meter| {
+        explain::explain(model, &intervals, key, impasse, meter)
+    })
 }
 
 impl AlgorithmResult {

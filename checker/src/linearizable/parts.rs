@@ -12,6 +12,7 @@ use rustc_hash::FxHashMap;
 use super::erased::{AnyModel, Operations};
 use super::explain::blame_failed_write;
 use super::further::further;
+use super::impasse::with_allowance;
 use super::in_sequence::{self, InSequence, Touching};
 use super::race::Turn;
 use super::{ALGORITHM, AlgorithmResult, Linearizable, Outcome, answer, explained, linearization};
@@ -179,9 +180,9 @@ fn summarize(partitions: &[PartitionVerdict], not_checked: usize) -> String {
 const BLAMED_LIMIT: usize = 200;
 
 /// Explains reads of unwritten values by the failed writes of those values, if there are any.
-pub(super) fn blame_failed_writes(
+pub(super) fn blame_failed_writes<'h>(
     model: &dyn AnyModel,
-    operations: &[Operation],
+    operations: impl FnOnce() -> Vec<Operation<'h>>,
     verdict: &mut CheckVerdict,
     partitions: usize,
 ) {
@@ -194,7 +195,8 @@ pub(super) fn blame_failed_writes(
     if !verdict.all_evidence().any(is_unwritten) {
         return;
     }
-    let prepared = model.prepared(operations);
+    let operations = operations();
+    let prepared = model.prepared(&operations);
     let model = prepared.as_deref().unwrap_or(model);
     let blamed =
         verdict.partitions.iter_mut().filter(|part| part.evidence.iter().any(is_unwritten));
@@ -274,7 +276,11 @@ impl Part<'_> {
             }
             Outcome::NonLinearizable(impasse) => {
                 let first = explained(operations, self.key.as_ref(), impasse, meter);
-                let further = || further(operations, self.key.as_ref(), &first, meter);
+                let further = || {
+                    with_allowance(meter, self.size(), |meter| {
+                        further(operations, self.key.as_ref(), &first, meter)
+                    })
+                };
                 let others = if context.all {
                     catch_unwind(AssertUnwindSafe(further)).unwrap_or_default()
                 } else {

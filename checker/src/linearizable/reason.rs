@@ -7,17 +7,20 @@ use labrys_history::Value;
 use labrys_search::counterexample::{self, Missed};
 use labrys_search::differing;
 
+use super::anomaly;
 use super::bad_read::{BadRead, Origin, Writes, is_explained_by};
 use super::erased::{Call, State};
+use super::impasse::Claim;
 use super::minimal::{Minimal, Prefix};
 use crate::types::access::Effect;
-use crate::types::class::Class;
+use crate::types::class::{Class, Role};
 use crate::types::interval::Interval;
 use crate::types::model::Model;
 use crate::types::verdict::{Anomaly, LinearizedOperation, MinimalHistory, MinimalOperation};
 
-/// Maximum length of a value or a call in a sentence, in characters.
-const TEXT_LIMIT: usize = 100;
+/// Maximum length of a value or a call in a sentence, in characters. A headline with a title, a
+/// key and two values then stays within 200.
+const TEXT_LIMIT: usize = 48;
 /// Maximum length of a model's refusal that is quoted whole, in bytes.
 const LONG_REFUSAL: usize = 300;
 
@@ -38,8 +41,12 @@ pub(super) struct Reason {
 impl Reason {
     /// Returns the explanation with its title. `partition` is the key of the partition.
     pub fn with_title(&self, partition: Option<&Value>) -> String {
-        let on_key =
-            self.key.as_ref().or(partition).map(|key| format!(" on key {key}")).unwrap_or_default();
+        let on_key = self
+            .key
+            .as_ref()
+            .or(partition)
+            .map(|key| format!(" on key {}", brief(&key.to_string())))
+            .unwrap_or_default();
         format!("{}{on_key}: {}", self.anomaly.title(), self.text)
     }
 }
@@ -61,6 +68,7 @@ impl<'r> Replayed<'r> {
         minimal
             .positions
             .sort_by_key(|&position| (intervals[position as usize].invoked_at, position));
+        let claim = prefix.witness.and_then(|witness| witness.claim.as_ref());
         let mut order: Vec<u32> = match prefix.order {
             Some(order) => order
                 .iter()
@@ -74,6 +82,7 @@ impl<'r> Replayed<'r> {
                 .filter(|&position| ending.completes_within(&intervals[position as usize]))
                 .collect(),
         };
+        order.retain(|&position| Some(position) != claim.map(Claim::culprit));
         let mut states = vec![minimal.start.clone().unwrap_or_else(|| model.init())];
         for &position in &order {
             let Some(next) = model.step(&states[states.len() - 1], prefix.call(position)) else {
@@ -170,15 +179,6 @@ impl<'r> Replayed<'r> {
             }
             Some(_) | None => String::new(),
         };
-        let [needed_state, actual_state] = [&missed.state, &self.states[self.order.len()]]
-            .map(|state| model.describe_state(state));
-        let needed = differing(&needed_state, &actual_state);
-        let actual = differing(&actual_state, &needed_state);
-        let states = if needed == actual {
-            String::new()
-        } else {
-            format!(" Its result needs {needed}, but the others lead to {actual}.")
-        };
         // The name of a counter's anomaly assumes that it starts at 0, but a read that missed an
         // increment is too low from any start.
         let anomaly = if anomaly == Some(Anomaly::ExtraIncrement) {
@@ -199,7 +199,7 @@ impl<'r> Replayed<'r> {
         });
         let headline =
             format!("#{} missed #{}", ending.operation, intervals[change as usize].operation);
-        let text = format!("{} missed {}{why}.{states}", name(ending.blocked), name(change));
+        let text = format!("{} missed {}{why}.", name(ending.blocked), name(change));
         Reason { anomaly, key: None, headline, text, named }
     }
 }
@@ -240,6 +240,42 @@ pub(super) fn refused(
         text,
         named: Vec::new(),
     }
+}
+
+/// Explains what a witness shows about a removal from a container.
+pub(super) fn of_claim(prefix: &Prefix<'_>, claim: &Claim) -> Reason {
+    let Prefix { model, intervals, .. } = *prefix;
+    let id = |position: u32| format!("#{}", intervals[position as usize].operation);
+    let value = |position: u32| match model.role(prefix.call(position)) {
+        Some(Role::Insert(value) | Role::Remove(value)) => brief(&value.to_string()),
+        _ => "nothing".to_owned(),
+    };
+    let got = format!("{} got {}", id(claim.culprit()), value(claim.culprit()));
+    let (anomaly, headline, more, named) = match claim {
+        Claim::Repeated { first, .. } => {
+            let headline = format!("{got}, and so did {}", id(*first));
+            (Anomaly::DuplicateDelivery, headline, "", vec![*first])
+        }
+        Claim::Uninserted { .. } => {
+            let headline = format!("{got}, which nothing had added");
+            (Anomaly::UnexpectedElement, headline, "", Vec::new())
+        }
+        Claim::Passed { removal, inserts } => {
+            let anomaly = anomaly::of_passed(&model, intervals, *removal, inserts);
+            let first = inserts[0];
+            let headline =
+                format!("{got} instead of {}, which {} had added", value(first), id(first));
+            let more = if inserts.len() > 1 {
+                " By the time that could be gone, another value was in the way."
+            } else if anomaly == Anomaly::LostMessage {
+                " No operation ever returned that value."
+            } else {
+                ""
+            };
+            (anomaly, headline, more, vec![first])
+        }
+    };
+    Reason { anomaly, key: None, text: format!("{headline}.{more}"), headline, named }
 }
 
 /// Returns the anomaly of a bad read about the operation at `observer`.

@@ -510,7 +510,8 @@ pub struct NonLinearizable {
     /// Index of the completion that ends the shortest non-linearizable prefix. Operations that are
     /// still pending at that point keep their later results.
     pub prefix_end: u64,
-    /// Invocation index of the operation that completes at `prefix_end`.
+    /// Invocation index of the culprit, whose result is wrong. It completes at `prefix_end`, unless
+    /// only a later result rules out that an operation that timed out explains it.
     pub operation: u64,
     /// A short description, e.g. `#1258 read 4 instead of 1`.
     #[serde(default, skip_serializing_if = "String::is_empty")]

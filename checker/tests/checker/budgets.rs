@@ -254,7 +254,7 @@ fn a_timeout_in_the_explanation_is_reported_and_keeps_the_verdict() {
     for part in 1..parts {
         let limit = whole * part / parts;
         let (verdict, work) = checked_within(model(), &history, limit, Algorithm::Auto);
-        assert!(work <= limit + limit / 10 + SLACK, "{work} of {limit}");
+        assert!(work <= 2 * limit + limit / 10 + SLACK, "{work} of {limit}");
         let evidence = verdict.partitions[0].evidence.first();
         assert_eq!(evidence.is_some(), verdict.validity == Validity::Invalid, "{}", verdict.reason);
         if let Some(Evidence::NonLinearizable(evidence)) = evidence {
@@ -268,20 +268,44 @@ fn a_timeout_in_the_explanation_is_reported_and_keeps_the_verdict() {
     assert!(cut_short.contains("LongestLinearization"), "{cut_short:?}");
 }
 
-/// The register's writes are unique, so the polynomial algorithm decides it, and finds the shortest
-/// invalid prefix by bisection.
+/// Returns 3,000 consecutive updates by one client, with a read of 7 after a third of them, and the
+/// index of that read's completion.
+fn read_of_seven(f: &str, value: impl Fn(i64) -> i64) -> (History, u64) {
+    let mut events = Vec::new();
+    let mut call = |f: &str, argument: Value, result: Value| {
+        for (kind, value) in [(EventKind::Invoke, argument), (EventKind::Ok, result)] {
+            let index = events.len() as u64;
+            events.push(Event::new(index, index, Process::Client(0), kind, f, value));
+        }
+    };
+    for n in 1..=3_000 {
+        call(f, Value::Int(value(n)), Value::Int(value(n)));
+        if n == 1_000 {
+            call("read", Value::Nil, Value::Int(7));
+        }
+    }
+    (History::from_validated(events), 2_001)
+}
+
+#[test]
+fn a_witness_names_the_culprit_however_little_time_there_is() {
+    let (history, shortest) = read_of_seven("write", |n| n);
+    for limit in [0, 1, 1_000] {
+        // The clock advances on each read.
+        let readings = AtomicU64::new(0);
+        let clock = || Duration::from_millis(readings.fetch_add(1, Ordering::Relaxed));
+        let budget = Budget::unlimited().with_time_limit(&clock, Duration::from_millis(limit));
+        let config =
+            CheckConfig::linearizable("register", Some(Value::Int(0))).unwrap().within(budget);
+        let verdict = config.check(&history).unwrap();
+        assert_eq!(proofs(&verdict)[0].1.prefix_end, shortest, "{limit}");
+    }
+}
+
+/// The algorithm for counters has no witness, so it finds the shortest invalid prefix by bisection.
 #[test]
 fn an_interrupted_bisection_still_reports_a_non_linearizable_prefix() {
-    let write = |n: u64| Op {
-        key: 0,
-        call: Call::Write(n as i64 + 1),
-        invoked: 10 * n,
-        completed: Some(10 * n + 5),
-    };
-    let mut ops: Vec<Op> = (0..3_000).map(write).collect();
-    ops.push(Op { key: 0, call: Call::Read(7), invoked: 10_001, completed: Some(10_003) });
-    let (history, indices) = history_of(&ops);
-    let shortest = indices[3_000].1.unwrap();
+    let (history, shortest) = read_of_seven("add", |_| 1);
     let mut longer = 0;
     let mut exact = 0;
     for limit in 1..60 {
@@ -290,7 +314,7 @@ fn an_interrupted_bisection_still_reports_a_non_linearizable_prefix() {
         let clock = || Duration::from_millis(readings.fetch_add(1, Ordering::Relaxed));
         let budget = Budget::unlimited().with_time_limit(&clock, Duration::from_millis(limit));
         let config =
-            CheckConfig::linearizable("register", Some(Value::Int(0))).unwrap().within(budget);
+            CheckConfig::linearizable("counter", Some(Value::Int(0))).unwrap().within(budget);
         let verdict = config.check(&history).unwrap();
         let evidence = proofs(&verdict)[0].1;
         assert!(evidence.prefix_end >= shortest, "{limit}: {}", evidence.prefix_end);
@@ -302,9 +326,10 @@ fn an_interrupted_bisection_still_reports_a_non_linearizable_prefix() {
             exact += 1;
         }
         let is_done = evidence.cut_short.is_empty();
-        let after = readings.into_inner().saturating_sub(limit);
-        assert!(after <= 8, "{limit}: {after} clock reads after the time limit");
-        assert!(is_done || after > 0, "{limit}: {evidence:?}");
+        // The explanation has as much time again as the check.
+        let readings = readings.into_inner();
+        assert!(readings <= 2 * limit + 10, "{limit}: {readings} clock reads");
+        assert!(is_done || readings > limit, "{limit}: {evidence:?}");
     }
     assert!(longer > 3 && exact > 3, "{longer} longer, {exact} exact");
 }

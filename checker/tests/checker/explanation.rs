@@ -132,8 +132,7 @@ fn the_reason_names_the_read_that_had_seen_a_newer_value_if_real_time_allows_the
     let verdict = verdict_on("0 inv w1; 0 ok; 1 inv w2; 2 inv r; 2 ok 2; 2 inv r; 2 ok 1; 1 ok");
     assert_eq!(
         verdict.checks[0].reason,
-        "Stale read: #5 (read → 1) missed #2 (write 2), which #3 (read → 2) had already seen. Its \
-         result needs register = 1, but the others lead to register = 2."
+        "Stale read: #5 (read → 1) missed #2 (write 2), which #3 (read → 2) had already seen."
     );
 }
 

@@ -31,19 +31,6 @@ const STILL_FAILING: &[&str] = &[
     "list-append",
     "multi-register",
     "rw-register",
-    // For "witness": the counterexample is large or missing.
-    "bag: duplicate, with timeouts",
-    "bag: unexpected value, with timeouts",
-    "list: duplicate",
-    "queue: duplicate, with timeouts",
-    "queue: failed insertion, with timeouts",
-    "queue: unexpected value, with timeouts",
-    "queue: wrong order, with timeouts",
-    "stack: duplicate, with timeouts",
-    // For "witness": the verdict is unknown.
-    "lease: key outlives its lease, with timeouts",
-    "priority-queue: wrong order, with timeouts",
-    "stack: wrong order, with timeouts",
 ];
 
 fn check(model: ModelId, history: &Recorded) -> Result<Verdict, String> {

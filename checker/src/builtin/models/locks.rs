@@ -337,6 +337,23 @@ fn may_have_permits(operations: &[Operation]) -> bool {
     })
 }
 
+impl Lock {
+    /// Says who holds the lock, e.g. `held by 3`.
+    fn occupancy(&self, held: &Held) -> String {
+        let state = match (&held.client, held.permits) {
+            (_, taken) if self.rules.has_permits => format!("{taken} of {} taken", self.permits),
+            (_, 0) => "free".to_owned(),
+            (None, _) => "held".to_owned(),
+            (Some(client), 1) => format!("held by {client}"),
+            (Some(client), times) => format!("held by {client} {times} times"),
+        };
+        // Until a result shows a token, the state counts up from the least integer.
+        let shown = held.token.filter(|token| *token > i64::MIN / 2);
+        let token = shown.map_or_else(String::new, |token| format!(", last token {token}"));
+        format!("{state}{token}")
+    }
+}
+
 impl Model for Lock {
     type State = Held;
     type Call = LockCall;
@@ -402,7 +419,8 @@ impl Model for Lock {
     }
 
     fn refusal(&self, held: &Held, call: &LockCall) -> String {
-        format!("{}, but {}", self.describe_call(call), self.describe_state(held))
+        let name = self.rules.model.name;
+        format!("{}, but the {name} is {}", self.describe_call(call), self.occupancy(held))
     }
 
     /// The state is a permit count and a holder, so it is finite unless the count is unbounded or
@@ -443,17 +461,7 @@ impl Model for Lock {
     }
 
     fn describe_state(&self, held: &Held) -> String {
-        let state = match (&held.client, held.permits) {
-            (_, taken) if self.rules.has_permits => format!("{taken} of {} taken", self.permits),
-            (_, 0) => "free".to_owned(),
-            (None, _) => "held".to_owned(),
-            (Some(client), 1) => format!("held by {client}"),
-            (Some(client), times) => format!("held by {client} {times} times"),
-        };
-        // Until a result shows a token, the state counts up from the least integer.
-        let shown = held.token.filter(|token| *token > i64::MIN / 2);
-        let token = shown.map_or_else(String::new, |token| format!(", last token {token}"));
-        format!("{} = {state}{token}", self.rules.model.name)
+        format!("{} = {}", self.rules.model.name, self.occupancy(held))
     }
 }
 

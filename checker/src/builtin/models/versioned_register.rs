@@ -513,7 +513,11 @@ impl Model for VersionedRegister {
     }
 
     fn refusal(&self, state: &Versioned, call: &VersionedCall) -> String {
-        format!("{} is impossible with {}", self.describe_call(call), self.describe_state(state))
+        let holds = format!("the register holds {}", state.value);
+        if state.ruled_out.is_some() {
+            return format!("{}, but {holds}", self.describe_call(call));
+        }
+        format!("{}, but {holds} at version {}", self.describe_call(call), state.version)
     }
 
     /// A read that reveals an ETag or a revision is not pure, because the state records them. The

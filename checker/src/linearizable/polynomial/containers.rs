@@ -42,7 +42,8 @@ use rustc_hash::FxHashMap;
 use labrys_history::Value;
 
 use super::ranks::{Ranked, Span, sorted_by_rank};
-use super::{Answer, RankAlgorithm, RoleInterval, Wanted, unknown};
+use super::{Answer, RankAlgorithm, RoleInterval, Wanted, conflicts, unknown};
+use crate::linearizable::impasse::{Claim, Witness};
 use crate::types::class::Role;
 
 /// The insertion and removal of one value.
@@ -93,13 +94,22 @@ pub(super) struct Containers<'c> {
     pub order: fn(&Container) -> Option<Vec<u32>>,
     /// Computes the deadlines for [`unknown::decide`], if the type supports crashed removals.
     pub deadlines: fn(&Container) -> Option<Vec<u32>>,
+    /// Finds values that left in an order that the type forbids.
+    pub conflict: fn(&Container) -> Option<Witness>,
 }
 
 impl RankAlgorithm for Containers<'_> {
     fn decide(&self, ranked: &Ranked, _: Wanted) -> Option<Answer> {
-        match self.values.gather(ranked) {
+        let answer = match self.values.gather(ranked) {
             Ok(container) => unknown::decide(container, self.deadlines, self.order),
-            Err(Contradiction) => Some(Answer::NonLinearizable),
+            Err(witness) => return Some(Answer::NonLinearizable(Some(witness))),
+        };
+        if let Some(Answer::Linearizable(_)) = answer {
+            return answer;
+        }
+        match conflicts::witness(self.values.gather(ranked).ok()?, self.conflict) {
+            Some(witness) => Some(Answer::NonLinearizable(Some(witness))),
+            None => answer,
         }
     }
 }
@@ -167,8 +177,9 @@ impl<'c> Values<'c> {
         self
     }
 
-    /// Builds the container for the operations present in `ranked`. O(n).
-    fn gather(&self, ranked: &Ranked) -> Result<Container, Contradiction> {
+    /// Builds the container for the operations present in `ranked`. Fails if a value was removed
+    /// twice, or before or without its insertion. O(n).
+    fn gather(&self, ranked: &Ranked) -> Result<Container, Witness> {
         let mut elements = Vec::with_capacity(self.mentions.len());
         for mentions in &self.mentions {
             elements.extend(mentions.element(ranked)?);
@@ -184,27 +195,26 @@ impl<'c> Values<'c> {
     }
 }
 
-/// A value was removed twice, or before or without its insertion. No container allows that.
-struct Contradiction;
-
 impl<'c> Mentions<'c> {
     /// Returns the value's element, or `None` if the value is dropped because no completed
     /// operation inserted or removed it.
-    fn element(&self, ranked: &Ranked) -> Result<Option<Element>, Contradiction> {
+    fn element(&self, ranked: &Ranked) -> Result<Option<Element>, Witness> {
         let enters = self.insert.and_then(|insert| ranked.span(insert));
         let removal = self.removal(ranked)?;
         let was_removed = removal.is_some_and(|(_, leaves)| leaves.by < ranked.end);
-        let (Some(enters), Some(insert)) = (enters, self.insert) else {
-            return if was_removed { Err(Contradiction) } else { Ok(None) };
-        };
+        if let Some((removal, leaves)) = removal
+            && was_removed
+            && enters.is_none_or(|enters| leaves.precedes(enters))
+        {
+            let claim = Some(Claim::Uninserted { removal });
+            return Err(Witness { positions: vec![removal], claim });
+        }
+        let (Some(enters), Some(insert)) = (enters, self.insert) else { return Ok(None) };
         if !was_removed && enters.by == ranked.end {
             return Ok(None);
         }
         let leaves =
             removal.map_or(Span { from: ranked.end, by: ranked.end }, |(_, leaves)| leaves);
-        if leaves.precedes(enters) {
-            return Err(Contradiction);
-        }
         Ok(Some(Element {
             insert,
             remove: removal.map(|(remove, _)| remove),
@@ -216,19 +226,24 @@ impl<'c> Mentions<'c> {
     /// Returns the value's completed removal or, if there is none, the incomplete one that was
     /// invoked first. That one can take effect wherever another incomplete removal of the value
     /// could.
-    fn removal(&self, ranked: &Ranked) -> Result<Option<(u32, Span)>, Contradiction> {
-        let mut best: Option<(u32, Span)> = None;
-        for &remove in self.remove.iter().chain(&self.remove_again) {
-            let Some(span) = ranked.span(remove) else { continue };
-            best = match best {
-                Some((_, other)) if other.by < ranked.end && span.by < ranked.end => {
-                    return Err(Contradiction);
-                }
-                Some((_, other)) if (other.by, other.from) < (span.by, span.from) => best,
-                _ => Some((remove, span)),
-            };
-        }
-        Ok(best)
+    fn removal(&self, ranked: &Ranked) -> Result<Option<(u32, Span)>, Witness> {
+        let removals = || {
+            let all = self.remove.iter().chain(&self.remove_again);
+            all.filter_map(|&remove| Some((remove, ranked.span(remove)?)))
+        };
+        let Some(best) = removals().min_by_key(|(_, span)| (span.by, span.from)) else {
+            return Ok(None);
+        };
+        let (first, _) = best;
+        let again = removals().filter(|&(other, span)| other != first && span.by < ranked.end);
+        let Some((removal, _)) = again.min_by_key(|(_, span)| span.by) else {
+            return Ok(Some(best));
+        };
+        let insert = self.insert.filter(|&insert| ranked.span(insert).is_some());
+        Err(Witness {
+            positions: insert.into_iter().chain([first, removal]).collect(),
+            claim: Some(Claim::Repeated { removal, first }),
+        })
     }
 }
 

@@ -81,6 +81,6 @@ impl RankAlgorithm for Counter {
         let is_impossible =
             self.impossible.iter().any(|&operation| ranked.completed(operation).is_some());
         let order = if is_impossible { None } else { self.counting.order(ranked) };
-        Some(order.map_or(Answer::NonLinearizable, Answer::Linearizable))
+        Some(order.map_or(Answer::NonLinearizable(None), Answer::Linearizable))
     }
 }

@@ -239,11 +239,15 @@ impl RankAlgorithm for Growing {
         {
             let call = &mut calls[position as usize];
             if !matches!(call, Call::Write(_)) {
-                return Some(Answer::NonLinearizable);
+                return Some(Answer::NonLinearizable(None));
             }
             *call = Call::CompareAndSet { expected: self.before[value as usize], new: value };
         }
-        Register { calls, values: self.before.len() as u32 }.decide(ranked, order)
+        match (Register { calls, values: self.before.len() as u32 }).decide(ranked, order)? {
+            // A witness against the translation lacks the reads that the translation rests on.
+            Answer::NonLinearizable(_) => Some(Answer::NonLinearizable(None)),
+            linearizable @ Answer::Linearizable(_) => Some(linearizable),
+        }
     }
 }
 

@@ -139,19 +139,19 @@ impl Log {
 impl RankAlgorithm for Log {
     fn decide(&self, ranked: &Ranked, _: Wanted) -> Option<Answer> {
         if self.impossible.iter().any(|&operation| ranked.completed(operation).is_some()) {
-            return Some(Answer::NonLinearizable);
+            return Some(Answer::NonLinearizable(None));
         }
         let mut offsets =
             Offsets { of_send: vec![None; ranked.length()], senders: FxHashMap::default() };
         let Some(mut counting) = self.counting(ranked, &mut offsets) else {
-            return Some(Answer::NonLinearizable);
+            return Some(Answer::NonLinearizable(None));
         };
         let mut has_unconfirmed_offset = false;
         for &(send, returned) in self.sends.iter().filter(|(send, _)| ranked.span(*send).is_some())
         {
             match (offsets.of_send[send as usize], returned) {
                 (Some(offset), Some(returned)) if offset != returned => {
-                    return Some(Answer::NonLinearizable);
+                    return Some(Answer::NonLinearizable(None));
                 }
                 (Some(offset), _) => counting.numbered.push((send, offset + 1)),
                 (None, None) => counting.adds.push(send),
@@ -164,8 +164,13 @@ impl RankAlgorithm for Log {
             }
         }
         if has_unconfirmed_offset && !counting.adds.is_empty() {
-            return None;
+            // Forgetting the offsets of the sends in flight only adds orders.
+            let is_unconfirmed =
+                |(send, _): &mut (u32, u32)| offsets.of_send[*send as usize].is_none();
+            let unconfirmed = counting.numbered.extract_if(.., is_unconfirmed);
+            counting.adds.extend(unconfirmed.map(|(send, _)| send));
+            return counting.order(ranked).is_none().then_some(Answer::NonLinearizable(None));
         }
-        Some(counting.order(ranked).map_or(Answer::NonLinearizable, Answer::Linearizable))
+        Some(counting.order(ranked).map_or(Answer::NonLinearizable(None), Answer::Linearizable))
     }
 }

@@ -7,8 +7,9 @@
 //! general search then decides.
 //!
 //! To add an algorithm, write a module and register it in [`Partition::of`] or [`by_rank`].
-//! [`explain`] finds the shortest non-linearizable prefix for every algorithm, by bisection.
+//! [`explain`] finds the shortest non-linearizable prefix for every algorithm.
 
+mod conflicts;
 mod containers;
 mod counter;
 mod counting;
@@ -29,11 +30,12 @@ mod values;
 
 use labrys_search::budget::{Account, Exhausted, Meter};
 
-use crate::linearizable::impasse::Impasse;
+use crate::linearizable::impasse::{Impasse, Witness, with_allowance};
 use crate::types::class::{Class, Role};
 use crate::types::interval::Interval;
 use crate::types::model::Model;
 use containers::{Containers, Values};
+use explain::Goal;
 use growing::Growing;
 pub(crate) use growing::Kind;
 use ranks::Ranked;
@@ -45,7 +47,8 @@ pub(crate) enum Answer {
     /// A linearization, as positions in the partition's list of intervals. It contains every
     /// completed operation, and the crashed ones that took effect.
     Linearizable(Vec<u32>),
-    NonLinearizable,
+    /// With the operations that prove it, if a few do and the algorithm knows them.
+    NonLinearizable(Option<Witness>),
 }
 
 /// An answer with its evidence.
@@ -77,7 +80,14 @@ pub(crate) fn check_operations(
     let mut account = Account::open(meter);
     account.set(intervals.len() * BYTES_PER_OPERATION)?;
     let outcome = match Partition::of(class, intervals) {
-        Some(partition) => partition.explained(intervals, meter),
+        Some(partition) => partition.decide().map(|answer| match answer {
+            Answer::Linearizable(order) => Ok(order),
+            Answer::NonLinearizable(witness) => {
+                Err(with_allowance(meter, intervals.len(), |meter| {
+                    explain::impasse(intervals, &partition, witness, Goal::SmallProof, meter)
+                }))
+            }
+        }),
         None => pairing::linearization(class, intervals, meter)?.map(Ok),
     };
     Ok(outcome.map(|outcome| Checked { algorithm, outcome, peak_bytes: account.peak_bytes() }))
@@ -136,18 +146,6 @@ impl<'c> Partition<'c> {
         self.by_rank.decide(&self.ranked, Wanted::Order)
     }
 
-    /// Returns a linearization or the impasse.
-    fn explained(
-        &self,
-        intervals: &[RoleInterval<'_>],
-        meter: &Meter<'_>,
-    ) -> Option<Result<Vec<u32>, Impasse>> {
-        match self.decide()? {
-            Answer::Linearizable(order) => Some(Ok(order)),
-            Answer::NonLinearizable => explain::impasse(intervals, self, meter).map(Err),
-        }
-    }
-
     /// Decides the prefix that ends with the completion of `ending`. Operations for which
     /// `is_required` is false count as incomplete.
     fn decide_prefix(
@@ -199,19 +197,25 @@ fn by_rank<'c>(
             values: values()?,
             order: queue::order,
             deadlines: queue::deadlines,
+            conflict: conflicts::of_queue,
         }),
-        Class::Stack => {
-            Box::new(Containers { values: values()?, order: stack::order, deadlines: |_| None })
-        }
+        Class::Stack => Box::new(Containers {
+            values: values()?,
+            order: stack::order,
+            deadlines: |_| None,
+            conflict: conflicts::of_stack,
+        }),
         Class::Bag => Box::new(Containers {
             values: values()?,
             order: priority_queue::order_of_bag,
             deadlines: |container| Some(vec![container.end; container.elements.len()]),
+            conflict: |_| None,
         }),
         Class::PriorityQueue => Box::new(Containers {
             values: values()?.ascending(),
             order: priority_queue::order,
             deadlines: |_| None,
+            conflict: conflicts::of_priority_queue,
         }),
         Class::Set => Box::new(set::Set::new(operations)?),
         Class::Counter => Box::new(counter::Counter::new(operations)?),

@@ -15,6 +15,7 @@ use labrys_history::Value;
 use labrys_search::budget::{Exhausted, Meter};
 use rustc_hash::FxHashMap;
 
+use super::explain::{Goal, impasse};
 use super::{Answer, Partition, RoleInterval, Wanted};
 use crate::linearizable::impasse::Impasse;
 use crate::support::sort::sort_by_numbers;
@@ -130,12 +131,15 @@ impl<'g> Guesses<'g, '_> {
         self.meter.check_time()?;
         let renamed = self.renamed(guess);
         let Some(partition) = Partition::of(self.class, &renamed) else { return Ok(None) };
-        let decided = partition.explained(&renamed, self.meter);
-        if let Some(Err(_)) = decided {
-            self.steps_left =
-                self.steps_left.saturating_sub(guess.len() * guess.len().ilog2() as usize);
-        }
-        Ok(decided)
+        let witness = match partition.decide() {
+            Some(Answer::NonLinearizable(witness)) => witness,
+            Some(Answer::Linearizable(order)) => return Ok(Some(Ok(order))),
+            None => return Ok(None),
+        };
+        self.steps_left =
+            self.steps_left.saturating_sub(guess.len() * guess.len().ilog2() as usize);
+        let impasse = impasse(&renamed, &partition, witness, Goal::ShortestPrefix, self.meter);
+        Ok(impasse.order.is_some().then_some(Err(impasse)))
     }
 
     /// Returns the guess with two names swapped so that the prefix ending at `blocked` is

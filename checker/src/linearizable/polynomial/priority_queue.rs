@@ -31,8 +31,8 @@
 //! For a bag, (a) always holds, and yᵥ is the start of `v.leaves`.
 //!
 //! Crashed removals without a result are handled exactly for bags (`unknown`). For a priority
-//! queue, a legal order that leaves them out is a linearization; if there is no such order, the
-//! general search decides.
+//! queue, a legal order that leaves them out is a linearization; if there is no such order, and
+//! `conflicts` finds no witness, the general search decides.
 
 use super::containers::{Container, Gaps, Placement, to_order};
 

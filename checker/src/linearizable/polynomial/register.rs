@@ -49,6 +49,7 @@ use labrys_history::Value;
 use super::ranks::{Ranked, Span, sorted_by_rank};
 use super::values::Values;
 use super::{Answer, RankAlgorithm, Wanted, unequal};
+use crate::linearizable::impasse::Witness;
 use crate::types::class::Role;
 
 /// No operation, or no value.
@@ -59,6 +60,12 @@ pub(super) const INITIAL: u32 = 0;
 const BEFORE_ALL: u32 = 0;
 /// The completion time of an incomplete operation.
 pub(super) const NEVER: u32 = u32::MAX;
+
+/// Maximum number of values in a witness. Longer chains are better shown from a later start.
+const WITNESS_VALUES: usize = 16;
+
+/// The values whose blocks contradict each other or themselves. Empty for a cyclic chain.
+struct Conflict(Vec<u32>);
 
 /// A call over value IDs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -94,13 +101,11 @@ impl Register {
 
 impl RankAlgorithm for Register {
     fn decide(&self, ranked: &Ranked, order: Wanted) -> Option<Answer> {
-        let Some(clusters) = Clusters::of(self, ranked) else {
-            return Some(Answer::NonLinearizable);
+        let mut clusters = Clusters::of(self, ranked);
+        let mut zones = match clusters.link().and_then(|()| clusters.zones()) {
+            Ok(zones) => zones,
+            Err(conflict) => return Some(Answer::NonLinearizable(clusters.witness(conflict))),
         };
-        let Some(mut zones) = clusters.zones() else { return Some(Answer::NonLinearizable) };
-        if !Zone::sort(&mut zones) {
-            return Some(Answer::NonLinearizable);
-        }
         if self.calls.iter().any(|call| matches!(call, Call::CompareUnequal(_))) {
             return unequal::decide(&clusters, &mut zones);
         }
@@ -152,15 +157,43 @@ pub(super) struct Clusters<'r> {
 }
 
 impl<'r> Clusters<'r> {
-    /// Builds the clusters of the operations present in `ranked`. Returns `None` on a
-    /// contradiction.
-    fn of(register: &'r Register, ranked: &'r Ranked) -> Option<Clusters<'r>> {
+    /// Builds the clusters of the operations present in `ranked`.
+    fn of(register: &'r Register, ranked: &'r Ranked) -> Clusters<'r> {
         let clusters = vec![Cluster::UNWRITTEN; register.values as usize];
         let mut clusters = Clusters { register, ranked, clusters };
         clusters.clusters[INITIAL as usize].writer_span = Span { from: BEFORE_ALL, by: BEFORE_ALL };
         clusters.collect();
-        clusters.link()?;
-        Some(clusters)
+        clusters
+    }
+
+    /// Returns the writers of the blocks in `conflict`, and the reads that bound their zones.
+    fn witness(&self, Conflict(mut open): Conflict) -> Option<Witness> {
+        let mut values = Vec::new();
+        while let Some(value) = open.pop() {
+            if value != NONE && !values.contains(&value) {
+                let Cluster { expected, next, .. } = self.clusters[value as usize];
+                values.push(value);
+                open.extend([expected, next]);
+            }
+            if values.len() > WITNESS_VALUES {
+                return None;
+            }
+        }
+        let is_needed = |position: u32| {
+            let span = self.span(position);
+            match self.register.calls[position as usize] {
+                Call::Read(value) if span.by != NEVER && values.contains(&value) => {
+                    let cluster = &self.clusters[value as usize];
+                    span.by == cluster.earliest_completion || span.from == cluster.latest_invocation
+                }
+                Call::Write(new) | Call::CompareAndSet { new, .. } => {
+                    span != Span::ABSENT && values.contains(&new)
+                }
+                Call::Read(_) | Call::CompareUnequal(_) => false,
+            }
+        };
+        let positions = (0..self.register.calls.len() as u32).filter(|&at| is_needed(at)).collect();
+        (!values.is_empty()).then_some(Witness { positions, claim: None })
     }
 
     /// Returns an operation's span with ranks counted from 1. It ends at [`NEVER`] if the operation
@@ -198,42 +231,42 @@ impl<'r> Clusters<'r> {
         (cluster.writer, cluster.writer_span, cluster.expected) = (writer, writer_span, expected);
     }
 
-    /// Marks the values that took effect and links their clusters. Returns `None` on a
-    /// contradiction.
-    fn link(&mut self) -> Option<()> {
+    /// Marks the values that took effect and links their clusters.
+    fn link(&mut self) -> Result<(), Conflict> {
         for value in 0..self.register.values {
             let cluster = &self.clusters[value as usize];
             if value == INITIAL || cluster.reads > 0 || cluster.writer_span.by != NEVER {
                 self.take_effect(value)?;
             }
         }
-        Some(())
+        Ok(())
     }
 
     /// Marks `value` as having taken effect. If a compare-and-set wrote it, also marks the value
-    /// that was expected, and so on back to a plain write. Returns `None` on a contradiction.
-    fn take_effect(&mut self, mut value: u32) -> Option<()> {
+    /// that was expected, and so on back to a plain write.
+    fn take_effect(&mut self, mut value: u32) -> Result<(), Conflict> {
         loop {
             let cluster = &mut self.clusters[value as usize];
             if std::mem::replace(&mut cluster.takes_effect, true) {
-                return Some(());
+                return Ok(());
             }
             if cluster.writer_span == Span::ABSENT {
-                return None;
+                return Err(Conflict(vec![value]));
             }
             let expected = cluster.expected;
             if expected == NONE {
-                return Some(());
+                return Ok(());
             }
-            if std::mem::replace(&mut self.clusters[expected as usize].next, value) != NONE {
-                return None;
+            let rival = std::mem::replace(&mut self.clusters[expected as usize].next, value);
+            if rival != NONE {
+                return Err(Conflict(vec![value, rival]));
             }
             value = expected;
         }
     }
 
-    /// Returns the zones of all blocks, unsorted, or `None` if a block is infeasible by itself.
-    fn zones(&self) -> Option<Vec<Zone>> {
+    /// Returns the zones of all blocks, sorted into a linearization.
+    fn zones(&self) -> Result<Vec<Zone>, Conflict> {
         let mut zones = Vec::new();
         let mut in_blocks = 0;
         let mut in_all = 0;
@@ -241,12 +274,18 @@ impl<'r> Clusters<'r> {
             if cluster.takes_effect {
                 in_all += 1;
                 if cluster.expected == NONE {
-                    zones.push(self.zone(value, &mut in_blocks)?);
+                    zones.push(
+                        self.zone(value, &mut in_blocks).ok_or_else(|| Conflict(vec![value]))?,
+                    );
                 }
             }
         }
         // A cluster outside all blocks is on a cycle.
-        (in_blocks == in_all).then_some(zones)
+        if in_blocks < in_all {
+            return Err(Conflict(Vec::new()));
+        }
+        Zone::sort(&mut zones)?;
+        Ok(zones)
     }
 
     /// Returns the zone of the block that starts with `first`, and adds the block's number of
@@ -354,20 +393,21 @@ impl Zone {
         self.earliest_completion.max(self.latest_invocation)
     }
 
-    /// Sorts the zones into a linearization of their blocks. Returns `false` if there is none.
-    fn sort(zones: &mut [Zone]) -> bool {
+    /// Sorts the zones into a linearization of their blocks.
+    fn sort(zones: &mut [Zone]) -> Result<(), Conflict> {
         zones.sort_unstable_by_key(|zone| (zone.begin(), zone.is_forward()));
-        // The end of the last forward zone.
-        let mut covered_until = BEFORE_ALL;
+        let mut last_forward: Option<Zone> = None;
         for zone in zones {
             let fits = if zone.is_forward() { zone.begin() } else { zone.end() };
-            if fits < covered_until {
-                return false;
+            if let Some(last) = last_forward
+                && fits < last.end()
+            {
+                return Err(Conflict(vec![last.first, zone.first]));
             }
             if zone.is_forward() {
-                covered_until = zone.end();
+                last_forward = Some(*zone);
             }
         }
-        true
+        Ok(())
     }
 }

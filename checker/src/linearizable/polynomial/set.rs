@@ -155,7 +155,7 @@ impl Set {
 
 impl RankAlgorithm for Set {
     fn decide(&self, ranked: &Ranked, _: Wanted) -> Option<Answer> {
-        Some(self.order(ranked).map_or(Answer::NonLinearizable, Answer::Linearizable))
+        Some(self.order(ranked).map_or(Answer::NonLinearizable(None), Answer::Linearizable))
     }
 }
 

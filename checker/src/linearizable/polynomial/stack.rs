@@ -32,7 +32,9 @@
 //! again. ∎
 //!
 //! Crashed removals without a result are left out: a legal order without them is a linearization.
-//! If the history has such removals and no order exists without them, the general search decides.
+//! If no order exists without them, and `conflicts` finds no witness, the general search decides.
+//! The method of `unknown` does not carry over: in a stack, when a value must leave depends on when
+//! the values below it do.
 //!
 //! **Implementation.** The leftmost part is always processed next, so A never decreases, and a
 //! value whose `enters` has started by A stays eligible. A segment tree over the values, sorted by
@@ -41,7 +43,7 @@
 //! cores that cover each rank, to find where a part ends.
 
 use super::containers::{Container, Element, Placement, to_order};
-use super::ranks::sorted_by_rank;
+use super::ranks::{Span, sorted_by_rank};
 use super::trees::{Cover, Maxima};
 
 /// Finds a legal order for the values that have cores. Returns their insertions and removals with
@@ -74,6 +76,18 @@ pub(super) fn order(container: &Container) -> Option<Vec<u32>> {
     }
     // Stays that begin or end at the same rank keep their order.
     Some(to_order(container, &steps))
+}
+
+/// Returns the ranks inside the first part in which no value can lie at the bottom, and its values.
+pub(super) fn part_without_bottom(container: &Container) -> Option<(Span, Vec<&Element>)> {
+    let mut parts = Parts::of(container);
+    let mut part = parts.next()?;
+    while parts.take_bottom(&part).is_some() {
+        part = parts.next()?;
+    }
+    let left = parts.by_core.iter().zip(&parts.is_taken).filter(|(_, is_taken)| !**is_taken);
+    let inside = left.map(|(element, _)| *element).filter(|element| element.enters.by < part.ends);
+    Some((Span { from: part.begins + 1, by: part.ends - 1 }, inside.collect()))
 }
 
 /// A maximal open interval covered by cores.

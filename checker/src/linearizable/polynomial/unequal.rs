@@ -44,7 +44,7 @@ pub(super) fn decide(clusters: &Clusters<'_>, zones: &mut [Zone]) -> Option<Answ
     let observations = observations(clusters);
     let spare = Spare::of(clusters);
     if !Stretches::of(clusters, zones, &spare).allow(&observations) {
-        return Some(Answer::NonLinearizable);
+        return Some(Answer::NonLinearizable(None));
     }
     let as_early_as_possible = zones.to_vec();
     zones.sort_unstable_by_key(|zone| (zone.end(), !zone.is_forward()));

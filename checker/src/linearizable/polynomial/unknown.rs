@@ -50,7 +50,7 @@ pub(super) fn decide(
         return Some(Answer::Linearizable(order));
     }
     if container.crashed_removals.is_empty() {
-        return Some(Answer::NonLinearizable);
+        return Some(Answer::NonLinearizable(None));
     }
     let deadlines = deadlines(&container)?;
     let is_in_flight =
@@ -60,7 +60,7 @@ pub(super) fn decide(
     }
     let lost: Vec<Lost> = lost(&container, &deadlines);
     let order = assign(&mut container, lost).and_then(|()| order(&container));
-    Some(order.map_or(Answer::NonLinearizable, Answer::Linearizable))
+    Some(order.map_or(Answer::NonLinearizable(None), Answer::Linearizable))
 }
 
 /// A value that a crashed removal may have taken.

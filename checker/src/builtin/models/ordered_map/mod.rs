@@ -207,6 +207,30 @@ impl OrderedStep {
         }
     }
 
+    /// Says where the result of this step first differs from `store`.
+    fn refusal(&self, store: &Store) -> String {
+        let (keys, limit, found) = match self {
+            OrderedStep::Read(keys, limit, found) => (keys, *limit, found),
+            OrderedStep::Delete(keys, ..) => {
+                let count = keys.entries(store).count();
+                return format!("{}, but the number of such keys is {count}", self.describe());
+            }
+            OrderedStep::Put(..) => return String::new(),
+        };
+        let mut actual = keys.entries(store).take(limit);
+        for (key, read) in found {
+            match (actual.next(), read) {
+                (Some((next, _)), _) if next < key => return format!("did not find {next}"),
+                (Some((next, value)), Some(read)) if next == key && value != read => {
+                    return format!("read {read} under {key}, but the map has {value} there");
+                }
+                (Some((next, _)), _) if next == key => {}
+                _ => return format!("found {key}, but the map has no such key there"),
+            }
+        }
+        actual.next().map(|(next, _)| format!("did not find {next}")).unwrap_or_default()
+    }
+
     fn apply(&self, store: Store) -> Option<Store> {
         match self {
             OrderedStep::Read(keys, limit, found) => {
@@ -447,7 +471,14 @@ impl Model for OrderedMap {
     }
 
     fn refusal(&self, store: &Store, call: &Self::Call) -> String {
-        format!("{} is impossible with {}", self.describe_call(call), self.describe_state(store))
+        let mut store = store.clone();
+        for step in call {
+            match step.apply(store.clone()) {
+                Some(next) => store = next,
+                None => return step.refusal(&store),
+            }
+        }
+        String::new()
     }
 
     fn is_pure(&self, call: &Self::Call) -> bool {

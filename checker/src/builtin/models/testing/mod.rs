@@ -12,6 +12,7 @@ mod object;
 
 use std::collections::{BTreeSet, HashSet};
 
+use labrys_search::budget::{Budget, Meter};
 use labrys_seed::{Rng, Seed};
 use labrys_synthetic::histories;
 use rand::Rng as _;
@@ -21,7 +22,9 @@ use self::object::{assert_linearization, is_linearizable, random_history};
 use crate::builtin::catalog;
 use crate::linearizable::minimal::Bonds;
 use crate::linearizable::removal::Removal;
-use crate::linearizable::{self, Algorithm, Call, Decision, Interval, Operations, decide_erased};
+use crate::linearizable::{
+    self, Algorithm, Call, Decision, Interval, Operations, Turn, decide_erased,
+};
 use crate::types::checker::Context;
 use crate::types::model::Model;
 use crate::types::verdict::{NonLinearizable, Validity};
@@ -112,6 +115,7 @@ fn check_partition<O: Object>(
             Decision::Unknown(reason) => panic!("{reason}: {}", context()),
         }
     }
+    assert_witness::<O>(start, &part, &operations);
     assert!(
         !(expected && linearizable::has_bad_read(&operations)),
         "{} {number}: a false violation in {part:#?}",
@@ -125,6 +129,25 @@ fn check_partition<O: Object>(
         let rest = without(&part, &intervals, &removed);
         assert!(is_linearizable::<O>(start, &rest), "{}: {rest:#?} of {part:#?}", O::NAME);
     }
+}
+
+/// Asserts that the prefix that an algorithm blames is not linearizable by brute force, even if all
+/// operations outside its witness may have happened or not.
+fn assert_witness<O: Object>(start: &O::State, part: &[Op], operations: &Operations<'_>) {
+    let meter = Meter::new(Budget::unlimited());
+    let result = linearizable::answer(operations, Algorithm::Auto, &meter, Turn::UNLIMITED);
+    let linearizable::Outcome::NonLinearizable(impasse) = result.outcome else { return };
+    let end = |interval: &Interval<()>| interval.completed.map(|end| (end.at, end.index));
+    let prefix_end = end(&operations.intervals[impasse.blocked as usize]);
+    let mut relaxed = part.to_vec();
+    for (position, interval) in (0..).zip(&operations.intervals) {
+        let is_omitted =
+            impasse.witness.as_ref().is_some_and(|witness| !witness.positions.contains(&position));
+        if is_omitted || end(interval) > prefix_end {
+            relaxed[interval.operation as usize].completed = u64::MAX;
+        }
+    }
+    assert!(!is_linearizable::<O>(start, &relaxed), "{}: {impasse:?} of {part:#?}", O::NAME);
 }
 
 /// Asserts that the counterexample is not linearizable by brute force, and has every operation that
