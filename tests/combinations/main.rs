@@ -10,6 +10,7 @@
 //! - `user`, `hints`: run the commands that Labrys proposes.
 //! - `properties`: four more tests, which edit these histories and those of the corpus.
 //! - `planted`: a test of the proofs of anomalies in long histories.
+//! - `excuses`: tests of the proofs that no other reading can excuse.
 //! - `invariance`: tests of the changes that must leave a verdict as it is.
 //!
 //! `LABRYS_COMBINATIONS=N` checks N times the full number of histories; by default, about a third
@@ -21,6 +22,7 @@ mod common;
 
 mod case;
 mod data;
+mod excuses;
 mod habits;
 mod hints;
 mod history;

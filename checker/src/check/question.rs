@@ -19,7 +19,7 @@ use crate::builtin::transactions::{AnomaliesFirst, Assumption, Isolation};
 use crate::types::checker::{CheckError, Checker, Context};
 use crate::types::initial::Initial;
 use crate::types::spec::Compare;
-use crate::types::verdict::Verdict;
+use crate::types::verdict::{CheckVerdict, Evidence, Verdict};
 
 /// The default consistency level for operations that are not transactions.
 const LINEARIZABLE: &str = "linearizable";
@@ -349,6 +349,26 @@ impl Question {
                 Property::Linearizable | Property::Isolation(..) | Property::Workload,
             ) => EarlierState::of(model, history, invalid, context),
         }
+    }
+
+    /// Returns whether some proof in `invalid`, the verdict from an empty state, holds from every
+    /// initial state.
+    ///
+    /// A cycle of transactions does. Each edge says who wrote a value, or that a read missed a
+    /// write, and neither depends on the initial values as long as no transaction writes those.
+    pub fn is_invalid_from_any_start(
+        &self,
+        history: &History,
+        invalid: &Verdict,
+    ) -> Result<bool, CheckError> {
+        let mut violations = invalid.checks.iter().flat_map(CheckVerdict::violations);
+        if !matches!(self.property(), Some(Property::Isolation(..))) {
+            return Ok(violations.any(Evidence::holds_from_any_start));
+        }
+        let has_cycle = violations.any(
+            |found| matches!(found, Evidence::Anomaly(found) if !found.dependencies.is_empty()),
+        );
+        Ok(has_cycle && !self.may_rewrite_initial_value(history)?)
     }
 
     /// Returns whether the checker needs values that differ from the initial ones, and a value was

@@ -70,6 +70,12 @@ pub(super) struct Writes<'c> {
 }
 
 impl BadRead<'_> {
+    /// Returns whether the observation is wrong whatever the key held initially. The argument above
+    /// uses the initial value only if no write completed before the observation began.
+    pub fn holds_from_any_start(&self) -> bool {
+        !self.overwriters.is_empty()
+    }
+
     /// Returns whether the operation found the key absent.
     pub fn is_absence(&self) -> bool {
         is_explained_by(self.seen, Some(&Value::Nil))

@@ -113,6 +113,14 @@ pub(super) fn explain_bad_read(
     evidence
 }
 
+/// Returns evidence that only says where the violation is.
+pub(super) fn location(operations: &Operations<'_>, blocked: u32) -> NonLinearizable {
+    let ending = Ending::of(&operations.erased().1, blocked);
+    let headline = format!("no order explains the result of #{}", ending.operation);
+    let what = format!("{}: {headline}.", Anomaly::ImpossibleResult.title());
+    NonLinearizable { headline, what, named: vec![ending.operation], ..unexplained(&ending) }
+}
+
 fn unexplained(ending: &Ending) -> NonLinearizable {
     NonLinearizable {
         anomaly: Anomaly::ImpossibleResult,
@@ -181,10 +189,9 @@ fn of_bad_read(
 ) -> (MinimalHistory, Reason) {
     let anomaly = reason::anomaly_of(writes, prefix.ending.blocked, bad_read);
     let (minimal, missed) = prefix.of_bad_read(bad_read);
-    (
-        Replayed::of(prefix, minimal).evidence(),
-        reason::of_bad_read(prefix, anomaly, bad_read, missed),
-    )
+    let mut minimal = Replayed::of(prefix, minimal).evidence();
+    minimal.holds_from_any_start = bad_read.holds_from_any_start();
+    (minimal, reason::of_bad_read(prefix, anomaly, bad_read, missed))
 }
 
 /// If `evidence` is about a value that nothing wrote, but a failed operation tried to, makes that
@@ -243,8 +250,12 @@ pub(super) fn blame_failed_write(
         reason::operation(blocked, describe(blocked)),
     ];
     shown.shared_sort_by_key(|shown| (shown.invoked_at, shown.operation));
-    evidence.minimal =
-        Some(MinimalHistory { operations: shown, is_minimal: true, ..MinimalHistory::default() });
+    evidence.minimal = Some(MinimalHistory {
+        operations: shown,
+        is_minimal: true,
+        holds_from_any_start: bad_read.holds_from_any_start(),
+        ..MinimalHistory::default()
+    });
     set_reason(evidence, reason, &intervals, key);
     Some(())
 }

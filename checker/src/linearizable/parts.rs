@@ -10,7 +10,7 @@ use labrys_search::turns::Turns;
 use rustc_hash::FxHashMap;
 
 use super::erased::{AnyModel, Operations};
-use super::explain::blame_failed_write;
+use super::explain::{blame_failed_write, location};
 use super::further::further;
 use super::impasse::with_allowance;
 use super::in_sequence::{self, InSequence, Touching};
@@ -273,6 +273,11 @@ impl Part<'_> {
                         self.verdict(Validity::Unknown(UnknownKind::Limit), problem.to_string())
                     }
                 }
+            }
+            Outcome::NonLinearizable(impasse) if context.skips_explanation => {
+                let found = location(operations, impasse.blocked);
+                let verdict = self.verdict(Validity::Invalid, found.what.clone());
+                PartitionVerdict { evidence: vec![Evidence::NonLinearizable(found)], ..verdict }
             }
             Outcome::NonLinearizable(impasse) => {
                 let first = explained(operations, self.key.as_ref(), impasse, meter);

@@ -125,6 +125,7 @@ impl<'r> Replayed<'r> {
             operations: self.minimal.positions.iter().map(operation).collect(),
             linearization: self.order.iter().zip(texts.windows(2)).map(step).collect(),
             is_minimal: self.minimal.is_minimal,
+            holds_from_any_start: false,
         }
     }
 

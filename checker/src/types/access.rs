@@ -5,7 +5,7 @@ use labrys_history::Value;
 /// One thing that a call found in a key, or did to it. A key that is absent holds nil.
 ///
 /// Accesses let an explanation say which write a read missed, whatever else the model keeps track
-/// of. They never affect a verdict.
+/// of. They decide no verdict, but may show that a violation does not depend on the initial state.
 pub struct Access<'c> {
     /// The keys. A model with a single value uses the key nil.
     pub keys: Keys<'c>,

@@ -48,6 +48,9 @@ pub struct Context<'a> {
     /// Whether to include a linearization of each valid partition
     /// ([`crate::verdict::PartitionVerdict::linearization`]).
     pub linearization: bool,
+    /// Whether only the validity is wanted. A violation of linearizability is then located, but not
+    /// explained.
+    pub skips_explanation: bool,
     /// Whether the test ran to its end, if something besides the history says so.
     /// [`crate::CheckSpec::finished`] overrides it.
     pub finished: Option<bool>,

@@ -142,8 +142,8 @@ pub trait Model: Send + Sync {
         None
     }
 
-    /// Returns what `call` found in single keys, and what it did to them. Used only for
-    /// explanations. A model that declares any access must declare every change of every call.
+    /// Returns what `call` found in single keys, and what it did to them. A model that declares any
+    /// access must declare every change of every call.
     fn accesses<'c>(&'c self, call: &'c Self::Call) -> Vec<Access<'c>> {
         let _ = call;
         Vec::new()

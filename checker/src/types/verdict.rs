@@ -301,6 +301,13 @@ impl Evidence {
         matches!(self, Evidence::Anomaly(found) if found.is_allowed)
     }
 
+    /// Returns whether this has a counterexample that [holds from any
+    /// start](MinimalHistory::holds_from_any_start).
+    pub(crate) fn holds_from_any_start(&self) -> bool {
+        let Evidence::NonLinearizable(proof) = self else { return false };
+        proof.minimal.as_ref().is_some_and(|minimal| minimal.holds_from_any_start)
+    }
+
     /// Returns the violation in words, beginning with the title of its anomaly.
     #[must_use]
     pub fn summary(&self) -> String {
@@ -628,6 +635,9 @@ pub struct MinimalHistory {
     pub linearization: Vec<LinearizedOperation>,
     /// Whether the removal of every operation was tried. False if the budget ran out.
     pub is_minimal: bool,
+    /// Whether it is known that no initial state makes the whole partition linearizable.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub holds_from_any_start: bool,
 }
 
 /// An operation of a minimal counterexample.

@@ -244,12 +244,6 @@ fn show(
     if arguments.linearization {
         print!("{}", linearizations(verdict, history));
     }
-    for note in checked.notes().into_iter().chain(found.note(verdict.validity)) {
-        eprintln!("labrys: note: {note}");
-    }
-    if arguments.counterexamples.is_some() {
-        row.counterexample = counterexample_section(checked, &paths[0]);
-    }
     let run = RunDescription {
         history: if read.lines_are_events { row.file.clone() } else { String::new() },
         name: row.file.clone(),
@@ -264,6 +258,13 @@ fn show(
         print!("{}", summary::text(&inputs, page.as_deref(), exit::colour()));
     } else {
         print!("{}", scope::text(verdict));
+    }
+    // These need further checks, for which the verdict does not wait.
+    for note in checked.notes().into_iter().chain(found.note(verdict.validity)) {
+        eprintln!("labrys: note: {note}");
+    }
+    if arguments.counterexamples.is_some() {
+        row.counterexample = counterexample_section(checked, &paths[0]);
     }
     if verdict.validity == Validity::Invalid && page.is_none() {
         println!("next    add --report DIR for the timeline and the details");

@@ -7,7 +7,7 @@
 
 mod rows;
 mod script;
-mod system;
+pub mod system;
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};

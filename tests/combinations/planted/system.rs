@@ -115,18 +115,20 @@ pub fn record<S: Server>(server: S, work: Work, plant: &Plant, draw: Draw) -> Re
     let culprit = system.plant(plant.script);
     let proof_size = system.operations.len() - before;
     system.work(work, AFTER);
-    let mut events: Vec<(usize, String)> = system.operations.iter().flat_map(events).collect();
+    let times = system.operations.iter().flat_map(|other| [Some(other.start), other.end]).flatten();
+    let culprit = times.filter(|time| *time < culprit).count() as u64;
+    Recorded { text: edn(&system.operations), culprit, proof_size }
+}
+
+/// Returns the events of `operations`, one on each line.
+pub fn edn(operations: &[Operation]) -> String {
+    let mut events: Vec<(usize, String)> = operations.iter().flat_map(events).collect();
     events.sort_by_key(|(time, _)| *time);
-    let culprit = events.partition_point(|(time, _)| *time < culprit) as u64;
-    Recorded {
-        text: events.into_iter().map(|(_, line)| line + "\n").collect(),
-        culprit,
-        proof_size,
-    }
+    events.into_iter().map(|(_, line)| line + "\n").collect()
 }
 
 /// Returns the invocation and the completion of an operation, each with its time.
-fn events(operation: &Operation) -> [(usize, String); 2] {
+fn events(operation: &Operation) -> Vec<(usize, String)> {
     let Operation { process, start, end, call, outcome } = operation;
     let event = |time: usize, kind, value: &Data, more: &[(&'static str, Data)]| {
         let mut fields = vec![
@@ -140,15 +142,16 @@ fn events(operation: &Operation) -> [(usize, String); 2] {
         fields.extend(call.fields.iter().chain(more).cloned());
         (time, Data::record(fields).edn())
     };
-    let end = end.unwrap();
     let argument = &call.argument;
+    let invocation = event(*start, "invoke", argument, &[]);
+    let Some(end) = *end else { return vec![invocation] };
     let completion = match outcome {
         Outcome::Ok(result, more) => event(end, "ok", result.as_ref().unwrap_or(argument), more),
         Outcome::Rejected(error) => event(end, "fail", argument, &[("error", Data::Name(error))]),
         Outcome::Failed => event(end, "fail", argument, &[]),
         Outcome::Unknown => event(end, "info", argument, &[]),
     };
-    [event(*start, "invoke", argument, &[]), completion]
+    vec![invocation, completion]
 }
 
 impl<S: Server> System<S> {

@@ -111,7 +111,8 @@ fn held_at_first(history: &History, verdict: &Verdict, budget: Budget<'_>) -> Op
 /// Returns the verdict under other options; `None` if they do not apply or the time is up.
 fn check_within(history: &History, spec: &CheckSpec, budget: Budget<'_>) -> Option<Verdict> {
     Meter::new(budget).check_time().ok()?;
-    super::check(history, spec, &Context { budget, ..Context::default() }).ok()
+    let context = Context { budget, skips_explanation: true, ..Context::default() };
+    super::check(history, spec, &context).ok()
 }
 
 fn model_of(spec: &CheckSpec) -> Option<&'static Declaration> {

@@ -56,8 +56,8 @@ pub(super) fn check(
             let mut spec = CheckSpec { compare, ..spec.clone() };
             spec.read.order_by = order_by;
             let mut readings = Readings { history, question, context, verdicts: Vec::new() };
-            readings.check_all(spec)?;
-            readings.refuse_timeouts()?;
+            readings.check_all(spec.clone())?;
+            readings.refuse_timeouts(spec)?;
             verdicts.append(&mut readings.verdicts);
         }
     }
@@ -125,18 +125,30 @@ impl Readings<'_> {
         true
     }
 
-    /// Fails if a violation rests on failures that may have taken effect after all.
-    fn refuse_timeouts(&self) -> Result<(), CheckError> {
-        let invalid = self.verdicts.iter().rfind(|verdict| violates_model(verdict));
-        let Some(Verdict { spec, .. }) = invalid else { return Ok(()) };
-        let Some((history, refusal)) = timeouts::as_unknown(self.history, spec, self.question)
+    /// Fails if a violation rests on failures that may have taken effect after all. If a violation
+    /// remains without them, it replaces the first, whose proof may blame such a failure.
+    fn refuse_timeouts(&mut self, spec: CheckSpec) -> Result<(), CheckError> {
+        if !self.verdicts.iter().any(violates_model) {
+            return Ok(());
+        }
+        let Some((history, refusal)) = timeouts::as_unknown(self.history, &spec, self.question)
         else {
             return Ok(());
         };
-        match self.question.check(&history, spec, self.context) {
-            Ok(verdict) if violates_model(&verdict) => Ok(()),
-            Ok(_) | Err(_) => Err(refusal),
+        let mut lenient = Readings { history: &history, verdicts: Vec::new(), ..*self };
+        if lenient.check_all(spec).is_err() {
+            return Err(refusal);
         }
+        let may_be_invalid = |verdict: &Verdict| violates_model(verdict) || is_cut_short(verdict);
+        if !self.is_invalid() {
+            // The readings disagree in any case.
+            return if lenient.verdicts.iter().any(may_be_invalid) { Ok(()) } else { Err(refusal) };
+        }
+        if !lenient.verdicts.last().is_some_and(may_be_invalid) {
+            return Err(refusal);
+        }
+        self.verdicts = lenient.verdicts;
+        Ok(())
     }
 
     fn is_invalid(&self) -> bool {
@@ -153,11 +165,8 @@ impl Readings<'_> {
     /// Returns whether it added any.
     fn relax_initial(&mut self, spec: &CheckSpec) -> Result<bool, CheckError> {
         let Some(invalid) = self.verdicts.last() else { return Ok(false) };
-        let evident = match self.question.earlier_state(
-            &rewrite::under(self.history, spec),
-            invalid,
-            self.context,
-        )? {
+        let history = rewrite::under(self.history, spec);
+        let evident = match self.question.earlier_state(&history, invalid, self.context)? {
             EarlierState::NotShown => return Ok(false),
             EarlierState::Shown => None,
             EarlierState::Evident(value) => {
@@ -167,6 +176,9 @@ impl Readings<'_> {
         };
         let with = |initial: &str| CheckSpec { initial: Some(initial.to_owned()), ..spec.clone() };
         let unknown = self.check(&with(CheckSpec::UNKNOWN))?;
+        if is_cut_short(&unknown) && self.question.is_invalid_from_any_start(&history, invalid)? {
+            return Ok(false);
+        }
         if passes(&unknown)
             && let Some(text) = evident
             && let Ok(verdict) = self.check(&with(&text))
@@ -177,6 +189,10 @@ impl Readings<'_> {
         self.verdicts.push(unknown);
         Ok(true)
     }
+}
+
+fn is_cut_short(verdict: &Verdict) -> bool {
+    verdict.validity == Validity::Unknown(UnknownKind::Limit)
 }
 
 /// An outage is the same under all readings.
@@ -220,15 +236,18 @@ fn is_empty(initial: &Initial) -> bool {
 
 /// If all verdicts agree, returns the last one, because its evidence also shows a violation under
 /// the earlier, stricter readings. If they disagree, returns an unknown verdict that lists the
-/// readings.
+/// readings. A check that reached a limit disagrees with no other, and is reported as it is.
 fn combine(mut verdicts: Vec<Verdict>, spec: &CheckSpec) -> Verdict {
     let readings: Vec<Reading> = verdicts.iter().map(reading).collect();
-    let last = verdicts.pop().unwrap_or_else(|| Verdict::of(Vec::new()));
-    if readings.iter().all(|reading| reading.validity.agrees_with(last.validity)) {
-        return last;
+    let limited = verdicts.extract_if(.., |verdict| is_cut_short(verdict)).last();
+    let Some(last) = verdicts.pop() else {
+        return limited.unwrap_or_else(|| Verdict::of(Vec::new()));
+    };
+    if verdicts.iter().all(|verdict| verdict.validity.agrees_with(last.validity)) {
+        return limited.map_or(last, |limited| Verdict { readings, ..limited });
     }
     let differ = |is_same: fn(&CheckSpec, &CheckSpec) -> bool| {
-        readings.iter().any(|reading| !is_same(&reading.spec, &last.spec))
+        verdicts.iter().any(|verdict| !is_same(&verdict.spec, &last.spec))
     };
     let open = [
         (differ(|a, b| a.read.order_by == b.read.order_by), "the order of events (--order-by)"),

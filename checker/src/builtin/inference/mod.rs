@@ -5,7 +5,7 @@
 //! two steps, from the model's [`Inference`].
 //!
 //! 1. The model is started from nil, and then from each of its [`Candidates`]. This uses the fast
-//!    algorithms, and finds a value to show.
+//!    algorithms, and finds a value to show. A proof that holds from any start ends the search.
 //! 2. If none explains the partition and the candidates are incomplete, the search runs on the
 //!    model's *open* variant (`open`), whose state is whatever the results so far allow. Without
 //!    such a variant, the verdict is unknown.
@@ -17,6 +17,7 @@
 mod open;
 pub(crate) mod preexisting;
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use labrys_history::{History, Operation, Value};
@@ -50,28 +51,34 @@ struct Attempt {
     verdict: CheckVerdict,
 }
 
-impl Attempt {
-    /// Returns a key that is greater for the attempt that explains more: valid, then unknown, then
-    /// invalid by length of the prefix.
-    fn progress(&self) -> (std::cmp::Reverse<Validity>, Option<u64>) {
-        let ends = self.verdict.all_evidence().filter_map(|evidence| {
-            if let Evidence::NonLinearizable(proof) = evidence {
-                Some(proof.prefix_end)
-            } else {
-                None
-            }
-        });
-        (std::cmp::Reverse(self.verdict.validity), ends.min())
-    }
+/// Returns a key that is greater for the verdict that leaves more room for a legal order: valid,
+/// then unknown, then invalid by length of the prefix.
+fn progress(partitions: &[PartitionVerdict]) -> (Reverse<Option<Validity>>, Option<u64>) {
+    let evidence = partitions.iter().flat_map(|partition| &partition.evidence);
+    let ends = evidence.filter_map(|evidence| {
+        if let Evidence::NonLinearizable(proof) = evidence { Some(proof.prefix_end) } else { None }
+    });
+    (Reverse(partitions.iter().map(|partition| partition.validity).max()), ends.min())
+}
 
-    /// Returns the attempt that explains more, or `self` if both explain the same.
-    fn or_better(self, other: Attempt) -> Attempt {
-        if other.progress() > self.progress() { other } else { self }
+/// Returns whether there are violations, and no initial state can excuse any of them.
+fn hold_from_any_start<'v>(violations: impl Iterator<Item = &'v Evidence>) -> bool {
+    let mut violations = violations.peekable();
+    violations.peek().is_some() && violations.all(Evidence::holds_from_any_start)
+}
+
+impl Attempt {
+    /// Returns whether no other start needs to be tried.
+    fn is_final(&self) -> bool {
+        self.verdict.validity == Validity::Valid || hold_from_any_start(self.verdict.violations())
     }
 
     /// Makes the evidence say which initial value it starts from. The same operations may be legal
     /// from another.
     fn with_stated_start(mut self) -> Attempt {
+        if self.is_final() {
+            return self;
+        }
         let start = match &self.initial {
             Value::Nil => "an empty initial state".to_owned(),
             value if is_never_observed(value) => {
@@ -125,22 +132,48 @@ impl FromInitial {
         Ok(Attempt { initial, verdict })
     }
 
-    /// Tries nil and then `candidates` until one explains the partition. Returns the attempt that
-    /// explains the most.
+    /// Tries `candidates` until one explains the partition. Returns the attempt that gets furthest,
+    /// without an explanation, if it gets further than `from_nil`.
+    fn better_than(
+        &self,
+        from_nil: &[PartitionVerdict],
+        candidates: Vec<Value>,
+        operations: &[Operation<'_>],
+        context: &Context<'_>,
+    ) -> Result<Option<Attempt>, CheckError> {
+        let context = Context { skips_explanation: true, ..*context };
+        let mut best: Option<Attempt> = None;
+        for candidate in candidates {
+            let attempt = self.attempt(candidate, operations, &context)?;
+            if attempt.is_final() {
+                return Ok(Some(attempt));
+            }
+            let so_far = best.as_ref().map_or(from_nil, |best| &best.verdict.partitions);
+            if progress(&attempt.verdict.partitions) > progress(so_far) {
+                best = Some(attempt);
+            }
+        }
+        Ok(best)
+    }
+
+    /// Returns the attempt that gets furthest, from nil or one of `candidates`.
     fn best(
         &self,
         candidates: Vec<Value>,
         operations: &[Operation<'_>],
         context: &Context<'_>,
     ) -> Result<Attempt, CheckError> {
-        let mut best = self.attempt(Value::Nil, operations, context)?;
-        for candidate in candidates {
-            if best.verdict.validity == Validity::Valid {
-                break;
-            }
-            best = best.or_better(self.attempt(candidate, operations, context)?);
+        let nil = self.attempt(Value::Nil, operations, context)?;
+        if nil.is_final() {
+            return Ok(nil);
         }
-        Ok(best)
+        let better = self.better_than(&nil.verdict.partitions, candidates, operations, context)?;
+        let Some(best) = better else { return Ok(nil) };
+        if best.verdict.validity != Validity::Invalid || context.skips_explanation {
+            return Ok(best);
+        }
+        let explained = self.attempt(best.initial.clone(), operations, context)?;
+        Ok(if explained.verdict.validity == Validity::Invalid { explained } else { best })
     }
 
     /// Decides whether some initial state explains a partition.
@@ -160,7 +193,7 @@ impl FromInitial {
         let mut first_half = *context;
         first_half.budget.time = context.budget.time.map(|(clock, limit)| (clock, limit / 2));
         let mut best = self.best(values, operations, &first_half)?;
-        if best.verdict.validity == Validity::Valid {
+        if best.is_final() {
             return Ok(best);
         }
         let Some(open) = open else {
@@ -178,8 +211,8 @@ impl FromInitial {
             verdict: open(operations).check_operations(operations, context)?,
         };
         // If a guess fails at the same operation, its evidence is more concrete.
-        let fail_alike =
-            open.verdict.validity == Validity::Invalid && open.progress() == best.progress();
+        let fail_alike = open.verdict.validity == Validity::Invalid
+            && progress(&open.verdict.partitions) == progress(&best.verdict.partitions);
         Ok(if fail_alike { best.with_stated_start() } else { open })
     }
 
@@ -272,15 +305,12 @@ impl FromInitial {
             values.retain(|value| is_plausible(&operations, value));
             let Some(likeliest) = values.first().cloned() else { continue };
             let key = json_of(key.as_ref());
-            if !is_complete {
+            if !is_complete || violated.is_empty() {
                 doubts.push(likeliest);
-            } else if violated.is_empty() || violated.iter().any(|partition| partition.key == key) {
-                let best = self.best(values, &operations, context)?;
-                if !best.initial.is_nil() {
-                    doubts.push(best.initial);
-                } else if best.verdict.validity.is_unknown() {
-                    doubts.push(likeliest);
-                }
+            } else if let Some(from_nil) = violated.iter().find(|partition| partition.key == key) {
+                let from_nil = std::slice::from_ref(*from_nil);
+                let better = self.better_than(from_nil, values, &operations, context)?;
+                doubts.extend(better.map(|attempt| attempt.initial));
             }
         }
         Ok(doubts)
@@ -331,7 +361,7 @@ impl Checker for FromInitial {
 /// Whether the results of a history suggest that it did not begin with an empty state.
 #[derive(Debug, PartialEq, Eq)]
 pub enum EarlierState {
-    /// They do not.
+    /// They do not, or it could excuse none of the violations.
     NotShown,
     /// They do.
     Shown,
@@ -351,6 +381,9 @@ impl EarlierState {
         invalid: &Verdict,
         context: &Context<'_>,
     ) -> Result<EarlierState, CheckError> {
+        if hold_from_any_start(invalid.checks.iter().flat_map(CheckVerdict::violations)) {
+            return Ok(EarlierState::NotShown);
+        }
         let values = match (model.inference, model.property) {
             (Inference::Refused, _) => Vec::new(),
             (Inference::ByChecker { shows_earlier_state }, _) => {
