@@ -34,6 +34,9 @@ impl fmt::Debug for Budget<'_> {
 }
 
 impl<'a> Budget<'a> {
+    /// How long after the time limit a violation may still be explained.
+    pub const OVERRUN: Duration = Duration::from_secs(1);
+
     /// Returns a budget without limits.
     #[must_use]
     pub fn unlimited() -> Budget<'a> {
@@ -100,14 +103,16 @@ impl<'a> Meter<'a> {
         Meter { budget, held_bytes: AtomicUsize::new(0) }
     }
 
-    /// Runs `work` with a time limit of its own, which begins now. That is `allowance`, or the
-    /// limit of the check if that is less, and it ends no later than that long after the latter.
-    /// Without a time limit, `work` has none either.
+    /// Runs `work` with a time limit of its own: `allowance` from now. It may overrun the limit of
+    /// the check by as much again, but at most by [`Budget::OVERRUN`]. If the check has no time
+    /// limit, `work` has none either.
     pub fn with_more_time<T>(&self, allowance: Duration, work: impl FnOnce(&Meter<'_>) -> T) -> T {
         let Some((clock, limit)) = self.budget.time else { return work(self) };
-        let began = clock().min(limit);
+        let end = limit.saturating_add(limit.min(Budget::OVERRUN));
+        let allowance = allowance.min(end);
+        let began = clock().min(end.saturating_sub(allowance));
         let since = || clock().saturating_sub(began);
-        let budget = self.budget.with_time_limit(&since, allowance.min(limit));
+        let budget = self.budget.with_time_limit(&since, allowance);
         work(&Meter { budget, held_bytes: AtomicUsize::new(self.held_bytes()) })
     }
 

@@ -19,7 +19,8 @@ struct Earlier<'c> {
     role: Role<'c>,
     /// Whether it completed before the offending one was invoked.
     precedes: bool,
-    is_completed: bool,
+    invoked_at: u64,
+    completed_at: Option<u64>,
 }
 
 /// Returns the anomaly, or `None` if the model gives the operation at `blocked` no role. O(n).
@@ -37,7 +38,8 @@ pub(super) fn name(
             Some(Earlier {
                 role: model.role(&other.call)?,
                 precedes,
-                is_completed: other.completed.is_some(),
+                invoked_at: other.invoked_at,
+                completed_at: other.completed.map(|completed| completed.at),
             })
         });
     Some(match model.role(&offending.call)? {
@@ -60,8 +62,8 @@ pub(super) fn name(
     })
 }
 
-/// Names a read of a list or text by what it lacks, repeats or invents. Applies only if the
-/// register is never overwritten.
+/// Names a read of a list or text by what it lacks, repeats, invents or reorders. Applies only if
+/// the register is never overwritten.
 fn of_list<'c>(
     list: &Value,
     initial: &Value,
@@ -74,12 +76,14 @@ fn of_list<'c>(
         _ => read.contains(part),
     };
     let mut added: Vec<&Value> = initial.as_sequence().unwrap_or_default().iter().collect();
+    let mut times = FxHashMap::default();
     let mut is_missing = false;
     for other in earlier {
         match other.role {
             Role::Append(part) => {
                 is_missing = is_missing || other.precedes && !has(part);
                 added.push(part);
+                times.insert(part, (other.invoked_at, other.completed_at));
             }
             role if !role.is_pure() => return None,
             _ => {}
@@ -91,7 +95,14 @@ fn of_list<'c>(
     if added.is_empty() {
         return None;
     }
+    let mut latest_start = 0;
+    let is_reordered = times.len() == added.len()
+        && elements.iter().filter_map(|element| times.get(element)).any(|&(start, end)| {
+            latest_start = start.max(latest_start);
+            end.is_some_and(|end| end < latest_start)
+        });
     surplus(elements.iter(), added, Anomaly::DuplicateElement, Anomaly::UnexpectedElement)
+        .or(is_reordered.then_some(Anomaly::ReorderedElements))
 }
 
 /// Names a poll by the records that it repeats, invents or lacks.
@@ -172,7 +183,7 @@ fn of_removal<'c>(value: &Value, earlier: impl Iterator<Item = Earlier<'c>>) -> 
     let mut removals = 0;
     for other in earlier {
         insertions += usize::from(other.role == Role::Insert(value));
-        removals += usize::from(other.role == Role::Remove(value) && other.is_completed);
+        removals += usize::from(other.role == Role::Remove(value) && other.completed_at.is_some());
     }
     match insertions {
         0 => Anomaly::UnexpectedElement,

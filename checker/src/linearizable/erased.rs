@@ -15,6 +15,7 @@ use rustc_hash::FxBuildHasher;
 
 use super::polynomial::RoleInterval;
 use crate::types::access::Access;
+use crate::types::anomaly::Anomaly;
 use crate::types::class::{Class, Role};
 use crate::types::interval::{Interval, interval_of};
 use crate::types::model::{Meaning, Model, ModelError};
@@ -96,6 +97,7 @@ pub(crate) trait AnyCalls: Sync {
     /// `is_pure`.
     fn replay(&self, order: &[u32], pace: &mut Pace<'_>) -> Result<Replayed, Exhausted>;
     fn refusal(&self, state: &State, call: u32) -> String;
+    fn anomaly(&self, state: &State, call: u32) -> Option<Anomaly>;
     fn is_unreachable(&self, state: &State, call: u32) -> bool;
     fn influence(&self, crashed: u32, later: u32) -> Option<Influence>;
     fn describe(&self, call: u32) -> String;
@@ -163,6 +165,10 @@ impl<M: Model> AnyCalls for Typed<'_, M> {
 
     fn refusal(&self, state: &State, call: u32) -> String {
         self.model.refusal(state.typed(), self.call(call))
+    }
+
+    fn anomaly(&self, state: &State, call: u32) -> Option<Anomaly> {
+        self.model.anomaly(state.typed(), self.call(call))
     }
 
     fn is_unreachable(&self, state: &State, call: u32) -> bool {
@@ -288,6 +294,10 @@ impl Model for Erased<'_> {
 
     fn refusal(&self, state: &State, call: &Call) -> String {
         self.calls.refusal(state, call.0)
+    }
+
+    fn anomaly(&self, state: &State, call: &Call) -> Option<Anomaly> {
+        self.calls.anomaly(state, call.0)
     }
 
     fn is_unreachable(&self, state: &State, call: &Call) -> bool {

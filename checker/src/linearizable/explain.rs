@@ -67,16 +67,15 @@ pub(crate) fn explain(
     let found = guarded(ExplanationPart::MinimalHistory, &mut evidence.cut_short, || {
         counterexample(&prefix, anomaly)
     });
-    if let Some(order) = &order {
-        let explainer = Explainer { model, intervals, ending, blocked_call: &blocked_call };
-        explainer.add_orders(order, &mut evidence, meter);
-    }
+    let explainer = Explainer { model, intervals, ending, blocked_call: &blocked_call };
+    let by_model =
+        order.as_ref().and_then(|order| explainer.add_orders(order, &mut evidence, meter));
     let own = evidence.candidates.iter().find(|candidate| candidate.operation == ending.operation);
     let in_history = own.map(|own| own.reason.as_str());
     let refused =
         |refusal: Option<&str>| reason::refused(ending.operation, &blocked_call, refusal, anomaly);
     let (minimal, shown) = found.unzip();
-    let reason = match shown {
+    let mut reason = match shown {
         Some(Shown::Reason(reason)) => reason,
         Some(Shown::Refusal(Some(refusal))) if in_history != Some(&refusal) => {
             let reason = refused(Some(&refusal));
@@ -91,6 +90,7 @@ pub(crate) fn explain(
         Some(Shown::Refusal(refusal)) => refused(refusal.as_deref()),
         None => refused(in_history),
     };
+    reason.anomaly = by_model.unwrap_or(reason.anomaly);
     evidence.minimal = minimal;
     if let Some(claim) = witness.and_then(|witness| witness.claim) {
         evidence.operation = intervals[claim.culprit() as usize].operation;
@@ -221,7 +221,7 @@ pub(super) fn blame_failed_write(
     let is_unwritten =
         |bad_read: &BadRead<'_>| matches!(bad_read.origin, Origin::Nowhere | Origin::Future(_));
     let bad_read =
-        Writes::of(&model, &intervals[..first_attempt]).bad_reads(blocked).find(is_unwritten)?;
+        Writes::of(&model, &intervals[..first_attempt]).bad_reads(blocked).find(is_unwritten);
     let meter = &Meter::new(Budget::unlimited());
     let prefix = Prefix {
         model,
@@ -232,8 +232,12 @@ pub(super) fn blame_failed_write(
         meter,
     };
     let mut attempts = (first_attempt as u32..intervals.len() as u32).rev();
-    let reason =
-        attempts.find_map(|attempt| reason::of_failed_write(&prefix, &bad_read, attempt))?;
+    let reason = match bad_read {
+        Some(bad_read) => {
+            attempts.find_map(|attempt| reason::of_failed_write(&prefix, &bad_read, attempt))?
+        }
+        None => reason::of_failed_addition(&prefix, first_attempt)?,
+    };
     let attempt = &intervals[reason.named[0] as usize];
     let writer = failed.iter().find(|operation| operation.invoke_index() == attempt.operation)?;
     let completed = writer
@@ -328,6 +332,8 @@ struct Explained {
     steps: Vec<LinearizedOperation>,
     omitted: u64,
     state: String,
+    /// The model's name for the refusal of the blocked operation in that state.
+    anomaly: Option<Anomaly>,
     candidates: Vec<Candidate>,
     /// The configuration at the end of the order.
     own: crate::types::verdict::Configuration,
@@ -345,15 +351,19 @@ pub(crate) struct Explainer<'t> {
 }
 
 impl Explainer<'_> {
-    /// Adds the longest linearization and the surviving configurations to `evidence`.
-    fn add_orders(&self, order: &Order, evidence: &mut NonLinearizable, meter: &Meter<'_>) {
+    /// Adds the longest linearization and the surviving configurations to `evidence`. Returns the
+    /// model's own name for the anomaly, if it has one.
+    fn add_orders(
+        &self,
+        order: &Order,
+        evidence: &mut NonLinearizable,
+        meter: &Meter<'_>,
+    ) -> Option<Anomaly> {
         let explained =
             guarded(ExplanationPart::LongestLinearization, &mut evidence.cut_short, || {
                 self.explain_order(order, meter).map_err(|why| why.to_string())
             });
-        let Some(Explained { steps, omitted, state, candidates, own, states }) = explained else {
-            return;
-        };
+        let Explained { steps, omitted, state, anomaly, candidates, own, states } = explained?;
         (evidence.longest_linearization, evidence.omitted_steps) = (steps, omitted);
         (evidence.state, evidence.candidates) = (state, candidates);
         let surviving =
@@ -362,6 +372,7 @@ impl Explainer<'_> {
             });
         evidence.surviving = surviving
             .unwrap_or_else(|| Surviving { configurations: vec![own], ..Surviving::default() });
+        anomaly
     }
 
     fn explain_order(&self, order: &Order, meter: &Meter<'_>) -> Result<Explained, Exhausted> {
@@ -395,8 +406,11 @@ impl Explainer<'_> {
         let own =
             surviving::configuration(self, &replay.state, placed, &pending, &mut replay.pace)?;
         let Replay { steps, omitted, state, .. } = replay;
+        let call = &intervals[ending.blocked as usize].call;
+        let is_refused = model.step(&state, call).is_none();
+        let anomaly = if is_refused { model.anomaly(&state, call) } else { None };
         let state = model.describe_state(&state);
-        Ok(Explained { steps: steps.into(), omitted, state, candidates, own, states })
+        Ok(Explained { steps: steps.into(), omitted, state, anomaly, candidates, own, states })
     }
 
     /// Returns, for up to `limit` pending operations, why each is illegal in `state` or does not

@@ -189,7 +189,10 @@ pub(super) fn blame_failed_writes<'h>(
     let is_unwritten = |evidence: &Evidence| {
         matches!(
             evidence.anomaly(),
-            Anomaly::UnwrittenValue | Anomaly::ReadFromTheFuture | Anomaly::UnexpectedElement
+            Anomaly::UnwrittenValue
+                | Anomaly::ReadFromTheFuture
+                | Anomaly::UnexpectedElement
+                | Anomaly::UnexpectedRecord
         )
     };
     if !verdict.all_evidence().any(is_unwritten) {

@@ -6,6 +6,7 @@
 use labrys_history::Value;
 use labrys_search::counterexample::{self, Missed};
 use labrys_search::differing;
+use rustc_hash::FxHashSet;
 
 use super::anomaly;
 use super::bad_read::{BadRead, Origin, Writes, is_explained_by};
@@ -397,17 +398,41 @@ pub(super) fn of_failed_write(
     let accesses = prefix.model.accesses(prefix.call(writer));
     accesses.iter().find(|access| access.keys.contains(bad_read.key) && wrote_it(access.effect))?;
     let is_set = prefix.model.class() == Some(Class::Set);
-    let headline = format!("#{} read {}", prefix.ending.operation, seen(bad_read, is_set));
-    Some(Reason {
-        anomaly: Anomaly::ReadOfFailedWrite,
-        key: key_of(prefix, bad_read),
-        text: format!(
-            "{headline}, which only {} wrote. That operation failed, so it must not be visible.",
-            name(prefix, writer)
-        ),
-        headline,
-        named: vec![writer],
+    let reason = of_failure(prefix, &seen(bad_read, is_set), writer);
+    Some(Reason { key: key_of(prefix, bad_read), ..reason })
+}
+
+/// Explains an element that only a failed operation tried to add to a container, list or log. The
+/// failed operations begin at the position `first_failed`.
+pub(super) fn of_failed_addition(prefix: &Prefix<'_>, first_failed: usize) -> Option<Reason> {
+    let added = |position: u32| match prefix.model.role(prefix.call(position))? {
+        Role::Insert(value) | Role::Append(value) | Role::Send(value, _) => Some(value),
+        _ => None,
+    };
+    let mut unexplained: FxHashSet<&Value> =
+        match prefix.model.role(prefix.call(prefix.ending.blocked))? {
+            Role::Remove(value) => [value].into_iter().collect(),
+            Role::Read(list) => list.as_sequence()?.iter().collect(),
+            Role::Poll(_, records, _) => records.iter().map(|(_, value)| value).collect(),
+            _ => return None,
+        };
+    for value in (0..first_failed as u32).filter_map(added) {
+        unexplained.remove(value);
+    }
+    (first_failed as u32..prefix.intervals.len() as u32).find_map(|writer| {
+        let value = unexplained.get(added(writer)?)?;
+        Some(of_failure(prefix, &brief(&value.to_string()), writer))
     })
+}
+
+/// Says that the blocked operation has `seen` what only the failed `writer` wrote.
+fn of_failure(prefix: &Prefix<'_>, seen: &str, writer: u32) -> Reason {
+    let headline = format!("#{} read {seen}", prefix.ending.operation);
+    let text = format!(
+        "{headline}, which only {} wrote. That operation failed, so it must not be visible.",
+        name(prefix, writer)
+    );
+    Reason { anomaly: Anomaly::ReadOfFailedWrite, key: None, text, headline, named: vec![writer] }
 }
 
 /// Returns the key of a bad read, unless it is that of the whole partition or an element of a set.

@@ -120,6 +120,11 @@ anomalies! {
         title: "Duplicate element",
         meaning: "A collection has an element more often than it was added.",
     }
+    ReorderedElements {
+        name: "reordered-elements",
+        title: "Reordered elements",
+        meaning: "A list has an element before one whose append had completed earlier.",
+    }
     DuplicateDelivery {
         name: "duplicate-delivery",
         title: "Duplicate delivery",

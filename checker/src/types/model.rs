@@ -37,6 +37,7 @@ pub use labrys_search::Influence;
 use thiserror::Error;
 
 use crate::types::access::Access;
+use crate::types::anomaly::Anomaly;
 use crate::types::class::{Class, Role};
 
 /// A model's interpretation of an operation.
@@ -100,6 +101,13 @@ pub trait Model: Send + Sync {
     /// Explains why `call` is illegal in `state`, e.g. `read 3, but the register holds 1`. Called
     /// only if [`Model::step`] returned `None`.
     fn refusal(&self, state: &Self::State, call: &Self::Call) -> String;
+
+    /// Names what went wrong if `call` is illegal in `state`, where its [`Role`] and its accesses
+    /// do not tell. Used only for explanations.
+    fn anomaly(&self, state: &Self::State, call: &Self::Call) -> Option<Anomaly> {
+        let _ = (state, call);
+        None
+    }
 
     /// Returns whether `call` changes *no* state in which it is legal, like a read or a failed
     /// compare-and-set. A write of the current value is not pure, because it changes other states.

@@ -13,10 +13,9 @@ use crate::process::{Failure, Process, Program};
 use crate::transitions::{Limits, Source, Transitions};
 use crate::wire;
 
-/// How long after the time limit requests are still answered. Searches stop by themselves at the
-/// limit, and a violation that they have found by then needs a few more answers for its
-/// explanation.
-const OVERTIME: Duration = Duration::from_secs(1);
+/// How long after the time limit requests are still answered. Searches and explanations stop by
+/// themselves before that, so that the program is never cut off under a proven violation.
+const OVERTIME: Duration = Budget::OVERRUN.saturating_add(Duration::from_secs(1));
 /// The time that the guesses in a row may take: twice the fastest round trip, within these bounds.
 const SPARE_TIME: (Duration, Duration) = (Duration::from_micros(100), Duration::from_millis(1));
 /// Beyond this many spare steps, handling them here costs more than a round trip.

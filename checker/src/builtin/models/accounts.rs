@@ -26,6 +26,7 @@ use crate::builtin::declaration::{
     Returns, Time,
 };
 use crate::linearizable::Linearizable;
+use crate::types::anomaly::Anomaly;
 use crate::types::initial::Candidates;
 use crate::types::model::{Meaning, Model, ModelError};
 
@@ -281,6 +282,16 @@ impl Model for Accounts {
             }
         });
         wrong.unwrap_or_default()
+    }
+
+    fn anomaly(&self, state: &Balances, call: &AccountsCall) -> Option<Anomaly> {
+        let AccountsCall::Read(balances) = call else { return None };
+        let mut surplus = 0;
+        for (account, read) in with_missing(balances, state) {
+            let Balance::Known(current) = self.balance(state, account) else { return None };
+            surplus += i128::from(read) - current;
+        }
+        (surplus != 0).then_some(Anomaly::WrongTotal)
     }
 
     /// If the initial balances are unknown, a read is not pure, because the state records the

@@ -32,6 +32,7 @@ use crate::builtin::declaration::{
     Property, Returns, Time,
 };
 use crate::linearizable::Linearizable;
+use crate::types::anomaly::Anomaly;
 use crate::types::initial::Candidates;
 use crate::types::model::{Meaning, Model, ModelError};
 
@@ -193,6 +194,14 @@ impl Model for FencedRegister {
                 format!("used token {token}, but {greatest} has been issued since")
             }
             FencedCall::Read(read) => format!("read {read}, but the register holds {current}"),
+        }
+    }
+
+    fn anomaly(&self, _: &FencedState, call: &FencedCall) -> Option<Anomaly> {
+        match call {
+            FencedCall::Acquire(_) => Some(Anomaly::NonMonotonicId),
+            FencedCall::Write(..) | FencedCall::Release(_) => Some(Anomaly::StaleUpdate),
+            FencedCall::Read(_) => None,
         }
     }
 

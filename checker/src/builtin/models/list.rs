@@ -151,7 +151,11 @@ impl Model for List {
                 let current = current[position];
                 format!("read {read} as element {position}, but the list has {current} there")
             }
-            None => format!("read {} elements, but the list has {}", read.len(), current.len()),
+            None => match (read.get(current.len()), current.get(read.len())) {
+                (Some(extra), _) => format!("read {extra} after the end of the list"),
+                (None, Some(next)) => format!("did not read {next} at the end of the list"),
+                (None, None) => String::new(),
+            },
         }
     }
 

@@ -46,6 +46,7 @@ use crate::builtin::declaration::{
 };
 use crate::builtin::inference::{self, Belief, Open};
 use crate::linearizable::Linearizable;
+use crate::types::anomaly::Anomaly;
 use crate::types::class::{Class, Role};
 use crate::types::initial::{Candidates, never_observed};
 use crate::types::model::{Meaning, Model, ModelError};
@@ -421,6 +422,11 @@ impl Model for Lock {
     fn refusal(&self, held: &Held, call: &LockCall) -> String {
         let name = self.rules.model.name;
         format!("{}, but the {name} is {}", self.describe_call(call), self.occupancy(held))
+    }
+
+    fn anomaly(&self, held: &Held, call: &LockCall) -> Option<Anomaly> {
+        let without_token = LockCall { token: None, ..call.clone() };
+        self.step(held, &without_token).map(|_| Anomaly::NonMonotonicId)
     }
 
     /// The state is a permit count and a holder, so it is finite unless the count is unbounded or

@@ -33,6 +33,7 @@ use crate::builtin::declaration::{
 };
 use crate::linearizable::Linearizable;
 use crate::support::persistent::{Chain, Entries};
+use crate::types::anomaly::Anomaly;
 use crate::types::initial::{Candidates, never_observed};
 use crate::types::model::{Meaning, Model, ModelError};
 
@@ -168,6 +169,17 @@ impl Model for SessionRegister {
             },
             other => self.register.refusal(current, other),
         }
+    }
+
+    fn anomaly(&self, versions: &Versions, call: &SessionCall) -> Option<Anomaly> {
+        Some(match &call.call {
+            RegisterCall::Read(read) if versions.values.backwards().any(|value| value == read) => {
+                Anomaly::StaleRead
+            }
+            RegisterCall::Read(_) => Anomaly::UnwrittenValue,
+            RegisterCall::CasUnequal(_) => Anomaly::SpuriousCasFailure,
+            _ => Anomaly::ImpossibleCas,
+        })
     }
 
     fn heap_bytes(&self, versions: &Versions) -> usize {
