@@ -33,6 +33,8 @@ const CRASHED_LIMIT: usize = 100;
 /// within [`STEPS`] steps.
 const WINDOWS: [usize; 3] = [100, 20, 4];
 const STEPS: u64 = 5_000;
+/// Maximum number of crashed operations in a window. Each step tries them all. The latest are kept.
+const WINDOW_CRASHED: usize = 32;
 /// Initial beam width.
 const WIDTH: usize = 16;
 
@@ -142,7 +144,8 @@ pub(crate) fn configuration<'i>(
 /// The end of a prefix, to be searched from a single configuration.
 struct Window<'i> {
     state: State,
-    is_from_the_beginning: bool,
+    /// Whether it begins at the start of the history, and has all crashed operations.
+    is_whole: bool,
     /// Operations before the cut that crashed or are still in flight at the end of the prefix.
     carried: Vec<&'i Interval<Call>>,
     /// The operations that the known order has not placed before the cut, and those that it has
@@ -165,19 +168,31 @@ impl<'i> Window<'i> {
         let matters = |interval: &Interval<Call>| {
             interval.completed.is_some() || !model.is_pure(&interval.call)
         };
+        let is_open = |interval: &Interval<Call>, is_placed: bool| {
+            !is_placed && ending.has(interval) && matters(interval)
+        };
+        let crashed = whole.iter().zip(&is_placed).filter(|&(interval, &is_placed)| {
+            interval.completed.is_none() && is_open(interval, is_placed)
+        });
+        let mut to_skip = crashed.count().saturating_sub(WINDOW_CRASHED);
+        let is_whole = cut.from.is_none() && to_skip == 0;
         let mut intervals = Vec::new();
         let mut done = Vec::new();
         for (interval, is_placed) in whole.iter().zip(is_placed) {
             if is_placed && completes_here(interval) {
                 done.push(intervals.len() as u32);
                 intervals.push(interval.clone());
-            } else if !is_placed && ending.has(interval) && matters(interval) {
-                intervals.push(interval.clone());
+            } else if is_open(interval, is_placed) {
+                if interval.completed.is_none() && to_skip > 0 {
+                    to_skip -= 1;
+                } else {
+                    intervals.push(interval.clone());
+                }
             }
         }
         let before = before.iter().map(|&position| &whole[position as usize]);
         let carried = before.filter(|interval| !ending.completes_within(interval)).collect();
-        Window { state, is_from_the_beginning: cut.from.is_none(), carried, intervals, done }
+        Window { state, is_whole, carried, intervals, done }
     }
 
     /// Returns the surviving configurations, or `None` if that takes too many steps.
@@ -198,7 +213,7 @@ impl<'i> Window<'i> {
         for order in orders {
             configurations.extend(self.configuration(&problem, &order, explainer, &mut pace)?);
         }
-        Ok(Some((configurations, is_all && self.is_from_the_beginning)))
+        Ok(Some((configurations, is_all && self.is_whole)))
     }
 
     /// Returns an order for each surviving configuration, or `None` if that takes too many steps.
