@@ -232,9 +232,9 @@ pub(super) fn blame_failed_write(
         meter,
     };
     let mut attempts = (first_attempt as u32..intervals.len() as u32).rev();
-    let reason = match bad_read {
+    let reason = match &bad_read {
         Some(bad_read) => {
-            attempts.find_map(|attempt| reason::of_failed_write(&prefix, &bad_read, attempt))?
+            attempts.find_map(|attempt| reason::of_failed_write(&prefix, bad_read, attempt))?
         }
         None => reason::of_failed_addition(&prefix, first_attempt)?,
     };
@@ -257,7 +257,7 @@ pub(super) fn blame_failed_write(
     evidence.minimal = Some(MinimalHistory {
         operations: shown,
         is_minimal: true,
-        holds_from_any_start: bad_read.holds_from_any_start(),
+        holds_from_any_start: bad_read.is_some_and(|read| read.holds_from_any_start()),
         ..MinimalHistory::default()
     });
     set_reason(evidence, reason, &intervals, key);
