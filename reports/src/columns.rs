@@ -399,6 +399,7 @@ fn statement_row(
         .next()
         .flatten()
         .filter(|first| operation_keys.all(|key| key == Some(*first)));
+    let culprit = proof.culprit().and_then(|culprit| held.row(culprit.position));
     let title = statement.evidence.anomaly().title();
     json!({
         "key": shared.and_then(|key| keys.get(display_key(key).as_str()).copied()).unwrap_or(-1),
@@ -409,7 +410,7 @@ fn statement_row(
         "violates": statement.is_violation,
         "leads": facts.leading_statement().is_some_and(|first| std::ptr::eq(first, statement)),
         "proof": proof_rows(held, proof),
-        "operation": -1,
+        "operation": culprit.map_or(-1, usize::cast_signed),
         "window": proof.window_ns(facts.end_ns),
         "steps": [],
         "candidates": [],

@@ -19,6 +19,7 @@ use crate::ci::evidence_text;
 use crate::ci::markdown::{code_block, escape};
 use crate::describe::{display_name, plural, shortened};
 use crate::facts::REASON_LIMIT;
+use crate::summary::CULPRIT;
 use crate::violations::find;
 
 /// Target width of the bar area, in characters. The area is wider if there are more events than
@@ -48,12 +49,14 @@ pub(crate) fn caption(minimal: &MinimalHistory) -> String {
 /// Draws the counterexample with one line per operation.
 ///
 /// `├──┤` spans an operation from invocation to completion. `├┄┄▷` is an operation that may take
-/// effect later or never.
+/// effect later or never. The operation with the index `culprit` is marked, and never left out.
 #[must_use]
-pub fn diagram(minimal: &MinimalHistory, history: &History) -> String {
-    let (shown, hidden) =
-        minimal.operations.split_at(minimal.operations.len().min(OPERATIONS_SHOWN));
-    let columns = Columns::of(shown);
+pub fn diagram(minimal: &MinimalHistory, culprit: u64, history: &History) -> String {
+    let mut shown = minimal.operations.clone();
+    let hidden = shown.split_off(shown.len().min(OPERATIONS_SHOWN));
+    shown.extend(hidden.into_iter().find(|operation| operation.operation == culprit));
+    let hidden = minimal.operations.len() - shown.len();
+    let columns = Columns::of(&shown);
     let mut text = String::new();
     let process = |operation: &MinimalOperation| {
         let event = history.event(operation.operation);
@@ -64,18 +67,19 @@ pub fn diagram(minimal: &MinimalHistory, history: &History) -> String {
     let digits =
         shown.iter().map(|operation| operation.operation.to_string().len()).max().unwrap_or(0);
     let bars = columns.width;
-    for operation in shown {
+    for operation in &shown {
         let bar = columns.bar(operation);
         let index = operation.operation;
         let what = shortened(&operation.description, TEXT_LIMIT);
+        let mark = if index == culprit { CULPRIT } else { "" };
         let _ = writeln!(
             text,
-            "{:processes$}  {bar:bars$}  #{index:<digits$}  {what}",
+            "{:processes$}  {bar:bars$}  #{index:<digits$}  {what}{mark}",
             process(operation)
         );
     }
-    if !hidden.is_empty() {
-        let _ = writeln!(text, "… and {}", plural(hidden.len() as u64, "more operation"));
+    if hidden > 0 {
+        let _ = writeln!(text, "… and {}", plural(hidden as u64, "more operation"));
     }
     text
 }
@@ -85,8 +89,8 @@ pub fn diagram(minimal: &MinimalHistory, history: &History) -> String {
 pub(crate) fn abridged(proof: &NonLinearizable, history: &History) -> Option<(String, String)> {
     let minimal = proof.minimal.as_ref()?;
     let (kept, omitted) = crate::proof::abridge(minimal, proof, &history.operations());
-    let diagram =
-        diagram(&kept, history) + &omitted.map(|omitted| omitted + "\n").unwrap_or_default();
+    let diagram = diagram(&kept, proof.operation, history)
+        + &omitted.map(|omitted| omitted + "\n").unwrap_or_default();
     Some((format!("{} (the distances are not to scale):", caption(minimal)), diagram))
 }
 
@@ -206,7 +210,7 @@ pub fn markdown(
         escape(&shortened(&proof.what, REASON_LIMIT)),
         escape(&caption(minimal)),
         history.operations().len(),
-        code_block("text", &diagram(minimal, history)),
+        code_block("text", &diagram(minimal, proof.operation, history)),
         code_block(language(history.notation()), &standalone(minimal, history)?)
     )))
 }
@@ -276,7 +280,7 @@ mod tests {
     #[test]
     fn the_diagram_preserves_event_order() {
         let (minimal, history) = stale_read();
-        let diagram = diagram(&minimal, &history);
+        let diagram = diagram(&minimal, 5, &history);
         let column = |line: usize, mark: char| {
             diagram.lines().nth(line).unwrap().chars().position(|c| c == mark)
         };
@@ -298,7 +302,7 @@ mod tests {
             ],
             ..MinimalHistory::default()
         };
-        let diagram = diagram(&touching, &History::default());
+        let diagram = diagram(&touching, 1, &History::default());
         let column = |line: usize, mark: char| {
             diagram.lines().nth(line).unwrap().chars().position(|c| c == mark)
         };

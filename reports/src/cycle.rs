@@ -1,6 +1,6 @@
 //! Draws a dependency cycle as a column of transactions, one micro-operation per line. Each edge
 //! has the colour of its kind and joins the two micro-operations that cause it, as in Elle. The
-//! last edge leads back to the first transaction.
+//! last edge leads back to the first transaction. One box stands for the middle of a long cycle.
 //!
 //! The SVG is narrow enough for a phone's screen. It inherits the page's colours and fonts, so it
 //! cannot be used as a standalone file. Text is wrapped here because SVG does not wrap.
@@ -11,7 +11,7 @@ use maud::{Markup, html};
 use crate::describe::{clean, plural, wrapped};
 use crate::lamport::head;
 use crate::plots::px;
-use crate::proof::OPERATIONS_LIMIT;
+use crate::proof::elided;
 
 const WIDTH_PX: f64 = 384.0;
 /// X coordinate of the left edge of the transaction boxes.
@@ -30,6 +30,9 @@ const MAX_MICRO_OPS: usize = 24;
 /// A transaction and its dependency on the next one.
 struct Row<'a> {
     name: String,
+    is_culprit: bool,
+    /// Whether it stands for the transactions that are left out.
+    is_gap: bool,
     micro_ops: Vec<String>,
     dependency: &'a TransactionDependency,
     reason: Vec<String>,
@@ -48,17 +51,18 @@ impl Row<'_> {
 }
 
 /// Draws the anomaly's cycle. `describe_node` names the node that served an operation, e.g.
-/// `on n2`. Returns `None` if there is no cycle, or if it is too long.
+/// `on n2`. Returns `None` if the evidence has no complete cycle.
 pub(crate) fn svg(
     anomaly: &IsolationAnomaly,
     describe_node: impl Fn(u64) -> String,
 ) -> Option<Markup> {
-    if anomaly.transactions.len() > OPERATIONS_LIMIT {
+    if anomaly.dependencies.len() != anomaly.transactions.len() {
         return None;
     }
     let rows = rows(anomaly, describe_node);
     let height = rows.last()?.end;
-    let label = format!("{} of {}", anomaly.name, plural(rows.len() as u64, "transaction"));
+    let length = plural(anomaly.transactions.len() as u64, "transaction");
+    let label = format!("{} of {length}", anomaly.name);
     Some(html! {
         svg.cycle
             viewBox=(format!("0 0 {WIDTH_PX} {height}"))
@@ -68,7 +72,7 @@ pub(crate) fn svg(
             aria-label=(label)
         {
             @for row in &rows {
-                rect.box
+                rect.box.culprit[row.is_culprit].gap[row.is_gap]
                     x=(LEFT_PX)
                     y=(px(row.top))
                     width=(RIGHT_PX - LEFT_PX)
@@ -130,12 +134,26 @@ fn edge(rows: &[Row<'_>], number: usize) -> Markup {
 
 fn rows(anomaly: &IsolationAnomaly, describe_node: impl Fn(u64) -> String) -> Vec<Row<'_>> {
     let mut rows: Vec<Row<'_>> = Vec::new();
-    for (number, (transaction, dependency)) in
-        (1..).zip(anomaly.transactions.iter().zip(&anomaly.dependencies))
-    {
-        let one_line = |text: &str| wrapped(&clean(text), MAX_LINE_CHARS, 1).concat();
+    let elided = elided(anomaly);
+    let one_line = |text: &str| wrapped(&clean(text), MAX_LINE_CHARS, 1).concat();
+    let cycle = anomaly.transactions.iter().zip(&anomaly.dependencies);
+    for (position, (transaction, dependency)) in cycle.enumerate() {
+        let number = position + 1;
+        let is_gap = elided.contains(&position);
+        if is_gap && number < elided.end {
+            continue;
+        }
+        let index = transaction.operation;
+        let is_culprit = anomaly.culprit == Some(index);
+        let (name, steps) = if is_gap {
+            (format!("T{} to T{number}: {} more", elided.start + 1, elided.len()), &[][..])
+        } else {
+            let mark = if is_culprit { "✗ " } else { "" };
+            let name = format!("{mark}T{number} = #{index}  {}", describe_node(index));
+            (name, transaction.steps.as_slice())
+        };
         let micro_ops: Vec<String> =
-            transaction.steps.iter().take(MAX_MICRO_OPS).map(|step| one_line(step)).collect();
+            steps.iter().take(MAX_MICRO_OPS).map(|step| one_line(step)).collect();
         let reason = wrapped(
             &clean(&format!("{}: {}", dependency.kind.name(), dependency.reason)),
             MAX_LINE_CHARS + 6,
@@ -144,12 +162,18 @@ fn rows(anomaly: &IsolationAnomaly, describe_node: impl Fn(u64) -> String) -> Ve
         let top = rows.last().map_or(1.0, |row| row.end);
         let bottom = top + LINE_PX * (micro_ops.len() + 1) as f64 + MARGIN_PX;
         let end = bottom + LINE_PX * reason.len() as f64 + 2.0 * MARGIN_PX;
-        let name = one_line(&format!(
-            "T{number} = #{}  {}",
-            transaction.operation,
-            describe_node(transaction.operation)
-        ));
-        rows.push(Row { name, micro_ops, dependency, reason, top, bottom, end });
+        let name = one_line(&name);
+        rows.push(Row {
+            name,
+            is_culprit,
+            is_gap,
+            micro_ops,
+            dependency,
+            reason,
+            top,
+            bottom,
+            end,
+        });
     }
     rows
 }

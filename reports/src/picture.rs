@@ -430,6 +430,10 @@ impl Scene<'_> {
         let total = self.violation.map_or(0, |violation| summary::length(violation.proof));
         let is_recent = |number: u64| number.saturating_add(NUMBERED_STEPS) > total;
         let above = px(bar.y - 1.5);
+        let is_innocent =
+            self.statement.and_then(|statement| statement.proof.culprit()).is_some_and(|culprit| {
+                !std::ptr::eq(&self.facts.operations[culprit.position], bar.operation)
+            });
         html! {
             @if fits {
                 text.lt-label x=(px(bar.x + 6.0)) y=(px(bar.y + 14.0)) { (label) }
@@ -440,7 +444,8 @@ impl Scene<'_> {
             }
             @match bar.role {
                 Role::Offending => text.lt-badge x=(px(bar.x)) y=(above) {
-                    "✗ #" (bar.operation.invoke_index())
+                    @if !is_innocent { "✗ " }
+                    "#" (bar.operation.invoke_index())
                 },
                 Role::Candidate if bar.operation.invoke_time_ns() >= self.scale.from_ns => {
                     text.lt-number x=(px(bar.x + 1.0)) y=(above) {

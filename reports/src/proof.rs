@@ -2,10 +2,12 @@
 //! found it.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 use labrys_checker::observer::Observation;
 use labrys_checker::verdict::{
-    CheckVerdict, Evidence, MinimalHistory, MinimalOperation, NonLinearizable, Validity, Verdict,
+    Broken, CheckVerdict, Evidence, IsolationAnomaly, MinimalHistory, MinimalOperation,
+    NonLinearizable, Validity, Verdict,
 };
 use labrys_history::{History, Operation};
 use labrys_sort::SharedSort as _;
@@ -17,6 +19,8 @@ use crate::violations::find;
 pub(crate) const OPERATIONS_LIMIT: usize = 12;
 /// Number of operations that are kept when a counterexample exceeds [`OPERATIONS_LIMIT`].
 const ABRIDGED_OPERATIONS: usize = 6;
+/// Maximum number of transactions of an anomaly that a view shows.
+const TRANSACTIONS_LIMIT: usize = 6;
 /// Maximum number of [`Statement`]s.
 const STATEMENTS_LIMIT: usize = 200;
 /// Maximum length of an operation's description, in characters.
@@ -58,7 +62,7 @@ impl Shown {
 /// An operation's role in a proof.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Part {
-    /// The completion of this operation makes the history invalid.
+    /// The operation whose result is wrong. No view leaves it out.
     Culprit,
     /// The operation is needed for the contradiction.
     Premise,
@@ -105,8 +109,63 @@ impl Proof {
         proof
     }
 
-    /// Keeps the first [`OPERATIONS_LIMIT`] distinct operations of `wanted` that the history has.
-    fn of(wanted: Vec<(u64, Option<&str>, Part)>, operations: &[Operation], at_ns: u64) -> Proof {
+    /// Returns the proof of a transactional anomaly.
+    fn of_anomaly(anomaly: &IsolationAnomaly, operations: &[Operation], at_ns: u64) -> Proof {
+        let elided = elided(anomaly);
+        let part =
+            |index, other| if Some(index) == anomaly.culprit { Part::Culprit } else { other };
+        let mut names: Vec<(u64, String)> = Vec::new();
+        for (position, transaction) in anomaly.transactions.iter().enumerate() {
+            if !elided.contains(&position) {
+                let name = format!("T{}: {}", position + 1, transaction.description());
+                names.push((transaction.operation, name));
+            }
+        }
+        let named =
+            names.iter().map(|(index, name)| (*index, Some(&**name), part(*index, Part::Premise)));
+        let context = anomaly.dependencies.iter().flat_map(|edge| &edge.context);
+        let context = context.map(|&index| (index, None, part(index, Part::Context)));
+        let mut proof = Proof::of(named.chain(context).collect(), operations, at_ns);
+        for shown in &mut proof.operations {
+            let index = operations[shown.position].invoke_index();
+            let position = anomaly.transactions.iter().position(|one| one.operation == index);
+            shown.transaction = position.map(|position| position + 1);
+        }
+        if !elided.is_empty() {
+            proof.omitted = Some(format!("Not shown: T{} to T{}.", elided.start + 1, elided.end));
+        }
+        proof
+    }
+
+    /// Returns the proof of a violated invariant. Its culprit is the operation that began after all
+    /// other events, if there is one. `time_of` returns the time at which an event ended.
+    fn of_broken(
+        broken: &Broken,
+        operations: &[Operation],
+        time_of: impl Fn(&u64) -> Option<u64>,
+        at_ns: u64,
+    ) -> Proof {
+        let events = &broken.events;
+        let last = events.iter().max_by_key(|index| time_of(index));
+        let began_ns = last
+            .and_then(|last| find(operations, *last))
+            .map(|position| operations[position].invoke_time_ns());
+        let last = last
+            .filter(|last| events.iter().all(|other| other == *last || time_of(other) <= began_ns));
+        let part = |index| if Some(index) == last { Part::Culprit } else { Part::Premise };
+        let cited = events.iter().map(|index| (*index, None, part(index)));
+        let context = broken.context.iter().map(|index| (*index, None, Part::Context));
+        Proof::of(cited.chain(context).collect(), operations, at_ns)
+    }
+
+    /// Keeps the culprit and the first other operations of `wanted` that the history has, up to
+    /// [`OPERATIONS_LIMIT`].
+    fn of(
+        mut wanted: Vec<(u64, Option<&str>, Part)>,
+        operations: &[Operation],
+        at_ns: u64,
+    ) -> Proof {
+        wanted.shared_sort_by_key(|(_, _, part)| *part != Part::Culprit);
         let mut seen = BTreeSet::new();
         let show = |(index, description, part): (u64, Option<&str>, Part)| {
             let position = find(operations, index).filter(|position| seen.insert(*position))?;
@@ -122,6 +181,11 @@ impl Proof {
             .first()
             .map_or(at_ns, |first| operations[first.position].invoke_time_ns().min(at_ns));
         Proof { operations: shown, omitted: None, at_ns, from_ns }
+    }
+
+    /// Returns the culprit, if there is one.
+    pub fn culprit(&self) -> Option<&Shown> {
+        self.operations.iter().find(|shown| shown.part == Part::Culprit)
     }
 
     /// Returns a time window that contains the whole proof, with a margin.
@@ -191,6 +255,13 @@ pub(crate) fn abridge(
     (MinimalHistory { operations, ..minimal.clone() }, Some(omitted))
 }
 
+/// Returns the positions of the transactions that views leave out of a long anomaly. They are in
+/// the middle, because a cycle begins at its culprit and ends with the edge that leads back to it.
+pub(crate) fn elided(anomaly: &IsolationAnomaly) -> Range<usize> {
+    let length = anomaly.transactions.len();
+    if length <= TRANSACTIONS_LIMIT { 0..0 } else { TRANSACTIONS_LIMIT / 2..length - 2 }
+}
+
 /// Evidence other than a non-linearizable partition: a violated invariant, or a transactional
 /// anomaly.
 #[derive(Clone, Debug)]
@@ -236,45 +307,16 @@ pub(crate) fn statements<'a>(
                 }),
             };
         let end_ns = || history.events().last().map_or(0, |event| event.time_ns);
-        let at_ns = events.iter().filter_map(time_of).max().unwrap_or_else(end_ns);
-        let names: Vec<(u64, String)> = match evidence {
-            Evidence::Anomaly(anomaly) => (1..)
-                .zip(anomaly.transactions.iter().take(OPERATIONS_LIMIT))
-                .map(|(number, transaction)| {
-                    (transaction.operation, format!("T{number}: {}", transaction.description()))
-                })
-                .collect(),
-            Evidence::Broken(_) | Evidence::NonLinearizable(_) => Vec::new(),
+        let culprit = match evidence {
+            Evidence::Anomaly(anomaly) => anomaly.culprit,
+            Evidence::Broken(_) | Evidence::NonLinearizable(_) => None,
         };
-        let named = names.iter().map(|(index, name)| (*index, Some(name.as_str()), Part::Premise));
-        // No transaction of a cycle is more at fault than the others.
-        let last =
-            if names.is_empty() { events.iter().max_by_key(|index| time_of(index)) } else { None };
-        // Likewise, do not single out one of several overlapping operations.
-        let began_ns = last
-            .and_then(|last| find(operations, *last))
-            .map(|position| operations[position].invoke_time_ns());
-        let last = last
-            .filter(|last| events.iter().all(|other| other == *last || time_of(other) <= began_ns));
-        let part = |index| if Some(index) == last { Part::Culprit } else { Part::Premise };
-        let context: Vec<u64> = match evidence {
-            Evidence::Broken(broken) => broken.context.clone(),
-            Evidence::Anomaly(anomaly) => {
-                anomaly.dependencies.iter().flat_map(|edge| edge.context.clone()).collect()
-            }
-            Evidence::NonLinearizable(_) => Vec::new(),
+        let at_ns = events.iter().chain(&culprit).filter_map(time_of).max().unwrap_or_else(end_ns);
+        let mut proof = match evidence {
+            Evidence::Anomaly(anomaly) => Proof::of_anomaly(anomaly, operations, at_ns),
+            Evidence::Broken(broken) => Proof::of_broken(broken, operations, time_of, at_ns),
+            Evidence::NonLinearizable(_) => return None,
         };
-        let cited = events.iter().map(|index| (*index, None, part(index)));
-        let wanted = named
-            .chain(cited)
-            .chain(context.into_iter().map(|index| (index, None, Part::Context)))
-            .collect();
-        let mut proof = Proof::of(wanted, operations, at_ns);
-        for shown in &mut proof.operations {
-            let index = operations[shown.position].invoke_index();
-            shown.transaction =
-                names.iter().position(|(named, _)| *named == index).map(|rank| rank + 1);
-        }
         let start_ns = |index: &u64| {
             let event = history.event(*index)?;
             let Ok(Observation::Command { took_ms, .. }) = Observation::of(event) else {

@@ -22,18 +22,19 @@ use crate::counterexample;
 use crate::describe::{Times, clean, count, display_name, format_latency, plural, shortened};
 use crate::facts::{Facts, OUTCOMES, REASON_LIMIT};
 use crate::faults::{Fault, effects};
-use crate::proof::{Proof, Statement, leading_check};
+use crate::proof::{Part, Proof, Statement, elided, leading_check};
 use crate::surviving;
 use crate::violations::{Violation, describe_location, faults_before, list_faults};
 
 /// Maximum number of further anomalies that get a line. The rest are only named.
 const ANOMALIES_SHOWN: usize = 5;
-/// Maximum number of transactions and dependencies listed per anomaly.
-const TRANSACTIONS_SHOWN: usize = 6;
 /// Maximum number of commands and assertions that get a line.
 const PROPERTIES_SHOWN: usize = 10;
 /// Maximum length of untrusted text, in characters.
 const TEXT_LIMIT: usize = 160;
+
+/// Follows the line of the operation whose result is wrong.
+pub(crate) const CULPRIT: &str = "  ← culprit";
 
 /// Whether to write terminal colours.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -57,6 +58,9 @@ pub fn text(inputs: &Inputs<'_>, report: Option<&Path>, colour: Colour) -> Strin
         statement_lines(&mut out, &facts, statement, colour);
     }
     other_anomalies(&mut out, &facts);
+    if let Some(levels) = levels(inputs.verdict) {
+        let _ = writeln!(out, "\n  {levels}");
+    }
     checks(&mut out, &facts, colour);
     allowed_anomalies(&mut out, &facts);
     if inputs.verdict.validity != Validity::Invalid {
@@ -251,9 +255,10 @@ fn statement_lines(out: &mut String, facts: &Facts<'_>, statement: &Statement<'_
             for shown in &statement.proof.operations {
                 let operation = &facts.operations[shown.position];
                 let context = process_and_times(facts, operation);
+                let mark = if shown.part == Part::Culprit { CULPRIT } else { "" };
                 let _ = writeln!(
                     out,
-                    "    #{}  {context}  {}",
+                    "    #{}  {context}  {}{mark}",
                     operation.invoke_index(),
                     shown.description
                 );
@@ -419,6 +424,29 @@ fn allowed_anomalies(out: &mut String, facts: &Facts<'_>) {
     }
 }
 
+/// Says which levels an invalid history violates, and which are left. `None` if only the requested
+/// level is known to be violated, and nothing is known of others.
+pub(crate) fn levels(verdict: &Verdict) -> Option<String> {
+    let levels = leading_check(verdict)?.levels.as_ref()?;
+    let knows_others = !levels.satisfied.is_empty() || !levels.not_ruled_out.is_empty();
+    if !knows_others && levels.violated.iter().all(|level| *level == levels.requested) {
+        return None;
+    }
+    let mut text = format!("The history violates {}.", levels.violated.join(" and "));
+    if !levels.satisfied.is_empty() {
+        let _ = write!(text, " It satisfies {}.", levels.satisfied.join(" and "));
+    }
+    if !levels.not_ruled_out.is_empty() {
+        let _ = write!(
+            text,
+            " Among the levels below {}, this does not rule out {}.",
+            levels.requested,
+            levels.not_ruled_out.join(" or ")
+        );
+    }
+    Some(shortened(&text, REASON_LIMIT))
+}
+
 /// `G2-item violates repeatable-read`.
 pub(crate) fn anomaly_title(anomaly: &IsolationAnomaly) -> String {
     one_line(&format!("{} violates {}", anomaly.name, anomaly.violates.join(" and ")))
@@ -426,22 +454,27 @@ pub(crate) fn anomaly_title(anomaly: &IsolationAnomaly) -> String {
 
 /// Lists an anomaly's transactions and the dependencies that form its cycle.
 pub(crate) fn anomaly_lines(out: &mut String, anomaly: &IsolationAnomaly) {
-    for (number, transaction) in (1..).zip(&anomaly.transactions).take(TRANSACTIONS_SHOWN) {
+    let elided = elided(anomaly);
+    let mut transactions: Vec<String> = Vec::new();
+    for (number, transaction) in (1..).zip(&anomaly.transactions) {
         let description = shortened(&transaction.description(), REASON_LIMIT);
         let operation = transaction.operation;
-        let _ = writeln!(out, "  T{number} = #{operation}  {description}");
+        let mark = if anomaly.culprit == Some(operation) { CULPRIT } else { "" };
+        transactions.push(format!("T{number} = #{operation}  {description}{mark}"));
+    }
+    let edges = anomaly.dependencies.iter().zip(anomaly.sentences());
+    let edges = edges.map(|(edge, why)| format!("{:<8}  {}", edge.kind.name(), one_line(&why)));
+    for lines in [transactions, edges.collect()] {
+        for (position, line) in lines.iter().enumerate() {
+            if !elided.contains(&position) {
+                let _ = writeln!(out, "  {line}");
+            } else if position == elided.start {
+                let _ = writeln!(out, "  … {} more, see the report", count(elided.len() as u64));
+            }
+        }
     }
     if anomaly.dependencies.is_empty() {
         let _ = writeln!(out, "  {}", one_line(&anomaly.what));
-    }
-    for (dependency, sentence) in
-        anomaly.dependencies.iter().zip(anomaly.sentences()).take(TRANSACTIONS_SHOWN)
-    {
-        let _ = writeln!(out, "  {:<8}  {}", dependency.kind.name(), one_line(&sentence));
-    }
-    let hidden = anomaly.transactions.len().saturating_sub(TRANSACTIONS_SHOWN);
-    if hidden > 0 {
-        let _ = writeln!(out, "  … and {} more, see the report", count(hidden as u64));
     }
     if !anomaly.is_shortest {
         out.push_str("  A shorter cycle may exist: the search reached its limit.\n");

@@ -175,7 +175,7 @@ fn cases() -> Vec<Case> {
             also_aborted.clone(),
             "--consistency snapshot-isolation",
             1,
-            "read-committed (G1a).",
+            "G1a violates read-committed",
         ),
         (
             "aborted-skew.edn",
@@ -201,7 +201,7 @@ fn cases() -> Vec<Case> {
             stale_transaction.clone(),
             "--model rw-register",
             1,
-            "must have seen T2",
+            "#4 missed 2 in key :x",
         ),
         ("stale-level.edn", stale_transaction, "--consistency serializable", 0, "valid"),
         (
@@ -292,7 +292,7 @@ fn cases() -> Vec<Case> {
             READ_7,
         ),
         ("no-function.json", records.replace("\"op\"", "\"note\""), "", 254, "not standard: note"),
-        ("not-pram.edn", stale("0", "0"), "--consistency pram", 1, "must have seen T2"),
+        ("not-pram.edn", stale("0", "0"), "--consistency pram", 1, "earlier in the same process"),
         ("weaker.edn", stale("0", "1"), "", 1, "weaker guarantees: causal-convergence"),
         ("cas-failed.edn", edn("0 write 3; 0 cas! [3 2]; 0 read nil → 3"), "", 0, "valid"),
         (

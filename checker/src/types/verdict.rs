@@ -195,6 +195,9 @@ pub struct LevelsVerdict {
     pub violated: Vec<String>,
     /// The strongest levels that are known to hold. Only session guarantees are listed.
     pub satisfied: Vec<String>,
+    /// The strongest isolation levels below the requested one that the anomalies do not violate.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub not_ruled_out: Vec<String>,
     /// The number of written values whose place in the version order is unknown, so that anomalies
     /// may be missing.
     pub unordered_values: u64,
@@ -388,10 +391,15 @@ pub struct IsolationAnomaly {
     /// Whether the requested level allows it.
     #[serde(default)]
     pub is_allowed: bool,
-    /// A description that calls the transactions T1, T2 and so on.
+    /// The anomaly in one sentence, e.g. `#8 missed 6 in key 48, which #2 had appended 0.4 s
+    /// earlier`.
     pub what: String,
+    /// Invocation index of the transaction whose read is wrong. Absent if none is more at fault
+    /// than the others, as in write skew.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub culprit: Option<u64>,
     /// The transactions, at most 1,000. In a cycle, each precedes the next, and the last precedes
-    /// the first.
+    /// the first. A cycle begins at a read that missed a write, if it has one.
     pub transactions: Vec<InvolvedTransaction>,
     /// For a cycle, the dependency from each transaction to the next.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

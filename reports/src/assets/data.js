@@ -251,7 +251,7 @@ const Columns = (() => {
     const reason = last?.reason ? `: ${last.reason}` : "";
     roles.set(violation.operation, {
       role: "unplaceable",
-      caption: `cannot be linearized${reason}`,
+      caption: violation.omitted === undefined ? violation.reason : `cannot be linearized${reason}`,
       reason: last ? last.reason : "",
     });
     roles.delete(-1);

@@ -196,8 +196,10 @@
         legend.append(sample("ok proof", "part of the counterexample"));
       }
       if (this.data.violations.some(({ operation }) => operation >= 0)) {
+        legend.append(sample("ok unplaceable", "the culprit"));
+      }
+      if (this.data.violations.some(({ omitted }) => omitted !== undefined)) {
         legend.append(
-          sample("ok unplaceable", "cannot be linearized"),
           sample("ok candidate", "in flight, does not help"),
           sample("order", "longest linearization, with numbered steps"),
         );

@@ -86,7 +86,10 @@ fn operations(facts: &Facts<'_>, proof: &Proof) -> Markup {
                             tr.unplaceable[shown.part == Part::Culprit]
                                 data-operation=(operation.invoke_index())
                             {
-                                td { (operation_link(operation.invoke_index())) }
+                                td {
+                                    @if shown.part == Part::Culprit { "✗ " }
+                                    (operation_link(operation.invoke_index()))
+                                }
                                 td.what { (shown.description) }
                                 td.interval {
                                     (facts.times.time(from_ns)) " – "

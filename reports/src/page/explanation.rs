@@ -17,7 +17,7 @@ use crate::cycle;
 use crate::describe::{LINEARIZABLE, count, display_name, plural, shortened};
 use crate::facts::{Facts, REASON_LIMIT};
 use crate::logs::Logs;
-use crate::proof::{Part, Statement};
+use crate::proof::{Part, Statement, elided};
 use crate::summary;
 use crate::violations::{Violation, find};
 
@@ -77,6 +77,7 @@ pub(crate) fn section(facts: &Facts<'_>, logs: &Logs<'_>) -> Markup {
                 }
             }
             @if facts.leading_statement().is_none() { (statements(facts, logs)) }
+            @if let Some(levels) = summary::levels(facts.inputs.verdict) { p { (levels) } }
             (undecided(facts))
         }
     }
@@ -345,12 +346,15 @@ fn statements(facts: &Facts<'_>, logs: &Logs<'_>) -> Markup {
     let first = facts.violations.len().min(VIOLATIONS_LIMIT);
     let render = |(position, statement): (usize, &Statement<'_>)| {
         let is_detailed = position < STATEMENTS_DETAILED;
+        let leads = position == 0 && facts.leading_statement().is_some();
         let (title, evidence) = match statement.evidence {
+            // The header has the sentence of the leading anomaly.
+            Evidence::Anomaly(anomaly) if leads => {
+                (summary::anomaly_title(anomaly), anomaly_body(facts, anomaly))
+            }
             Evidence::Anomaly(anomaly) => {
-                let transactions = anomaly.transactions.iter().take(6);
-                let named: Vec<String> =
-                    transactions.map(|transaction| format!("#{}", transaction.operation)).collect();
-                let title = format!("{}: {}", summary::anomaly_title(anomaly), named.join(", "));
+                let what = shortened(&anomaly.what, TEXT_LIMIT);
+                let title = format!("{}: {what}", summary::anomaly_title(anomaly));
                 (title, anomaly_body(facts, anomaly))
             }
             Evidence::Broken(_) | Evidence::NonLinearizable(_) => {
@@ -366,6 +370,9 @@ fn statements(facts: &Facts<'_>, logs: &Logs<'_>) -> Markup {
                     (diagram::html(facts, &statement.proof, None))
                     @if !statement.proof.operations.is_empty() {
                         figcaption {
+                            @if let Some(omitted) = &statement.proof.omitted {
+                                strong { (omitted) } " "
+                            }
                             @if has_context {
                                 "Dotted bars are not part of the violation; the explanation \
                                  mentions them. "
@@ -377,7 +384,6 @@ fn statements(facts: &Facts<'_>, logs: &Logs<'_>) -> Markup {
             }
             @if is_detailed { (context::html(facts, logs, &statement.proof, &statement.events)) }
         };
-        let leads = position == 0 && facts.leading_statement().is_some();
         article(first + position, statement.is_violation, leads, &html! { (title) }, &body)
     };
     let articles = within_budget(facts.statements.iter().enumerate().map(render));
@@ -429,29 +435,39 @@ fn anomaly_body(facts: &Facts<'_>, anomaly: &IsolationAnomaly) -> Markup {
                 (picture)
                 figcaption { "Each transaction must precede the next, and the last the first." }
             }
+            @if !elided(anomaly).is_empty() {
+                details { summary { "The whole cycle" } (anomaly_list(anomaly)) }
+            }
         } @else {
-            @if anomaly.dependencies.is_empty() { p { (shortened(&anomaly.what, 600)) } }
-            @let transactions = (1..).zip(&anomaly.transactions);
-            ul.transactions {
-                @for (number, transaction) in transactions.take(STEPS_LIMIT) {
-                    li {
-                        "T" (number) " = " (operation_link(transaction.operation)) " "
-                        code { (shortened(&transaction.description(), TEXT_LIMIT)) }
-                    }
-                }
-            }
-            @let dependencies = anomaly.dependencies.iter().zip(anomaly.sentences());
-            ol {
-                @for (dependency, sentence) in dependencies.take(STEPS_LIMIT) {
-                    li {
-                        (shortened(&sentence, TEXT_LIMIT)) " "
-                        span.soft { "(" (dependency.kind.name()) ")" }
-                    }
-                }
-            }
+            (anomaly_list(anomaly))
         }
         @if !anomaly.is_shortest {
             p.soft { "A shorter cycle may exist: the search reached its limit." }
+        }
+    }
+}
+
+/// Lists the transactions and the dependencies of an anomaly.
+fn anomaly_list(anomaly: &IsolationAnomaly) -> Markup {
+    let transactions = (1..).zip(&anomaly.transactions);
+    let dependencies = anomaly.dependencies.iter().zip(anomaly.sentences());
+    html! {
+        ul.transactions {
+            @for (number, transaction) in transactions.take(STEPS_LIMIT) {
+                li {
+                    @if anomaly.culprit == Some(transaction.operation) { "✗ " }
+                    "T" (number) " = " (operation_link(transaction.operation)) " "
+                    code { (shortened(&transaction.description(), TEXT_LIMIT)) }
+                }
+            }
+        }
+        ol {
+            @for (dependency, sentence) in dependencies.take(STEPS_LIMIT) {
+                li {
+                    (shortened(&sentence, TEXT_LIMIT)) " "
+                    span.soft { "(" (dependency.kind.name()) ")" }
+                }
+            }
         }
     }
 }

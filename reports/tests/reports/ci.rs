@@ -102,6 +102,7 @@ fn an_anomaly_says_what_its_transactions_did() {
             transaction(0, "read x → 1, write x 2"),
             transaction(4, "read x → 1, write x 3"),
         ],
+        culprit: None,
         dependencies: Vec::new(),
         is_shortest: true,
     };

@@ -39,6 +39,7 @@ fn page(descriptions: &[&str]) -> String {
         is_allowed: false,
         violates: vec!["repeatable-read".to_owned()],
         what: "a contradiction".to_owned(),
+        culprit: Some(0),
         transactions: transactions.collect(),
         dependencies: dependencies.collect(),
         is_shortest: true,
@@ -96,7 +97,12 @@ fn wrapped_lines_do_not_overlap() {
 }
 
 #[test]
-fn a_long_cycle_is_only_described() {
-    let page = page(&["x"; 13]);
-    assert!(picture(&page).is_none() && page.contains("so T13 comes before T1 <"), "{page}");
+fn a_long_cycle_keeps_its_culprit_and_the_edge_that_leads_back_to_it() {
+    let page = page(&["x"; 40]);
+    let picture = picture(&page).unwrap();
+    for text in ["✗ T1 = #0", "T4 to T38: 35 more", "rw: T40 did not see T1's"] {
+        assert!(picture.contains(text), "{text}: {picture}");
+    }
+    assert_eq!(picture.matches("class=\"box culprit\"").count(), 1);
+    assert!(!picture.contains("T20 ") && page.contains("so T20 comes before T21 <"), "{page}");
 }

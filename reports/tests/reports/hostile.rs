@@ -176,7 +176,7 @@ fn a_huge_minimal_counterexample_is_drawn_in_part() {
     let operations = (0..LENGTH as u64).map(operation).collect();
     let minimal = labrys_checker::verdict::MinimalHistory { operations, ..Default::default() };
     assert!(
-        counterexample::diagram(&minimal, &History::default())
+        counterexample::diagram(&minimal, 0, &History::default())
             .ends_with("and 65,800 more operations\n")
     );
 }

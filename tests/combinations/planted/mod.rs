@@ -24,15 +24,6 @@ const MAX_HEADLINE_CHARS: usize = 200;
 /// Only keeps a test that fails from running forever. A check takes milliseconds.
 const TIME_LIMIT: Duration = Duration::from_secs(20);
 
-/// TEMPORARY: the beginnings of the names of the rows that still fail, and are skipped. Delete
-/// those that you fix. In the end, only the hard cases of `docs/checker.md` may remain.
-const STILL_FAILING: &[&str] = &[
-    // For "transactions": the headlines are too long.
-    "list-append",
-    "multi-register",
-    "rw-register",
-];
-
 fn check(model: ModelId, history: &Recorded) -> Result<Verdict, String> {
     let mut spec = CheckSpec { model: Some(model.name().to_owned()), ..CheckSpec::default() };
     spec.read.model_fields = labrys_checker::fields_of(model.name());
@@ -97,9 +88,6 @@ fn failures(model: ModelId, has_timeouts: bool, seed: u64) -> Vec<String> {
     let mut failures = Vec::new();
     for plant in rows.plants.iter().chain([&Plant::NOTHING]) {
         let name = format!("{}: {}{suffix}", model.name(), plant.name);
-        if STILL_FAILING.iter().any(|skipped| name.starts_with(skipped)) {
-            continue;
-        }
         let history = (rows.record)(plant, has_timeouts, Seed(seed).fork(&name));
         let result = if plant.script.is_empty() {
             expect_no_violation(model, &history)

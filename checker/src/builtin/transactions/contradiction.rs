@@ -11,14 +11,12 @@ use labrys_history::Value;
 
 use super::accesses::{Accesses, Read};
 use super::cycles::Link;
-use super::explain;
+use super::explain::{self, Describe, Missed};
 use super::graph::{Dependency, Graph};
-use super::history::{INITIAL, NONE};
+use super::history::{INITIAL, NONE, end_of};
 use super::seen::{Constraint, SessionOrders, operation_of, read_of, relations, write_of};
 use crate::support::json::to_json;
-use crate::types::verdict::{
-    Anomaly, InvolvedTransaction, IsolationAnomaly, TransactionDependency,
-};
+use crate::types::verdict::{Anomaly, IsolationAnomaly, TransactionDependency};
 
 /// Maximum number of writes from which to search for a short cycle.
 const STARTS: usize = 64;
@@ -56,7 +54,8 @@ pub(super) fn find(
     orders: Orders,
     meter: &Meter<'_>,
 ) -> Result<Option<Contradiction>, Exhausted> {
-    if let Some(constraint) = constraints.iter().find(|constraint| constraint.after == INITIAL) {
+    let missed = constraints.iter().filter(|constraint| constraint.after == INITIAL);
+    if let Some(constraint) = missed.min_by_key(|constraint| constraint.reader) {
         return Ok(Some(missed_write(accesses, kept, *constraint)));
     }
     let graph = order(accesses, kept, constraints, meter)?;
@@ -119,11 +118,31 @@ fn replaced(accesses: &Accesses, operation: u32) -> impl Iterator<Item = &Read> 
 /// Returns the contradiction for a read that misses a visible write.
 fn missed_write(accesses: &Accesses, kept: SessionOrders, constraint: Constraint) -> Contradiction {
     let graph = relations(accesses, kept).into_graph();
+    let links = through_read(&graph, constraint);
+    Contradiction { links, constraints: vec![constraint], is_shortest: true }
+}
+
+/// Returns the cycle from the reader of `constraint` to the write that it missed, and back along
+/// the path by which that write is visible.
+fn through_read(visibility: &Graph, constraint: Constraint) -> Vec<Link> {
     let reader = read_of(constraint.reader);
     let before = write_of(constraint.before);
-    let mut steps = path(&graph, reader, before, None).unwrap_or_default();
+    let mut steps = path(visibility, reader, before, None).unwrap_or_default();
     steps.push((before, Dependency::ReadWrite));
-    Contradiction { links: links(&steps), constraints: vec![constraint], is_shortest: true }
+    explain::from_read(&links(&steps))
+}
+
+/// Shortens a cycle by real-time edges, of which the graph has only the transitive reduction. The
+/// first link stays.
+fn shorten(links: &mut Vec<Link>, ended_before: impl Fn(u32, u32) -> bool) {
+    let Some(first) = links.first().map(|link| link.transaction) else { return };
+    if let Some(last) = links.iter().position(|link| ended_before(link.transaction, first)) {
+        links.truncate(last + 1);
+        links[last].label = Dependency::Realtime;
+    }
+    links.dedup_by(|link, previous| {
+        link.label == Dependency::Realtime && previous.label == Dependency::Realtime
+    });
 }
 
 /// Returns a short cycle in a strongly connected component.
@@ -205,18 +224,6 @@ fn links(steps: &[(u32, Dependency)]) -> Vec<Link> {
     links
 }
 
-/// Describes the operations of a history for explanations.
-pub(super) trait Describe {
-    /// Describes an operation: `write 3`.
-    fn operation(&self, operation: u32) -> InvolvedTransaction;
-    /// Names the process that executed an operation.
-    fn process(&self, operation: u32) -> String;
-    /// Returns a key; nil if the history has a single register.
-    fn key(&self, key: u32) -> &Value;
-    /// Returns the value that `operation` wrote to `key`.
-    fn value(&self, operation: u32, key: u32) -> Option<&Value>;
-}
-
 impl Contradiction {
     /// Names the anomaly: `G1c-process` if operations saw each other's effects, `stale-read` if one
     /// session missed a write, and `incompatible-order` if sessions disagree on the order of
@@ -241,17 +248,90 @@ impl Contradiction {
         describer: &dyn Describe,
     ) -> IsolationAnomaly {
         let graph = relations(accesses, kept).into_graph();
+        let ended_before = |earlier, later| {
+            !accesses.in_real_time.is_empty()
+                && end_of(describer.recorded(earlier)) < describer.recorded(later).invoked_at()
+        };
+        let stale = self.stale_read(ended_before);
+        let (name, mut links) = match stale {
+            Some(stale) => (Anomaly::StaleRead, through_read(&graph, stale)),
+            None => (self.name(accesses), explain::from_read(&self.links)),
+        };
+        shorten(&mut links, ended_before);
+        let missed = stale.map(|Constraint { before, key, .. }| Missed {
+            key: describer.key(key),
+            value: describer.value(before, key).unwrap_or(&Value::Nil),
+        });
+        let explain = |link: Link, later, names: [&str; 2]| match stale {
+            Some(stale) if link.label == Dependency::ReadWrite => {
+                let is_evident = stale.after == INITIAL || ended_before(stale.after, stale.before);
+                self.missed(stale, is_evident, names, describer)
+            }
+            Some(_) | None => self.dependency(accesses, &graph, link, later, names, describer),
+        };
+        let mut anomaly = explain::contradiction(name, &links, missed, describer, explain);
+        if name == Anomaly::StaleRead && stale.is_none() {
+            // The reads of one session contradict each other, and the last of them is at fault.
+            let reads = self.constraints.iter().filter(|one| one.reader != one.after);
+            anomaly.culprit = reads.map(|one| describer.recorded(one.reader).invoke_index()).max();
+        }
         IsolationAnomaly {
             violates: vec![violates.to_owned()],
             is_shortest: self.is_shortest,
-            ..explain::contradiction(
-                self.name(accesses),
-                &self.links,
-                |operation| describer.operation(operation),
-                |link, later, names| {
-                    self.dependency(accesses, &graph, link, later, names, describer)
-                },
+            ..anomaly
+        }
+    }
+
+    /// Returns the constraint of the first read that is wrong by itself: real time or the rest of
+    /// the cycle puts the value that it returned before a write that it must have seen.
+    fn stale_read(&self, ended_before: impl Fn(u32, u32) -> bool) -> Option<Constraint> {
+        let ordered = self.links.iter().filter(|link| link.label == Dependency::WriteWrite);
+        let ordered: Vec<u32> = ordered.map(|link| link.transaction).collect();
+        let is_stale = |&Constraint { before, after, reader, .. }: &Constraint| {
+            if after == INITIAL {
+                return true;
+            }
+            // Without a read, the constraint is an assumption of the user.
+            reader != after && (ordered == [before] || ended_before(after, before))
+        };
+        self.constraints.iter().copied().filter(is_stale).min_by_key(|stale| stale.reader)
+    }
+
+    /// Explains why the read of `stale` precedes the write that it must have seen. `is_evident`
+    /// says that real time orders the two writes.
+    fn missed(
+        &self,
+        stale: Constraint,
+        is_evident: bool,
+        [reader, writer]: [&str; 2],
+        describer: &dyn Describe,
+    ) -> TransactionDependency {
+        let index = |operation| describer.recorded(operation).invoke_index();
+        let value_of = |writer| describer.value(writer, stale.key).unwrap_or(&Value::Nil);
+        let key = describer.key(stale.key);
+        let place = explain::place(key);
+        let value = value_of(stale.before);
+        let mut context = Vec::new();
+        let reason = if stale.after == INITIAL {
+            format!("{reader} did not see {value}, which {writer} wrote to {place}")
+        } else {
+            let on_cycle = self.links.iter().map(|link| link.transaction);
+            let between = on_cycle.filter(|one| ![stale.before, stale.after].contains(one));
+            let between = if is_evident { Vec::new() } else { between.map(index).collect() };
+            let (phrase, named) = phrase_about(between);
+            let source = index(stale.after);
+            context = [vec![source], named].concat();
+            format!(
+                "{reader} read {} from {place}, which #{source} wrote before {writer} wrote \
+                 {value}{phrase}",
+                value_of(stale.after)
             )
+        };
+        TransactionDependency {
+            key: to_json(key),
+            value: to_json(value),
+            context,
+            ..TransactionDependency::new(Dependency::ReadWrite.kind(), reason)
         }
     }
 
@@ -271,7 +351,7 @@ impl Contradiction {
         let of_write = |writer: u32, key: u32, sentence: &dyn Fn(&Value, &str) -> String| {
             let value = describer.value(writer, key).unwrap_or(&Value::Nil);
             let key = describer.key(key);
-            let place = if key.is_nil() { "the register".to_owned() } else { format!("key {key}") };
+            let place = explain::place(key);
             TransactionDependency {
                 key: to_json(key),
                 value: to_json(value),
@@ -309,19 +389,14 @@ impl Contradiction {
                 };
                 TransactionDependency { context, ..of_write(later, constraint.key, &sentence) }
             }
-            (Dependency::ReadWrite, _) => {
-                let key = self.constraints.first().map_or(0, |constraint| constraint.key);
-                of_write(later, key, &|value, key| {
-                    format!("{first} did not see {value}, which {second} wrote to {key}")
-                })
-            }
+            (Dependency::ReadWrite, _) => because(format!("{first} did not see {second}")),
             (Dependency::Realtime, _) => because(format!("{first} ended before {second} began")),
             (
                 Dependency::Process | Dependency::WriteWrite | Dependency::UnconfirmedWriteWrite,
                 _,
             ) => because(format!(
                 "process {} executed {first} before {second}",
-                describer.process(earlier)
+                describer.recorded(earlier).process()
             )),
         }
     }
@@ -338,6 +413,11 @@ fn through(graph: &Graph, constraint: Constraint, describer: &dyn Describe) -> (
         .filter_map(|(node, _)| operation_of(*node))
         .map(|operation| describer.operation(operation).operation)
         .collect();
+    phrase_about(between)
+}
+
+/// Returns a phrase such as ` through #4 and #6`, and those of the operations that it names.
+fn phrase_about(between: Vec<u64>) -> (String, Vec<u64>) {
     match between.len() {
         0 => (String::new(), between),
         1..=NAMED_BETWEEN => {

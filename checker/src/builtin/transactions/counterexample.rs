@@ -27,7 +27,7 @@ const OPERATIONS_LIMIT: usize = 200;
 const WORK_LIMIT: (usize, usize) = (50_000, 20);
 /// Maximum number of transactions listed in the verdict's reason after a failed search for a commit
 /// order.
-const NAMED: usize = 12;
+const NAMED: usize = 6;
 
 /// A subset of a history that violates an isolation level by itself.
 #[derive(Clone, Debug)]

@@ -4,7 +4,8 @@
 //! order of severity. A shape is skipped if the cycles already found in that component violate
 //! every level that it would violate. So the report shows each component's worst cycles rather than
 //! all their consequences. A cycle that needs process or real-time edges is weaker evidence, and is
-//! reported only if it violates a level that nothing else does.
+//! reported only if it violates a level that nothing else does, or if it is the shortest proof
+//! against the requested level ([`shorter`]).
 //!
 //! # Existence
 //!
@@ -19,13 +20,17 @@
 //!
 //! A breadth-first search starts from each transaction that has an outgoing edge of the kind that
 //! defines the shape, e.g. an anti-dependency for G2. It stops at the length of the shortest cycle
-//! found so far. That is O(transactions · edges) at worst, so the number of edges visited is
-//! limited. If the limit is reached, the best cycle so far is reported, marked as possibly not the
-//! shortest. The limit always suffices to find one cycle if any exists, except for G-single and
-//! G-update. petgraph's `astar` finds the same cycles, but is several times slower (see
-//! `docs/decisions/README.md`).
+//! found so far. Transactions whose edge leads furthest into the past go first, and the edges that
+//! have been searched are removed, so one stale read takes a few passes over its component. The
+//! worst case is O(transactions · edges), so the number of edges visited is limited. If the limit
+//! is reached, the best cycle so far is reported, marked as possibly not the shortest. The limit
+//! always suffices to find one cycle if any exists, except for G-single and G-update. petgraph's
+//! `astar` finds the same cycles, but is several times slower (see `docs/decisions/README.md`).
+
+use std::cmp::Reverse;
 
 use labrys_search::budget::{Exhausted, Meter, Pace};
+use labrys_sort::SharedSort as _;
 
 use super::anomalies::{Order, Phenomenon, Shape};
 use super::consistency::{Level, Levels};
@@ -52,6 +57,17 @@ pub(super) struct Cycle {
     pub is_shortest: bool,
 }
 
+impl Cycle {
+    /// Creates a cycle from a closed walk in the component that consists of `nodes`.
+    fn in_part(walk: Vec<Link>, nodes: &[u32], is_shortest: bool) -> Cycle {
+        let mut links = without_repetition(walk);
+        for link in &mut links {
+            link.transaction = nodes[link.transaction as usize];
+        }
+        Cycle { anomaly: anomaly_of(&links), links, is_shortest }
+    }
+}
+
 /// The result of [`find`].
 #[derive(Debug, Default)]
 pub(super) struct Found {
@@ -60,6 +76,8 @@ pub(super) struct Found {
     pub undecided: Levels,
     /// The search that was cut short, and why.
     pub given_up: Option<(Phenomenon, Exhausted)>,
+    /// The nodes of each component that has a cycle.
+    parts: Vec<Vec<u32>>,
 }
 
 /// Finds the cycles of `graph` that use only `orders`. `violated` holds the levels that other
@@ -80,16 +98,14 @@ pub(super) fn find(graph: &Graph, orders: &[Order], violated: Levels, meter: &Me
                     continue;
                 }
                 let part = part.get_or_insert_with(|| graph.part(nodes, &mut numbers));
-                let (links, exhausted) = Search::new(part, shape, order).shortest(meter);
-                if let Some(links) = links {
-                    let links = without_repetition(links);
-                    let anomaly = anomaly_of(&links);
-                    *of_part = of_part.union(anomaly.violated());
-                    violated = violated.union(anomaly.violated());
-                    let of_graph =
-                        |link: Link| Link { transaction: nodes[link.transaction as usize], ..link };
-                    let links = links.into_iter().map(of_graph).collect();
-                    found.cycles.push(Cycle { anomaly, links, is_shortest: exhausted.is_none() });
+                let mut steps = Steps::for_graph(part, meter);
+                let (walk, exhausted) =
+                    Search::new(part, shape, order).shortest(usize::MAX, &mut steps);
+                if let Some(walk) = walk {
+                    let cycle = Cycle::in_part(walk, nodes, exhausted.is_none());
+                    *of_part = of_part.union(cycle.anomaly.violated());
+                    violated = violated.union(cycle.anomaly.violated());
+                    found.cycles.push(cycle);
                 } else if let Some(exhausted) = exhausted {
                     found.undecided = found.undecided.union(anomaly.violated());
                     found.given_up.get_or_insert((anomaly, exhausted));
@@ -105,7 +121,45 @@ pub(super) fn find(graph: &Graph, orders: &[Order], violated: Levels, meter: &Me
             }
         }
     }
-    found
+    Found { parts, ..found }
+}
+
+/// Returns the shortest cycle that violates `level`, if it is shorter than all those `found`. The
+/// verdict does not depend on it, so all components share the steps of one search.
+pub(super) fn shorter(
+    graph: &Graph,
+    orders: &[Order],
+    level: Level,
+    found: &Found,
+    meter: &Meter<'_>,
+) -> Option<Cycle> {
+    let is_forbidden = |anomaly: Phenomenon| anomaly.violated().contains(level);
+    let forbidden = found.cycles.iter().filter(|cycle| is_forbidden(cycle.anomaly));
+    let mut limit = forbidden.map(|cycle| cycle.links.len()).min()?;
+    let mut numbers = vec![NONE; graph.nodes() as usize];
+    let mut steps = Steps::for_graph(graph, meter);
+    let mut best = None;
+    // G-single is first, so that it wins a tie: it names the read that is at fault.
+    for shape in [Shape::GSingle, Shape::G0, Shape::G1c, Shape::GNonadjacent, Shape::G2] {
+        let order = orders.iter().rfind(|order| is_forbidden(Phenomenon::Cycle(shape, **order)));
+        let Some(&order) = order else { continue };
+        for nodes in &found.parts {
+            if limit <= shape.fewest_transactions() {
+                break;
+            }
+            let part = graph.part(nodes, &mut numbers);
+            let (walk, exhausted) = Search::new(&part, shape, order).shortest(limit, &mut steps);
+            if let Some(walk) = walk {
+                let cycle = Cycle::in_part(walk, nodes, exhausted.is_none());
+                limit = cycle.links.len();
+                best = Some(cycle);
+            }
+            if exhausted.is_some() {
+                return best;
+            }
+        }
+    }
+    best
 }
 
 /// Returns a cycle of data dependencies with an anti-dependency and at most one read-only
@@ -123,7 +177,7 @@ pub(super) fn among_updates(
 ) -> Result<Option<Cycle>, Exhausted> {
     let mut search =
         Search { is_avoided: is_read_only, ..Search::new(graph, Shape::G2, Order::Data) };
-    match search.shortest(meter) {
+    match search.shortest(usize::MAX, &mut Steps::for_graph(graph, meter)) {
         (Some(links), exhausted) => {
             Ok(Some(Cycle { anomaly: anomaly_of(&links), links, is_shortest: exhausted.is_none() }))
         }
@@ -149,6 +203,11 @@ impl Shape {
             Shape::G1c => Dependency::WriteRead.bit() | Dependency::UnconfirmedWriteWrite.bit(),
             Shape::GSingle | Shape::GNonadjacent | Shape::G2 => Dependency::ReadWrite.bit(),
         }
+    }
+
+    /// Returns the least length of a cycle. A shorter one would have a different shape.
+    fn fewest_transactions(self) -> usize {
+        if self == Shape::GNonadjacent { 4 } else { 2 }
     }
 
     /// Returns whether anti-dependencies must not be adjacent.
@@ -181,6 +240,9 @@ struct Search<'g> {
     further: Further,
     /// For each transaction, whether it can only be the first of a cycle. May be empty.
     is_avoided: &'g [bool],
+    /// For each transaction, whether all cycles that leave it by a characteristic edge have been
+    /// searched. Those edges are then ignored.
+    is_searched: Vec<bool>,
     /// The strongly connected component of each vertex. Cycles stay within one.
     component: Vec<u32>,
     /// For each vertex, the last round that reached it; a round is one breadth-first search.
@@ -194,10 +256,8 @@ impl<'g> Search<'g> {
     fn new(graph: &'g Graph, shape: Shape, order: Order) -> Search<'g> {
         let reads = if shape == Shape::G0 { 0 } else { Shape::G1c.characteristic() };
         let further = match shape {
-            Shape::G0 | Shape::G1c => Further::Never,
-            // A G-single cycle has no adjacent anti-dependencies either, so both shapes use the
-            // same components.
-            Shape::GSingle | Shape::GNonadjacent => Further::Apart,
+            Shape::G0 | Shape::G1c | Shape::GSingle => Further::Never,
+            Shape::GNonadjacent => Further::Apart,
             Shape::G2 => Further::Always,
         };
         let vertices = 2 * graph.nodes();
@@ -207,39 +267,46 @@ impl<'g> Search<'g> {
             allowed: Dependency::WriteWrite.bit() | reads | order.bits(),
             further,
             is_avoided: &[],
+            is_searched: vec![false; graph.transactions as usize],
             component: Vec::new(),
             reached: vec![0; vertices as usize],
             before: vec![(NONE, Dependency::WriteWrite); vertices as usize],
             round: 0,
         };
+        search.component = search.components();
+        search
+    }
+
+    /// Returns the strongly connected component of each vertex.
+    fn components(&self) -> Vec<u32> {
+        // A G-single cycle has no adjacent anti-dependencies either, so both shapes use the same
+        // components.
+        let further = if self.shape.keeps_apart() { Further::Apart } else { self.further };
         let next = |vertex: u32, edge: &mut u32| {
-            while let Some(&taken) = graph.edges_of(vertex / 2).get(*edge as usize) {
+            while let Some(&taken) = self.graph.edges_of(vertex / 2).get(*edge as usize) {
                 *edge += 1;
-                if let Some(to) = search.step(vertex, taken) {
+                if let Some(to) = self.step(vertex, taken, further) {
                     return Some(to);
                 }
             }
             None
         };
-        let component = strongly_connected(vertices, next);
-        search.component = component;
-        if shape == Shape::GSingle {
-            search.further = Further::Never;
-        }
-        search
+        strongly_connected(2 * self.graph.nodes(), next)
     }
 
     /// Returns the vertex that `edge` leads to, if this shape allows it.
-    fn step(&self, vertex: u32, edge: Edge) -> Option<u32> {
+    fn step(&self, vertex: u32, edge: Edge, further: Further) -> Option<u32> {
         let is_junction = vertex / 2 >= self.graph.transactions;
         let after_anti_dependency = vertex % 2;
         let state = if is_junction {
             // A junction continues the same dependency.
             after_anti_dependency
+        } else if self.is_characteristic(edge) && self.is_searched[vertex as usize / 2] {
+            return None;
         } else if edge.label.bit() & self.allowed != 0 {
             0
         } else if edge.label == Dependency::ReadWrite {
-            match self.further {
+            match further {
                 Further::Apart if after_anti_dependency == 0 => 1,
                 Further::Always => 0,
                 Further::Apart | Further::Never => return None,
@@ -250,25 +317,93 @@ impl<'g> Search<'g> {
         Some(2 * edge.to + state)
     }
 
-    /// Returns the shortest cycle found, and the limit that cut the search short, if any.
-    fn shortest(&mut self, meter: &Meter<'_>) -> (Option<Vec<Link>>, Option<Exhausted>) {
-        // Always enough to find one cycle.
-        let mut steps =
-            Steps { pace: Pace::new(meter), left: EDGES_PER_SEARCH.max(4 * self.graph.size()) };
-        // A shorter cycle would have a different shape.
-        let fewest = if self.shape == Shape::GNonadjacent { 4 } else { 2 };
-        let mut best: Option<Vec<Link>> = None;
-        for transaction in 0..self.graph.transactions {
-            let limit = best.as_ref().map_or(usize::MAX, Vec::len);
-            if limit <= fewest {
-                break;
+    fn is_characteristic(&self, edge: Edge) -> bool {
+        edge.label.bit() & self.shape.characteristic() != 0
+    }
+
+    /// Returns the transactions at which a cycle may start, each with the earliest transaction that
+    /// its characteristic edges lead to. Those that lead furthest back, as a stale read does, come
+    /// first.
+    fn starts(&self) -> Vec<(u32, u32)> {
+        let graph = self.graph;
+        let state = u32::from(self.shape.keeps_apart());
+        // Behind a junction, one of the transactions stands for all.
+        let target = |edge: &Edge| {
+            let mut node = edge.to;
+            while node >= graph.transactions {
+                node = graph.edges_of(node).first()?.to;
             }
-            match self.through(transaction, limit, &mut steps) {
-                Ok(cycle) => best = cycle.or(best),
-                Err(exhausted) => return (best, Some(exhausted)),
+            Some(node)
+        };
+        let mut starts: Vec<(u32, u32)> = Vec::new();
+        for transaction in 0..graph.transactions {
+            let component = self.component[2 * transaction as usize];
+            let edges = graph.edges_of(transaction).iter().filter(|edge| {
+                self.is_characteristic(**edge)
+                    && self.component[(2 * edge.to + state) as usize] == component
+            });
+            if let Some(earliest) = edges.map(|edge| target(edge).unwrap_or(transaction)).min() {
+                starts.push((transaction, earliest));
             }
         }
-        (best, None)
+        starts.shared_sort_by_key(|(from, to)| Reverse(from.saturating_sub(*to)));
+        starts
+    }
+
+    /// Returns the shortest cycle found of fewer than `limit` transactions, and the limit that cut
+    /// the search short, if any.
+    fn shortest(
+        &mut self,
+        mut limit: usize,
+        steps: &mut Steps<'_>,
+    ) -> (Option<Vec<Link>>, Option<Exhausted>) {
+        let mut best = None;
+        let mut left_at_last_split = steps.left;
+        let starts = self.starts();
+        for &(transaction, _) in &starts {
+            if limit <= self.shape.fewest_transactions() {
+                break;
+            }
+            // Components fall apart as edges are removed. Computing them again costs no more than
+            // the searches since the last time.
+            if left_at_last_split - steps.left > self.graph.size() {
+                self.component = self.components();
+                left_at_last_split = steps.left;
+            }
+            match self.through(transaction, limit, steps) {
+                Ok(Some(cycle)) => {
+                    limit = cycle.len();
+                    best = Some(cycle);
+                }
+                Ok(None) => {}
+                Err(exhausted) => return (best, Some(exhausted)),
+            }
+            // A cycle through an avoided transaction is found only from there.
+            self.is_searched[transaction as usize] = self.is_avoided.is_empty();
+        }
+        (best.map(|cycle| self.first_alike(cycle, &starts, steps)), None)
+    }
+
+    /// If many reads miss one write, `cycle` starts at the last of them. Returns a cycle of the
+    /// same length from the first, which is closer to the cause.
+    fn first_alike(
+        &mut self,
+        cycle: Vec<Link>,
+        starts: &[(u32, u32)],
+        steps: &mut Steps<'_>,
+    ) -> Vec<Link> {
+        let last = starts.iter().find(|(from, _)| *from == cycle[0].transaction);
+        let Some(&(last, target)) = last else { return cycle };
+        let alike =
+            starts.iter().rev().filter(|(from, to)| *to == target && (target..last).contains(from));
+        for &(from, _) in alike {
+            match self.through(from, cycle.len() + 1, steps) {
+                Ok(Some(earlier)) => return earlier,
+                Ok(None) => {}
+                Err(_) => break,
+            }
+        }
+        cycle
     }
 
     /// Returns a shortest cycle of fewer than `limit` transactions that leaves `first` by a
@@ -302,7 +437,7 @@ impl<'g> Search<'g> {
                 position += 1;
                 steps.take(graph.edges_of(vertex / 2).len())?;
                 for &edge in graph.edges_of(vertex / 2) {
-                    match self.step(vertex, edge) {
+                    match self.step(vertex, edge, self.further) {
                         Some(to) if to == start => {
                             return Ok(Some(self.path(vertex, edge.label, start)));
                         }
@@ -365,7 +500,12 @@ pub(super) struct Steps<'m> {
     pub left: usize,
 }
 
-impl Steps<'_> {
+impl<'m> Steps<'m> {
+    /// Returns the budget of one search in `graph`, which is always enough to find one cycle.
+    fn for_graph(graph: &Graph, meter: &'m Meter<'m>) -> Steps<'m> {
+        Steps { pace: Pace::new(meter), left: EDGES_PER_SEARCH.max(4 * graph.size()) }
+    }
+
     /// Consumes `steps`.
     pub fn take(&mut self, steps: usize) -> Result<(), Exhausted> {
         self.pace.work(steps)?;
@@ -427,6 +567,8 @@ fn anomaly_of(links: &[Link]) -> Phenomenon {
 #[cfg(test)]
 mod tests {
     use labrys_search::budget::Budget;
+    use labrys_seed::Seed;
+    use rand::Rng as _;
 
     use super::super::graph::Edges;
     use super::*;
@@ -444,5 +586,70 @@ mod tests {
         let found = find(&edges.into_graph(), &[Order::Data], Levels::default(), &meter);
         assert_eq!(found.cycles[0].anomaly, Phenomenon::Cycle(Shape::G1c, Order::Data));
         assert_eq!(found.cycles[0].links.len(), transactions as usize);
+    }
+
+    /// Returns the length of the shortest cycle that continues `path` at `node` and violates
+    /// `level`, by trying all simple paths.
+    fn by_brute_force(graph: &Graph, level: Level, path: &[Link], node: u32) -> Option<usize> {
+        if let Some(position) = path.iter().position(|link| link.transaction == node) {
+            let cycle = &path[position..];
+            return anomaly_of(cycle).violated().contains(level).then_some(cycle.len());
+        }
+        let lengths = graph.edges_of(node).iter().filter_map(|edge| {
+            let link = Link { transaction: node, label: edge.label };
+            by_brute_force(graph, level, &[path, &[link]].concat(), edge.to)
+        });
+        lengths.min()
+    }
+
+    #[test]
+    fn the_shortest_cycle_that_violates_a_level_matches_brute_force() {
+        use Dependency::{ReadWrite, Realtime, WriteRead, WriteWrite};
+        let meter = Meter::new(Budget::unlimited());
+        let orders = [Order::Data, Order::Process, Order::Realtime];
+        let mut improved = 0;
+        for number in 0..2_000 {
+            let mut rng = Seed(0x100).fork_index(number).rng();
+            let mut edges = Edges::new(9);
+            for _ in 0..16 {
+                let from = rng.random_range(0..9);
+                let label = [WriteWrite, WriteRead, ReadWrite, Realtime][rng.random_range(0..4)];
+                let to = (from + rng.random_range(1..5)) % 9;
+                if label != Realtime || from < to {
+                    edges.add(from, to, label);
+                }
+            }
+            let graph = edges.into_graph();
+            let found = find(&graph, &orders, Levels::default(), &meter);
+            for name in ["read-committed", "snapshot-isolation", "strict-serializable"] {
+                let level = Level::expect_named(name);
+                let shorter = shorter(&graph, &orders, level, &found, &meter);
+                improved += usize::from(shorter.is_some());
+                let cycles = found.cycles.iter().chain(&shorter);
+                let cycles = cycles.filter(|cycle| cycle.anomaly.violated().contains(level));
+                let expected = (0..9).filter_map(|node| by_brute_force(&graph, level, &[], node));
+                let shortest = cycles.map(|cycle| cycle.links.len()).min();
+                assert_eq!(shortest, expected.min(), "graph {number}, {name}");
+            }
+        }
+        assert!(improved > 100, "{improved}");
+    }
+
+    #[test]
+    fn one_stale_read_takes_a_few_passes_over_its_component() {
+        let transactions = 5_000;
+        let mut edges = Edges::new(transactions as usize);
+        for later in 1..transactions {
+            edges.add(later - 1, later, Dependency::WriteWrite);
+            edges.add(later - 1, later, Dependency::ReadWrite);
+        }
+        edges.add(transactions - 1, 0, Dependency::ReadWrite);
+        let graph = edges.into_graph();
+        let meter = Meter::new(Budget::unlimited());
+        let mut steps = Steps { pace: Pace::new(&meter), left: 4 * graph.size() };
+        let (cycle, exhausted) =
+            Search::new(&graph, Shape::GSingle, Order::Data).shortest(usize::MAX, &mut steps);
+        assert_eq!(exhausted, None);
+        assert_eq!(cycle.unwrap()[0].transaction, transactions - 1);
     }
 }

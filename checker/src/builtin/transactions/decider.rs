@@ -24,19 +24,20 @@
 
 use std::mem::replace;
 
-use labrys_history::Value;
+use labrys_history::{Operation, Value};
 use labrys_search::budget::{Exhausted, Meter};
 
 use super::accesses::{Accesses, Read};
 use super::consistency::{Level, Levels};
-use super::contradiction::{self, Describe, Orders};
+use super::contradiction::{self, Orders};
+use super::explain::Describe;
 use super::history::{Action, INITIAL, MicroOp, NONE, Transactions, end_of, sessions_of};
 use super::list_append::Lists;
 use super::results::Results;
 use super::rw_register::{Assumption, Registers};
 use super::seen::{self, Constraint, SessionOrders};
 use super::sequence::Effort;
-use super::{Isolation, Order, explain, real_time, sequence, within};
+use super::{DataModel, Isolation, Order, explain, real_time, sequence, within};
 use crate::types::verdict::{Anomaly, Evidence, InvolvedTransaction, IsolationAnomaly};
 
 /// The greedy search rescans all indeterminate transactions at every step. If there are more of
@@ -445,8 +446,16 @@ impl Describe for Transactions<'_> {
         explain::describe(self, operation)
     }
 
-    fn process(&self, operation: u32) -> String {
-        self.operations[operation as usize].process().to_string()
+    fn recorded(&self, operation: u32) -> &Operation<'_> {
+        &self.operations[operation as usize]
+    }
+
+    fn has_lists(&self) -> bool {
+        self.data == DataModel::ListAppend
+    }
+
+    fn has_time_unit(&self) -> bool {
+        self.has_time_unit
     }
 
     fn key(&self, key: u32) -> &Value {

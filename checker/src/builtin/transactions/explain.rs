@@ -1,25 +1,27 @@
-//! Explains anomalies: `T1 did not see T2's append of 8 to key 255, so T1 comes before T2; …: a
-//! contradiction`.
+//! Explains anomalies: by a headline such as `Stale read: #8 missed 6 in key 48, which #2 had
+//! appended 0.4 s earlier`, and by a reason for each edge of a cycle.
 //!
 //! The graph stores only the kind of each edge. The reason for an edge is recovered by comparing
 //! the micro-operations of its two transactions, in O(micro-operations²).
 
-use labrys_history::{Notation, Value};
+use labrys_history::{Notation, Operation, Value};
 
 use super::DataModel;
-use super::anomalies::Phenomenon;
+use super::anomalies::{Phenomenon, Shape};
 use super::cycles::{Cycle, Link};
 use super::graph::Dependency;
 use super::history::{Action, MicroOp, Outcome, Transactions};
 use crate::support::json::to_json;
 use crate::types::verdict::{
-    Anomaly, InvolvedTransaction, IsolationAnomaly, TransactionDependency,
+    Anomaly, Evidence, InvolvedTransaction, IsolationAnomaly, TransactionDependency,
 };
 
 /// Maximum number of a cycle's transactions in the evidence.
 const TRANSACTIONS_LIMIT: usize = 1_000;
-/// Maximum number of dependencies in the summary.
-const SENTENCES_LIMIT: usize = 8;
+/// Maximum length of a headline, in characters: two lines of a terminal.
+const HEADLINE_LIMIT: usize = 200;
+/// Maximum length of a key or a value in a headline, in characters.
+const VALUE_LIMIT: usize = 40;
 /// Maximum number of micro-operations shown for a transaction.
 const STEPS_LIMIT: usize = 12;
 /// Elements shown at each end of a long list.
@@ -31,15 +33,81 @@ pub(super) trait VersionOrder {
     fn precedes(&self, earlier: u32, later: u32) -> bool;
 }
 
-/// Builds the evidence for a non-cycle anomaly. `what` calls the `involved` transactions T1, T2 and
-/// so on.
+/// Describes the operations of a history for explanations.
+pub(super) trait Describe {
+    /// Describes an operation: `write 3`.
+    fn operation(&self, operation: u32) -> InvolvedTransaction;
+    /// Returns an operation as the history has it.
+    fn recorded(&self, operation: u32) -> &Operation<'_>;
+    /// Returns a key; nil if the history has a single register.
+    fn key(&self, key: u32) -> &Value;
+    /// Returns the value that `operation` wrote to `key`.
+    fn value(&self, operation: u32, key: u32) -> Option<&Value>;
+    /// Returns whether writes append to lists.
+    fn has_lists(&self) -> bool {
+        false
+    }
+    /// Returns whether the times are known to be nanoseconds.
+    fn has_time_unit(&self) -> bool {
+        false
+    }
+}
+
+/// The write that the first transaction of a cycle should have seen: one of the second transaction.
+#[derive(Clone, Copy)]
+pub(super) struct Missed<'h> {
+    pub key: &'h Value,
+    pub value: &'h Value,
+}
+
+/// Returns the reason of an invalid verdict that leads with `evidence`.
+pub(super) fn headline(evidence: &Evidence) -> String {
+    let summary = match evidence {
+        Evidence::Anomaly(IsolationAnomaly {
+            name: Anomaly::GSingleProcess | Anomaly::GSingleRealtime,
+            what,
+            ..
+        }) => format!("{}: {what}", Anomaly::StaleRead.title()),
+        Evidence::Anomaly(_) | Evidence::Broken(_) | Evidence::NonLinearizable(_) => {
+            evidence.summary()
+        }
+    };
+    cut(summary + ".", HEADLINE_LIMIT)
+}
+
+/// Cuts `text` to at most `limit` characters.
+pub(super) fn cut(text: String, limit: usize) -> String {
+    if text.chars().count() <= limit {
+        return text;
+    }
+    text.chars().take(limit - 1).chain(['…']).collect()
+}
+
+/// Names a key in a sentence.
+pub(super) fn place(key: &Value) -> String {
+    if key.is_nil() {
+        "the register".to_owned()
+    } else {
+        format!("key {}", cut(key.to_string(), VALUE_LIMIT))
+    }
+}
+
+/// Builds the evidence for an anomaly that is not a cycle. In `involved`, a writer precedes the
+/// transaction that saw its write.
 pub(super) fn case(
     transactions: &Transactions<'_>,
     anomaly: Phenomenon,
     involved: &[u32],
     what: String,
 ) -> IsolationAnomaly {
+    let culprit = match (anomaly, involved) {
+        (_, [only]) => Some(*only),
+        (Phenomenon::G1a | Phenomenon::G1b | Phenomenon::DirtyUpdate, [_, reader]) => Some(*reader),
+        // Any one of them would be correct without the others.
+        _ => None,
+    };
     IsolationAnomaly {
+        culprit: culprit.map(|culprit| transactions.recorded(culprit).invoke_index()),
         name: anomaly.into(),
         violates: weakest(anomaly),
         is_allowed: false,
@@ -64,55 +132,122 @@ pub(super) fn cycle(
     order: &dyn VersionOrder,
     cycle: &Cycle,
 ) -> IsolationAnomaly {
+    let links = from_read(&cycle.links);
+    let missed = match (cycle.anomaly, links.as_slice()) {
+        (Phenomenon::Cycle(Shape::GSingle, _), [reader, writer, ..]) => data_dependency(
+            transactions,
+            order,
+            reader.transaction,
+            writer.transaction,
+            reader.label,
+        ),
+        _ => None,
+    };
+    let missed = missed.map(|[_, write]| Missed {
+        key: transactions.keys[write.key as usize],
+        value: write.value,
+    });
+    let explain = |link, to, names: [&str; 2]| dependency(transactions, order, link, to, names);
     IsolationAnomaly {
         violates: weakest(cycle.anomaly),
         is_shortest: cycle.is_shortest,
-        ..contradiction(
-            cycle.anomaly.into(),
-            &cycle.links,
-            |transaction| describe(transactions, transaction),
-            |link, to, names| dependency(transactions, order, link, to, names),
-        )
+        ..contradiction(cycle.anomaly.into(), &links, missed, transactions, explain)
     }
 }
 
-/// Builds the evidence for a cycle of transactions or operations. The one invoked first is called
-/// T1. The callback `explain` explains one edge: it receives a link, the next transaction on the
-/// cycle and the names of both.
+/// Rotates a cycle so that it begins at the earliest read that missed a write, or else at the
+/// earliest transaction.
+pub(super) fn from_read(links: &[Link]) -> Vec<Link> {
+    let rank = |link: &Link| (link.label != Dependency::ReadWrite, link.transaction);
+    let first = (0..links.len()).min_by_key(|position| rank(&links[*position])).unwrap_or(0);
+    [&links[first..], &links[..first]].concat()
+}
+
+/// Builds the evidence for a cycle of transactions or operations. If a write was `missed`, the
+/// first of them is the culprit. The callback `explain` explains one edge: it receives a link, the
+/// next transaction on the cycle and the names of both.
 pub(super) fn contradiction(
     name: Anomaly,
     links: &[Link],
-    describe: impl Fn(u32) -> InvolvedTransaction,
+    missed: Option<Missed<'_>>,
+    describer: &dyn Describe,
     explain: impl Fn(Link, u32, [&str; 2]) -> TransactionDependency,
 ) -> IsolationAnomaly {
-    let first = (0..links.len()).min_by_key(|position| links[*position].transaction).unwrap_or(0);
-    let links: Vec<Link> = links.iter().cycle().skip(first).take(links.len()).copied().collect();
-    let edges = if links.len() > TRANSACTIONS_LIMIT { TRANSACTIONS_LIMIT - 1 } else { links.len() };
-    let dependencies = (0..edges).map(|position| {
+    let index = |position: usize| describer.recorded(links[position].transaction).invoke_index();
+    let edge = |position: usize, name: &dyn Fn(usize) -> String| {
         let next = (position + 1) % links.len();
-        let earlier = format!("T{}", position + 1);
-        let later = format!("T{}", next + 1);
-        explain(links[position], links[next].transaction, [earlier.as_str(), later.as_str()])
-    });
-    let anomaly = IsolationAnomaly {
+        explain(links[position], links[next].transaction, [&name(position), &name(next)])
+    };
+    let reason = |position| edge(position, &|position| format!("#{}", index(position))).reason;
+    let what = match (missed, links.len()) {
+        (Some(missed), 2..) => missed_write(links, missed, describer, &reason(1)),
+        (_, 0) => "the operations contradict each other".to_owned(),
+        (_, 2) => format!("{}, and {}", reason(0), reason(1)),
+        (_, length) => format!("{}, in a cycle of {length} dependencies", reason(0)),
+    };
+    let edges = if links.len() > TRANSACTIONS_LIMIT { TRANSACTIONS_LIMIT - 1 } else { links.len() };
+    let shown = links.iter().take(TRANSACTIONS_LIMIT);
+    IsolationAnomaly {
         name,
         violates: Vec::new(),
         is_allowed: false,
-        what: String::new(),
-        transactions: links
-            .iter()
-            .take(TRANSACTIONS_LIMIT)
-            .map(|link| describe(link.transaction))
+        what,
+        culprit: missed.map(|_| index(0)),
+        transactions: shown.map(|link| describer.operation(link.transaction)).collect(),
+        dependencies: (0..edges)
+            .map(|position| edge(position, &|position| format!("T{}", position + 1)))
             .collect(),
-        dependencies: dependencies.collect(),
         is_shortest: true,
+    }
+}
+
+/// Says which write the first transaction of a cycle missed, and why it should have seen it.
+/// `second_edge` is the reason for the edge that leaves the writer.
+fn missed_write(
+    links: &[Link],
+    missed: Missed<'_>,
+    describer: &dyn Describe,
+    second_edge: &str,
+) -> String {
+    let reader = describer.recorded(links[0].transaction);
+    let writer = describer.recorded(links[1].transaction);
+    let why = match (links.len(), links[1].label) {
+        (2, Dependency::Realtime) => match gap(writer, reader) {
+            Some(gap) if describer.has_time_unit() => format!(" {gap} earlier"),
+            Some(_) | None => " before it began".to_owned(),
+        },
+        (2, Dependency::Process) => " earlier in the same process".to_owned(),
+        (2, _) => format!(", although {second_edge}"),
+        (length, _) => {
+            format!(
+                ", although a chain of {} dependencies leads from there to the read",
+                length - 1
+            )
+        }
     };
-    let sentences: Vec<String> = anomaly.sentences().take(SENTENCES_LIMIT).collect();
-    let more = match links.len().saturating_sub(SENTENCES_LIMIT) {
-        0 => String::new(),
-        more => format!("; {more} more dependencies lead back to T1"),
-    };
-    IsolationAnomaly { what: format!("{}{more}: a contradiction", sentences.join("; ")), ..anomaly }
+    format!(
+        "#{} missed {} in {}, which #{} had {}{why}",
+        reader.invoke_index(),
+        cut(brief(missed.value), VALUE_LIMIT),
+        place(missed.key),
+        writer.invoke_index(),
+        if describer.has_lists() { "appended" } else { "written" },
+    )
+}
+
+/// Formats the time from the end of `earlier` to the start of `later`, if it was measured.
+fn gap(earlier: &Operation<'_>, later: &Operation<'_>) -> Option<String> {
+    // In a history without times, positions stand in for them.
+    if later.invoke_time_ns() == later.invoke_index() {
+        return None;
+    }
+    match later.invoke_time_ns().checked_sub(earlier.completion().time_ns()?)? {
+        0 => None,
+        ns @ 1..1_000 => Some(format!("{ns} ns")),
+        ns @ 1_000..1_000_000 => Some(format!("{} µs", ns / 1_000)),
+        ns @ 1_000_000..100_000_000 => Some(format!("{} ms", ns / 1_000_000)),
+        ns => Some(format!("{:.1} s", ns as f64 / 1e9)),
+    }
 }
 
 /// Explains the edge from `link` to `to`.

@@ -115,6 +115,8 @@ impl<'h> LongestRead<'h> {
 pub(super) struct Transactions<'h> {
     pub data: DataModel,
     pub operations: Vec<Operation<'h>>,
+    /// Whether the times are known to be nanoseconds.
+    pub has_time_unit: bool,
     pub outcomes: Vec<Outcome>,
     pub keys: Vec<&'h Value>,
     /// The initial value of each key.
@@ -161,6 +163,7 @@ impl<'h> Transactions<'h> {
         let mut transactions = Transactions {
             data,
             operations: Vec::new(),
+            has_time_unit: false,
             outcomes: Vec::with_capacity(operations.len()),
             keys: Vec::new(),
             initial_values: Vec::new(),
@@ -372,6 +375,11 @@ impl<'h> Transactions<'h> {
     /// Returns a transaction's micro-operations in order. Reads are included only if it committed.
     pub fn steps(&self, transaction: u32) -> &[MicroOp<'h>] {
         &self.steps[self.positions(transaction)]
+    }
+
+    /// Returns the name of a transaction in a sentence: `#12`.
+    pub fn name(&self, transaction: u32) -> String {
+        format!("#{}", self.operations[transaction as usize].invoke_index())
     }
 
     /// Returns whether the commit was acknowledged.

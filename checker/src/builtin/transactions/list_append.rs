@@ -255,7 +255,9 @@ fn check_reads<'h>(
                     let other = longest.read.reader;
                     let initial = format_list(initial);
                     let longest = format_list(longest.read.list);
-                    let what = format!("T1 read {list} from key {key}, but T2 read {longest}");
+                    let [first, second] = [transaction, other].map(|one| transactions.name(one));
+                    let what =
+                        format!("{first} read {list} from key {key}, but {second} read {longest}");
                     (
                         vec![transaction, other],
                         format!("{what}, and no transaction appended {initial}"),
@@ -279,7 +281,9 @@ fn check_reads<'h>(
             let key = transactions.keys[key as usize];
             let list = format_list(list);
             let longest = format_list(longest);
-            (vec![reader, other], format!("T1 read {list} from key {key}, but T2 read {longest}"))
+            let [first, second] = [reader, other].map(|one| transactions.name(one));
+            let what = format!("{first} read {list} from key {key}, but {second} read {longest}");
+            (vec![reader, other], what)
         });
         let mut shown: FxHashSet<u32> = FxHashSet::default();
         for element in list {
@@ -317,15 +321,16 @@ fn check_order_of_steps(
     let (anomaly, conclusion) = if transactions.is_committed(writer) {
         (Phenomenon::CyclicVersions, "")
     } else {
-        (Phenomenon::G1a, ", so T1 failed")
+        (Phenomenon::G1a, ", so the writer failed")
     };
     results.add(transactions, anomaly, || {
         let key = transactions.keys[key as usize];
         let first = transactions.versions[previous as usize].value;
         let involved = if reader == writer { vec![writer] } else { vec![writer, reader] };
-        let subject = if reader == writer { "" } else { "T2 " };
-        let what =
-            format!("T1 appended {first} to key {key} and then {value}, but {subject}read a list");
+        let [writer, reader] = [writer, reader].map(|one| transactions.name(one));
+        let what = format!(
+            "{writer} appended {first} to key {key} and then {value}, but {reader} read a list"
+        );
         (involved, format!("{what} that has {value} without {first} before it{conclusion}"))
     });
 }
@@ -351,7 +356,8 @@ fn add_element(
         } else {
             "is in it twice"
         };
-        (vec![reader], format!("T1 read a list from key {key} with {element}, which {end}"))
+        let name = transactions.name(reader);
+        (vec![reader], format!("{name} read a list from key {key} with {element}, which {end}"))
     });
 }
 
@@ -366,7 +372,9 @@ fn add_aborted_read(
         let key = transactions.keys[version.key as usize];
         let element = version.value;
         let what = format!(
-            "T2 read a list from key {key} with {element}, which T1 appended, but T1 failed"
+            "{0} read a list from key {key} with {element}, which {1} appended, but {1} failed",
+            transactions.name(reader),
+            transactions.name(version.writer)
         );
         (vec![version.writer, reader], what)
     });
@@ -386,8 +394,10 @@ fn find_dirty_updates(versions: &[u32], transactions: &Transactions<'_>, results
                     let key = transactions.keys[version.key as usize];
                     let element = version.value;
                     let what = format!(
-                        "T2 appended {element} to key {key} after T1 had appended to it, but T1 \
-                         failed"
+                        "{0} appended {element} to key {key} after {1} had appended to it, but {1} \
+                         failed",
+                        transactions.name(version.writer),
+                        transactions.name(failed)
                     );
                     (vec![failed, version.writer], what)
                 });

@@ -262,8 +262,10 @@ impl Isolation {
         account.set(transactions.bytes() + edges.bytes())?;
         let graph = edges.into_graph();
         let found = cycles::find(&graph, &orders, results.violated(), meter);
-        for cycle in &found.cycles {
-            results.add_evidence(cycle.anomaly, || explain::cycle(transactions, order, cycle));
+        let shorter = cycles::shorter(&graph, &orders, self.level, &found, meter);
+        for cycle in found.cycles.iter().chain(&shorter) {
+            let evidence = || explain::cycle(transactions, order, cycle);
+            results.add_evidence(cycle.anomaly, cycle.links.len(), evidence);
         }
         if let Some((anomaly, exhausted)) = found.given_up {
             let anomaly = Anomaly::from(anomaly);
@@ -334,7 +336,7 @@ impl Isolation {
             && !self.level.orders_by_real_time();
         for (key, operations) in databases {
             let transactions = Transactions::read(self.data, operations, &self.initial_of(key)?)?;
-            self.decide_database(transactions, &mut results, &meter);
+            self.decide_database(history, transactions, &mut results, &meter);
         }
         let apart = results.verdict(self.level);
         if !are_connected || apart.validity == Validity::Invalid {
@@ -343,6 +345,7 @@ impl Isolation {
         let (joined, initial) = joined::as_one_database(history, &self.initial);
         let mut results = Results::default();
         self.decide_database(
+            history,
             Transactions::read(self.data, joined.operations(), &initial)?,
             &mut results,
             &meter,
@@ -352,10 +355,12 @@ impl Isolation {
 
     fn decide_database(
         &self,
+        history: &History,
         mut transactions: Transactions<'_>,
         results: &mut Results,
         meter: &Meter<'_>,
     ) {
+        transactions.has_time_unit = !history.source().lacks_time_unit;
         let found = self.find_anomalies(&mut transactions, results, meter);
         let decided = found.and_then(|lists| {
             decider::decide(self, &mut transactions, lists.as_ref(), results, meter)

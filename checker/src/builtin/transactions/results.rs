@@ -1,5 +1,6 @@
 //! Collects the anomalies of a history, and derives the verdict on an isolation level.
 
+use labrys_sort::SharedSort as _;
 use serde_json::json;
 
 use super::Isolation;
@@ -46,30 +47,32 @@ struct Cases {
 }
 
 impl Results {
-    /// Records an instance of `anomaly`. `case` returns its transactions, and a description that
-    /// calls them T1, T2 and so on.
+    /// Records an instance of `anomaly`. `case` returns its transactions and a description.
     pub fn add(
         &mut self,
         transactions: &Transactions<'_>,
         anomaly: Phenomenon,
         case: impl FnOnce() -> (Vec<u32>, String),
     ) {
-        self.add_evidence(anomaly, || {
+        self.add_evidence(anomaly, 0, || {
             let (involved, what) = case();
             explain::case(transactions, anomaly, &involved, what)
         });
     }
 
-    /// Records an instance with its own evidence.
+    /// Records an instance whose evidence has `edges` dependencies. The shortest ones are kept.
     pub fn add_evidence(
         &mut self,
         anomaly: Phenomenon,
+        edges: usize,
         evidence: impl FnOnce() -> IsolationAnomaly,
     ) {
         let cases = self.cases_of(anomaly);
         cases.number += 1;
-        if cases.shown.len() < CASES_SHOWN {
-            cases.shown.push(evidence());
+        let position = cases.shown.partition_point(|other| other.dependencies.len() <= edges);
+        if position < CASES_SHOWN {
+            cases.shown.insert(position, evidence());
+            cases.shown.truncate(CASES_SHOWN);
         }
     }
 
@@ -100,10 +103,11 @@ impl Results {
         self.violated().union(self.undecided)
     }
 
-    /// Returns the most severe anomaly that violates `level`.
+    /// Returns the anomaly that violates `level` with the fewest dependencies, and among those the
+    /// most severe.
     pub fn worst(&self, level: Level) -> Option<&IsolationAnomaly> {
         let cases = self.cases.iter().filter(|(anomaly, _)| anomaly.violated().contains(level));
-        cases.flat_map(|(_, cases)| &cases.shown).next()
+        cases.flat_map(|(_, cases)| &cases.shown).min_by_key(|case| case.dependencies.len())
     }
 
     /// Returns an anomaly that update serializability forbids, although Elle's lattice does not say
@@ -115,12 +119,13 @@ impl Results {
     /// Returns the verdict on `level`.
     pub fn verdict(self, level: Level) -> CheckVerdict {
         let mut violated = self.violated();
-        let (validity, reason) = if let Some(violation) = &self.violation {
+        if self.violation.is_some() {
             violated = violated.union(Levels::of([level]).with_stronger());
-            let what = violation.statement().map_or("", |(what, _)| what);
-            (Validity::Invalid, format!("The transactions violate {level}: {what}."))
-        } else if violated.contains(level) {
-            (Validity::Invalid, self.reason(level, violated))
+        }
+        let evidence = self.evidence(level);
+        let leading = evidence.iter().find(|evidence| !evidence.is_allowed());
+        let (validity, reason) = if let Some(leading) = leading {
+            (Validity::Invalid, explain::headline(leading))
         } else if let Some(given_up) = self.given_up.as_ref()
             && self.undecided.contains(level)
         {
@@ -144,12 +149,28 @@ impl Results {
             requested: level.name().to_owned(),
             violated: weakest.names().into_iter().map(str::to_owned).collect(),
             satisfied: Vec::new(),
+            not_ruled_out: self.not_ruled_out(level),
             unordered_values: self.unordered as u64,
         });
         let statistics = statistics(vec![
             ("anomalies", numbers.into()),
             ("also-not", json!(violated.without(weakest).names())),
         ]);
+        CheckVerdict {
+            checker: Isolation::NAME.to_owned(),
+            validity,
+            reason,
+            partitions: Vec::new(),
+            evidence,
+            levels,
+            held_before: self.held_before.into_iter().collect(),
+            not_checked: Vec::new(),
+            statistics,
+        }
+    }
+
+    /// Returns the evidence, with the shortest proofs first.
+    fn evidence(&self, level: Level) -> Vec<Evidence> {
         // If the level forbids some cycles of a shape, the others are not listed as allowed.
         let is_repeated = |anomaly: Phenomenon| {
             let has_same_name = matches!(
@@ -161,38 +182,22 @@ impl Results {
             let is_like_violation = has_same_name || is_also_cycle;
             is_like_violation && !anomaly.violated().contains(level)
         };
-        let cases: Vec<_> =
-            self.cases.into_iter().filter(|(anomaly, _)| !is_repeated(*anomaly)).collect();
-        let anomalies = cases.into_iter().flat_map(|(anomaly, cases)| {
+        let mut anomalies = Vec::new();
+        for (anomaly, cases) in self.cases.iter().filter(|(anomaly, _)| !is_repeated(*anomaly)) {
             let is_allowed = !anomaly.violated().contains(level);
-            cases
-                .shown
-                .into_iter()
-                .map(move |case| Evidence::Anomaly(IsolationAnomaly { is_allowed, ..case }))
-        });
-        CheckVerdict {
-            checker: Isolation::NAME.to_owned(),
-            validity,
-            reason,
-            partitions: Vec::new(),
-            evidence: self.violation.into_iter().chain(anomalies).collect(),
-            levels,
-            held_before: self.held_before.into_iter().collect(),
-            not_checked: Vec::new(),
-            statistics,
+            let shown = cases.shown.iter().cloned();
+            anomalies.extend(shown.map(|case| IsolationAnomaly { is_allowed, ..case }));
         }
+        anomalies.shared_sort_by_key(|anomaly| anomaly.dependencies.len());
+        self.violation.iter().cloned().chain(anomalies.into_iter().map(Evidence::Anomaly)).collect()
     }
 
-    /// Summarizes the anomalies that violate `level`: the weakest levels that they violate, the
-    /// most severe instance, and the strongest levels that may still hold.
-    fn reason(&self, level: Level, violated: Levels) -> String {
-        let anomalies = self.cases.iter().map(|(anomaly, _)| *anomaly);
-        let anomalies = anomalies.filter(|anomaly| anomaly.violated().contains(level));
-        let names: Vec<String> =
-            anomalies.clone().map(|anomaly| Anomaly::from(anomaly).to_string()).collect();
-        let of_these =
-            anomalies.map(|anomaly| anomaly.violated()).fold(Levels::default(), Levels::union);
-        let weakest = of_these.weakest().names().join(" and ");
+    /// If the anomalies violate `level`, returns the strongest levels below it that they allow.
+    fn not_ruled_out(&self, level: Level) -> Vec<String> {
+        let violated = self.violated();
+        if !violated.contains(level) {
+            return Vec::new();
+        }
         let refuted = if self.against_update_serializability().is_some() {
             Levels::of([Level::expect_named("update-serializable")])
         } else {
@@ -209,17 +214,6 @@ impl Results {
         if violated.contains(Level::expect_named("consistent-view")) {
             left.retain(|name| *name != "parallel-snapshot-isolation");
         }
-        let left = match left.as_slice() {
-            [] => String::new(),
-            names => format!(
-                " Among the levels below {}, this does not rule out {}.",
-                level.name(),
-                names.join(" or ")
-            ),
-        };
-        let what = self
-            .worst(level)
-            .map_or_else(String::new, |case| format!(" {}: {}.", case.name, case.what));
-        format!("The transactions violate {weakest} ({}).{what}{left}", names.join(", "))
+        left.into_iter().map(str::to_owned).collect()
     }
 }

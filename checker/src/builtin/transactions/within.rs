@@ -87,8 +87,10 @@ pub(super) fn accesses(
                         results.add(transactions, Phenomenon::FutureRead, || {
                             let key = transactions.keys[step.key as usize];
                             let value = brief(step.value);
-                            let what =
-                                format!("T1 read {value} from key {key}, which it wrote later");
+                            let reader = transactions.name(transaction);
+                            let what = format!(
+                                "{reader} read {value} from key {key}, which it wrote later"
+                            );
                             (vec![transaction], what)
                         });
                     }
@@ -137,7 +139,8 @@ fn check_read(
     if !agrees(transactions.data, steps, position, before) {
         results.add(transactions, Phenomenon::Internal, || {
             let what = format!(
-                "T1 read {} from key {key}, which contradicts its own earlier read or write",
+                "{} read {} from key {key}, which contradicts its own earlier read or write",
+                transactions.name(transaction),
                 brief(step.value)
             );
             (vec![transaction], what)
@@ -145,10 +148,14 @@ fn check_read(
     }
     let Some(version) = transactions.versions.get(step.version as usize) else { return };
     let writer = version.writer;
-    let found = |end: &str| format!("read {} from key {key}, which {end}", brief(version.value));
+    let found = |end: &str| {
+        let reader = transactions.name(transaction);
+        format!("{reader} read {} from key {key}, which {end}", brief(version.value))
+    };
     if version.is_intermediate && writer != transaction {
         results.add(transactions, Phenomenon::G1b, || {
-            (vec![writer, transaction], format!("T2 {}", found("T1 overwrote before it committed")))
+            let end = format!("{} overwrote before it committed", transactions.name(writer));
+            (vec![writer, transaction], found(&end))
         });
     }
     // For lists, `list_append` checks every element.
@@ -157,11 +164,12 @@ fn check_read(
     }
     if transactions.outcomes.get(writer as usize) == Some(&Outcome::Aborted) {
         results.add(transactions, Phenomenon::G1a, || {
-            (vec![writer, transaction], format!("T2 {}", found("T1 wrote, but T1 failed")))
+            let end = format!("{0} wrote, but {0} failed", transactions.name(writer));
+            (vec![writer, transaction], found(&end))
         });
     } else if writer == NONE && is_initial_known {
         results.add(transactions, Phenomenon::GarbageRead, || {
-            (vec![transaction], format!("T1 {}", found("no transaction wrote")))
+            (vec![transaction], found("no transaction wrote"))
         });
     }
 }
@@ -210,9 +218,11 @@ pub(super) fn find_initial_values(transactions: &Transactions<'_>, results: &mut
                 let key = transactions.keys[step.key as usize];
                 let other = brief(step.value);
                 let what = format!(
-                    "T1 read {} from key {key}, and T2 read {other}, but no transaction wrote \
+                    "{} read {} from key {key}, and {} read {other}, but no transaction wrote \
                      either",
-                    brief(value)
+                    transactions.name(first),
+                    brief(value),
+                    transactions.name(transaction)
                 );
                 (vec![first, transaction], what)
             });
@@ -245,10 +255,12 @@ pub(super) fn find_lost_updates(
             let involved: Vec<u32> =
                 same.iter().take(10).map(|(_, _, transaction)| *transaction).collect();
             let key = transactions.keys[key as usize];
-            let what = format!(
-                "{} transactions read {what} from key {key}, and each overwrote it",
-                same.len()
-            );
+            let [first, second] = [0, 1].map(|position| transactions.name(involved[position]));
+            let all = match same.len() {
+                2 => format!("{first} and {second}"),
+                number => format!("{first}, {second} and {} more", number - 2),
+            };
+            let what = format!("{all} read {what} from key {key}, and each overwrote it");
             (involved, what)
         });
     }

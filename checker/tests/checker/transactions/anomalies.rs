@@ -64,7 +64,11 @@ fn lists_show_each_anomaly() {
             &["G-single-item-process"],
             &["strong-session-snapshot-isolation"],
         ),
-        ("1: rx1 ay1; 2: ry1; 2: ax1", &["G1c-process"], &["strong-session-read-committed"]),
+        (
+            "1: rx1 ay1; 2: ry1; 2: ax1",
+            &["G1c-process", "G1c-realtime"],
+            &["strong-session-read-committed"],
+        ),
         ("ax1; ax2; rx1; rx12", &["G-single-item-realtime"], &["strong-snapshot-isolation"]),
         ("ax1 rx", &["internal"], &["read-atomic", "repeatable-read"]),
         (
@@ -173,10 +177,10 @@ fn committed_writes_stay_ordered_across_an_indeterminate_one() {
 fn a_list_that_contradicts_the_order_of_appends_is_explained() {
     let verdict = lists("ax1 ax2, ax3, rx213");
     let what =
-        "T1 appended 1 to key :x and then 2, but T2 read a list that has 2 without 1 before it";
+        "#0 appended 1 to key :x and then 2, but #2 read a list that has 2 without 1 before it";
     assert_eq!(evidence(&verdict)[0].what, what);
     let verdict = lists("ax1 ax2 rx2");
-    assert_eq!(evidence(&verdict)[0].what, what.replace("T2 ", ""));
+    assert_eq!(evidence(&verdict)[0].what, what.replace("#2", "#0"));
 }
 
 #[test]
@@ -188,25 +192,60 @@ fn a_cycle_is_explained_edge_by_edge() {
     assert_eq!(
         reasons,
         [
-            "T2 saw T1's append of 8 to key :x, so T1 comes before T2",
-            "T3 appended 3 to key :y after T2 had appended 4, so T2 comes before T3",
-            "T3 did not see T1's append of 8 to key :x, so T3 comes before T1",
+            "T1 did not see T2's append of 8 to key :x, so T1 comes before T2",
+            "T3 saw T2's append of 8 to key :x, so T2 comes before T3",
+            "T1 appended 3 to key :y after T3 had appended 4, so T3 comes before T1",
         ]
     );
-    assert_eq!(anomaly.what, format!("{}: a contradiction", reasons.join("; ")));
-    assert_eq!(anomaly.transactions[0].description(), "append :x 8, read :y → []");
+    assert_eq!(anomaly.culprit, Some(3));
+    assert_eq!(anomaly.transactions[1].description(), "append :x 8, read :y → []");
     let edges = anomaly
         .dependencies
         .iter()
         .map(|edge| serde_json::json!([edge.key, edge.value, edge.from_step, edge.to_step]));
     assert_eq!(
         edges.collect::<serde_json::Value>(),
-        serde_json::json!([[":x", 8, 0, 1], [":y", 3, 0, 0], [":x", 8, 1, 0]])
+        serde_json::json!([[":x", 8, 1, 0], [":x", 8, 0, 1], [":y", 3, 0, 0]])
     );
     assert!(anomaly.is_shortest);
-    assert!(verdict.reason.starts_with(
-        "The transactions violate consistent-view and repeatable-read (G-single-item)."
-    ));
+    assert_eq!(
+        verdict.reason,
+        "G-single-item (read skew): #3 missed 8 in key :x, which #1 had appended, although a chain \
+         of 2 dependencies leads from there to the read."
+    );
+}
+
+#[test]
+fn the_shortest_cycle_at_the_requested_level_leads() {
+    let mut events =
+        mini::history(DataModel::ListAppend, "0: ax1 ay1; 1: ry1 az1; 2: rz1 rx; 3: rx1")
+            .into_events();
+    events.iter_mut().for_each(|event| event.time_ns = event.index * 100_000_000);
+    let history = History::new(events).expect("a valid history");
+    let verdict = check_operations(&history, Isolation::of(DataModel::ListAppend));
+    assert_eq!(
+        verdict.reason,
+        "Stale read: #4 missed 1 in key :x, which #0 had appended 0.3 s earlier."
+    );
+    let found = evidence(&verdict).into_iter();
+    let found: Vec<_> =
+        found.map(|one| (one.name.name(), one.transactions.len(), one.culprit)).collect();
+    assert_eq!(found, [("G-single-item-realtime", 2, Some(4)), ("G-single-item", 3, Some(4))]);
+}
+
+#[test]
+fn the_first_read_that_misses_a_lost_write_is_the_culprit() {
+    let in_lists = lists("0: ax1; 1: ax2; 2: rx1; 3: rx1; 4: rx1");
+    assert_eq!(evidence(&in_lists)[0].culprit, Some(4));
+    for text in ["0: wx1; 1: wx2; 2: rx1; 0: rx1", "0: wy1; 1: wx2; 2: rx ry1; 0: rx"] {
+        let in_registers = registers(text, Assumption::default());
+        assert_eq!(evidence(&in_registers)[0].culprit, Some(4), "{text}");
+    }
+}
+
+#[test]
+fn no_transaction_of_a_write_skew_is_the_culprit() {
+    assert_eq!(evidence(&lists("ax1 ry, ay1 rx"))[0].culprit, None);
 }
 
 #[test]

@@ -193,9 +193,8 @@ fn a_read_that_real_time_forbids_violates_strict_serializability() {
     assert_levels(REGISTERS, "wx1, wx2; rx1; rx1", &["strict-serializable"], &[], &[]);
     let history = mini::history(REGISTERS, "wx1; wx2; rx1");
     let verdict = check_level(REGISTERS, &history, Level::default());
-    let expected = "T1 ended before T2 began, so T1 comes before T2; #4 read 1 from key :x, but \
-        must have seen T2, so T2 comes before T1: a contradiction";
-    assert!(verdict.reason.contains(expected), "{verdict:#?}");
+    let expected = "Stale read: #4 missed 2 in key :x, which #2 had written before it began.";
+    assert_eq!(verdict.reason, expected);
 }
 
 #[test]
@@ -221,7 +220,7 @@ fn an_assumption_counts_for_levels_that_no_anomaly_decides() {
         (
             "0: wx1; 0: wx2 wy2; 1: ry2 rx1",
             "read-atomic",
-            "T2 wrote 2 to key :x after T1, by the per-key order",
+            "#2 wrote 2 to key :x after #0, by the per-key order",
         ),
     ];
     for (text, required, reason) in cases {
@@ -268,8 +267,8 @@ fn a_violation_that_no_anomaly_shows_is_explained() {
     assert_eq!(
         reasons(LISTS, "ax1 ay1, ax2, rx12 ry", "read-atomic"),
         [
-            "T2 read 1 from key :x, which T1 wrote, so T1 comes before T2",
-            "T2 did not see 1, which T1 wrote to key :y, so T2 comes before T1",
+            "T1 did not see 1, which T2 wrote to key :y, so T1 comes before T2",
+            "T1 read 1 from key :x, which T2 wrote, so T2 comes before T1",
         ]
     );
 }

@@ -183,8 +183,16 @@ impl UnitTest {
     /// Returns those of the verdict's anomalies that the unit test asks about, either by name or
     /// through a level that they violate.
     fn requested(&self, verdict: &CheckVerdict) -> BTreeSet<String> {
+        // Elle omits a cycle that violates no further level. We add one if it is the shortest.
+        let is_added = match verdict.evidence.as_slice() {
+            [Evidence::Anomaly(first), Evidence::Anomaly(second), ..] => {
+                (1..second.dependencies.len()).contains(&first.dependencies.len())
+                    && !self.found.contains(first.name.name())
+            }
+            _ => false,
+        };
         let mut requested = BTreeSet::new();
-        for evidence in &verdict.evidence {
+        for evidence in &verdict.evidence[usize::from(is_added)..] {
             let Evidence::Anomaly(anomaly) = evidence else { panic!("{evidence:?}") };
             let violates = |required: &Level| {
                 anomaly.violates.iter().any(|name| required.included().contains(level(name)))

@@ -152,23 +152,24 @@ fn a_violation_is_explained_operation_by_operation() {
         let verdict = check_operations(&parse(text), Guarantee::Causal);
         let [Evidence::Anomaly(anomaly)] = &verdict.evidence[..] else { panic!("{verdict:#?}") };
         assert!(verdict.reason.contains(&anomaly.what), "{verdict:#?}");
-        (anomaly.name.to_string(), anomaly.what.clone())
+        assert_eq!(anomaly.culprit, Some(anomaly.transactions[0].operation));
+        (anomaly.name.to_string(), anomaly.sentences().collect::<Vec<_>>().join("; "))
     };
     let (name, stale) = what("0wx1 0wx2 0rx1");
     assert_eq!(name, "stale-read");
     assert_eq!(
         stale,
-        "process 0 executed T1 before T2, so T1 comes before T2; \
-         #4 read 1 from key :x, but must have seen T2, so T2 comes before T1: a contradiction"
+        "T1 read 1 from key :x, which #0 wrote before T2 wrote 2, so T1 comes before T2; \
+         process 0 executed T2 before T1, so T2 comes before T1"
     );
     let (_, missed) = what("1wx1 2rx1 2wy1 0ry1 0rx");
     assert_eq!(
         missed,
-        "T2 read 1 from key :x, which T1 wrote, so T1 comes before T2; \
-         process 2 executed T2 before T3, so T2 comes before T3; \
-         T4 read 1 from key :y, which T3 wrote, so T3 comes before T4; \
-         process 0 executed T4 before T5, so T4 comes before T5; \
-         T5 did not see 1, which T1 wrote to key :x, so T5 comes before T1: a contradiction"
+        "T1 did not see 1, which T2 wrote to key :x, so T1 comes before T2; \
+         T3 read 1 from key :x, which T2 wrote, so T2 comes before T3; \
+         process 2 executed T3 before T4, so T3 comes before T4; \
+         T5 read 1 from key :y, which T4 wrote, so T4 comes before T5; \
+         process 0 executed T5 before T1, so T5 comes before T1"
     );
 }
 

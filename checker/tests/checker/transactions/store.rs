@@ -194,6 +194,8 @@ fn violations(store: Store, data: DataModel, required: &str, number: u64) -> u64
             is_decided || required == "cursor-stability",
             "{store:?} {data:?} {number}: {verdict:#?}"
         );
+        let is_short = verdict.validity.is_unknown() || verdict.reason.chars().count() <= 200;
+        assert!(is_short, "{}", verdict.reason);
         invalid += u64::from(verdict.validity == Validity::Invalid);
         if required == store.level() {
             assert_ne!(

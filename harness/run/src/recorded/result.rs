@@ -455,6 +455,7 @@ mod tests {
             violates: Vec::new(),
             is_allowed,
             what: format!("{name} of T1"),
+            culprit: None,
             transactions: Vec::new(),
             dependencies: Vec::new(),
             is_shortest: true,

@@ -4,7 +4,7 @@ use labrys_history::{Completion, Operation, Value};
 use rustc_hash::FxHashMap;
 
 use super::super::accesses::{Accesses, Read};
-use super::super::contradiction::Describe;
+use super::super::explain::Describe;
 use super::super::history::{INITIAL, NONE, end_of, initial_value, sessions_of};
 use crate::builtin::declaration::{Declaration, Keys};
 use crate::builtin::models::{Map, MapStep, Register, RegisterCall, wrong_argument};
@@ -297,8 +297,8 @@ impl Describe for Calls<'_> {
         }
     }
 
-    fn process(&self, operation: u32) -> String {
-        self.operations[operation as usize].process().to_string()
+    fn recorded(&self, operation: u32) -> &Operation<'_> {
+        &self.operations[operation as usize]
     }
 
     fn key(&self, key: u32) -> &Value {

@@ -17,9 +17,11 @@ mod guarantee;
 
 use labrys_history::{History, Value};
 use labrys_search::budget::{Exhausted, Meter};
+use labrys_sort::SharedSort as _;
 
 use super::accesses::Accesses;
 use super::contradiction::{self, Contradiction, Orders};
+use super::explain;
 use super::seen;
 use super::sequence;
 use crate::builtin::declaration::Declaration;
@@ -173,27 +175,30 @@ impl Results {
 
     /// Returns the verdict on `required`.
     fn verdict(&self, required: Guarantee, any_read_saw_a_write: bool) -> CheckVerdict {
-        let weakest = self.weakest();
+        let mut weakest = self.weakest();
         let strongest = self.strongest();
         let names: Vec<&str> = weakest.iter().map(|(guarantee, _)| guarantee.name()).collect();
-        let is_violated = weakest.iter().any(|(guarantee, _)| required.implies(*guarantee));
+        // The shortest proof leads.
+        weakest.shared_sort_by_key(|(_, evidence)| evidence.statement().map(|(_, all)| all.len()));
+        let leading = weakest.iter().find(|(guarantee, _)| required.implies(*guarantee));
         let given_up = self.undecided.iter().find(|(guarantee, _)| *guarantee == required);
-        let (validity, reason) = match given_up {
-            _ if is_violated => (Validity::Invalid, self.reason(required, &names, &strongest)),
-            Some((_, exhausted)) => (
+        let (validity, reason) = match (leading, given_up) {
+            (Some((_, evidence)), _) => (Validity::Invalid, explain::headline(evidence)),
+            (None, Some((_, exhausted))) => (
                 Validity::Unknown(UnknownKind::Limit),
                 format!("no violation of {required} was found, but {exhausted}"),
             ),
-            None if !any_read_saw_a_write => {
+            (None, None) if !any_read_saw_a_write => {
                 let reason = "nothing was checked: no read observed a write";
                 (Validity::Unknown(UnknownKind::NothingTested), reason.to_owned())
             }
-            None => (Validity::Valid, String::new()),
+            (None, None) => (Validity::Valid, String::new()),
         };
         let levels = Some(LevelsVerdict {
             requested: required.name().to_owned(),
             violated: names.into_iter().map(str::to_owned).collect(),
             satisfied: strongest.into_iter().map(str::to_owned).collect(),
+            not_ruled_out: Vec::new(),
             unordered_values: 0,
         });
         let mut evidence = Vec::new();
@@ -209,17 +214,6 @@ impl Results {
             levels,
             ..CheckVerdict::new(Sessions::NAME, validity, reason, Vec::new())
         }
-    }
-
-    /// Summarizes the violated and satisfied guarantees, and the first violation of `required`.
-    fn reason(&self, required: Guarantee, violated: &[&str], holding: &[&str]) -> String {
-        let holding = match holding {
-            [] => String::new(),
-            holding => format!(" They satisfy {}.", holding.join(" and ")),
-        };
-        let case = self.weakest().into_iter().find(|(guarantee, _)| required.implies(*guarantee));
-        let what = case.and_then(|(_, evidence)| evidence.statement()).map_or("", |(what, _)| what);
-        format!("The operations violate {}.{holding} Violation: {what}.", violated.join(" and "))
     }
 }
 
