@@ -223,6 +223,11 @@ fn kafka() -> Rows {
         "duplicate",
         "send [[:send a b]] -> [[:send a [0 b]]]; 1: poll [[:poll]] -> [[:poll {a [[0 b] [1 b]]}]]",
     )
+    .plant(
+        "reordered records",
+        "send [[:send a b]] -> [[:send a [0 b]]]; send [[:send a c]] -> [[:send a [1 c]]]; \
+         1: poll [[:poll]] -> [[:poll {a [[1 c] [0 b]]}]]",
+    )
     .plant("failed send", "failed send [[:send a b]]; 1: poll [[:poll]] -> [[:poll {a [[0 b]]}]]")
     .plant(
         "lost record",
@@ -329,11 +334,13 @@ pub fn of(model: ModelId) -> Rows {
             .plant("lost element", "* add a; read; hidden remove a; read +final true")
             .plant("failed addition", "failed add a; read"),
         ModelId::RecordAppend => set(&["append", "append", "read"])
-            .plant("lost record", "* lost append a; read +final true"),
+            .plant("lost record", "* lost append a; read +final true")
+            .plant("vanished record", "* append a; read; hidden remove a; read"),
         ModelId::CausalReverse => set(&["write", "write", "read"])
             .plant("later write only", "lost write a; write b; read"),
         ModelId::EventualCounter => Rows::of(Random, |_| Counter::with(&["add", "add", "read"]))
             .without_unique_values()
+            .plant("lost addition", "lost add 10000; read +final true")
             .plant("repeated addition", "add 10000; hidden add 10000; read"),
         ModelId::TotalQueue => queue(),
         ModelId::UniqueIds => Rows::scripted("generate -> a; 1: generate -> b")

@@ -14,8 +14,8 @@ use labrys_checker::verdict::{
 use labrys_history::History;
 use labrys_search::budget::{Budget, Meter};
 
-/// For a history with more events, the note on which isolation levels hold is omitted: it needs one
-/// check per level, which would take too long.
+/// For a history with more events, the note on which weaker levels hold is omitted: it needs one
+/// check per level, which would take longer than the verdict.
 const MAX_EVENTS: usize = 50_000;
 
 /// Returns sentences on the consistency levels that `verdict` was not about. The checks that they
@@ -187,7 +187,8 @@ fn satisfied_levels(
 /// Names the strongest guarantees that hold for a register that is not linearizable.
 fn satisfied_guarantees(history: &History, spec: &CheckSpec, budget: Budget<'_>) -> Option<String> {
     let is_register = model_of(spec)?.levels() == declaration::Levels::OfRegisters;
-    if !is_register || history.events().iter().any(|event| &*event.f == "txn") {
+    let events = history.events();
+    if !is_register || events.len() > MAX_EVENTS || events.iter().any(|event| &*event.f == "txn") {
         return None;
     }
     let check = |guarantee: &str| check_at(guarantee, Sessions::NAME, history, spec, budget);
