@@ -172,8 +172,8 @@ fn register_transactions() -> Rows {
         )
         .plant(
             "write skew",
-            "txn [[:w 1 a] [:w 2 b]]; 1: lost txn [[:r 1 nil] [:r 2 nil] [:w 1 c]]; \
-             2: txn [[:r 1 nil] [:r 2 nil] [:w 2 d]]",
+            "txn [[:w 1 a] [:w 2 b]]; 1: txn [[:r 1 nil] [:r 2 nil] [:w 1 c]]; \
+             2: txn [[:r 1 nil] [:r 2 nil] [:w 2 d]] -> [[:r 1 a] [:r 2 b] [:w 2 d]]",
         )
 }
 
