@@ -277,7 +277,7 @@ impl Contradiction {
         }
         IsolationAnomaly {
             violates: vec![violates.to_owned()],
-            is_shortest: self.is_shortest,
+            is_shortest: self.is_shortest || links.len() <= 2,
             ..anomaly
         }
     }

@@ -88,10 +88,13 @@ pub(super) fn find(graph: &Graph, orders: &[Order], violated: Levels, meter: &Me
     let mut by_part = vec![Levels::default(); parts.len()];
     let mut violated = violated;
     let mut found = Found::default();
+    // After a stale read, this one pass saves six searches.
+    let needs_rw = parts.is_empty() || !graph.has_cycle_without(Dependency::ReadWrite);
+    let shapes = Shape::ALL.into_iter().filter(|shape| !needs_rw || *shape >= Shape::GSingle);
     for &order in orders {
         for (nodes, of_part) in parts.iter().zip(&mut by_part) {
             let mut part: Option<Graph> = None;
-            for shape in Shape::ALL {
+            for shape in shapes.clone() {
                 let anomaly = Phenomenon::Cycle(shape, order);
                 let known = if order == Order::Data { *of_part } else { violated };
                 if anomaly.violated().without(known).is_empty() {

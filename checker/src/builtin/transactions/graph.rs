@@ -306,6 +306,21 @@ impl Graph {
         parts
     }
 
+    /// Returns whether some cycle has no edge of this kind.
+    pub fn has_cycle_without(&self, label: Dependency) -> bool {
+        let next = |node: u32, edge: &mut u32| {
+            while let Some(taken) = self.edges_of(node).get(*edge as usize) {
+                *edge += 1;
+                if taken.label != label {
+                    return Some(taken.to);
+                }
+            }
+            None
+        };
+        let last = strongly_connected(self.nodes(), next).into_iter().max();
+        last.is_some_and(|last| last + 1 < self.nodes())
+    }
+
     /// Returns the subgraph induced by the sorted `nodes`, renumbered from 0. `numbers` is scratch
     /// space: it must hold [`NONE`] for every node, and does so again on return. Linear in the
     /// subgraph.
