@@ -232,7 +232,10 @@ pub(super) fn refused(
         Some(refusal) if refusal.len() > LONG_REFUSAL => {
             format!("#{operation} ({}): {}.", differing(call, refusal), differing(refusal, call))
         }
-        Some(refusal) => format!("#{operation} ({}): {refusal}.", brief(call)),
+        Some(refusal) => match refusal.strip_prefix(&format!("{call}, but ")) {
+            Some(why) => format!("{headline}: {why}."),
+            None => format!("#{operation} ({}): {refusal}.", brief(call)),
+        },
         None => format!("{headline} in any order of the operations."),
     };
     Reason {
