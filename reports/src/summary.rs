@@ -473,8 +473,10 @@ pub(crate) fn anomaly_lines(out: &mut String, anomaly: &IsolationAnomaly) {
             }
         }
     }
-    if anomaly.dependencies.is_empty() {
-        let _ = writeln!(out, "  {}", one_line(&anomaly.what));
+    // The headline usually says it.
+    let what = one_line(&anomaly.what);
+    if anomaly.dependencies.is_empty() && !out.contains(&what) {
+        let _ = writeln!(out, "  {what}");
     }
     if !anomaly.is_shortest {
         out.push_str("  A shorter cycle may exist: the search reached its limit.\n");

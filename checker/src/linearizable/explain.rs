@@ -26,6 +26,7 @@ use super::minimal::{Minimal, Prefix};
 use super::reason::{self, Reason, Replayed};
 use super::surviving::{self, Cut};
 use crate::support::sort::sort_by_numbers;
+use crate::types::class::Role;
 use crate::types::interval::{Completed, Interval};
 use crate::types::model::Model;
 use crate::types::verdict::{
@@ -72,25 +73,26 @@ pub(crate) fn explain(
         order.as_ref().and_then(|order| explainer.add_orders(order, &mut evidence, meter));
     let own = evidence.candidates.iter().find(|candidate| candidate.operation == ending.operation);
     let in_history = own.map(|own| own.reason.as_str());
+    let (minimal, shown) = found.unzip();
     let refused =
         |refusal: Option<&str>| reason::refused(ending.operation, &blocked_call, refusal, anomaly);
-    let (minimal, shown) = found.unzip();
     let mut reason = match shown {
         Some(Shown::Reason(reason)) => reason,
-        Some(Shown::Refusal(Some(refusal))) if in_history != Some(&refusal) => {
-            let reason = refused(Some(&refusal));
-            Reason {
-                text: format!(
-                    "{} This counts only the operations of the counterexample.",
-                    reason.text
-                ),
-                ..reason
-            }
+        // A state is quoted only if both the counterexample and the whole history reach it.
+        Some(Shown::Refusal(refusal)) => {
+            refused(in_history.filter(|_| in_history == refusal.as_deref()))
         }
-        Some(Shown::Refusal(refusal)) => refused(refusal.as_deref()),
         None => refused(in_history),
     };
     reason.anomaly = by_model.unwrap_or(reason.anomaly);
+    if reason.anomaly == Anomaly::MutualExclusion
+        && let Some(last) = minimal.as_ref().and_then(|minimal| minimal.linearization.last())
+        && let Some(holder) = intervals.iter().position(|other| other.operation == last.operation)
+        && let Some(Role::Acquire(..)) = model.role(&intervals[holder].call)
+    {
+        reason.text += &format!(" #{} had acquired it.", last.operation);
+        reason.named.push(holder as u32);
+    }
     evidence.minimal = minimal;
     if let Some(claim) = witness.and_then(|witness| witness.claim) {
         evidence.operation = intervals[claim.culprit() as usize].operation;
@@ -177,8 +179,8 @@ fn counterexample(
         return Ok((minimal, Shown::Reason(reason)));
     }
     let replayed = Replayed::of(prefix, prefix.minimal()?);
-    let shown =
-        replayed.reason(anomaly).map_or_else(|| Shown::Refusal(replayed.refusal()), Shown::Reason);
+    let reason = replayed.skipped_element(&writes).or_else(|| replayed.reason(anomaly));
+    let shown = reason.map_or_else(|| Shown::Refusal(replayed.refusal()), Shown::Reason);
     Ok((replayed.evidence(), shown))
 }
 

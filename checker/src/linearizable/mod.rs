@@ -130,9 +130,9 @@ pub(crate) fn verdict_of<'h>(
     operations: impl Fn() -> Vec<Operation<'h>>,
     context: &Context<'_>,
 ) -> Result<CheckVerdict, ModelError> {
-    let (mut verdict, partitions) = parts::check_operations(model, operations(), context)?;
+    let mut verdict = parts::check_operations(model, operations(), context)?;
     if verdict.validity == Validity::Invalid {
-        parts::blame_failed_writes(model, operations, &mut verdict, partitions);
+        parts::blame_failed_writes(model, operations, &mut verdict);
     }
     Ok(verdict)
 }

@@ -23,18 +23,18 @@ use crate::types::verdict::{
     Anomaly, CheckVerdict, Evidence, PartitionVerdict, UnknownKind, Validity,
 };
 
-/// Returns the verdict, and the number of partitions.
+/// Returns the verdict on all partitions.
 pub(super) fn check_operations(
     model: &dyn AnyModel,
     operations: Vec<Operation>,
     context: &Context<'_>,
-) -> Result<(CheckVerdict, usize), ModelError> {
+) -> Result<CheckVerdict, ModelError> {
     let prepared = model.prepared(&operations);
     let model = prepared.as_deref().unwrap_or(model);
     let parts = split(model, operations)?;
     let mut verdict = check_parts(model, &parts, context);
     verdict.statistics.insert("model".to_owned(), model.name().into());
-    Ok((verdict, parts.len()))
+    Ok(verdict)
 }
 
 struct Part<'m> {
@@ -123,7 +123,7 @@ pub(crate) fn combine(partitions: Vec<PartitionVerdict>, total: usize) -> CheckV
     let validity =
         partitions.iter().map(|partition| partition.validity).max().unwrap_or(Validity::Valid);
     let not_checked = total - partitions.len();
-    let reason = summarize(&partitions, not_checked);
+    let reason = summarize(&partitions);
     let numbers = vec![
         ("operations", partitions.iter().map(|p| p.operations).sum::<u64>().into()),
         ("partitions", total.into()),
@@ -144,7 +144,7 @@ pub(crate) fn combine(partitions: Vec<PartitionVerdict>, total: usize) -> CheckV
 
 /// Returns the reason of the first partition with the worst validity, followed by counts of the
 /// others.
-fn summarize(partitions: &[PartitionVerdict], not_checked: usize) -> String {
+fn summarize(partitions: &[PartitionVerdict]) -> String {
     let validity =
         partitions.iter().map(|partition| partition.validity).max().unwrap_or(Validity::Valid);
     let mut worst = partitions.iter().filter(|partition| partition.validity == validity);
@@ -161,18 +161,10 @@ fn summarize(partitions: &[PartitionVerdict], not_checked: usize) -> String {
         }
         more => format!(" Another {} undecided.", keys(more)),
     };
-    let rest = match not_checked {
-        0 => String::new(),
-        rest => format!(" Another {} not checked.", keys(rest)),
-    };
     let is_unnamed = first.key.is_null() || validity == Validity::Invalid;
     let key = if is_unnamed { String::new() } else { format!("Key {}: ", first.key) };
-    let end = if (others.is_empty() && rest.is_empty()) || first.reason.ends_with('.') {
-        ""
-    } else {
-        "."
-    };
-    format!("{key}{}{end}{others}{rest}", first.reason)
+    let end = if others.is_empty() || first.reason.ends_with('.') { "" } else { "." };
+    format!("{key}{}{end}{others}", first.reason)
 }
 
 /// Maximum number of reads of unwritten values that are traced to failed writes. Each takes a pass
@@ -184,7 +176,6 @@ pub(super) fn blame_failed_writes<'h>(
     model: &dyn AnyModel,
     operations: impl FnOnce() -> Vec<Operation<'h>>,
     verdict: &mut CheckVerdict,
-    partitions: usize,
 ) {
     let is_unwritten = |evidence: &Evidence| {
         matches!(
@@ -220,7 +211,7 @@ pub(super) fn blame_failed_writes<'h>(
         }
         partition.reason = partition.evidence[0].summary();
     }
-    verdict.reason = summarize(&verdict.partitions, partitions - verdict.partitions.len());
+    verdict.reason = summarize(&verdict.partitions);
 }
 
 impl Part<'_> {

@@ -140,14 +140,64 @@ impl<'r> Replayed<'r> {
         // explained by the model.
         let is_about_writes =
             matches!(model.class(), None | Some(Class::Register { .. } | Class::Set));
-        if !is_about_writes || model.step(end, call).is_some() {
+        let is_counter =
+            model.class() == Some(Class::Counter) && anomaly != Some(Anomaly::ExtraIncrement);
+        if !(is_about_writes || is_counter) || model.step(end, call).is_some() {
             return None;
         }
         let calls: Vec<Call> =
             self.order.iter().map(|&position| *self.prefix.call(position)).collect();
         let missed =
             counterexample::missed(&model, self.states[0].clone(), &calls, *call, meter).ok()??;
+        if is_counter {
+            let role = model.role(&calls[missed.rank]);
+            let is_increment = matches!(role, Some(Role::Add(1..) | Role::AddAndTotal(1.., _)));
+            // Nothing tells increments of the same amount apart.
+            let [read, increment] =
+                [ending.blocked, self.order[missed.rank]].map(|one| name(self.prefix, one));
+            let headline = format!("{read} lacks an increment");
+            let text = format!("{headline}, such as {increment}.");
+            let reason = self.of_missed(&missed, Some(Anomaly::MissingIncrement));
+            return is_increment.then_some(Reason { headline, text, ..reason });
+        }
         Some(self.of_missed(&missed, anomaly))
+    }
+
+    /// Says which element a read of a set lacks, if it has one that was added later.
+    pub fn skipped_element(&self, writes: &Writes<'_>) -> Option<Reason> {
+        let Prefix { model, intervals, ending, .. } = *self.prefix;
+        if model.class() != Some(Class::Set) {
+            return None;
+        }
+        let accesses = model.accesses(self.prefix.call(ending.blocked));
+        let (found, absent): (Vec<_>, Vec<_>) = (accesses.iter())
+            .filter(|access| !access.effect.is_change())
+            .partition(|access| access.effect == Effect::FoundAny);
+        let mut added = Vec::new();
+        let mut removed = FxHashSet::default();
+        for &position in &self.minimal.positions {
+            match model.role(self.prefix.call(position)) {
+                Some(Role::Insert(value)) => added.push((position, value)),
+                Some(Role::Remove(value)) => _ = removed.insert(value),
+                _ => {}
+            }
+        }
+        let (ended_at, skipped, element) = (added.iter())
+            .filter(|(_, value)| absent.iter().any(|access| access.keys.contains(value)))
+            .filter(|(_, value)| !removed.contains(value))
+            .filter_map(|&(add, value)| Some((intervals[add as usize].completed?.at, add, value)))
+            .min()?;
+        let &(later, other) = added.iter().find(|(add, value)| {
+            intervals[*add as usize].invoked_at > ended_at
+                && found.iter().any(|access| access.keys.contains(value))
+        })?;
+        let anomaly = of_absent_element(writes, ending.blocked, element);
+        let [reader, first, second] =
+            [ending.blocked, skipped, later].map(|position| intervals[position as usize].operation);
+        let [element, other] = [element, other].map(|value| brief(&value.to_string()));
+        let headline = format!("#{reader} did not find {element}, which #{first} had added");
+        let text = format!("{headline}, although it found {other}, which #{second} added later.");
+        Some(Reason { anomaly, key: None, headline, text, named: vec![skipped, later] })
     }
 
     /// Returns why the model refuses the blocked operation after the others. The whole history may
@@ -225,7 +275,7 @@ pub(super) fn refused(
     refusal: Option<&str>,
     anomaly: Option<Anomaly>,
 ) -> Reason {
-    let headline = format!("#{operation} ({}) is not possible", brief(call));
+    let headline = format!("{} is not possible", label(operation, call));
     let text = match refusal {
         // A refusal of this length quotes a long state. What matters is where it differs from the
         // result.
@@ -234,7 +284,7 @@ pub(super) fn refused(
         }
         Some(refusal) => match refusal.strip_prefix(&format!("{call}, but ")) {
             Some(why) => format!("{headline}: {why}."),
-            None => format!("#{operation} ({}): {refusal}.", brief(call)),
+            None => format!("{}: {refusal}.", label(operation, call)),
         },
         None => format!("{headline} in any order of the operations."),
     };
@@ -290,17 +340,17 @@ pub(super) fn anomaly_of(writes: &Writes<'_>, observer: u32, bad_read: &BadRead<
         _ if matches!(bad_read.seen, Effect::Expected(_)) => Anomaly::ImpossibleCas,
         Origin::Future(_) | Origin::Nowhere if is_set => Anomaly::UnexpectedElement,
         Origin::Initial | Origin::Write(_) if is_set && bad_read.is_absence() => {
-            if writes.is_found_later(observer, bad_read.key) {
-                Anomaly::StaleRead
-            } else {
-                Anomaly::LostWrite
-            }
+            of_absent_element(writes, observer, bad_read.key)
         }
         _ if bad_read.is_absence() => Anomaly::VanishedObject,
         Origin::Initial | Origin::Write(_) => Anomaly::StaleRead,
         Origin::Future(_) => Anomaly::ReadFromTheFuture,
         Origin::Nowhere => Anomaly::UnwrittenValue,
     }
+}
+
+fn of_absent_element(writes: &Writes<'_>, observer: u32, element: &Value) -> Anomaly {
+    if writes.is_found_later(observer, element) { Anomaly::StaleRead } else { Anomaly::LostWrite }
 }
 
 /// Explains a bad read about the blocked operation. `missed` is the overwriter that the
@@ -454,10 +504,19 @@ fn seen(bad_read: &BadRead<'_>, is_set: bool) -> String {
     }
 }
 
-/// Formats an operation as `#1258 (write 4)`.
+/// Formats the operation at `position` with [`label`].
 fn name(prefix: &Prefix<'_>, position: u32) -> String {
     let interval = &prefix.intervals[position as usize];
-    format!("#{} ({})", interval.operation, brief(&prefix.model.describe_call(&interval.call)))
+    label(interval.operation, &prefix.model.describe_call(&interval.call))
+}
+
+/// Formats an operation as `#1258 (write 4)`, or as `#1258` if its call is too long to quote.
+fn label(operation: u64, call: &str) -> String {
+    if call.chars().count() <= TEXT_LIMIT {
+        format!("#{operation} ({call})")
+    } else {
+        format!("#{operation}")
+    }
 }
 
 /// Leaves out the middle of a long text.

@@ -89,7 +89,7 @@ fn the_reason_names_the_key_and_counts_the_keys_that_were_not_checked() {
     assert_eq!(
         verdict.checks[0].reason,
         "Read of an unwritten value on key \"a\": #2 read 2 after write 1 (#0) had completed. \
-         Only 1 was possible. The value 2 was never written. Another key is not checked."
+         Only 1 was possible. The value 2 was never written."
     );
     assert_eq!(verdict.checks[0].partitions.len(), 1);
 }

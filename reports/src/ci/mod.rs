@@ -222,7 +222,7 @@ fn cases(check: &CheckVerdict, inputs: &Inputs<'_>) -> Vec<Case> {
     for (position, key) in keys.iter().enumerate().take(KEYS_SHOWN) {
         let part = format!("key {}", key_text(&key.key).unwrap_or_default());
         // The first key with the worst result gets the reason of the whole check. That repeats the
-        // key's own reason, and adds how many keys were not checked.
+        // key's own reason, and adds how many other keys have that result.
         let reason = if Some(position) == worst { &check.reason } else { &key.reason };
         cases.push(case(&part, key.validity, reason, &key.evidence.iter().collect::<Vec<_>>()));
     }

@@ -179,10 +179,14 @@ fn caption(violation: &Violation<'_>) -> Markup {
 
 fn prefix(facts: &Facts<'_>, violation: &Violation<'_>) -> Markup {
     let proof = violation.proof;
+    let returned = violation.operation.and_then(|at| facts.operations[at].completion().index());
     html! {
         p {
             "The violation occurs at " strong { (facts.times.time(violation.prefix_end_ns)) }
-            ", when " (operation_link(proof.operation)) " returns (event " (proof.prefix_end) "). "
+            @if returned.is_none_or(|event| event == proof.prefix_end) {
+                ", when " (operation_link(proof.operation)) " returns"
+            }
+            " (event " (proof.prefix_end) "). "
             (summary::linearized_before(proof, STEPS_SHOWN))
         }
     }

@@ -7,7 +7,7 @@
 use labrys_history::{Notation, Operation, Value};
 
 use super::DataModel;
-use super::anomalies::{Phenomenon, Shape};
+use super::anomalies::{Order, Phenomenon, Shape};
 use super::cycles::{Cycle, Link};
 use super::graph::Dependency;
 use super::history::{Action, MicroOp, Outcome, Transactions};
@@ -26,6 +26,10 @@ const VALUE_LIMIT: usize = 40;
 const STEPS_LIMIT: usize = 12;
 /// Elements shown at each end of a long list.
 const ELEMENTS_SHOWN: usize = 4;
+
+/// A read that missed a write which had completed before it began.
+pub(super) const MISSED_IN_REAL_TIME: Phenomenon =
+    Phenomenon::Cycle(Shape::GSingle, Order::Realtime);
 
 /// The inferred version order of each key.
 pub(super) trait VersionOrder {
@@ -103,6 +107,8 @@ pub(super) fn case(
     let culprit = match (anomaly, involved) {
         (_, [only]) => Some(*only),
         (Phenomenon::G1a | Phenomenon::G1b | Phenomenon::DirtyUpdate, [_, reader]) => Some(*reader),
+        // The first of them to complete was right until the second did.
+        (Phenomenon::LostUpdate, [_, second, ..]) => Some(*second),
         // Any one of them would be correct without the others.
         _ => None,
     };
@@ -153,6 +159,31 @@ pub(super) fn cycle(
         is_shortest: cycle.is_shortest,
         ..contradiction(cycle.anomaly.into(), &links, missed, transactions, explain)
     }
+}
+
+/// Builds the evidence that `reader` missed the `version` that `writer` had appended before it
+/// began, and that no read shows.
+pub(super) fn lost_append(
+    transactions: &Transactions<'_>,
+    order: &dyn VersionOrder,
+    [reader, writer]: [u32; 2],
+    version: u32,
+) -> IsolationAnomaly {
+    /// Hides the other appends that the reader missed.
+    struct UpTo<'o>(&'o dyn VersionOrder, u32);
+    impl VersionOrder for UpTo<'_> {
+        fn precedes(&self, earlier: u32, later: u32) -> bool {
+            later == self.1 && self.0.precedes(earlier, later)
+        }
+    }
+    let links = vec![
+        Link { transaction: reader, label: Dependency::ReadWrite },
+        Link { transaction: writer, label: Dependency::Realtime },
+    ];
+    let missed = Cycle { anomaly: MISSED_IN_REAL_TIME, links, is_shortest: true };
+    let missed = cycle(transactions, &UpTo(order, version), &missed);
+    let what = format!("{}. Later appends were read, but this one never was", missed.what);
+    IsolationAnomaly { name: Anomaly::LostWrite, what, ..missed }
 }
 
 /// Rotates a cycle so that it begins at the earliest read that missed a write, or else at the
@@ -335,13 +366,20 @@ fn sentence(
             format!("{earlier} did not see {later}'s append of {value} to key {key}")
         }
         (DataModel::ListAppend, _) => {
-            format!("{later} appended {value} to key {key} after {earlier} had appended {before}")
+            let longest = transactions.longest_reads[second.key as usize];
+            if longest.list.contains(second.value) {
+                return format!(
+                    "{later} appended {value} to key {key} after {earlier} had appended {before}"
+                );
+            }
+            let reader = transactions.name(longest.reader);
+            format!("{reader} saw {earlier}'s {before} in key {key}, but not {later}'s {value}")
         }
         (DataModel::RwRegister, Dependency::WriteRead) => {
             format!("{later} read {value} from key {key}, which {earlier} wrote")
         }
         (DataModel::RwRegister, Dependency::ReadWrite) => {
-            format!("{earlier} read {before} from key {key} before {later} wrote {value}")
+            format!("{earlier} did not see {later}'s write of {value} to key {key}")
         }
         (DataModel::RwRegister, _) => {
             format!("{later} wrote {value} to key {key} after {earlier} had written {before}")

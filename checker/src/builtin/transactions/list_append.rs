@@ -20,12 +20,13 @@ use labrys_history::Value;
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use super::anomalies::Phenomenon;
-use super::explain::{VersionOrder, brief};
+use super::explain::{VersionOrder, brief, lost_append};
 use super::graph::{Dependency, Edges};
 use super::history::{
     Action, INITIAL, LongestRead, MicroOp, NONE, Outcome, Transactions, Version, elements,
 };
 use super::results::Results;
+use crate::types::verdict::IsolationAnomaly;
 
 /// The position of a version that appears only in reads that contradict the longest one.
 const UNCLEAR: u32 = u32::MAX - 1;
@@ -116,6 +117,34 @@ impl Lists {
             after => after as usize - 1 - self.range_of(append.key).start,
         };
         &known[..position]
+    }
+
+    /// Explains the first committed append that no read shows, although reads show one that
+    /// completed later. O(steps).
+    pub fn find_lost(&self, transactions: &Transactions<'_>) -> Option<IsolationAnomaly> {
+        let began = |transaction: u32| transactions.operations[transaction as usize].invoked_at();
+        let ended = |transaction: u32| transactions.operations[transaction as usize].completed_at();
+        let last_ended: Vec<Option<u64>> = (0..transactions.keys.len() as u32)
+            .map(|key| self.writers(key).iter().copied().filter_map(ended).max())
+            .collect();
+        let committed = || transactions.with_effect().filter(|one| transactions.is_committed(*one));
+        let (writer, ended, append) = committed().find_map(|writer| {
+            let ended = ended(writer)?;
+            let append = transactions.steps(writer).iter().find(|step| {
+                step.action == Action::Write
+                    && self.after[step.version as usize] == NONE
+                    && last_ended[step.key as usize] > Some(ended)
+            })?;
+            Some((writer, ended, append))
+        })?;
+        let misses = |step: &MicroOp<'_>| {
+            step.action == Action::Read
+                && step.key == append.key
+                && self.precedes(step.version, append.version)
+        };
+        let reader = committed()
+            .find(|one| began(*one) > ended && transactions.steps(*one).iter().any(misses))?;
+        Some(lost_append(transactions, self, [reader, writer], append.version))
     }
 
     /// Adds the data dependencies. O(steps).

@@ -227,6 +227,10 @@ impl Isolation {
             transactions.free_lookup_tables();
             lists.add_dependencies(transactions, &mut edges, results);
             self.find_cycles(transactions, lists, edges, results, meter)?;
+            let is_forbidden = explain::MISSED_IN_REAL_TIME.violated().contains(self.level);
+            if is_forbidden && results.violated().contains(self.level) && results.lost.is_none() {
+                results.lost = lists.find_lost(transactions);
+            }
         } else {
             if !is_initial_known {
                 within::find_initial_values(transactions, results);

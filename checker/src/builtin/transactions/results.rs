@@ -27,6 +27,8 @@ pub(super) struct Results {
     /// A cycle of data dependencies with at most one read-only transaction. Update serializability
     /// forbids it (G-update, in Adya 1999), although it allows other cycles of the same shape.
     pub among_updates: Option<IsolationAnomaly>,
+    /// An append that was lost. It says more plainly what the cycles through it show.
+    pub lost: Option<IsolationAnomaly>,
     /// Levels whose check did not finish.
     undecided: Levels,
     /// The reason why the first unfinished check stopped.
@@ -182,7 +184,7 @@ impl Results {
             let is_like_violation = has_same_name || is_also_cycle;
             is_like_violation && !anomaly.violated().contains(level)
         };
-        let mut anomalies = Vec::new();
+        let mut anomalies = Vec::from_iter(self.lost.clone());
         for (anomaly, cases) in self.cases.iter().filter(|(anomaly, _)| !is_repeated(*anomaly)) {
             let is_allowed = !anomaly.violated().contains(level);
             let shown = cases.shown.iter().cloned();

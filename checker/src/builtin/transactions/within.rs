@@ -9,7 +9,7 @@ use labrys_history::Value;
 use super::DataModel;
 use super::anomalies::Phenomenon;
 use super::explain::brief;
-use super::history::{Action, INITIAL, MicroOp, NONE, Outcome, Transactions, elements};
+use super::history::{Action, INITIAL, MicroOp, NONE, Outcome, Transactions, elements, end_of};
 use super::results::Results;
 
 /// A transaction's externally visible access to a key.
@@ -248,19 +248,31 @@ pub(super) fn find_lost_updates(
                 INITIAL => "the initial value".to_owned(),
                 version => brief(transactions.versions[version as usize].value),
             };
-            let what = match transactions.data {
-                DataModel::ListAppend => format!("the list that ends with {value}"),
-                DataModel::RwRegister => value,
+            let (what, changed) = match transactions.data {
+                DataModel::ListAppend => {
+                    (format!("the list that ends with {value}"), "appended to")
+                }
+                DataModel::RwRegister => (value, "overwrote"),
             };
-            let involved: Vec<u32> =
+            let operation = |transaction: u32| &transactions.operations[transaction as usize];
+            let mut involved: Vec<u32> =
                 same.iter().take(10).map(|(_, _, transaction)| *transaction).collect();
+            involved.sort_by_key(|transaction| end_of(operation(*transaction)));
             let key = transactions.keys[key as usize];
             let [first, second] = [0, 1].map(|position| transactions.name(involved[position]));
+            if end_of(operation(involved[0])) < operation(involved[1]).invoked_at() {
+                let what = format!(
+                    "{second} missed the {} of {first} to key {key}, which had completed before it \
+                     began: both read {what}, and then {changed} it",
+                    transactions.data.verb()
+                );
+                return (involved, what);
+            }
             let all = match same.len() {
                 2 => format!("{first} and {second}"),
                 number => format!("{first}, {second} and {} more", number - 2),
             };
-            let what = format!("{all} read {what} from key {key}, and each overwrote it");
+            let what = format!("{all} read {what} from key {key}, and each {changed} it");
             (involved, what)
         });
     }

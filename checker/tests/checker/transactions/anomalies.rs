@@ -194,7 +194,7 @@ fn a_cycle_is_explained_edge_by_edge() {
         [
             "T1 did not see T2's append of 8 to key :x, so T1 comes before T2",
             "T3 saw T2's append of 8 to key :x, so T2 comes before T3",
-            "T1 appended 3 to key :y after T3 had appended 4, so T3 comes before T1",
+            "#4 saw T3's 4 in key :y, but not T1's 3, so T3 comes before T1",
         ]
     );
     assert_eq!(anomaly.culprit, Some(3));
@@ -213,6 +213,24 @@ fn a_cycle_is_explained_edge_by_edge() {
         "G-single-item (read skew): #3 missed 8 in key :x, which #1 had appended, although a chain \
          of 2 dependencies leads from there to the read."
     );
+}
+
+#[test]
+fn a_lost_append_is_blamed_on_the_first_read_that_missed_it() {
+    let verdict = lists("0: ay7 ax1; 1: ry rx; 2: ax2; 3: rx2 ry7");
+    assert_eq!(
+        verdict.reason,
+        "Lost write: #2 missed 1 in key :x, which #0 had appended before it began. Later appends \
+         were read, but this one never was."
+    );
+    assert_eq!(evidence(&verdict)[0].culprit, Some(2));
+    let verdict = lists("0: ax1; 1: rx1 ax2; 2: rx1 ax3; 3: rx13");
+    assert_eq!(
+        verdict.reason,
+        "Lost update: #4 missed the append of #2 to key :x, which had completed before it began: \
+         both read the list that ends with 1, and then appended to it."
+    );
+    assert_eq!(evidence(&verdict)[0].culprit, Some(4));
 }
 
 #[test]
