@@ -128,12 +128,20 @@ impl Lists {
             .map(|key| self.writers(key).iter().copied().filter_map(ended).max())
             .collect();
         let committed = || transactions.with_effect().filter(|one| transactions.is_committed(*one));
+        let mut last_read = vec![0; transactions.keys.len()];
+        for reader in committed() {
+            for read in transactions.steps(reader).iter().filter(|step| step.action == Action::Read)
+            {
+                last_read[read.key as usize] = began(reader).max(last_read[read.key as usize]);
+            }
+        }
         let (writer, ended, append) = committed().find_map(|writer| {
             let ended = ended(writer)?;
             let append = transactions.steps(writer).iter().find(|step| {
                 step.action == Action::Write
                     && self.after[step.version as usize] == NONE
                     && last_ended[step.key as usize] > Some(ended)
+                    && last_read[step.key as usize] > ended
             })?;
             Some((writer, ended, append))
         })?;
