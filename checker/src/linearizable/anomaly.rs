@@ -148,7 +148,8 @@ fn surplus<'v>(
 }
 
 /// Names a `removal` that passed over the values of `inserts`. One of them is lost if no operation
-/// ever got it, although a later removal found the container empty or, in a queue, passed it again.
+/// can have got it, although a later removal found the container empty or, in a queue, returned a
+/// newer value.
 pub(super) fn of_passed(
     model: &Erased<'_>,
     intervals: &[Interval<Call>],
@@ -158,18 +159,29 @@ pub(super) fn of_passed(
     let role = |position: u32| model.role(&intervals[position as usize].call);
     let roles = || intervals.iter().filter_map(|other| Some((other, model.role(&other.call)?)));
     let ended_at = intervals[removal as usize].completed.map(|completed| completed.at);
-    let is_passed_again = roles().any(|(other, role)| {
-        let passes = match role {
-            Role::Remove(_) => model.class() == Some(Class::Queue),
-            role => role == Role::Empty,
-        };
-        passes && Some(other.invoked_at) > ended_at
-    });
-    let is_never_removed = |&insert: &u32| {
+    let is_lost = |&insert: &u32| {
         let Some(Role::Insert(value)) = role(insert) else { return false };
-        roles().all(|(_, role)| role != Role::Remove(value))
+        let inserted_at = intervals[insert as usize].completed.map(|completed| completed.at);
+        let older: FxHashSet<&Value> = roles()
+            .filter(|(other, _)| Some(other.invoked_at) <= inserted_at)
+            .filter_map(|(_, role)| if let Role::Insert(value) = role { Some(value) } else { None })
+            .collect();
+        let passes = |role: &Role<'_>| match role {
+            Role::Remove(got) => model.class() == Some(Class::Queue) && !older.contains(got),
+            role => *role == Role::Empty,
+        };
+        let later =
+            roles().filter(|(other, role)| Some(other.invoked_at) > ended_at && passes(role));
+        let Some(passed_at) = later.filter_map(|(other, _)| Some(other.completed?.at)).min() else {
+            return false;
+        };
+        // A removal that timed out may have taken it.
+        !roles().any(|(other, role)| {
+            role == Role::Remove(value)
+                || (role == Role::RemoveAny && other.invoked_at <= passed_at)
+        })
     };
-    if is_passed_again && inserts.first().is_some_and(is_never_removed) {
+    if inserts.first().is_some_and(is_lost) {
         Anomaly::LostMessage
     } else if role(removal) == Some(Role::Empty) {
         Anomaly::MissingElement

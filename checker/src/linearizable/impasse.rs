@@ -41,7 +41,7 @@ pub(crate) enum Claim {
     Repeated { removal: u32, first: u32 },
     /// It returned a value whose insertion had not begun.
     Uninserted { removal: u32 },
-    /// At each of its moments, it should have returned the value of one of `inserts` instead.
+    /// At each of its moments, the value of one of `inserts` was in the way of its result.
     Passed { removal: u32, inserts: Vec<u32> },
 }
 

@@ -22,6 +22,8 @@ use crate::types::verdict::{Anomaly, LinearizedOperation, MinimalHistory, Minima
 /// Maximum length of a value or a call in a sentence, in characters. A headline with a title, a
 /// key and two values then stays within 200.
 const TEXT_LIMIT: usize = 48;
+/// The length beyond which an explanation loses its last sentences, in characters.
+const HEADLINE_LIMIT: usize = 200;
 /// Maximum length of a model's refusal that is quoted whole, in bytes.
 const LONG_REFUSAL: usize = 300;
 
@@ -48,8 +50,22 @@ impl Reason {
             .or(partition)
             .map(|key| format!(" on key {}", brief(&key.to_string())))
             .unwrap_or_default();
-        format!("{}{on_key}: {}", self.anomaly.title(), self.text)
+        let mut text = format!("{}{on_key}: {}", self.anomaly.title(), self.text);
+        // Later sentences only add what the counterexample shows too, unless they quote a model.
+        while self.anomaly != Anomaly::ImpossibleResult
+            && text.chars().count() > HEADLINE_LIMIT
+            && let Some(end) = end_of_last_but_one_sentence(&text)
+        {
+            text.truncate(end);
+        }
+        text
     }
+}
+
+/// Returns the offset behind the last full stop that is followed by more text, outside quotes.
+fn end_of_last_but_one_sentence(text: &str) -> Option<usize> {
+    let mut stops = text.rmatch_indices(". ").map(|(offset, _)| offset + 1);
+    stops.find(|&end| text[..end].matches('"').count().is_multiple_of(2))
 }
 
 /// A counterexample with a legal order of its operations, except the blocked one.
@@ -318,10 +334,13 @@ pub(super) fn of_claim(prefix: &Prefix<'_>, claim: &Claim) -> Reason {
         Claim::Passed { removal, inserts } => {
             let anomaly = anomaly::of_passed(&model, intervals, *removal, inserts);
             let first = inserts[0];
-            let headline =
-                format!("{got} instead of {}, which {} had added", value(first), id(first));
+            let headline = format!(
+                "{got} while {}, which {} had added, was in the way",
+                value(first),
+                id(first)
+            );
             let more = if inserts.len() > 1 {
-                " By the time that could be gone, another value was in the way."
+                " By the time that could be gone, another value was."
             } else if anomaly == Anomaly::LostMessage {
                 " No operation ever returned that value."
             } else {
@@ -469,7 +488,8 @@ pub(super) fn of_failed_addition(prefix: &Prefix<'_>, first_failed: usize) -> Op
             Role::Poll(_, records, _) => records.iter().map(|(_, value)| value).collect(),
             _ => return None,
         };
-    for value in (0..first_failed as u32).filter_map(added) {
+    let has_begun = |position: &u32| prefix.ending.has(&prefix.intervals[*position as usize]);
+    for value in (0..first_failed as u32).filter(has_begun).filter_map(added) {
         unexplained.remove(value);
     }
     (first_failed as u32..prefix.intervals.len() as u32).find_map(|writer| {

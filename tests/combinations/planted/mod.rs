@@ -62,10 +62,7 @@ fn expect_proof(model: ModelId, history: &Recorded, is_unique: bool) -> Result<(
         return Err(format!("{:?}: {}", verdict.validity, worst.reason));
     }
     let evidence = worst.violations().next().ok_or("no evidence")?;
-    let headline = match evidence {
-        Evidence::NonLinearizable(proof) => &proof.headline,
-        Evidence::Broken(_) | Evidence::Anomaly(_) => &worst.reason,
-    };
+    let headline = &worst.reason;
     if !(1..=MAX_HEADLINE_CHARS).contains(&headline.chars().count()) {
         return Err(format!("a headline of {} characters: {headline}", headline.chars().count()));
     }

@@ -223,13 +223,22 @@ pub(super) fn contradiction(
         violates: Vec::new(),
         is_allowed: false,
         what,
-        culprit: missed.map(|_| index(0)),
+        culprit: missed.map(|_| 0).or_else(|| read_from_the_future(links)).map(index),
         transactions: shown.map(|link| describer.operation(link.transaction)).collect(),
         dependencies: (0..edges)
             .map(|position| edge(position, &|position| format!("T{}", position + 1)))
             .collect(),
         is_shortest: true,
     }
+}
+
+/// Returns the position of the reader, if the cycle is one read that came before its write.
+fn read_from_the_future(links: &[Link]) -> Option<usize> {
+    let is_order = |link: &Link| matches!(link.label, Dependency::Realtime | Dependency::Process);
+    let mut others = links.iter().enumerate().filter(|(_, link)| !is_order(link));
+    let (position, link) = others.next()?;
+    let is_only_read = link.label == Dependency::WriteRead && others.next().is_none();
+    is_only_read.then_some((position + 1) % links.len())
 }
 
 /// Says which write the first transaction of a cycle missed, and why it should have seen it.

@@ -406,10 +406,10 @@ fn add_aborted_read(
 ) {
     results.add(transactions, Phenomenon::G1a, || {
         let version = &transactions.versions[version as usize];
-        let key = transactions.keys[version.key as usize];
+        let place = super::explain::place(transactions.keys[version.key as usize]);
         let element = version.value;
         let what = format!(
-            "{0} read a list from key {key} with {element}, which {1} appended, but {1} failed",
+            "{0} read a list from {place} with {element}, which {1} appended, but {1} failed",
             transactions.name(reader),
             transactions.name(version.writer)
         );
