@@ -126,7 +126,7 @@ fn cases() -> Vec<Case> {
             edn("0 write 7; 1 write! 8; 0 read nil → 8"),
             "",
             1,
-            "#4 read 8, which only #2 (write 8) wrote. That operation failed",
+            "#4 read 8, which only #2 (write 8) had written. That operation failed",
         ),
         ("old-state.edn", old_state.clone(), "--initial unknown", 0, "held 5"),
         ("old-state-said.edn", old_state.clone(), "--initial {:a,5}", 0, "valid"),

@@ -90,7 +90,7 @@ pub(crate) fn explain(
         && let Some(holder) = intervals.iter().position(|other| other.operation == last.operation)
         && let Some(Role::Acquire(..)) = model.role(&intervals[holder].call)
     {
-        reason.text += &format!(" #{} had acquired it.", last.operation);
+        reason.text += &format!(" #{} had acquired the lock before.", last.operation);
         reason.named.push(holder as u32);
     }
     evidence.minimal = minimal;

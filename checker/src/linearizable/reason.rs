@@ -13,7 +13,7 @@ use super::bad_read::{BadRead, Origin, Writes, is_explained_by};
 use super::erased::{Call, State};
 use super::impasse::Claim;
 use super::minimal::{Minimal, Prefix};
-use crate::types::access::Effect;
+use crate::types::access::{Access, Effect};
 use crate::types::class::{Class, Role};
 use crate::types::interval::Interval;
 use crate::types::model::Model;
@@ -168,6 +168,9 @@ impl<'r> Replayed<'r> {
         if is_counter {
             let role = model.role(&calls[missed.rank]);
             let is_increment = matches!(role, Some(Role::Add(1..) | Role::AddAndTotal(1.., _)));
+            let decrements =
+                |call| matches!(model.role(call), Some(Role::Add(..0) | Role::AddAndTotal(..0, _)));
+            let is_increment = is_increment && !calls[missed.rank..].iter().any(decrements);
             // Nothing tells increments of the same amount apart.
             let [read, increment] =
                 [ending.blocked, self.order[missed.rank]].map(|one| name(self.prefix, one));
@@ -207,7 +210,17 @@ impl<'r> Replayed<'r> {
             intervals[*add as usize].invoked_at > ended_at
                 && found.iter().any(|access| access.keys.contains(value))
         })?;
-        let anomaly = of_absent_element(writes, ending.blocked, element);
+        // A read that overlaps both additions may only not be atomic.
+        let is_read_later = intervals.iter().any(|other| {
+            let reads_it =
+                |access: &Access<'_>| !access.effect.is_change() && access.keys.contains(element);
+            other.invoked_at > ended_at && model.accesses(&other.call).iter().any(reads_it)
+        });
+        let anomaly = if is_read_later {
+            of_absent_element(writes, ending.blocked, element)
+        } else {
+            Anomaly::StaleRead
+        };
         let [reader, first, second] =
             [ending.blocked, skipped, later].map(|position| intervals[position as usize].operation);
         let [element, other] = [element, other].map(|value| brief(&value.to_string()));
@@ -335,12 +348,12 @@ pub(super) fn of_claim(prefix: &Prefix<'_>, claim: &Claim) -> Reason {
             let anomaly = anomaly::of_passed(&model, intervals, *removal, inserts);
             let first = inserts[0];
             let headline = format!(
-                "{got} while {}, which {} had added, was in the way",
+                "{got} while {}, which {} had added, should still have been there",
                 value(first),
                 id(first)
             );
             let more = if inserts.len() > 1 {
-                " By the time that could be gone, another value was."
+                " By the time that could be gone, another value was in the way."
             } else if anomaly == Anomaly::LostMessage {
                 " No operation ever returned that value."
             } else {
@@ -502,7 +515,7 @@ pub(super) fn of_failed_addition(prefix: &Prefix<'_>, first_failed: usize) -> Op
 fn of_failure(prefix: &Prefix<'_>, seen: &str, writer: u32) -> Reason {
     let headline = format!("#{} read {seen}", prefix.ending.operation);
     let text = format!(
-        "{headline}, which only {} wrote. That operation failed, so it must not be visible.",
+        "{headline}, which only {} had written. That operation failed, so it must not be visible.",
         name(prefix, writer)
     );
     Reason { anomaly: Anomaly::ReadOfFailedWrite, key: None, text, headline, named: vec![writer] }

@@ -60,7 +60,10 @@ fn the_culprit_is_the_dequeue_that_overtook_although_a_timeout_excuses_it_at_fir
     let verdict = CheckConfig::linearizable("queue", None).unwrap().check(&history).unwrap();
     let proof = proofs(&verdict)[0].1;
     assert_eq!((proof.operation, proof.prefix_end), (6, 9));
-    assert_eq!(proof.headline, "#6 got 2 while 1, which #2 had added, was in the way");
+    assert_eq!(
+        proof.headline,
+        "#6 got 2 while 1, which #2 had added, should still have been there"
+    );
 }
 
 #[test]

@@ -120,12 +120,12 @@ impl Lists {
     }
 
     /// Explains the first committed append that no read shows, although reads show one that
-    /// completed later. O(steps).
+    /// began after it had completed. O(steps).
     pub fn find_lost(&self, transactions: &Transactions<'_>) -> Option<IsolationAnomaly> {
         let began = |transaction: u32| transactions.operations[transaction as usize].invoked_at();
         let ended = |transaction: u32| transactions.operations[transaction as usize].completed_at();
-        let last_ended: Vec<Option<u64>> = (0..transactions.keys.len() as u32)
-            .map(|key| self.writers(key).iter().copied().filter_map(ended).max())
+        let last_began: Vec<Option<u64>> = (0..transactions.keys.len() as u32)
+            .map(|key| self.writers(key).iter().copied().map(began).max())
             .collect();
         let committed = || transactions.with_effect().filter(|one| transactions.is_committed(*one));
         let mut last_read = vec![0; transactions.keys.len()];
@@ -140,7 +140,7 @@ impl Lists {
             let append = transactions.steps(writer).iter().find(|step| {
                 step.action == Action::Write
                     && self.after[step.version as usize] == NONE
-                    && last_ended[step.key as usize] > Some(ended)
+                    && last_began[step.key as usize] > Some(ended)
                     && last_read[step.key as usize] > ended
             })?;
             Some((writer, ended, append))

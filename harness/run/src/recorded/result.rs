@@ -497,7 +497,7 @@ mod tests {
             ..ViolationId::of_checker("linearizable")
         };
         let text = evidence(directory.path(), &id(Anomaly::StaleRead)).expect("evidence");
-        assert!(text.contains("├─────┤") && text.ends_with("read → 0"), "{text}");
+        assert!(text.contains("├─────┤") && text.ends_with("read → 0  ← culprit"), "{text}");
         assert_eq!(evidence(directory.path(), &id(Anomaly::VanishedObject)), None);
         assert_eq!(evidence(Path::new("worker:/runs/a"), &id(Anomaly::StaleRead)), None);
     }
