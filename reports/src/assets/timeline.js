@@ -199,10 +199,7 @@
         legend.append(sample("ok unplaceable", "the culprit"));
       }
       if (this.data.violations.some(({ omitted }) => omitted !== undefined)) {
-        legend.append(
-          sample("ok candidate", "in flight, does not help"),
-          sample("order", "longest linearization, with numbered steps"),
-        );
+        legend.append(sample("ok candidate", "in flight, does not help"), sample("order", "longest linearization, with numbered steps"));
       }
       const states = new Set(this.data.nodes.flatMap(({ spans }) => spans.map(([state]) => state)));
       for (const [state, caption] of [
