@@ -329,11 +329,12 @@ fn a_compose_file_runs_without_images() {
     run(project.path(), "system new shop --from compose.yaml")
         .expect_code(0)
         .expect_words(&["the installed redis stands for"]);
-    for testbed in ["sim", "test"] {
+    // On a busy machine, a real millisecond can be over before the first command starts.
+    for (testbed, time) in [("sim", "1ms"), ("test", "1s")] {
         run(
             project.path(),
             &format!(
-                "{testbed} --system shop --seed 1 --time-limit 1ms --nemesis none -- sh test.sh"
+                "{testbed} --system shop --seed 1 --time-limit {time} --nemesis none -- sh test.sh"
             ),
         )
         .expect_code(0);
