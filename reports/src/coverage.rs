@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use labrys_checker::coverage::{Coverage, FaultCoverage, Tally};
+use labrys_checker::coverage::{Coverage, Tally};
 use labrys_checker::observer::{AssertionOutcome, CommandProblem, Observation, observations};
 use labrys_sort::SharedSort as _;
 
-use crate::describe::{count, display_name, plural};
+use crate::describe::{count, display_name};
 use crate::facts::Facts;
 use crate::summary::milliseconds;
 
@@ -60,9 +60,7 @@ pub(crate) fn excused_errors(facts: &Facts<'_>) -> Vec<String> {
     errors.shared_sort_by_key(|error| error.count);
     errors
         .iter()
-        .map(|error| {
-            format!("excused {} × {} (first in {})", error.count, error.message, error.source)
-        })
+        .map(|error| format!("{} × {} (first in {})", error.count, error.message, error.source))
         .collect()
 }
 
@@ -132,29 +130,6 @@ pub(crate) fn properties(facts: &Facts<'_>) -> Vec<[String; 3]> {
                 .map(|((name, kind), outcome)| [name, kind, text(outcome).to_owned()]),
         )
         .collect()
-}
-
-/// Returns the coverage of a family of faults, if the verdict has it.
-pub(crate) fn of_family<'a>(facts: &Facts<'a>, family: &str) -> Option<&'a FaultCoverage> {
-    facts.inputs.verdict.coverage.as_ref()?.faults.get(family)
-}
-
-/// `; 2 more skipped; 3,969 of 4,000 operations succeeded meanwhile`.
-pub(crate) fn family_text(faults: &FaultCoverage) -> String {
-    let skipped = if faults.skipped > 0 {
-        format!("; {} more skipped", count(faults.skipped))
-    } else {
-        String::new()
-    };
-    let Tally { attempts, succeeded, .. } = faults.operations;
-    if attempts == 0 {
-        return skipped;
-    }
-    format!(
-        "{skipped}; {} of {} succeeded meanwhile",
-        count(succeeded),
-        plural(attempts, "operation")
-    )
 }
 
 /// `31 of 40, on n1 n2`.

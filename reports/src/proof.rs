@@ -266,7 +266,6 @@ pub(crate) fn elided(anomaly: &IsolationAnomaly) -> Range<usize> {
 /// anomaly.
 #[derive(Clone, Debug)]
 pub(crate) struct Statement<'a> {
-    pub check: &'a CheckVerdict,
     pub evidence: &'a Evidence,
     pub what: &'a str,
     pub events: Vec<u64>,
@@ -326,7 +325,6 @@ pub(crate) fn statements<'a>(
         };
         proof.from_ns = events.iter().filter_map(start_ns).fold(proof.from_ns, u64::min);
         Some(Statement {
-            check,
             evidence,
             what,
             events,

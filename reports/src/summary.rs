@@ -1,17 +1,13 @@
-//! Formats a verdict for the terminal, on one screen. For a violation: the counterexample with its
-//! nodes and faults, and one line for each other anomaly. Otherwise: operation and fault counts.
-//! Then what was not covered, and the next command. The rest is in the report. The text depends on
-//! neither the machine nor the current time.
+//! Formats a verdict for the terminal, on one screen. For a violation: its sentence, a small
+//! picture, and the nodes and faults involved. Otherwise: what was tested. The rest is in the
+//! report. The text depends on neither the machine nor the current time.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::path::Path;
 
-use labrys_checker::coverage;
-use labrys_checker::statistics::Statistics;
 use labrys_checker::verdict::{
-    Broken, CheckVerdict, Evidence, ExplanationPart, IsolationAnomaly, NonLinearizable,
-    UnknownKind, Validity, Verdict,
+    Broken, Evidence, ExplanationPart, IsolationAnomaly, NonLinearizable, Validity, Verdict,
 };
 use labrys_checker::violation::{self, ViolationId};
 use labrys_history::Operation;
@@ -19,17 +15,17 @@ use labrys_sanitize::text;
 
 use crate::Inputs;
 use crate::counterexample;
-use crate::describe::{Times, clean, count, display_name, format_latency, plural, shortened};
-use crate::facts::{Facts, OUTCOMES, REASON_LIMIT};
+use crate::describe::{Times, clean, count, display_name, plural, shortened};
+use crate::facts::{Facts, REASON_LIMIT};
 use crate::faults::{Fault, effects};
 use crate::proof::{Part, Proof, Statement, elided, leading_check};
-use crate::surviving;
 use crate::violations::{Violation, describe_location, faults_before, list_faults};
+use crate::{scope, surviving};
 
 /// Maximum number of further anomalies that get a line. The rest are only named.
-const ANOMALIES_SHOWN: usize = 5;
-/// Maximum number of commands and assertions that get a line.
-const PROPERTIES_SHOWN: usize = 10;
+const ANOMALIES_SHOWN: usize = 3;
+/// Maximum number of lines of a picture and a story together. With the links, they fill a screen.
+const LINES_LIMIT: usize = 17;
 /// Maximum length of untrusted text, in characters.
 const TEXT_LIMIT: usize = 160;
 
@@ -52,31 +48,17 @@ pub fn text(inputs: &Inputs<'_>, report: Option<&Path>, colour: Colour) -> Strin
     let facts = Facts::of(*inputs);
     let mut out = String::new();
     title(&mut out, &facts, colour);
-    if let Some(violation) = facts.leading_violation() {
-        explanation(&mut out, &facts, violation);
-    } else if let Some(statement) = facts.leading_statement() {
-        statement_lines(&mut out, &facts, statement, colour);
+    if inputs.verdict.validity == Validity::Invalid {
+        violation(&mut out, &facts, colour);
+    } else {
+        tested(&mut out, &facts);
     }
-    other_anomalies(&mut out, &facts);
-    if let Some(levels) = levels(inputs.verdict) {
-        let _ = writeln!(out, "\n  {levels}");
-    }
-    checks(&mut out, &facts, colour);
-    allowed_anomalies(&mut out, &facts);
-    if inputs.verdict.validity != Validity::Invalid {
-        exercised(&mut out, &facts);
-        excused_errors(&mut out, &facts);
-    }
-    let scope = crate::scope::text(inputs.verdict);
-    if !scope.is_empty() {
-        let _ = write!(out, "\n{scope}");
-    }
-    if inputs.verdict.validity == Validity::Invalid
-        && let Some(story) = &inputs.run.story
-        && !story.brief.is_empty()
-    {
-        let _ = write!(out, "\n{}", story.text());
-    }
+    let evidence = inputs.verdict.checks.iter().flat_map(|check| &check.evidence);
+    let allowed = evidence.filter(|evidence| evidence.is_allowed());
+    let allowed: BTreeSet<&str> = allowed.map(|evidence| evidence.anomaly().name()).collect();
+    out.push_str(&scope::line("level allows", &allowed.into_iter().collect::<Vec<_>>()));
+    undecided(&mut out, &facts);
+    out.push_str(&scope::text(inputs.verdict));
     links(&mut out, &facts, report, colour);
     out
 }
@@ -90,6 +72,12 @@ pub fn brief(inputs: &Inputs<'_>, report: Option<&Path>, colour: Colour) -> Stri
     title(&mut out, &facts, colour);
     links(&mut out, &facts, report, colour);
     out
+}
+
+/// Returns the reason for a verdict, as one short line.
+#[must_use]
+pub fn sentence(inputs: &Inputs<'_>) -> String {
+    one_line(&Facts::of(*inputs).reason())
 }
 
 /// Returns a verdict's symbol and name, e.g. `✓ VALID`.
@@ -149,68 +137,45 @@ fn title(out: &mut String, facts: &Facts<'_>, colour: Colour) {
     if let Some(seed) = run.seed {
         let _ = write!(line, "  seed {seed}");
     }
-    // A table of the checks follows, which names them.
-    let has_table = verdict.validity == Validity::Valid && !listed_checks(verdict).is_empty();
-    let reason = if has_table { "Every check passed.".to_owned() } else { facts.reason() };
-    let _ = writeln!(out, "{line}\n  {reason}");
+    let _ = writeln!(out, "{line}");
+    if verdict.validity != Validity::Valid {
+        let _ = writeln!(out, "  {}", facts.reason());
+    }
     for note in crate::violation_summary::notes(&run.violations) {
         let _ = writeln!(out, "  {note}");
     }
 }
 
-/// Returns the checks that the summary lists in a table.
-fn listed_checks(verdict: &Verdict) -> Vec<&CheckVerdict> {
-    let is_invalid = verdict.validity == Validity::Invalid;
-    let was_stopped = verdict
-        .checks
-        .iter()
-        .any(|check| check.validity == Validity::Unknown(UnknownKind::Interrupted));
-    // The statistics check is only worth a line when it fails. Violations have their own lines, and
-    // then passed checks do not matter.
-    let is_shown = |check: &&CheckVerdict| match check.validity {
-        Validity::Valid => !is_invalid && check.checker != Statistics::NAME,
-        // Incomplete coverage is expected if the run stopped at its violation.
-        Validity::Unknown(_) => !(is_invalid && was_stopped && check.checker == coverage::NAME),
-        Validity::Invalid => false,
-    };
-    let checks: Vec<&CheckVerdict> = verdict.checks.iter().filter(is_shown).collect();
-    if is_invalid || checks.len() > 1 { checks } else { Vec::new() }
+/// Writes a line for each unknown check whose reason the title lacks.
+fn undecided(out: &mut String, facts: &Facts<'_>) {
+    for check in scope::checks(facts.inputs.verdict) {
+        if check.validity.is_unknown() && !facts.is_main_reason(&check.reason) {
+            let reason = format!("{}: {}", display_name(&check.checker), check.reason);
+            out.push_str(&scope::line("unknown", &[reason]));
+        }
+    }
 }
 
-fn checks(out: &mut String, facts: &Facts<'_>, colour: Colour) {
-    let listed = listed_checks(facts.inputs.verdict);
-    if listed.is_empty() {
-        return;
+fn violation(out: &mut String, facts: &Facts<'_>, colour: Colour) {
+    let mut has_picture = true;
+    if let Some(violation) = facts.leading_violation() {
+        explanation(out, facts, violation);
+    } else if let Some(statement) = facts.leading_statement() {
+        statement_lines(out, facts, statement, colour);
+        has_picture = !statement.proof.operations.is_empty();
     }
-    out.push('\n');
-    // The checks that have passed without a remark share a line.
-    let (plain, checks): (Vec<&CheckVerdict>, Vec<&CheckVerdict>) = listed
-        .into_iter()
-        .partition(|check| check.validity == Validity::Valid && check.reason.is_empty());
-    if !plain.is_empty() {
-        let names =
-            plain.iter().map(|check| display_name(&check.checker)).collect::<Vec<_>>().join(", ");
-        let _ = writeln!(
-            out,
-            "  {}   {names}",
-            colour.validity(Validity::Valid, word(Validity::Valid))
-        );
+    if let Some(levels) = levels(facts.inputs.verdict, false) {
+        let _ = writeln!(out, "  {levels}");
     }
-    let width =
-        checks.iter().map(|check| display_name(&check.checker).chars().count()).max().unwrap_or(0);
-    for check in checks {
-        let word = colour.validity(check.validity, &format!("{:<9}", word(check.validity)));
-        // The title already states the main reason.
-        let reason = if facts.is_main_reason(&check.reason) { "" } else { &check.reason };
-        let _ =
-            writeln!(out, "  {word} {:width$}  {}", display_name(&check.checker), one_line(reason));
+    other_anomalies(out, facts);
+    match facts.inputs.run.story.as_ref().filter(|story| !story.brief.is_empty()) {
+        Some(story) if has_picture && out.lines().count() + story.brief.len() > LINES_LIMIT => {
+            let steps = plural(story.full.len() as u64, "step");
+            let _ = writeln!(out, "Story: the report shows the {steps} that led to this.");
+        }
+        Some(story) => out.push_str(&story.text()),
+        None => {}
     }
-    trim_line_ends(out);
-}
-
-fn trim_line_ends(out: &mut String) {
-    let trimmed: Vec<&str> = out.lines().map(str::trim_end).collect();
-    *out = trimmed.join("\n") + "\n";
 }
 
 fn explanation(out: &mut String, facts: &Facts<'_>, violation: &Violation<'_>) {
@@ -249,9 +214,9 @@ fn statement_lines(out: &mut String, facts: &Facts<'_>, statement: &Statement<'_
             anomaly_lines(out, anomaly);
         }
         Evidence::Broken(broken) => {
-            let title = format!("{} is violated", display_name(&statement.check.checker));
-            let _ = writeln!(out, "\n{}", colour.bold(&title));
-            let _ = writeln!(out, "  {}", self::statement(broken));
+            if !facts.reason().contains(&one_line(&broken.what)) {
+                let _ = writeln!(out, "  {}", self::statement(broken));
+            }
             for shown in &statement.proof.operations {
                 let operation = &facts.operations[shown.position];
                 let context = process_and_times(facts, operation);
@@ -308,7 +273,7 @@ fn other_anomalies(out: &mut String, facts: &Facts<'_>) {
     if others.is_empty() {
         return;
     }
-    out.push_str("\nAlso found\n");
+    out.push_str("Also found\n");
     let (shown, rest) = others.split_at(others.len().min(ANOMALIES_SHOWN));
     for violation in shown {
         let summary = if violation.id.anomaly.is_some() {
@@ -408,27 +373,12 @@ fn process_and_times(facts: &Facts<'_>, operation: &Operation<'_>) -> String {
     )
 }
 
-/// Names the anomalies that the requested level allows.
-fn allowed_anomalies(out: &mut String, facts: &Facts<'_>) {
-    let evidence = facts.inputs.verdict.checks.iter().flat_map(|check| &check.evidence);
-    let allowed: BTreeSet<&str> = evidence
-        .filter(|evidence| evidence.is_allowed())
-        .map(|evidence| evidence.anomaly().name())
-        .collect();
-    if !allowed.is_empty() {
-        let names = one_line(&allowed.into_iter().collect::<Vec<_>>().join(", "));
-        let _ = writeln!(
-            out,
-            "\n  Anomalies that this isolation level allows: {names}. The report shows them."
-        );
-    }
-}
-
 /// Says which levels an invalid history violates, and which are left. `None` if only the requested
 /// level is known to be violated, and nothing is known of others.
-pub(crate) fn levels(verdict: &Verdict) -> Option<String> {
+pub(crate) fn levels(verdict: &Verdict, lists_undecided: bool) -> Option<String> {
     let levels = leading_check(verdict)?.levels.as_ref()?;
-    let knows_others = !levels.satisfied.is_empty() || !levels.not_ruled_out.is_empty();
+    let has_undecided = lists_undecided && !levels.not_ruled_out.is_empty();
+    let knows_others = !levels.satisfied.is_empty() || has_undecided;
     if !knows_others && levels.violated.iter().all(|level| *level == levels.requested) {
         return None;
     }
@@ -436,7 +386,7 @@ pub(crate) fn levels(verdict: &Verdict) -> Option<String> {
     if !levels.satisfied.is_empty() {
         let _ = write!(text, " It satisfies {}.", levels.satisfied.join(" and "));
     }
-    if !levels.not_ruled_out.is_empty() {
+    if has_undecided {
         let _ = write!(
             text,
             " Among the levels below {}, this does not rule out {}.",
@@ -492,77 +442,39 @@ pub(crate) fn statement(broken: &Broken) -> String {
     format!("{}{events}", shortened(&broken.to_string(), 2 * TEXT_LIMIT))
 }
 
-fn exercised(out: &mut String, facts: &Facts<'_>) {
-    let has_unit = !facts.inputs.history.source().lacks_time_unit;
-    out.push_str("\nOperations and faults");
-    if has_unit {
-        let _ = write!(out, " (the history spans {})", facts.times.duration(facts.end_ns));
+/// Writes what was tested: a line each for the checks, the operations and the faults.
+fn tested(out: &mut String, facts: &Facts<'_>) {
+    let Inputs { verdict, run, .. } = facts.inputs;
+    let passed = verdict.checks.iter().filter(|check| check.validity == Validity::Valid);
+    let (plain, with_remark): (Vec<_>, Vec<_>) = passed.partition(|check| check.reason.is_empty());
+    let names: Vec<String> = plain.iter().map(|check| display_name(&check.checker)).collect();
+    let names = (!names.is_empty()).then(|| names.join(", "));
+    out.push_str(&scope::line("passed", names.as_slice()));
+    for check in with_remark {
+        out.push_str(&scope::line(&display_name(&check.checker), &[&check.reason]));
     }
-    out.push('\n');
-    let names = facts.functions.keys().chain(&facts.fault_kinds);
-    let width = names.map(|name| display_name(name).chars().count()).max().unwrap_or(0);
-    for (name, function) in &facts.functions {
-        let counts: Vec<String> = OUTCOMES
-            .iter()
-            .zip(function.outcomes)
-            .map(|(outcome, number)| format!("{:>9} {outcome}", count(number)))
-            .collect();
-        let _ = write!(out, "  {:width$} {}", display_name(name), counts.join(" "));
-        if function.outcomes[0] > 0 && has_unit && facts.times == Times::Measured {
-            let [median, high] = [0.5, 0.99]
-                .map(|quantile| format_latency(function.latency_us.value_at_quantile(quantile)));
-            let _ = write!(out, "   median {median}, p99 {high}");
-        }
-        out.push('\n');
-    }
-    let properties = crate::coverage::properties(facts);
-    for [name, kind, outcome] in properties.iter().take(PROPERTIES_SHOWN) {
-        let _ = writeln!(out, "  {outcome:<16} {}", one_line(&format!("{kind}: {name}")));
-    }
-    if properties.len() > PROPERTIES_SHOWN {
-        let _ = writeln!(
-            out,
-            "  … and {} more properties, see the report",
-            properties.len() - PROPERTIES_SHOWN
-        );
-    }
-    if facts.functions.is_empty() && properties.is_empty() {
-        out.push_str("  no operations\n");
-    }
-    for kind in &facts.fault_kinds {
-        let of_kind: Vec<_> = facts.faults.iter().filter(|fault| fault.kind == *kind).collect();
-        let number = plural(of_kind.len() as u64, "fault");
-        let _ = write!(out, "  {:width$} {number:>12}", display_name(kind));
-        if let Some(effects) = effects(of_kind.into_iter()) {
-            let _ = write!(out, ": {effects}");
-        }
-        if let Some(coverage) = crate::coverage::of_family(facts, kind) {
-            out.push_str(&crate::coverage::family_text(coverage));
-        }
-        out.push('\n');
-    }
-    // The verdict of a sweep also covers the faults of its other runs.
-    if facts.faults.is_empty()
-        && facts.inputs.verdict.coverage.iter().all(|coverage| coverage.faults.is_empty())
+    if let outcomes @ [ok, fail, info] = facts.outcomes()
+        && outcomes != [0; 3]
     {
-        out.push_str("  no faults\n");
+        let mut line = format!("{} ok, {} fail, {} info", count(ok), count(fail), count(info));
+        if !run.workload.is_empty() {
+            let nodes = plural(run.nodes.len() as u64, "node");
+            let _ = write!(line, " ({} on {nodes})", run.workload);
+        }
+        out.push_str(&scope::line("operations", &[line]));
     }
-    for line in crate::coverage::lines(facts) {
-        let _ = writeln!(out, "  {line}");
-    }
-}
-
-fn excused_errors(out: &mut String, facts: &Facts<'_>) {
-    let errors = crate::coverage::excused_errors(facts);
-    for error in errors.iter().take(PROPERTIES_SHOWN) {
-        let _ = writeln!(out, "  {}", one_line(error));
-    }
-    if errors.len() > PROPERTIES_SHOWN {
-        let _ = writeln!(
-            out,
-            "  … and {} more errors, see the report",
-            errors.len() - PROPERTIES_SHOWN
-        );
+    let properties = crate::coverage::properties(facts).into_iter();
+    let properties = properties.map(|[name, _, outcome]| format!("{}: {outcome}", one_line(&name)));
+    out.push_str(&scope::line("properties", &properties.collect::<Vec<_>>()));
+    out.push_str(&scope::line("excused", &crate::coverage::excused_errors(facts)));
+    if !facts.faults.is_empty() {
+        let of_kind = |kind: &String| {
+            let faults = facts.faults.iter().filter(|fault| fault.kind == *kind);
+            format!("{} {}", faults.count(), display_name(kind))
+        };
+        let mut line = facts.fault_kinds.iter().map(of_kind).collect::<Vec<_>>().join(", ");
+        line.extend(effects(facts.faults.iter()).map(|effects| format!(" ({effects})")));
+        out.push_str(&scope::line("faults", &[line]));
     }
 }
 
@@ -572,13 +484,10 @@ pub(crate) fn milliseconds(ms: u64) -> String {
 
 fn links(out: &mut String, facts: &Facts<'_>, report: Option<&Path>, colour: Colour) {
     let run = facts.inputs.run;
-    if report.is_some() || !run.command.is_empty() {
-        out.push('\n');
-    }
     if let Some(page) = report {
         let _ = writeln!(out, "report  {}", colour.bold(&page.display().to_string()));
     }
-    if !run.command.is_empty() {
+    if !run.command.is_empty() && facts.inputs.verdict.validity != Validity::Valid {
         let _ = writeln!(out, "repeat  {}", text::line(&run.command));
     }
 }

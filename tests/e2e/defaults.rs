@@ -109,7 +109,7 @@ fn a_known_crash_hides_no_loss_and_each_is_reported_and_repeated_once() {
         "2 of 2  no-crashes/node-crash",
         "looks like BUG-7, fixed in 2.0 (https://example.org/7)",
         "smallest: seed ",
-        "2 of 2  linearizable/",
+        "2 of 2  as above",
         "smallest: seed ",
         "deleted the nodes' data of 1 ",
         "index ",

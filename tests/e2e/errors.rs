@@ -84,7 +84,7 @@ fn the_doctor_reports_iptables_as_missing_if_any_program_of_a_partition_fails() 
 
 #[test]
 fn random_network_faults_depend_on_their_prerequisites() {
-    const LEFT_OUT: &str = "network faults are not available on this machine";
+    const LEFT_OUT: &str = "faults are not available on this machine";
     let directory = tempfile::tempdir().unwrap();
     let diagnosis = run(directory.path(), "doctor --json").expect_code(0).json();
     let probes = diagnosis["probes"].as_array().unwrap();
@@ -93,8 +93,10 @@ fn random_network_faults_depend_on_their_prerequisites() {
     let has_all = ["xt_length", "xt_statistic", "xt_TEE", "nfqueue"].into_iter().all(has);
     let test = "test --seed 1000000 --nodes 3 --time-limit 1s";
     let printed = run(directory.path(), test).stderr;
+    let options =
+        fs::read_to_string(directory.path().join("labrys-runs/latest/test.toml")).unwrap();
     assert_eq!(
-        [printed.contains("--inbound-cut "), !printed.contains(LEFT_OUT)],
+        [!options.contains("inbound-cut = \"none\""), !printed.contains(LEFT_OUT)],
         [has_all; 2],
         "{printed}"
     );

@@ -35,7 +35,7 @@ fn each_kind_of_violation_stops_a_run_which_then_replays() {
         let project = project.path();
         let first = run(project, "sim run.toml --seed 1 --json").expect_code(INVALID);
         let told = |words| first.stderr.find(words).expect(words);
-        assert!(told("found ") < told("the second run was identical"));
+        assert!(told("stopped after a violation") < told("the second run was identical"));
         assert!(length_s(&first.run_directory()) < 5, "{violation}");
         run(project, "sim labrys-runs/latest/test.toml")
             .expect_code(INVALID)
@@ -74,7 +74,7 @@ fn known_violations_stop_nothing() {
         .unwrap();
     run(project, "sim a.toml --seed 1")
         .expect_code(INVALID)
-        .expect_words(&["found a violation. Broken invariant: n1 says: wrong order"]);
+        .expect_words(&["after a violation: node-invariants/broken-invariant/wrong-order"]);
 }
 
 #[test]

@@ -74,7 +74,7 @@ fn new_and_expired_violations_fail_the_gate_and_known_ones_are_only_counted() {
     fs::write(directory.join("gate.toml"), GATE).unwrap();
     let new = gate(directory, INVALID, "--junit gate.xml");
     let junit = fs::read_to_string(directory.join("gate.xml")).unwrap();
-    assert!(junit.contains("name=\"correct: the campaign ran\"></testcase>"), "{junit}");
+    assert!(junit.contains("name=\"correct: seed 32000001\"></testcase>"), "{junit}");
     assert!(junit.contains("<failure type=\"invalid\""), "{junit}");
     let report =
         junit.split("  report  ").nth(1).and_then(|rest| rest.lines().next()).expect("a report");

@@ -443,7 +443,7 @@ echo '{"antithesis_assert": {"assert_type": "always", "message": "has a schema",
         .expect_code(0)
         .expect_words(&["job migrate"]);
     for (testbed, driver, code, words) in [
-        ("test", "ping", 0, "always: has a schema"),
+        ("test", "ping", 0, "has a schema: held"),
         ("sim", "flushall", INVALID, "`has a schema` failed"),
     ] {
         project.write("main/singleton_driver_one", &format!("#!/bin/sh\nredis-cli -h db {driver}"));

@@ -28,6 +28,7 @@ mod oracles;
 mod pipeline;
 mod programs;
 mod projects;
+mod quiet;
 mod races;
 mod real_nodes;
 mod recorders;

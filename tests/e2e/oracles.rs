@@ -274,9 +274,9 @@ fn a_kill_at_an_io_point_finds_a_file_that_is_removed_before_it_is_replaced() {
     test("test", flawed, at_points)
         .expect_code(INVALID)
         .expect_words(&["kill at unlink data/state"]);
-    test("test", atomic, at_points)
+    test("test --test-count 1", atomic, at_points)
         .expect_code(0)
-        .expect_words(&["I/O points so far: kill at 2 of 3"]);
+        .expect_words(&["I/O points   kill at 2 of 3"]);
 }
 
 /// Runs a server that executes the Python statements `at_start` before it loads its values, with
@@ -357,12 +357,12 @@ fn faults_wait_for_named_states_and_a_campaign_counts_them() {
         run(directory.path(), &format!("{test} {options}"))
     };
     test("after = 'writing'", "--time-limit 60s").expect_code(INVALID);
-    test("while = 'marked'", "--time-limit 60s --test-count 2 --jobs 2 --keep-going")
-        .expect_code(INVALID)
-        .expect_words(&[
-            "reached: marked, 2 × in 2 of 2 runs",
-            "never reached: snapshot; try --option snapshots=often",
-        ]);
+    test("while = 'marked'", "--time-limit 60s").expect_code(INVALID);
+    let calm = "test --system ./db --swarm false --nemesis none --time-limit 1s --test-count 2";
+    run(directory.path(), calm).expect_code(0).expect_words(&[
+        "states that no node reached: snapshot",
+        "to reach `snapshot`, try --option snapshots=often",
+    ]);
     test("after = 'snapshot'", "--time-limit 2s")
         .expect_code(UNKNOWN)
         .expect_words(&["was never injected (it waited for: after snapshot)"]);

@@ -104,7 +104,7 @@ fn junit_has_every_real_run_and_environment_failures() {
         fs::read_to_string(directory.path().join("junit.xml")).unwrap()
     };
     let valid = junit(0);
-    for name in ["labrys-store: linearizable", "labrys-store: linearizable (2)"] {
+    for name in ["labrys-store: seed 7", "labrys-store: seed 8"] {
         assert!(valid.contains(&format!("name=\"{name}\"></testcase>")), "{valid}");
     }
     let failed = junit(ENVIRONMENT);

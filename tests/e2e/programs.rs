@@ -241,8 +241,7 @@ fn a_workload_file_finds_its_violation_and_rechecking_the_run_does_not_execute_i
     fs::write(here.join("plan.toml"), PARTITION).unwrap();
     let test = "test --system shop --swarm false --faults plan.toml --time-limit 4s --seed 1";
     run(here, &format!("{test} --option mode=refuse")).expect_code(0);
-    // The terminal shows only the first violation, which may be an oversold item.
-    run(here, test).expect_code(INVALID).expect_words(&["inventory.py is violated"]);
+    run(here, test).expect_code(INVALID);
     assert!(
         fs::read_to_string(here.join("labrys-runs/latest/verdict.json"))
             .unwrap()

@@ -169,8 +169,8 @@ int main() {
     let project = project(&[("test.c", source)]);
     for options in ["-O1", "-O1 -s"] {
         compile(project.path(), options);
-        let first = run(project.path(), "sim --seed 1 -- ./test").expect_code(0);
-        assert!(!first.stdout.contains("may not replay"), "{}", first.stdout);
+        run(project.path(), "sim --seed 1 -- ./test").expect_code(0);
+        assert!(!may_not_replay(project.path()));
         run(project.path(), "sim labrys-runs/latest/test.toml")
             .expect_code(0)
             .expect_words(&["replayed: identical"]);
@@ -193,7 +193,8 @@ int main() {{ pthread_t other; pthread_create(&other, 0, work, 0); usleep(900000
         compile(project.path(), "-O1 -s");
         run(project.path(), "sim --seed 2 -- ./test")
             .expect_code(code)
-            .expect_words(&["ends differently", "may not replay"]);
+            .expect_words(&["ends differently"]);
+        assert!(may_not_replay(project.path()));
     }
 }
 
@@ -239,4 +240,9 @@ fn tools_find_their_caches_in_the_home_directory() {
     let mut command = labrys(project.path(), "sim -- sh test.sh");
     finish(command.env("HOME", home.path()).env("GOCACHE", home.path().join("moved")))
         .expect_code(0);
+}
+
+fn may_not_replay(project: &std::path::Path) -> bool {
+    let page = project.join("labrys-runs/latest/report/index.html");
+    std::fs::read_to_string(page).unwrap().contains("may not replay")
 }

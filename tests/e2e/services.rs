@@ -173,7 +173,7 @@ fn each_end_of_a_command_has_its_verdict_on_both_testbeds() {
             "exited with code 3 before any fault took effect: FAILED test_a",
         ),
         ("[ $(redis-cli -h $DB incr runs) = 1 ]", "", INVALID, "a second time"),
-        ("[ $(redis-cli -h $DB get seed) = 1 ]", "", INVALID, "Failed command"),
+        ("[ $(redis-cli -h $DB get seed) = 1 ]", "", INVALID, "If the tests do not retry, let"),
         (
             "echo '<testsuite/>' > $1/a.xml",
             "",

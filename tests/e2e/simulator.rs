@@ -15,18 +15,16 @@ fn latest(directory: &Path, file: &str) -> String {
 }
 
 #[test]
-fn randomized_options_are_printed_and_recorded() {
+fn randomized_options_are_recorded() {
     let directory = tempfile::tempdir().unwrap();
     let run = |arguments: &str| {
-        let finished = run(directory.path(), arguments).expect_code(0);
-        (finished.stderr, latest(directory.path(), "history.jsonl"))
+        run(directory.path(), arguments).expect_code(0);
+        latest(directory.path(), "history.jsonl")
     };
-    let (printed, first) =
+    let first =
         run("sim --seed 7 --time-limit 2s --rate 50 --workload register --nemesis none --out runs");
-    assert_eq!(printed.matches("randomized from seed 7: --nodes ").count(), 1, "{printed}");
-    let (printed, again) = run("sim runs/latest/test.toml");
+    let again = run("sim runs/latest/test.toml");
     assert!(first == again, "the repetition differs");
-    assert!(!printed.contains("randomized from seed"), "{printed}");
 }
 
 #[test]

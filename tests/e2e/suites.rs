@@ -149,8 +149,8 @@ fn a_command_runs_as_given_and_its_verdict_names_its_programs() {
     let project = project(&[("steps", script)]);
     finish(Command::new("chmod").arg("+x").arg(project.path().join("steps"))).expect_code(0);
     for (testbed, programs) in [
-        ("sim", "that ran: steps, uname\n"),
-        ("sim --test-count 2", "that ran: steps, uname\n"),
+        ("sim", "that ran: steps, uname;"),
+        ("sim --test-count 2", "that ran: steps, uname;"),
         ("test", "that ran: ./steps"),
     ] {
         run(project.path(), &format!("{testbed} -- ./steps go test pytest env"))

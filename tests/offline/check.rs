@@ -182,7 +182,7 @@ fn cases() -> Vec<Case> {
             also_aborted,
             "--consistency snapshot-isolation",
             1,
-            "level allows: G2-item",
+            "level allows G2-item",
         ),
         (
             "fractured.edn",
@@ -257,7 +257,7 @@ fn cases() -> Vec<Case> {
             edn("0 txn [[:append :x 1] [:append :y 1]]; 1 txn [[:r :x [1]] [:r :y []]]"),
             "",
             1,
-            "or monotonic-snapshot-read or strong-",
+            "monotonic-view, monotonic-snapshot-read",
         ),
         ("no-txn.edn", stale("0", "1"), "--consistency serializable", 254, "needs transactions"),
         (
@@ -595,19 +595,4 @@ fn a_refusal_that_one_option_settles_has_no_filter_skeleton() {
         .unwrap();
     let printed = run(directory.path(), "check h.csv").expect_code(USAGE).printed();
     assert!(printed.contains("--outcome refused=") && !printed.contains("filter.py"), "{printed}");
-}
-
-#[test]
-fn durations_are_shown_only_if_the_times_have_a_unit() {
-    let directory = tempfile::tempdir().unwrap();
-    for (times, has_unit) in [("start,end", false), ("start_ms,end_ms", true)] {
-        fs::write(directory.path().join("h.csv"), format!("op,value,{times}\nwrite,1,0,50\n"))
-            .unwrap();
-        let printed = run(directory.path(), "check h.csv").expect_code(UNKNOWN).printed();
-        assert_eq!(
-            [printed.contains("spans"), printed.contains("median")],
-            [has_unit; 2],
-            "{printed}"
-        );
-    }
 }

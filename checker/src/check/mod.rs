@@ -82,7 +82,10 @@ impl Question {
         // Another violation of a run, such as a crash, may have a waiver.
         let satisfied = if is_model_valid { self.own_checkers() } else { &[] };
         coverage::add_to(&mut verdict, history, satisfied, context);
-        let is_decided = verdict.checks.iter().all(|check| check.validity.unknown_kind().is_none());
+        // A missed fault must not hide another reason for doubt.
+        let is_in_doubt =
+            |check: &CheckVerdict| check.validity.is_unknown() && check.validity.counts();
+        let is_decided = !verdict.checks.iter().any(is_in_doubt);
         let may_pass = self.is_run && is_model_valid && is_decided;
         if verdict.validity != Validity::Valid && !may_pass {
             return Ok(verdict);

@@ -192,10 +192,11 @@ impl Gap {
             Gap::NoOperations
             | Gap::NeverSucceeded { .. }
             | Gap::NotTriedAgain { is_common: true, .. }
-            | Gap::Fault { is_required: true, .. }
-            | Gap::NoFaultDuringOperations { .. }
             | Gap::NotTested { .. }
             | Gap::BlindChecker { .. } => Some(UnknownKind::NothingTested),
+            Gap::Fault { is_required: true, .. } | Gap::NoFaultDuringOperations { .. } => {
+                Some(UnknownKind::FaultMissed)
+            }
             Gap::LostResults { .. } | Gap::NoFinalPhase | Gap::FinalPhaseAbandoned { .. } => {
                 Some(UnknownKind::Incomplete)
             }

@@ -268,10 +268,9 @@ pub struct Planned {
     pub client_nodes: Vec<String>,
     /// The requested faults.
     pub faults: Vec<RequestedFaults>,
-    /// The ids of the faults that stop a node at a time that the seed has chosen. A listed fault
-    /// may be aimed at the start-up instead.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub random_crashes: Vec<u64>,
+    /// Whether Labrys has chosen the times and the targets of the faults, rather than the user.
+    #[serde(default)]
+    pub are_random: bool,
 }
 
 /// A fault of a list, or a kind of fault such as `kill:leader`. It is covered if one of its faults

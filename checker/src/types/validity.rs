@@ -36,6 +36,22 @@ impl Validity {
         self.unknown_kind().is_some()
     }
 
+    /// Returns whether a run with this verdict counts in a series.
+    #[must_use]
+    pub fn counts(self) -> bool {
+        self != Validity::Unknown(UnknownKind::FaultMissed)
+    }
+
+    /// Returns the verdict of a series: the worst of the runs that [count](Validity::counts),
+    /// which must be most of them.
+    #[must_use]
+    pub fn of_series(runs: impl IntoIterator<Item = Validity>) -> Validity {
+        let (counted, missed): (Vec<_>, Vec<_>) = runs.into_iter().partition(|run| run.counts());
+        let are_most = counted.len() > missed.len();
+        let judged = counted.iter().chain(if are_most { &[][..] } else { &missed });
+        judged.copied().max().unwrap_or(Validity::Unknown(UnknownKind::NothingTested))
+    }
+
     /// Returns `valid`, `unknown` or `invalid`.
     #[must_use]
     pub fn name(self) -> &'static str {
@@ -61,8 +77,13 @@ impl Validity {
 )]
 #[serde(rename_all = "kebab-case")]
 pub enum UnknownKind {
-    /// A broken system could have passed too. For example, a function never succeeded, no fault
-    /// took effect, or too few runs confirm a fix.
+    /// All that is missing is a random fault that took effect. A series replaces such a run, and is
+    /// unknown only if half of its runs are like this.
+    ///
+    /// Try other seeds. If that does not help, see the reason for what the fault lacks.
+    FaultMissed,
+    /// A broken system could have passed too. For example, a function never succeeded, a listed
+    /// fault had no effect, or too few runs confirm a fix.
     ///
     /// Change the test so that it does what the reason says is missing.
     NothingTested,

@@ -19,7 +19,7 @@ const END: u64 = 60_000;
 struct Run {
     events: Vec<Event>,
     faults: Vec<RequestedFaults>,
-    random_crashes: Vec<u64>,
+    are_random: bool,
     is_custom: bool,
 }
 
@@ -101,7 +101,7 @@ impl Run {
         let planned = Planned {
             failover_ms: 1000,
             faults: self.faults.clone(),
-            random_crashes: self.random_crashes.clone(),
+            are_random: self.are_random,
             ..Planned::default()
         };
         let run = self.add(0, Observation::Planned(planned).draft());
@@ -141,30 +141,19 @@ fn operations_are_counted_before_during_and_after_the_faults() {
 }
 
 #[test]
-fn a_crash_must_come_when_there_is_something_to_lose() {
-    // The names in the user's workload mean nothing.
-    for (is_custom, read, write) in [
-        (false, "read", "write"),
-        (true, "read", "write"),
-        (true, "lookup", "save"),
-        (true, "write", "read"),
-    ] {
-        let reasons = |from, random_crashes| {
-            let run = Run { random_crashes, is_custom, ..Run::default() }
-                .load(|_, ms| (from..500).contains(&ms));
-            let mut run =
-                run.requested(1, true).ok("read", (1, 2)).fault(1, (from, 500), [true; 2]).ended();
-            for event in run.events.iter_mut().filter(|event| event.process.is_client()) {
-                event.f = if event.f == "read" { read } else { write }.into();
-            }
-            run.reasons()
-        };
-        assert!(
-            reasons(5, vec![1]).contains(&format!("over before any `{write}` had succeeded")),
-            "{read}, {write}"
-        );
-        assert_eq!([reasons(100, vec![1]), reasons(5, vec![])], ["", ""], "{read}, {write}");
-    }
+fn a_missed_fault_has_its_own_kind_only_if_it_is_random_and_the_only_gap() {
+    let kind = |are_random, is_refused: fn(&str, u64) -> bool| {
+        let run = Run { are_random, ..Run::default() }.load(is_refused);
+        let history = run.requested(1, true).fault(1, (100, 500), [false; 2]).ended().history();
+        let spec = labrys_checker::CheckSpec::of_model("register");
+        let verdict = labrys_checker::check(&history, &spec, &Default::default()).unwrap();
+        let coverage = verdict.checks.iter().find(|check| check.checker == coverage::NAME);
+        coverage.unwrap().validity.unknown_kind()
+    };
+    use labrys_checker::verdict::UnknownKind::{FaultMissed, NothingTested, Unavailable};
+    assert_eq!(kind(true, |_, _| false), Some(FaultMissed));
+    assert_eq!(kind(false, |_, _| false), Some(NothingTested));
+    assert_eq!(kind(true, |_, ms| (10_000..30_000).contains(&ms)), Some(Unavailable));
 }
 
 #[test]

@@ -24,6 +24,9 @@ pub struct Seeds {
     next: u64,
     step: u64,
     remaining: u64,
+    planned: u64,
+    /// The number of runs that did not count.
+    missed: u64,
 }
 
 impl Seeds {
@@ -42,21 +45,35 @@ impl Seeds {
             );
             return Err(invalid("--test-count", problem));
         }
+        let planned = shard.share_of(count)?;
         Ok(Seeds {
-            remaining: shard.share_of(count)?,
             next: first + shard.number - 1,
             step: shard.count,
+            ..Seeds::repeated(first, planned)
         })
     }
 
     /// Returns the same seed `count` times.
     pub fn repeated(seed: u64, count: u64) -> Seeds {
-        Seeds { next: seed, step: 0, remaining: count }
+        Seeds { next: seed, step: 0, remaining: count, planned: count, missed: 0 }
     }
 
     /// Returns the number of seeds left.
     pub fn remaining(&self) -> u64 {
         self.remaining
+    }
+
+    /// Adds a seed for each of `runs` that does not [count](Validity::counts), and more if those
+    /// that count could otherwise not be most. Gives up after as many as were planned.
+    pub fn replace<'a>(&mut self, runs: impl IntoIterator<Item = &'a RunResult>) {
+        /// Even a series of one run should survive some bad luck.
+        const MIN_ATTEMPTS: u64 = 5;
+        for _ in runs.into_iter().filter(|run| !run.validity_or_unknown().counts()) {
+            self.missed += 1;
+            if self.step > 0 && self.missed < self.planned.max(MIN_ATTEMPTS) {
+                self.remaining += if self.missed < self.planned { 1 } else { 2 };
+            }
+        }
     }
 
     /// Removes and returns the next `count` seeds, or as many as are left.
@@ -106,7 +123,7 @@ impl Series {
             let in_budget = self.budget.is_none_or(|budget| started.elapsed() < budget);
             in_budget && !stopped.load(Ordering::Relaxed) && interrupt::received().is_none()
         };
-        in_parallel(self.seeds.clone().take_while(may_start), jobs, |seed| {
+        let perform = |seed| {
             let result = run(seed);
             if result.error.is_none() {
                 errors.store(0, Ordering::Relaxed);
@@ -115,7 +132,17 @@ impl Series {
             }
             stopped.fetch_or(self.stops_at(&result), Ordering::Relaxed);
             result
-        })
+        };
+        let mut seeds = self.seeds.clone();
+        let mut results = Vec::new();
+        loop {
+            let round = in_parallel(seeds.by_ref().take_while(may_start), jobs, perform);
+            if round.is_empty() {
+                return results;
+            }
+            seeds.replace(&round);
+            results.extend(round);
+        }
     }
 
     /// Returns whether no further run starts after this one.
@@ -156,14 +183,10 @@ fn align(first: Seed, count: u64) -> Seed {
     }
 }
 
-/// A series is valid only if it had at least one run, was not interrupted, and all its runs were
-/// valid.
+/// Returns the [verdict of a series](Validity::of_series), which is not valid if it was
+/// interrupted.
 pub fn validity_of(runs: &[RunResult]) -> Validity {
-    let worst = runs
-        .iter()
-        .map(RunResult::validity_or_unknown)
-        .max()
-        .unwrap_or(Validity::Unknown(UnknownKind::NothingTested));
+    let worst = Validity::of_series(runs.iter().map(RunResult::validity_or_unknown));
     if interrupt::received().is_some() {
         worst.max(Validity::Unknown(UnknownKind::Interrupted))
     } else {
@@ -204,6 +227,34 @@ mod tests {
         assert_eq!(seeds_run(stopping, 2, &[]), [1, 2]);
         assert_eq!(seeds_run(stopping, 0, &[3]), [1, 2, 3]);
         assert_eq!(seeds_run(|series| series, 2, &[3, 4, 6]).len(), 9);
+    }
+
+    #[test]
+    fn runs_that_do_not_count_are_replaced_and_must_be_the_minority() {
+        const MISSED: Validity = Validity::Unknown(UnknownKind::FaultMissed);
+        let outcome = |count, validity_of_seed: fn(u64) -> Validity| {
+            let series = Series::of(Seeds::consecutive(1, Some(count), Shard::default()).unwrap());
+            let runs = series.execute(2, |seed| RunResult {
+                seed,
+                validity: Some(validity_of_seed(seed)),
+                ..RunResult::default()
+            });
+            assert!(runs.iter().map(|run| run.seed).eq(1..=runs.len() as u64));
+            (runs.len(), validity_of(&runs))
+        };
+        let first_misses = |seed| if seed == 1 { MISSED } else { Validity::Valid };
+        assert_eq!(outcome(20, first_misses), (21, Validity::Valid));
+        assert_eq!(outcome(1, first_misses), (3, Validity::Valid));
+        assert_eq!(outcome(20, |_| MISSED), (39, MISSED));
+        assert_eq!(
+            outcome(20, |seed| if seed % 3 == 0 { Validity::Valid } else { MISSED }).1,
+            MISSED
+        );
+        const STUCK: Validity = Validity::Unknown(UnknownKind::NotRecovered);
+        assert_eq!(
+            outcome(20, |seed| if seed == 7 { STUCK } else { Validity::Valid }),
+            (20, STUCK)
+        );
     }
 
     #[test]

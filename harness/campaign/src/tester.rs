@@ -197,7 +197,7 @@ impl Tester {
     /// sweep counts as one long run.
     fn log_progress(&self, message: &Message, logged: &mut Instant) {
         /// Often enough to show that the sweep is alive, without flooding a CI log.
-        const INTERVAL: Duration = Duration::from_secs(20);
+        const INTERVAL: Duration = Duration::from_secs(60);
         if let Message::Progress(line) = message
             && self.ledger.is_some()
             && logged.elapsed() >= INTERVAL

@@ -267,6 +267,11 @@ impl RunDirectory {
         masked.context("secrets may remain in the run directory")
     }
 
+    /// Returns whether the run has recorded anything.
+    pub fn has_history(&self) -> bool {
+        self.history().metadata().is_ok_and(|file| file.len() > 0)
+    }
+
     /// Reads `history.jsonl`.
     pub fn read_history(&self) -> Result<History> {
         Ok(read_history(self.history(), &ReadOptions::default())?.history)

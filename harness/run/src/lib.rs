@@ -45,7 +45,6 @@ pub mod phases;
 #[cfg(target_os = "linux")]
 pub mod progress;
 #[cfg(target_os = "linux")]
-pub mod reached;
 #[cfg(target_os = "linux")]
 pub mod resolve;
 #[cfg(target_os = "linux")]

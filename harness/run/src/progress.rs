@@ -69,16 +69,11 @@ impl fmt::Display for Progress {
             if self.faults.is_empty() { "none".to_owned() } else { self.faults.join("; ") };
         // A command as the workload has no operations to count.
         if self.ok + self.fail + self.info == 0 {
-            return write!(
-                formatter,
-                "{:>3} s  {}  faults: {faults}",
-                self.elapsed.as_secs(),
-                self.phase
-            );
+            return write!(formatter, "running: {} s  faults: {faults}", self.elapsed.as_secs());
         }
         write!(
             formatter,
-            "{:>3}/{} s  {} ops/s  ok {} fail {} info {}  leader {leaders}  faults: {faults}",
+            "running: {}/{} s  {} ops/s  ok {} fail {} info {}  leader {leaders}  faults: {faults}",
             self.elapsed.as_secs(),
             self.time_limit.as_secs(),
             self.operations_per_s,

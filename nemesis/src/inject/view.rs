@@ -29,6 +29,8 @@ pub struct View {
     pub standard_commands: Vec<NodeCommandName>,
     /// Failpoints that the system supports.
     pub failpoints: Vec<Failpoint>,
+    /// Nodes that other faults keep down.
+    pub down: Vec<String>,
     /// Nodes whose data an earlier fault corrupted or replaced.
     pub corrupted: Vec<String>,
     /// The replication groups. Empty if the system declares none.

@@ -7,7 +7,7 @@
   const { runs, served } = JSON.parse(document.getElementById("runs-data").textContent);
   /** @type {RunColumn[]} */
   const COLUMNS = ["verdict", "anomaly", "name", "system", "workload", "faults", "duration", "seed", "started"];
-  const VERDICTS = ["running", "invalid", "unknown", "no verdict", "valid"];
+  const VERDICTS = ["running", "invalid", "unknown", "no verdict", "valid", "not counted"];
   // Number of rows that are added to the document at a time.
   const PAGE = 200;
 

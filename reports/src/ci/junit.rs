@@ -3,7 +3,7 @@
 //! The mapping follows from how these tools display results:
 //! - A test case with an unknown verdict is an `error`. As `skipped` it would look harmless,
 //!   although Labrys's exit code for that verdict fails the job.
-//! - A known violation is `skipped`: it does not fail the job, but it has not passed.
+//! - An excused case is `skipped`: it does not fail the job, but it has not passed.
 //! - The reason goes into both an element's text and its `message`, because GitLab shows only the
 //!   text. Jenkins shows both.
 //! - GitLab ignores a test whose name it has already seen, so names are made unique.
@@ -52,7 +52,7 @@ fn problem(suite: &Suite, case: &Case) -> Markup {
     let definition = definition(&case.checker).map(|definition| format!("\n\n{definition}"));
     let text = suite.explanation(case) + &definition.unwrap_or_default();
     match case.validity {
-        Some(Validity::Valid) if case.is_known_violation => {
+        Some(Validity::Valid) if case.is_excused => {
             html! { skipped message=(case.reason) { (case.reason) } }
         }
         Some(Validity::Valid) => html! {},

@@ -25,7 +25,7 @@ const CASES_SHOWN: usize = 5;
 pub fn markdown(suites: &[Suite]) -> String {
     let is_valid = |suite: &Suite| suite.validity() == Some(Validity::Valid);
     let (valid, mut others): (Vec<&Suite>, Vec<&Suite>) =
-        suites.iter().partition(|suite| is_valid(suite) && !suite.has_known_violations());
+        suites.iter().partition(|suite| is_valid(suite) && !suite.has_excused_cases());
     others.shared_sort_by_key(|suite| is_valid(suite));
     let mut text = String::new();
     for suite in others.iter().take(SUITES_SHOWN) {
@@ -75,7 +75,7 @@ fn section(text: &mut String, suite: &Suite) {
     if !valid.is_empty() {
         let _ = writeln!(text, "Valid: {valid}\n");
     }
-    for case in suite.valid().filter(|case| !case.reason.is_empty()) {
+    for case in suite.valid().filter(|case| !case.reason.is_empty()).take(CASES_SHOWN) {
         let _ = writeln!(text, "{}\n", escape(&case.reason));
     }
     if !suite.scope.is_empty() {
@@ -94,9 +94,15 @@ fn scope(suite: &Suite, indent: &str) -> String {
 
 /// Joins valid cases into one line, using each case's reason or else its name.
 fn joined<'c>(cases: impl Iterator<Item = &'c Case>) -> String {
+    const MAX_NAMED: usize = 20;
     let text =
         cases.map(|case| if case.reason.is_empty() { case.name() } else { case.reason.clone() });
-    text.map(|text| escape(&text)).collect::<Vec<_>>().join(", ")
+    let mut names: Vec<String> = text.map(|text| escape(&text)).collect();
+    if names.len() > MAX_NAMED {
+        let more = names.drain(MAX_NAMED..).count();
+        names.push(format!("and {more} more"));
+    }
+    names.join(", ")
 }
 
 /// Formats the report path, the seed and the repeat command, each preceded by `separator`.

@@ -1,8 +1,8 @@
 //! Results for CI pipelines: JUnit XML, Markdown and GitHub annotations.
 //!
-//! A [`Suite`] represents a run, a file, or many simulated seeds, and has one test case ([`Case`])
-//! per checker. If a checker checks keys independently, each key that is not valid gets its own
-//! case, and the valid keys share one.
+//! The [`Suite`] of a run or a file has one test case ([`Case`]) per checker. If a checker checks
+//! keys independently, each key that is not valid gets its own case, and the valid keys share one.
+//! A series or a gate has one case per run.
 
 mod github;
 mod junit;
@@ -70,9 +70,10 @@ pub struct Case {
     pub reason: String,
     /// The evidence, as lines of plain text; may be empty.
     pub evidence: String,
-    /// Whether this is a violation that the campaign already knows about. Its `validity` is valid,
-    /// so that it does not fail the job, but it is not displayed as a success.
-    pub is_known_violation: bool,
+    /// Whether this is a violation with a waiver, or a run that does not count. Its `validity` is
+    /// valid, so that it does not fail the job, but it is not displayed as a success.
+    #[serde(default)]
+    pub is_excused: bool,
 }
 
 impl Suite {
@@ -89,7 +90,7 @@ impl Suite {
                 .into_iter()
                 .map(|(label, sentence)| format!("{}: {sentence}", label.trim()))
                 .collect(),
-            cases: inputs.verdict.checks.iter().flat_map(|check| cases(check, inputs)).collect(),
+            cases: scope::checks(inputs.verdict).iter().flat_map(|it| cases(it, inputs)).collect(),
         }
     }
 
@@ -114,14 +115,21 @@ impl Suite {
         Suite { name: text::line(name), cases, ..Suite::default() }
     }
 
+    /// Returns the evidence and the links of all problems of a run, as plain text.
+    #[must_use]
+    pub fn details(&self) -> String {
+        let of_case = |case| self.explanation(case);
+        self.problems().map(of_case).collect::<Vec<_>>().join("\n\n")
+    }
+
     /// Returns the worst result of all cases, or `None` if any case has no verdict.
     fn validity(&self) -> Option<Validity> {
         let all: Option<Vec<Validity>> = self.cases.iter().map(|case| case.validity).collect();
         all?.into_iter().max()
     }
 
-    fn has_known_violations(&self) -> bool {
-        self.cases.iter().any(|case| case.is_known_violation)
+    fn has_excused_cases(&self) -> bool {
+        self.cases.iter().any(|case| case.is_excused)
     }
 
     fn valid(&self) -> impl Iterator<Item = &Case> {
@@ -135,7 +143,7 @@ impl Suite {
     /// Returns the verdict and the suite's name: `✗ INVALID: history.csv`.
     fn heading(&self) -> String {
         let word = match self.validity() {
-            Some(Validity::Valid) if self.has_known_violations() => "✓ NO NEW VIOLATION",
+            Some(Validity::Valid) if self.has_excused_cases() => "✓ NO NEW VIOLATION",
             validity => validity.map_or("✗ NO VERDICT", summary::word),
         };
         format!("{word}: {}", self.name)
@@ -176,8 +184,21 @@ impl Case {
             validity,
             reason: text::line(truncated(&reason.replace('\n', " "), REASON_LIMIT)),
             evidence: truncated(&evidence.join("\n"), EVIDENCE_LIMIT),
-            is_known_violation: false,
+            is_excused: false,
         }
+    }
+
+    /// Creates the case of one run among many.
+    #[must_use]
+    pub fn of_run(seed: u64, validity: Option<Validity>, reason: &str, evidence: &str) -> Case {
+        let case = Case::new(&format!("seed {seed}"), "", validity, reason, evidence);
+        if validity.is_none_or(Validity::counts) { case } else { case.excused() }
+    }
+
+    /// Returns this case as one that does not fail the job.
+    #[must_use]
+    pub fn excused(self) -> Case {
+        Case { validity: Some(Validity::Valid), is_excused: true, ..self }
     }
 
     /// Returns the checker and the part that it checked: `linearizable, key 3`.

@@ -3,8 +3,7 @@
 //! pending operation.
 
 use labrys_checker::verdict::{
-    Candidate, CheckVerdict, Evidence, IsolationAnomaly, LinearizedOperation, NonLinearizable,
-    Validity,
+    Candidate, Evidence, IsolationAnomaly, LinearizedOperation, NonLinearizable, Validity,
 };
 use labrys_history::Completion;
 use maud::{Markup, html};
@@ -77,7 +76,7 @@ pub(crate) fn section(facts: &Facts<'_>, logs: &Logs<'_>) -> Markup {
                 }
             }
             @if facts.leading_statement().is_none() { (statements(facts, logs)) }
-            @if let Some(levels) = summary::levels(facts.inputs.verdict) { p { (levels) } }
+            @if let Some(levels) = summary::levels(facts.inputs.verdict, true) { p { (levels) } }
             (undecided(facts))
         }
     }
@@ -490,8 +489,8 @@ fn event_link(facts: &Facts<'_>, index: u64) -> Markup {
 }
 
 fn undecided(facts: &Facts<'_>) -> Markup {
-    let checks: Vec<&CheckVerdict> =
-        facts.inputs.verdict.checks.iter().filter(|check| check.validity.is_unknown()).collect();
+    let mut checks = crate::scope::checks(facts.inputs.verdict);
+    checks.retain(|check| check.validity.is_unknown());
     html! {
         @for check in checks {
             div.undecided {

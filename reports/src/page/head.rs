@@ -17,7 +17,12 @@ const TEXT_LIMIT: usize = 300;
 pub(super) fn header(facts: &Facts<'_>) -> Markup {
     let run = facts.inputs.run;
     let validity = facts.inputs.verdict.validity;
-    let scope = crate::scope::entries(facts.inputs.verdict);
+    let mut scope = crate::scope::entries(facts.inputs.verdict);
+    for (_, seen) in observations(facts.inputs.history) {
+        if let Observation::NotSimulated(features) = seen {
+            scope.push(("not simulated", shortened(&features.join(", "), TEXT_LIMIT)));
+        }
+    }
     html! {
         header.(validity_class(validity)) {
             h1 { span.verdict role="status" { (summary::word(validity)) } " " (facts.headline()) }
@@ -113,7 +118,9 @@ pub(crate) fn overview(facts: &Facts<'_>) -> Markup {
     let passed = checks.iter().filter(|check| check.validity == Validity::Valid).count() as u64;
     let recovery_ms =
         facts.inputs.verdict.coverage.as_ref().and_then(|coverage| coverage.recovery_ms);
-    let lines = [crate::coverage::lines(facts), crate::coverage::excused_errors(facts)].concat();
+    let mut lines = crate::coverage::lines(facts);
+    let errors = crate::coverage::excused_errors(facts);
+    lines.extend(errors.iter().map(|error| format!("excused {error}")));
     html! {
         ul.tiles {
             (tile(

@@ -120,7 +120,7 @@ fn checks(facts: &Facts<'_>) -> Markup {
             }
         }
     };
-    let checks = &facts.inputs.verdict.checks;
+    let checks = &crate::scope::checks(facts.inputs.verdict);
     html! {
         table {
             caption { "Checks" }

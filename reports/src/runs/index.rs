@@ -41,11 +41,9 @@ pub fn index(title: &str, runs: &[RunSummary], links: Links) -> String {
     let rows: Vec<Value> =
         runs.iter().zip(&group_of).map(|(run, group)| row(run, group, links)).collect();
     let data = json!({ "served": links == Links::Server, "runs": rows });
-    let validity = runs
-        .iter()
-        .map(|run| run.validity.unwrap_or(Validity::Unknown(UnknownKind::Disturbed)))
-        .max()
-        .unwrap_or(Validity::Unknown(UnknownKind::NothingTested));
+    let validity = Validity::of_series(
+        runs.iter().map(|run| run.validity.unwrap_or(Validity::Unknown(UnknownKind::Disturbed))),
+    );
     let title = format!("{} in {}", plural(runs.len() as u64, "run"), shortened(title, 200));
     let running = runs.iter().filter(|run| run.is_running && links == Links::Server);
     let body = html! {
@@ -83,20 +81,25 @@ pub fn index(title: &str, runs: &[RunSummary], links: Links) -> String {
 /// [`violations`].
 #[must_use]
 pub fn text(runs: &[RunSummary]) -> String {
-    format!("{}: {}\n{}", plural(runs.len() as u64, "run"), counts(runs), violations(runs))
+    format!("{}: {}\n{}", plural(runs.len() as u64, "run"), counts(runs), violations(runs, None))
 }
 
 /// Lists the distinct violations of `runs` for the terminal: how many runs show each, and the
-/// smallest of those.
+/// smallest of those. The sentence of the one that is `shown` above is not repeated.
 #[must_use]
-pub fn violations(runs: &[RunSummary]) -> String {
-    let groups = groups(runs);
+pub fn violations(runs: &[RunSummary], shown: Option<&ViolationSummary>) -> String {
+    let is_shown =
+        |it: &ViolationSummary| shown.is_some_and(|shown| shown.identity() == it.identity());
+    let mut groups = groups(runs);
+    groups.retain(|group| !is_shown(group.violation) || group.members.len() > 1);
     let mut text = String::new();
     for Group { violation, smallest, members, out_of } in groups.iter().take(GROUPS_ON_A_SCREEN) {
         let share = format!("{} of {out_of}", members.len());
         let of =
             if *out_of < runs.len() { format!("{}: ", subject(smallest)) } else { String::new() };
-        text += &format!("{share:>10}  {of}{}\n", headline(violation, 200));
+        let what =
+            if is_shown(violation) { "as above".to_owned() } else { headline(violation, 200) };
+        text += &format!("{share:>10}  {of}{what}\n");
         let example =
             format!("smallest: {}: {}", size(smallest), shortened(&smallest.command, TEXT_LIMIT));
         text.extend(violation.labels().chain([example]).map(|line| format!("{:12}{line}\n", "")));
@@ -126,32 +129,21 @@ fn size(run: &RunSummary) -> String {
 
 fn state(run: &RunSummary) -> &'static str {
     match run.validity {
-        Some(validity) => validity_class(validity),
+        Some(validity) if !validity.counts() => "not counted",
+        Some(validity) => validity.name(),
         None if run.is_running => "running",
         None => "no verdict",
     }
 }
 
-/// `3 invalid, 17 valid`.
-fn counts(runs: &[RunSummary]) -> String {
-    let names = [
-        (Some("invalid"), false, "invalid"),
-        (Some("unknown"), false, "unknown"),
-        (None, false, "without a verdict"),
-        (None, true, "running"),
-        (Some("valid"), false, "valid"),
-    ];
-    let counted = names.into_iter().filter_map(|(validity, is_running, name)| {
-        let number = runs
-            .iter()
-            .filter(|run| {
-                run.validity.map(Validity::name) == validity
-                    && (validity.is_some() || run.is_running == is_running)
-            })
-            .count();
-        (number > 0).then(|| format!("{} {name}", count(number as u64)))
-    });
-    counted.collect::<Vec<_>>().join(", ")
+/// Counts runs by their verdict: `3 invalid, 17 valid`.
+pub fn counts(runs: &[RunSummary]) -> String {
+    let counted =
+        ["invalid", "unknown", "no verdict", "running", "valid", "not counted"].map(|name| {
+            let number = runs.iter().filter(|run| state(run) == name).count();
+            (number > 0).then(|| format!("{} {name}", count(number as u64)))
+        });
+    counted.into_iter().flatten().collect::<Vec<_>>().join(", ")
 }
 
 /// Returns the URL of a run's page, or an empty string if it has none.

@@ -9,7 +9,7 @@ use labrys_checker::verdict::{Validity, Verdict};
 use serde::{Deserialize, Serialize};
 
 pub use self::groups::{Group, groups};
-pub use self::index::{Links, index, text, violations};
+pub use self::index::{Links, counts, index, text, violations};
 pub use self::live::live;
 use crate::{RunDescription, ViolationSummary};
 

@@ -125,9 +125,9 @@ fn the_terminal_and_the_page_show_the_verdicts_account() {
         "retries of such writes: 3",
         "after the last fault",
     ] {
-        assert!(text.contains(shown) && page.contains(shown), "{shown}: {text}");
+        assert!(page.contains(shown), "{shown}");
     }
-    assert!(text.contains("2 more skipped; 7 of 9 operations succeeded meanwhile"), "{text}");
+    assert!(text.contains("not covered  a change of leader"), "{text}");
     assert!(page.contains("<td>7 of 9, on n2</td>"));
 }
 
@@ -145,10 +145,6 @@ fn an_empty_history_is_unknown_and_says_so() {
     insta::assert_snapshot!(text(&inputs, None, Colour::Never), @r"
     ? UNKNOWN
       No operation succeeded.
-
-    Operations and faults (the history spans 0 ns)
-      no operations
-      no faults
     ");
 }
 
@@ -165,8 +161,6 @@ fn a_broken_invariant_names_its_events_and_escape_sequences_are_disarmed() {
     insta::assert_snapshot!(text(&inputs, None, Colour::Never), @r"
     ✗ INVALID
       Term 4 had two leaders.
-
-    one-leader-per-term is violated
       Two leaders in one term: n1 and �[31mn2�[0m led term 4  (events #12, #31)
     ");
 }
@@ -213,7 +207,7 @@ G2-item violates repeatable-read
         CheckConfig::default().with(Isolation { level, ..Isolation::of(DataModel::ListAppend) });
     let verdict = config.check(&history).expect("transactions");
     let valid = self::text(&Inputs { verdict: &verdict, ..inputs }, None, Colour::Never);
-    assert!(valid.contains("level allows: G2-item.") && !valid.contains("comes before"), "{valid}");
+    assert!(valid.contains("level allows G2-item") && !valid.contains("comes before"), "{valid}");
 }
 
 #[test]

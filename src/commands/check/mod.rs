@@ -3,6 +3,7 @@
 mod options;
 
 use std::cell::RefCell;
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::{Duration, Instant};
@@ -49,6 +50,9 @@ pub(crate) struct Row {
     milliseconds: f64,
     #[serde(skip)]
     code: u8,
+    /// The reader's warnings that have not been printed.
+    #[serde(skip)]
+    warnings: Vec<String>,
     /// This history's section of the `--counterexamples` page.
     #[serde(skip)]
     counterexample: Option<String>,
@@ -112,13 +116,14 @@ fn check_all(found: &[Found], arguments: &Arguments, pipeline: &mut Pipeline<'_>
     if arguments.files.is_none() {
         check.refuse_possible_parts(found).map_err(Failure::of)?;
     }
-    let rows: Vec<Row> =
-        histories.iter().map(|found| check_and_show(&check, found, arguments, pipeline)).collect();
+    let is_alone = histories.len() == 1;
+    let row_of = |found| check_and_show(&check, found, is_alone, arguments, pipeline);
+    let rows: Vec<Row> = histories.iter().map(row_of).collect();
     if arguments.json {
         print_json(&rows)?;
     }
     if rows.len() > 1 {
-        print!("{}", table(&rows));
+        print!("{}", totals(&rows));
         if let Some(command) = check.command_past_unknown_fields(arguments.files.is_some()) {
             eprintln!("labrys: note: to ignore the unknown fields of all files, run: {command}");
         }
@@ -145,7 +150,8 @@ fn severity(code: u8) -> u8 {
 /// an occasional line.
 fn with_spinner<T>(name: String, work: impl FnOnce(&ProgressBar) -> T) -> T {
     const FIRST_DRAW: Duration = Duration::from_secs(1);
-    const LINE_INTERVAL: Duration = Duration::from_secs(10);
+    const FIRST_LINE: Duration = Duration::from_secs(10);
+    const LINE_INTERVAL: Duration = Duration::from_secs(60);
     let style = ProgressStyle::with_template("{spinner} {prefix}: {msg} ({elapsed})")
         .expect("it is a valid template");
     let spinner =
@@ -158,7 +164,9 @@ fn with_spinner<T>(name: String, work: impl FnOnce(&ProgressBar) -> T) -> T {
                 spinner.set_draw_target(ProgressDrawTarget::stderr());
                 spinner.enable_steady_tick(Duration::from_millis(100));
             }
-            while goes_on(LINE_INTERVAL) {
+            let mut pause = FIRST_LINE;
+            while goes_on(pause) {
+                pause = LINE_INTERVAL;
                 if spinner.is_hidden() {
                     eprintln!(
                         "{}: {} ({} s)",
@@ -175,10 +183,11 @@ fn with_spinner<T>(name: String, work: impl FnOnce(&ProgressBar) -> T) -> T {
     })
 }
 
-/// Checks one history and prints the result.
+/// Checks one history and prints the result, in one line unless it is alone.
 fn check_and_show(
     check: &Check<'_>,
     found: &Found,
+    is_alone: bool,
     arguments: &Arguments,
     pipeline: &mut Pipeline<'_>,
 ) -> Row {
@@ -193,15 +202,18 @@ fn check_and_show(
             ));
         })
     });
-    warnings.iter().for_each(|warning| warning!("{warning}"));
+    if is_alone {
+        warnings.drain(..).for_each(|warning| warning!("{warning}"));
+    }
     let checked = checked.map_err(Failure::of);
     let mut row = Row {
         file: name_of(&found.names),
         milliseconds: started.elapsed().as_secs_f64() * 1e3,
+        warnings,
         ..Row::default()
     };
     let shown = checked.and_then(|checked| {
-        let shown = show(&mut row, found, &checked, arguments, pipeline);
+        let shown = show(&mut row, found, &checked, is_alone, arguments, pipeline);
         row.verdict = Some(checked.verdict);
         // A large history has millions of small allocations. Nothing needs to wait until they are
         // freed.
@@ -210,7 +222,8 @@ fn check_and_show(
     });
     if let Err(failure) = shown {
         let message = failure.message();
-        eprintln!("labrys: {message}");
+        let first_line = message.lines().next().unwrap_or_default();
+        eprintln!("labrys: {}", if is_alone { &message } else { first_line });
         if let ErrorKind::Undecided(kind) = ErrorKind::of(&failure.error) {
             row.unknown_kind = Some(kind);
         }
@@ -226,6 +239,7 @@ fn show(
     row: &mut Row,
     found: &Found,
     checked: &Checked,
+    is_alone: bool,
     arguments: &Arguments,
     pipeline: &mut Pipeline<'_>,
 ) -> anyhow::Result<()> {
@@ -234,16 +248,6 @@ fn show(
     let paths = &found.names;
     let _notation = history.notation().enter();
     (row.operations, row.code) = (history.each_operation().len(), exit::of(verdict.validity));
-    println!(
-        "{}: {} ({} operations, {:.0} ms)",
-        row.file,
-        word(verdict.validity),
-        row.operations,
-        row.milliseconds
-    );
-    if arguments.linearization {
-        print!("{}", linearizations(verdict, history));
-    }
     let run = RunDescription {
         history: if read.lines_are_events { row.file.clone() } else { String::new() },
         name: row.file.clone(),
@@ -254,17 +258,30 @@ fn show(
     let page =
         arguments.report.as_ref().map(|directory| report::write(directory, &inputs)).transpose()?;
     pipeline.add(Suite::of(&inputs, page.as_deref()));
-    if verdict.validity != Validity::Valid || page.is_some() {
-        print!("{}", summary::text(&inputs, page.as_deref(), exit::colour()));
+    let heading =
+        format!("{}: {} ({} operations)", row.file, word(verdict.validity), row.operations);
+    if !is_alone && verdict.validity != Validity::Valid {
+        println!("{heading}  {}", summary::sentence(&inputs));
+    } else if verdict.validity == Validity::Valid && page.is_none() {
+        println!("{heading}");
     } else {
+        print!("{}", summary::text(&inputs, page.as_deref(), exit::colour()));
+    }
+    if arguments.linearization {
+        print!("{}", linearizations(verdict, history));
+    }
+    if arguments.counterexamples.is_some() {
+        row.counterexample = counterexample_section(checked, &paths[0]);
+    }
+    if !is_alone {
+        return Ok(());
+    }
+    if verdict.validity == Validity::Valid && page.is_none() {
         print!("{}", scope::text(verdict));
     }
     // These need further checks, for which the verdict does not wait.
     for note in checked.notes().into_iter().chain(found.note(verdict.validity)) {
         eprintln!("labrys: note: {note}");
-    }
-    if arguments.counterexamples.is_some() {
-        row.counterexample = counterexample_section(checked, &paths[0]);
     }
     if verdict.validity == Validity::Invalid && page.is_none() {
         println!("next    add --report DIR for the timeline and the details");
@@ -306,24 +323,28 @@ fn word(validity: Validity) -> &'static str {
     }
 }
 
-fn table(rows: &[Row]) -> String {
-    let width = rows.iter().map(|row| row.file.chars().count()).max().unwrap_or(0);
-    let mut text = format!("\n{:width$}  {:>10}  {:>9}  verdict\n", "file", "operations", "ms");
-    for row in rows {
-        let word = row.validity().map_or("error", word);
-        text += &format!(
-            "{:width$}  {:>10}  {:>9.1}  {word}\n",
-            row.file, row.operations, row.milliseconds
-        );
-    }
+/// Counts the verdicts of several histories, and states their caveats once.
+fn totals(rows: &[Row]) -> String {
     let count = |name| rows.iter().filter(|row| row.validity().map(Validity::name) == name).count();
     let [valid, invalid, unknown] = ["valid", "invalid", "unknown"].map(|name| count(Some(name)));
-    text + &format!(
+    let mut text = format!(
         "{valid} valid, {invalid} invalid, {unknown} unknown, {} not checked\n",
         count(None)
-    )
+    );
+    let verdicts = || rows.iter().flat_map(|row| &row.verdict);
+    let caveats: [(_, BTreeSet<&String>); 3] = [
+        ("warning", rows.iter().flat_map(|row| &row.warnings).collect()),
+        ("assumed", verdicts().flat_map(|verdict| &verdict.assumptions).collect()),
+        ("not checked", verdicts().flat_map(|verdict| &verdict.not_checked).collect()),
+    ];
+    for (label, sentences) in caveats {
+        text += &scope::line(label, &sentences.into_iter().collect::<Vec<_>>());
+    }
+    if valid < rows.len() {
+        text += "next    check one of them alone for the details\n";
+    }
+    text
 }
-
 #[cfg(test)]
 mod tests {
     use super::*;

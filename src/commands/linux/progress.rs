@@ -1,4 +1,5 @@
-//! Progress on standard error: one redrawn line on a terminal, otherwise a line every few seconds.
+//! Progress on standard error: one redrawn line on a terminal, otherwise a line when something
+//! has changed, or once a minute.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{self, RecvTimeoutError};
@@ -14,7 +15,9 @@ use labrys_run::under_test::trial::StepStatus;
 use crate::output::sanitized;
 
 const REDRAW_INTERVAL: Duration = Duration::from_millis(200);
-const LOG_INTERVAL: Duration = Duration::from_secs(5);
+/// An activity gets a line in a log once it has lasted so long.
+const FIRST_LOG: Duration = Duration::from_secs(5);
+const LOG_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The display of the series in progress. Code that prints anything else must hide it first, with
 /// `suspend`.
@@ -38,12 +41,17 @@ pub fn of_run<T>(run: impl FnOnce(Listener<'_>) -> T) -> T {
     if let Ok(style) = ProgressStyle::with_template("{spinner} {wide_msg}") {
         bar.set_style(style);
     }
-    let logged = Mutex::new(Instant::now());
+    let logged = Mutex::new((String::new(), Instant::now()));
     let result = run(&|message| match &message {
-        Message::Progress(_) if bar.is_hidden() => {
-            let mut logged = logged.lock().unwrap_or_else(PoisonError::into_inner);
-            if logged.elapsed() >= LOG_INTERVAL {
-                *logged = Instant::now();
+        Message::Progress(line) if bar.is_hidden() => {
+            let (activity, due) = &mut *logged.lock().unwrap_or_else(PoisonError::into_inner);
+            // The numbers of a line change all the time.
+            let current = line.split(char::is_numeric).next().unwrap_or_default();
+            if activity != current {
+                *activity = current.to_owned();
+                *due = Instant::now() + FIRST_LOG;
+            } else if Instant::now() >= *due {
+                *due = Instant::now() + LOG_INTERVAL;
                 tell(message);
             }
         }
@@ -100,7 +108,7 @@ impl Campaign {
         if bar.is_hidden() {
             let counts = counts.clone();
             std::thread::spawn(move || {
-                while end.recv_timeout(2 * LOG_INTERVAL) == Err(RecvTimeoutError::Timeout) {
+                while end.recv_timeout(LOG_INTERVAL) == Err(RecvTimeoutError::Timeout) {
                     log(&counts.line(counts.started.elapsed()));
                 }
             });
@@ -111,8 +119,11 @@ impl Campaign {
         Campaign { counts, _running: running }
     }
 
-    /// Counts a finished run.
+    /// Counts a finished run, unless another takes its place.
     pub fn add(&self, run: &RunResult) {
+        if !run.validity_or_unknown().counts() {
+            return;
+        }
         self.counts.done.fetch_add(1, Ordering::Relaxed);
         self.counts.failed.fetch_add(u64::from(!run.is(Validity::Valid)), Ordering::Relaxed);
     }

@@ -3,18 +3,18 @@
 use std::path::Path;
 
 use labrys_catalog::system::System;
+use labrys_checker::coverage::Gap;
 use labrys_checker::verdict::{Anomaly, Validity};
 use labrys_checker::violation::Violation;
 use labrys_config::files::from_here;
 use labrys_config::run_directory::RunDirectory;
 use labrys_config::{Sweep, TestConfig, TestOptions};
-use labrys_faults::types::Fault;
-use labrys_reports::summary;
+use labrys_faults::types::Family;
+use labrys_reports::{scope, summary};
 use labrys_run::campaign_file::CampaignFile;
 use labrys_run::doctor::missing_families;
-use labrys_run::recorded::result::RunResult;
+use labrys_run::recorded::result::{RunResult, never_covered};
 use labrys_run::recorded::runs::{self, RecordedRun};
-use labrys_run::swarm;
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -70,25 +70,6 @@ pub fn print_sweep(result: &RunResult) {
     }
 }
 
-/// Prints the options that were randomized from the seed.
-pub fn print_randomized(options: &TestOptions, config: &TestConfig, system: &System) {
-    let drawn =
-        given_to_swarm(options, system).map(|given| swarm::describe_randomized(&given, config));
-    if let Some(drawn) = drawn.filter(|drawn| !drawn.is_empty())
-        && config.sweep == Sweep::OFF
-    {
-        eprintln!("randomized from seed {}: {drawn}", config.seed);
-        let TestConfig { link_latency, sync_latency, .. } = config;
-        if !link_latency.is_zero() || !sync_latency.is_zero() {
-            eprintln!(
-                "a slow seed: messages between nodes take {} ms longer, and syncs {} ms",
-                link_latency.as_millis(),
-                sync_latency.as_millis()
-            );
-        }
-    }
-}
-
 /// Prints the fault families that randomized runs leave out because this machine lacks their
 /// prerequisites.
 pub fn print_missing_faults(options: &TestOptions, config: &TestConfig, system: &System) {
@@ -96,61 +77,42 @@ pub fn print_missing_faults(options: &TestOptions, config: &TestConfig, system: 
     if config.capabilities().is_local && given_to_swarm(options, system).is_some_and(are_randomized)
     {
         let missing = missing_families(system, config.testbed);
-        for family in missing.into_iter().filter(|family| family.can_be_simulated()) {
-            eprintln!("{family} faults are not available on this machine: see `labrys doctor`");
+        let missing = missing.iter().filter(|family| family.can_be_simulated());
+        let names = missing.map(Family::to_string).collect::<Vec<_>>().join(", ");
+        if !names.is_empty() {
+            eprintln!("{names} faults are not available on this machine: see `labrys doctor`");
         }
     }
 }
 
-/// Prints the coverage of runs: the states of the system that they reached, and the I/O points
-/// (file operations and messages) that faults have targeted.
-pub fn print_reached(runs: &[TestConfig], system: &System) {
-    labrys_run::reached::describe(runs, &system.description)
-        .iter()
-        .for_each(|line| println!("{line}"));
-    let io_points = runs.first().map(labrys_run::faults::io_point_coverage).unwrap_or_default();
-    let has_points = |run: &TestConfig| {
-        let mut faults =
-            labrys_run::faults::planned(run).into_iter().flat_map(|plan| plan.schedule.faults);
-        faults.any(|planned| matches!(planned.fault, Fault::IoPoint { .. } | Fault::Message { .. }))
-    };
-    if !io_points.is_empty() && runs.iter().filter(|run| run.sweep == Sweep::OFF).any(has_points) {
-        println!("I/O points so far: {}", io_points.join(", "));
+/// Prints the caveats of a series once: what all its valid runs assume and leave untested.
+pub fn print_caveats(runs: &[RunResult], first: &TestConfig, system: &System) {
+    let not_covered = never_covered(runs);
+    print!("{}", scope::line("assumed", runs.first().map_or(&[][..], |run| &run.assumptions)));
+    print!("{}", scope::line("not covered", &not_covered));
+    if first.sweep == Sweep::OFF {
+        print!("{}", scope::line("I/O points", &labrys_run::faults::io_point_coverage(first)));
+    }
+    let advice = system.description.states.iter().find_map(|(name, state)| {
+        let gap = Gap::StatesNotReached { states: vec![name.clone()] }.to_string();
+        not_covered.contains(&gap.as_str()).then_some((name, state.needs.as_ref()?))
+    });
+    if let Some((name, needs)) = advice {
+        println!("next    to reach `{name}`, try {needs}");
     }
 }
 
-/// After valid runs, suggests more seeds if those would test more.
-pub fn print_more_seeds(options: &TestOptions, runs: &[TestConfig], system: &System) {
-    let Some(given) = given_to_swarm(options, system) else { return };
-    if runs.iter().all(|run| run.sweep == Sweep::WHOLE) {
-        println!(
-            "next    add --test-count {RECOMMENDED_RUNS}: random faults then follow the sweep"
-        );
-        return;
-    }
-    let not_drawn = swarm::not_drawn(
-        &given,
-        runs,
-        &system.description,
-        &missing_families(system, given.testbed.unwrap_or_default()),
-    );
-    let others = if not_drawn.is_empty() {
-        String::new()
+/// After a few valid runs like `config`, suggests more seeds.
+pub fn print_more_seeds(options: &TestOptions, config: &TestConfig, runs: usize) {
+    let what = if config.sweep == Sweep::WHOLE {
+        "random faults then follow the sweep"
+    } else if config.is_standalone_command() {
+        "each seed tests another schedule"
     } else {
-        format!(". Other seeds add {}", not_drawn.join("; "))
+        "each seed tests other faults, clients and options"
     };
-    if runs.len() < RECOMMENDED_RUNS {
-        let what = if runs.iter().all(TestConfig::is_standalone_command) {
-            "another schedule"
-        } else {
-            "different faults, clients and options"
-        };
-        println!(
-            "next    {} --test-count {RECOMMENDED_RUNS}: each seed tests {what}{others}",
-            if runs.len() == 1 { "add" } else { "raise it to" }
-        );
-    } else if !not_drawn.is_empty() {
-        println!("next    raise --test-count: other seeds add {}", not_drawn.join("; "));
+    if options.swarm == Some(true) && runs < RECOMMENDED_RUNS {
+        println!("next    --test-count {RECOMMENDED_RUNS}: {what}");
     }
 }
 
@@ -176,10 +138,12 @@ pub fn report(
     directory: &RunDirectory,
     file: Option<&CampaignFile>,
     json: bool,
-    pipeline: &mut Pipeline<'_>,
+    pipeline: Option<&mut Pipeline<'_>>,
 ) -> Outcome {
     let run = RecordedRun::read(config, directory)?;
-    pipeline.add(run.suite());
+    if let Some(pipeline) = pipeline {
+        pipeline.add(run.suite());
+    }
     let summary =
         if file.is_some_and(|file| file.has_shown(&run)) { summary::brief } else { summary::text };
     print!("{}", summary(&run.inputs(), Some(Path::new(&from_here(run.page()))), exit::colour()));

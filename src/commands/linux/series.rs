@@ -11,9 +11,9 @@ use labrys_campaign::{Ledger, Seeds, Series, Subject, Tester, first_seed, validi
 use labrys_checker::verdict::Validity;
 use labrys_config::run_directory::RunDirectory;
 use labrys_config::shard::Shard;
-use labrys_config::{TestConfig, TestOptions, interrupt};
+use labrys_config::{TestOptions, interrupt};
 use labrys_reports::ci::Suite;
-use labrys_reports::runs::{Group, RunSummary, groups, violations};
+use labrys_reports::runs::{Group, RunSummary, counts, groups, violations};
 use labrys_run::recorded::result::RunResult;
 use labrys_run::recorded::runs;
 use labrys_run::runner::{RunRequest, configure};
@@ -192,34 +192,25 @@ pub fn run(
     let elapsed = ledger.spent();
     let validity = validity_of(&runs);
     // The first invalid run, or else the first unknown one.
-    let worst = runs
-        .iter()
-        .rev()
-        .filter(|run| run.validity > Some(Validity::Valid))
-        .max_by_key(|run| run.validity);
+    let worst = runs.iter().find(|run| validity != Validity::Valid && run.is(validity));
     // A run that was interrupted before it began has no directory.
     let recorded = worst.and_then(|run| Some((run.seed, run.run_directory.as_deref()?)));
     let (directory, written) =
-        match recorded.map(|(seed, path)| show(seed, path, options, pipeline)).transpose() {
+        match recorded.map(|(seed, path)| show(seed, path, options)).transpose() {
             Ok(directory) => (directory, Ok(())),
             Err(failure) => (None, Err(failure.error)),
         };
-    let others = runs
-        .iter()
-        .filter(|run| directory.is_none() || !worst.is_some_and(|worst| std::ptr::eq(worst, *run)));
-    add_suites(others, &first, pipeline);
-    let configs: Vec<_> =
-        runs.iter().filter_map(|run| Some(configure(options, Seed(run.seed)).ok()?.0)).collect();
-    println!("");
-    run_output::print_reached(&configs, &system);
+    pipeline.add(runs::suite(&first.name, runs.iter().map(runs::case).collect(), validity));
     let summaries: Vec<RunSummary> =
         runs.iter().flat_map(directories).filter_map(runs::recorded).collect();
-    print!("{}\n{}{notes}", summary_line(&runs, elapsed), violations(&summaries));
+    let shown = directory.as_ref().and_then(|directory| runs::recorded(directory.path()));
+    let others = violations(&summaries, shown.as_ref().and_then(|run| run.violations.first()));
+    print!("\n{}\n{others}{notes}", summary_line(&runs, elapsed));
     if validity == Validity::Valid {
-        for assumption in runs.iter().take(1).flat_map(|run| &run.assumptions) {
-            println!("assumed {}", labrys_sanitize::text::line(assumption));
-        }
-        run_output::print_more_seeds(options, &configs, &system);
+        run_output::print_caveats(&runs, &first, &system);
+        run_output::print_more_seeds(options, &first, runs.len());
+    } else if !validity.counts() {
+        println!("{}", runs::TOO_MANY_MISSED);
     }
     let campaign = directory.as_ref().map(RunDirectory::campaign);
     match write_list(&first.out.join(&first.name), options, campaign.as_deref(), &runs) {
@@ -260,8 +251,8 @@ fn execute(
     let save = || {
         if pipeline.is_wanted() {
             ledger.save(|| {
-                pipeline
-                    .save(ledger.results(name).iter().map(|run| runs::suite(name, run)).collect())
+                let cases = ledger.results(name).iter().map(runs::case).collect();
+                pipeline.save(vec![Suite::of_campaign(name, cases)])
             });
         }
     };
@@ -271,7 +262,7 @@ fn execute(
         tester.run_series(request, series, |run| {
             save();
             progress::suspend(|| {
-                println!("seed {}: {run}", run.seed);
+                println!("seed {}: {}", run.seed, run.brief());
                 run_output::print_sweep(run);
             });
             if !series.stops_at(run) {
@@ -301,7 +292,7 @@ fn directories(run: &RunResult) -> BTreeSet<&Path> {
         .collect()
 }
 
-/// For example: `20 runs in 3.1 s, seeds 1 to 20: 19 valid, 1 invalid`.
+/// For example: `20 runs in 3.1 s, seeds 1 to 20: 1 invalid, 19 valid`.
 fn summary_line(runs: &[RunResult], elapsed: Duration) -> String {
     let interrupted =
         interrupt::received().map(|signal| format!(" ({signal})")).unwrap_or_default();
@@ -313,12 +304,9 @@ fn summary_line(runs: &[RunResult], elapsed: Duration) -> String {
     } else {
         format!("seeds {} to {}", first.seed, last.seed)
     };
-    let counts =
-        [Some("valid"), Some("invalid"), Some("unknown"), None].iter().filter_map(|name| {
-            let count = runs.iter().filter(|run| run.validity.map(Validity::name) == *name).count();
-            (count > 0).then(|| format!("{count} {}", name.unwrap_or("without a verdict")))
-        });
-    let counts = counts.collect::<Vec<_>>().join(", ");
+    let rows =
+        runs.iter().map(|run| RunSummary { validity: run.validity, ..RunSummary::default() });
+    let counts = counts(&rows.collect::<Vec<_>>());
     let plural = if runs.len() == 1 { "" } else { "s" };
     format!(
         "{} run{plural} in {:.1} s, {seeds}: {counts}{interrupted}",
@@ -328,38 +316,15 @@ fn summary_line(runs: &[RunResult], elapsed: Duration) -> String {
 }
 
 /// Prints the details of one run, and stores the options of the whole series in its directory.
-fn show(
-    seed: u64,
-    path: &Path,
-    options: &TestOptions,
-    pipeline: &mut Pipeline<'_>,
-) -> Result<RunDirectory, Failure> {
-    let (config, system) = configure(options, Seed(seed)).map_err(Failure::usage)?;
+fn show(seed: u64, path: &Path, options: &TestOptions) -> Result<RunDirectory, Failure> {
+    let (config, _) = configure(options, Seed(seed)).map_err(Failure::usage)?;
     let directory = RunDirectory::open(path)?;
     let config = run_output::as_performed(config, &directory)?;
     println!("");
-    run_output::print_randomized(options, &config, &system);
-    run_output::report(&config, &directory, None, false, pipeline)?;
+    run_output::report(&config, &directory, None, false, None)?;
     directory.write_campaign(options)?;
     directory.make_latest()?;
     Ok(directory)
-}
-
-/// Adds a CI test suite for each run that has a verdict.
-fn add_suites<'a>(
-    runs: impl Iterator<Item = &'a RunResult>,
-    first: &TestConfig,
-    pipeline: &mut Pipeline<'_>,
-) {
-    if !pipeline.is_wanted() {
-        return;
-    }
-    for run in runs.filter(|run| run.validity.is_some()) {
-        pipeline.add(runs::suite(&first.name, run));
-    }
-    if let Some(interrupted) = interrupt::received() {
-        pipeline.add(Suite::failed(&first.name, &interrupted.to_string()));
-    }
 }
 
 fn to_json(

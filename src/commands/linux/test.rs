@@ -142,7 +142,6 @@ pub(super) fn execute(
         None => RunRequest::new(options),
     };
     let (config, system) = request.configure().map_err(Failure::usage)?;
-    run_output::print_randomized(&request.options, &config, &system);
     run_output::print_missing_faults(&request.options, &config, &system);
     run_output::print_defects(&config);
     let mut tester = pipeline.tester()?;
@@ -150,7 +149,7 @@ pub(super) fn execute(
     let result = progress::of_run(|listener| tester.run(&request, listener));
     if let (Some(path), Some(_)) = (&result.run_directory, &result.error) {
         // What was recorded before the error has been checked.
-        run_output::report(&config, &RunDirectory::open(path)?, file, false, pipeline)?;
+        run_output::report(&config, &RunDirectory::open(path)?, file, false, Some(pipeline))?;
     }
     let directory = result.directory().map_err(Failure::of)?;
     // The test of a fix may report a variation of the run.
@@ -160,17 +159,21 @@ pub(super) fn execute(
         run_output::as_performed(config, &directory)?
     };
     run_output::print_sweep(&result);
-    let exit_code = match run_output::report(&config, &directory, file, arguments.json, pipeline) {
-        Err(failure) if result.is(Validity::Invalid) && !directory.verdict().exists() => {
-            println!("{result}");
-            pipeline.add(runs::suite(&config.name, &result));
-            after_writing(Err(failure.error), Ok(exit::of(Validity::Invalid)))?
-        }
-        outcome => outcome?,
-    };
+    let exit_code =
+        match run_output::report(&config, &directory, file, arguments.json, Some(pipeline)) {
+            Err(failure) if result.is(Validity::Invalid) && !directory.verdict().exists() => {
+                println!("{result}");
+                pipeline.add(runs::suite(
+                    &config.name,
+                    vec![runs::case(&result)],
+                    Validity::Invalid,
+                ));
+                after_writing(Err(failure.error), Ok(exit::of(Validity::Invalid)))?
+            }
+            outcome => outcome?,
+        };
     if exit_code == 0 {
-        run_output::print_reached(std::slice::from_ref(&config), &system);
-        run_output::print_more_seeds(&request.options, &[config], &system);
+        run_output::print_more_seeds(&request.options, &config, 1);
     }
     Ok(exit_code)
 }

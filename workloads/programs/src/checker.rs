@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use labrys_checker::invariants::lacks_final_reads;
 use labrys_checker::model_names;
 use labrys_checker::verdict::{Anomaly, Broken, CheckVerdict, Evidence, UnknownKind, Validity};
 use labrys_checker::{Budget, CheckError, Checker, Context, Linearizable};
@@ -110,6 +111,16 @@ impl Checker for ProgramChecker {
             }
         };
         match checked {
+            // Such a checker may take what was never read for lost.
+            Ok(verdict)
+                if self.1 == Capability::Check
+                    && verdict.validity == Validity::Invalid
+                    && lacks_final_reads(history) =>
+            {
+                let reason = format!("the run ended before its final reads: {}", verdict.reason);
+                let validity = Validity::Unknown(UnknownKind::Interrupted);
+                Ok(CheckVerdict::new(self.name(), validity, reason, Vec::new()))
+            }
             Ok(verdict) => Ok(verdict),
             // Ctrl-C also reaches the program and may kill it, so a failure after cancellation is
             // not reported as an error.

@@ -37,8 +37,11 @@ pub(super) fn of(
     };
     let level =
         level.map(|level| format!(", and the consistency level is {level}")).unwrap_or_default();
-    assumptions.push(format!("the model is {model}{detected}{level}"));
-    assumptions.extend(initial_state(history, question, verdict));
+    // A run knows its workload, and begins with new keys.
+    if spec.run.is_none() {
+        assumptions.push(format!("the model is {model}{detected}{level}"));
+        assumptions.extend(initial_state(history, question, verdict));
+    }
     assumptions.extend(
         spec.assume.as_ref().map(|property| format!("single keys satisfy {property} (--assume)")),
     );

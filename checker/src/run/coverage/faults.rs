@@ -1,11 +1,10 @@
 //! Which faults took effect.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
-use labrys_history::{MicroOp, Operation, is_update};
 use rustc_hash::FxHashMap;
 
-use super::run::{Run, count, is_ok};
+use super::run::{Run, count};
 use crate::support::spans::{merged, overlaps, span};
 use crate::types::account::{FaultCoverage, Gap, Missed};
 use crate::types::observer::{AppliedFault, Observation, RequestedFaults};
@@ -46,61 +45,7 @@ pub(super) fn gaps(run: &Run<'_>) -> Vec<Gap> {
         let why = missed(run, requested, &applied)?;
         Some(Gap::Fault { name: requested.name.clone(), is_required: requested.is_required, why })
     };
-    run.planned
-        .faults
-        .iter()
-        .filter_map(gap)
-        .chain(none_during_operations(run))
-        .chain(only_early_crashes(run))
-        .collect()
-}
-
-/// A crash is meant to lose acknowledged writes. If the node is back before there is one, it has
-/// only started late.
-fn only_early_crashes(run: &Run<'_>) -> Option<Gap> {
-    let requested = run.planned.faults.iter().find(|requested| requested.is_required)?;
-    let (first_write_ns, f) = first_write(run)?;
-    let is_early_crash = |fault: &AppliedFault| {
-        fault.id.is_some_and(|id| run.planned.random_crashes.contains(&id))
-            && fault.undo_ns.is_some_and(|ns| ns < first_write_ns)
-    };
-    (run.faults.iter().any(took_effect) && run.faults.iter().all(is_early_crash)).then(|| {
-        Gap::Fault {
-            name: requested.name.clone(),
-            is_required: true,
-            why: Missed::NoEffect {
-                applied: run.faults.len() as u64,
-                evidence: format!(
-                    "it was over before any `{f}` had succeeded; try a longer --time-limit"
-                ),
-            },
-        }
-    })
-}
-
-/// Returns the end and the function of the first successful write. If it is not known which
-/// functions write, as in the user's workload, this waits for each function of the main phase.
-fn first_write<'a>(run: &'a Run<'_>) -> Option<(u64, &'a str)> {
-    let successes = || run.operations.iter().filter(|operation| is_ok(operation));
-    let end_of = |operation: &'a Operation<'_>| (span(operation).1, operation.f());
-    if !run.is_custom
-        && let Some(first) = successes().filter(|write| is_built_in_write(write)).map(end_of).min()
-    {
-        return Some(first);
-    }
-    let functions: BTreeSet<&str> = run.phases().0.iter().map(Operation::f).collect();
-    let first_of = |f| successes().filter(|operation| operation.f() == f).map(end_of).min();
-    functions.into_iter().filter_map(first_of).max()
-}
-
-fn is_built_in_write(operation: &Operation<'_>) -> bool {
-    match operation.f() {
-        "txn" => MicroOp::all_in(operation.value()).any(|step| step.f != "r"),
-        "acquire" | "create" => true,
-        // On an empty store, these leave nothing to lose.
-        "delete" | "release" => false,
-        f => is_update(f.trim_end_matches("-and-get")),
-    }
+    run.planned.faults.iter().filter_map(gap).chain(none_during_operations(run)).collect()
 }
 
 fn took_effect(fault: &AppliedFault) -> bool {

@@ -34,7 +34,7 @@ pub use crate::types::account::{
 };
 use crate::types::checker::{Checker, Context};
 use crate::types::observer::{Observation, groups, observations};
-use crate::types::verdict::{CheckVerdict, Verdict};
+use crate::types::verdict::{CheckVerdict, UnknownKind, Verdict};
 
 /// The name of the check that fails if a run has a decisive gap.
 pub const NAME: &str = "coverage";
@@ -87,7 +87,7 @@ pub fn of(history: &History) -> Option<Coverage> {
         gaps,
     };
     coverage.gaps.extend(missed_situations(&run, &coverage));
-    coverage.gaps.shared_sort_by_key(|gap| !gap.is_decisive());
+    coverage.gaps.shared_sort_by_key(|gap| (!gap.is_decisive(), !fails_a_series(gap)));
     Some(coverage)
 }
 
@@ -107,7 +107,7 @@ pub(crate) fn add_to(
     if verdict.spec.availability.max_outage_ms.is_some() {
         coverage.gaps.retain(|gap| !matches!(gap, Gap::Down { .. }));
     }
-    if !coverage.gaps.iter().any(Gap::is_decisive) {
+    if !coverage.gaps.iter().any(fails_a_series) {
         let blind =
             satisfied.iter().filter(|checker| !scramble::objects(&***checker, history, context));
         coverage.gaps.splice(
@@ -116,24 +116,23 @@ pub(crate) fn add_to(
         );
     }
     coverage.gaps.extend(verdict.not_checked.drain(..).map(|what| Gap::NotChecked { what }));
-    let doubt = coverage.gaps.iter().find_map(|gap| Some((gap.unknown_kind()?, gap.to_string())));
+    let are_random = observations(history)
+        .any(|(_, seen)| matches!(seen, Observation::Planned(planned) if planned.are_random));
+    let doubt = coverage.gaps.iter().find_map(|gap| match gap.unknown_kind()? {
+        // Another seed would not improve the user's own schedule.
+        UnknownKind::FaultMissed if !are_random => {
+            Some((UnknownKind::NothingTested, gap.to_string()))
+        }
+        kind => Some((kind, gap.to_string())),
+    });
     let check = CheckVerdict::unknown_if(NAME, doubt);
     verdict.validity = verdict.validity.max(check.validity);
     verdict.checks.push(check);
     verdict.coverage = Some(coverage);
-    verdict.assumptions.splice(..0, not_simulated(history));
 }
 
-/// Names what programs have used although the simulator lacks it.
-fn not_simulated(history: &History) -> Option<String> {
-    let features = observations(history).find_map(|(_, seen)| {
-        let Observation::NotSimulated(features) = seen else { return None };
-        Some(features.join(", "))
-    })?;
-    Some(format!(
-        "the result is not due to what the simulator lacks (to be sure, compare with `labrys \
-         test`): {features}"
-    ))
+fn fails_a_series(gap: &Gap) -> bool {
+    gap.unknown_kind().is_some_and(|kind| kind != UnknownKind::FaultMissed)
 }
 
 /// Counts the leaders that follow an earlier one of the same group.
@@ -163,14 +162,6 @@ fn missed_situations(run: &Run<'_>, coverage: &Coverage) -> Vec<Gap> {
         if coverage.retried_writes == Some(0) {
             gaps.push(Gap::NoRetriedWrite);
         }
-    }
-    let first_success_ns = run.first_success_ns();
-    if !run.faults.is_empty()
-        && run.faults.iter().all(|fault| first_success_ns > Some(fault.began_ns))
-    {
-        let what =
-            "faults that could lose data: each began before any operation had succeeded".to_owned();
-        gaps.push(Gap::NotChecked { what });
     }
     if run.observations.contains(&Observation::Attached { watches_processes: false }) {
         gaps.push(Gap::NotChecked {

@@ -71,15 +71,6 @@ impl<'h> Run<'h> {
         })
     }
 
-    /// Returns the time at which an operation first succeeded.
-    pub fn first_success_ns(&self) -> Option<u64> {
-        self.operations
-            .iter()
-            .filter(|operation| is_ok(operation))
-            .filter_map(|operation| operation.completion().time_ns())
-            .min()
-    }
-
     /// Returns the time at which a fault was gone.
     pub fn end_ns(&self, fault: &AppliedFault) -> u64 {
         fault.undone_ns.or(self.recovery.map(|recovery| recovery.time_ns)).unwrap_or(u64::MAX)

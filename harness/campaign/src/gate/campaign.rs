@@ -33,7 +33,7 @@ pub struct Campaign {
     pub spent: Duration,
     options: TestOptions,
     /// The seeds that have not run yet.
-    seeds: Seeds,
+    pub seeds: Seeds,
     /// Seeds that are deferred to real nodes, where each run needs the whole machine.
     for_real_nodes: VecDeque<u64>,
     /// The seed of the first run, if that is a sweep. The others have random faults.
@@ -121,6 +121,7 @@ impl Campaign {
         } else {
             self.run_next_seeds(tester)
         };
+        self.seeds.replace(&runs);
         for run in &runs {
             self.consecutive_errors =
                 if run.error.is_some() { self.consecutive_errors + 1 } else { 0 };
@@ -153,8 +154,9 @@ impl Campaign {
         in_parallel(simulated.into_iter(), jobs, run).concat()
     }
 
-    /// Returns all remaining runs as messages for workers. The number of seeds must be limited.
-    pub fn queued_runs(&self, known: &Waivers, shard: Shard) -> Vec<QueuedRun> {
+    /// Takes all remaining runs, as messages for workers. The number of seeds must be limited.
+    pub fn take_runs(&mut self, known: &Waivers, shard: Shard) -> Vec<QueuedRun> {
+        let seeds = self.seeds.take_next(u64::MAX);
         let request = |seed| {
             serde_json::json!(RunRequest::new(TestOptions { out: None, ..self.options_of(seed) }))
         };
@@ -167,7 +169,7 @@ impl Campaign {
                 .then(|| format!("{}/{}", shard.number, shard.count)),
             is_for_real_nodes: self.is_for_real_nodes(seed),
         };
-        self.seeds.clone().map(run).collect()
+        seeds.map(run).collect()
     }
 
     /// Repeats `run` with the same seed, and writes a campaign file for each of its `new`
@@ -209,6 +211,18 @@ impl Campaign {
         if run.run_directory.is_none() {
             run.run_directory =
                 repeated.iter().find_map(|repetition| repetition.run_directory.clone());
+        }
+        // The index counts directories, so a repetition keeps one only for another violation.
+        for repetition in &repeated {
+            let is_known = |it: &Violation| run.violates.iter().any(|known| known.id == it.id);
+            if repetition.run_directory != run.run_directory
+                && repetition.violates.iter().all(is_known)
+            {
+                remove_if_fetched(&mut repetition.clone(), tester);
+            }
+        }
+        if let Ok(directory) = run.directory() {
+            directory.make_latest()?;
         }
         // The file includes the randomized options, so that it describes the same run even if a
         // later release randomizes differently.
@@ -263,17 +277,9 @@ pub fn run_and_prune(
         &Series { jobs, ..Series::of(seeds) },
         |_| (),
     );
-    // Keep a run that left files on a remote machine, because the cleanup needs its directory. Keep
-    // a sweep too: it lists its points and the errors that it tolerated.
-    let is_fetched =
-        |run: &RunResult| run.directory().is_ok_and(|directory| !directory.unfetched().exists());
-    let valid = runs
-        .iter_mut()
-        .filter(|run| run.is(Validity::Valid) && run.sweep.is_none() && is_fetched(run));
-    for directory in valid.filter_map(|run| run.run_directory.take()) {
-        if let Err(error) = fs::remove_dir_all(&directory) {
-            tester.warn(&format!("{}: {error}", directory.display()));
-        }
+    // Keep a sweep: it lists its points and the errors that it tolerated.
+    for run in runs.iter_mut().filter(|run| run.is(Validity::Valid) && run.sweep.is_none()) {
+        remove_if_fetched(run, tester);
     }
     if let Some(latest) =
         options.out.as_ref().map(|out| out.join("latest")).filter(|link| !link.exists())
@@ -282,6 +288,16 @@ pub fn run_and_prune(
         let _ = fs::remove_file(latest);
     }
     runs
+}
+
+/// Deletes the directory of a run, unless the cleanup of remote machines still needs it.
+fn remove_if_fetched(run: &mut RunResult, tester: &Tester) {
+    if run.directory().is_ok_and(|directory| !directory.unfetched().exists())
+        && let Some(directory) = run.run_directory.take()
+        && let Err(error) = fs::remove_dir_all(&directory)
+    {
+        tester.warn(&format!("{}: {error}", directory.display()));
+    }
 }
 
 /// Returns the name of the campaign file that reproduces a violation. The name is sanitized and

@@ -186,13 +186,36 @@ impl Gate {
         server: &ServerAddr,
         observer: &Observer<'_>,
     ) -> anyhow::Result<()> {
-        let log = self.tester.log;
-        let mut runs: Vec<QueuedRun> = self
-            .campaigns
-            .iter()
-            .flat_map(|campaign| campaign.queued_runs(&self.known(), self.tester.sweep.shard))
-            .collect();
         self.save(observer);
+        // Further rounds replace the runs that did not count.
+        while self.remaining_runs() > 0
+            && self.ledger.budget_left() != Some(Duration::ZERO)
+            && interrupt::received().is_none()
+        {
+            let known = self.known();
+            let shard = self.tester.sweep.shard;
+            let runs = self.campaigns.iter_mut().flat_map(|it| it.take_runs(&known, shard));
+            let runs: Vec<QueuedRun> = runs.collect();
+            self.submit(runs.clone(), server, observer)?;
+            let results = self.results().campaigns;
+            for Campaign { name, seeds, .. } in &mut self.campaigns {
+                let own = runs.iter().filter(|run| run.campaign == *name);
+                let own: BTreeSet<u64> = own.map(|run| run.seed).collect();
+                seeds.replace(results[name].iter().filter(|run| own.contains(&run.seed)));
+            }
+        }
+        self.results.interrupted = interrupt::received().is_some();
+        Ok(())
+    }
+
+    /// Has workers perform those of `runs` that have no result from before a resume.
+    fn submit(
+        &mut self,
+        mut runs: Vec<QueuedRun>,
+        server: &ServerAddr,
+        observer: &Observer<'_>,
+    ) -> anyhow::Result<()> {
+        let log = self.tester.log;
         let earlier = self.results().campaigns;
         runs.retain(|run| {
             earlier[&run.campaign].binary_search_by_key(&run.seed, |done| done.seed).is_err()
@@ -246,7 +269,6 @@ impl Gate {
                 self.record(index, vec![run]);
             }
         }
-        self.results.interrupted = interrupt::received().is_some();
         Ok(())
     }
 
@@ -367,8 +389,10 @@ impl Gate {
     fn log_run(&self, index: usize, run: &RunResult) {
         let place = if run.is_on_real_nodes { ", on real nodes" } else { "" };
         (self.tester.log)(&format!(
-            "{} seed {}{place}: {run}",
-            self.campaigns[index].name, run.seed
+            "{} seed {}{place}: {}",
+            self.campaigns[index].name,
+            run.seed,
+            run.brief()
         ));
     }
 }

@@ -10,8 +10,10 @@ use labrys_checker::violation::ViolationId;
 use labrys_config::files::from_here;
 use labrys_config::run_directory::RunDirectory;
 use labrys_reports::ci::{Case, Suite};
+use labrys_reports::scope;
 use labrys_reports::summary::word;
-use labrys_run::recorded::result::{SweepProgress, evidence};
+use labrys_run::recorded::result::{RunResult, SweepProgress, evidence, never_covered};
+use labrys_run::recorded::runs::{self, TOO_MANY_MISSED};
 use labrys_sort::{InsertAll as _, SharedSort as _};
 use serde::Serialize;
 
@@ -61,6 +63,9 @@ pub struct Summary<'a> {
     first_error: Option<String>,
     #[serde(skip)]
     interrupted: bool,
+    /// The runs of each campaign, each with its verdict after waivers. A waived run is valid.
+    #[serde(skip)]
+    runs: BTreeMap<&'a str, Vec<(&'a RunResult, Option<Validity>)>>,
 }
 
 /// Run counts. `runs` is the sum of the others.
@@ -72,7 +77,9 @@ pub struct Counts {
     pub new_violations: u64,
     pub known_violations: u64,
     pub unknown: u64,
-    /// The kind that counts among the unknown runs.
+    /// Runs in which a fault was missed, and which others replace.
+    pub not_counted: u64,
+    /// The kind that counts among the unknown runs, or the reason why too few runs count.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub unknown_kind: Option<UnknownKind>,
     /// Runs without a verdict, because the harness or the environment failed.
@@ -98,48 +105,31 @@ pub struct ViolationKind<'a> {
 }
 
 impl Counts {
-    fn add(&mut self, validity: Option<Validity>, is_known: bool) {
-        self.runs += 1;
-        self.unknown_kind = self.unknown_kind.max(validity.and_then(Validity::unknown_kind));
-        let counter = match validity {
-            None => &mut self.without_verdict,
-            Some(Validity::Valid) => &mut self.valid,
-            Some(Validity::Unknown(_)) => &mut self.unknown,
-            Some(Validity::Invalid) if is_known => &mut self.known_violations,
-            Some(Validity::Invalid) => &mut self.new_violations,
-        };
-        *counter += 1;
+    fn of(runs: &[(&RunResult, Option<Validity>)]) -> Counts {
+        let mut counts = Counts { runs: runs.len() as u64, ..Counts::default() };
+        for (run, validity) in runs {
+            let counter = match validity {
+                None => &mut counts.without_verdict,
+                Some(Validity::Valid) if run.violates.is_empty() => &mut counts.valid,
+                Some(Validity::Valid) => &mut counts.known_violations,
+                Some(validity) if !validity.counts() => &mut counts.not_counted,
+                Some(Validity::Unknown(_)) => &mut counts.unknown,
+                Some(Validity::Invalid) => &mut counts.new_violations,
+            };
+            *counter += 1;
+        }
+        let verdicts = runs.iter().filter_map(|(_, validity)| *validity);
+        Counts { unknown_kind: Validity::of_series(verdicts).unknown_kind(), ..counts }
     }
 
-    /// Returns the CI test case for the campaign as a whole. A run without a verdict makes it an
-    /// error, unless the campaign also has a new violation. In that case it is only unknown, so
-    /// that the error does not hide the violation.
-    fn case(&self, first_error: Option<&str>, interrupted: bool) -> Case {
-        let validity = if self.without_verdict > 0 && self.new_violations == 0 {
-            None
-        } else if interrupted {
-            Some(Validity::Unknown(UnknownKind::Interrupted))
-        } else if self.without_verdict > 0 {
-            Some(Validity::Unknown(UnknownKind::Disturbed))
-        } else if self.runs == 0 {
-            Some(Validity::Unknown(UnknownKind::NothingTested))
-        } else {
-            Some(self.unknown_kind.map_or(Validity::Valid, Validity::Unknown))
-        };
-        let others = self.columns().into_iter().skip(1);
-        let others = others.filter(|(title, number)| *title == "valid" || *number > 0);
-        let others: String = others.map(|(title, number)| format!(", {title}: {number}")).collect();
-        let error = if self.without_verdict > 0 { first_error.unwrap_or_default() } else { "" };
-        Case::new("the campaign ran", "", validity, &format!("Runs: {}{others}", self.runs), error)
-    }
-
-    fn columns(&self) -> [(&'static str, u64); 6] {
+    fn columns(&self) -> [(&'static str, u64); 7] {
         [
             ("runs", self.runs),
             ("valid", self.valid),
             ("invalid", self.new_violations),
             ("waived", self.known_violations),
             ("unknown", self.unknown),
+            ("not counted", self.not_counted),
             ("no verdict", self.without_verdict),
         ]
     }
@@ -148,13 +138,13 @@ impl Counts {
 impl<'a> Summary<'a> {
     /// Summarizes `results`. `missing_shards` are the shards that were expected but are absent.
     pub fn of(results: &'a Results, missing_shards: Vec<u64>) -> Summary<'a> {
-        let mut campaigns: BTreeMap<&str, Counts> = BTreeMap::new();
+        let mut judged: BTreeMap<&str, Vec<_>> = BTreeMap::new();
         let mut violations: BTreeMap<String, ViolationKind<'a>> = BTreeMap::new();
         let mut first_error = None;
         let mut undecided = BTreeMap::new();
         let mut excused = Vec::new();
         for (name, runs) in &results.campaigns {
-            let counts = campaigns.entry(name).or_default();
+            let judged = judged.entry(name).or_default();
             for run in runs {
                 let mut is_known = !run.violates.is_empty();
                 for violation in &run.violates {
@@ -178,6 +168,7 @@ impl<'a> Summary<'a> {
                 }
                 let mut validity = run.validity;
                 if is_known {
+                    validity = Some(Validity::Valid);
                     for check in &run.undecided {
                         let signature = signature(name, &check.id);
                         if results.status(name, &check.id) == Status::Known {
@@ -192,16 +183,17 @@ impl<'a> Summary<'a> {
                             undecided
                                 .entry(signature)
                                 .or_insert(format!("{}{advice}", check.message));
-                            validity = Some(Validity::Unknown(check.unknown_kind));
+                            validity = validity.max(Some(Validity::Unknown(check.unknown_kind)));
                         }
                     }
                 }
-                counts.add(validity, is_known);
+                judged.push((run, validity));
                 if run.error.is_some() && first_error.is_none() {
                     first_error = Some(format!("{name} seed {}: {run}", run.seed));
                 }
             }
         }
+        let campaigns = judged.iter().map(|(name, runs)| (*name, Counts::of(runs))).insert_all();
         let sweeps = sweeps(results);
         let is_complete = sweeps.values().all(|sweep| sweep.left == 0)
             && results.missing_shards().is_empty()
@@ -227,6 +219,7 @@ impl<'a> Summary<'a> {
             missing_shards,
             first_error,
             interrupted: results.interrupted,
+            runs: judged,
         }
     }
 
@@ -251,7 +244,7 @@ impl<'a> Summary<'a> {
         if !self.missing_shards.is_empty() {
             let _ = writeln!(text, "missing shards: {}", comma_separated(&self.missing_shards));
         }
-        let _ = writeln!(text, "{}\n\n{}", self.headline(), self.table());
+        let _ = writeln!(text, "{}\n{}", self.headline(), self.table());
         if self.runs_on_real_nodes > 0 {
             let _ = writeln!(
                 text,
@@ -295,23 +288,14 @@ impl<'a> Summary<'a> {
         text
     }
 
-    /// Returns a suite per campaign for CI, with one case for its runs and one per kind of
-    /// violation.
+    /// Returns a suite per campaign for CI, with one case for each run.
     pub fn suites(&self) -> Vec<Suite> {
         let of_campaign = |(name, counts): (&&str, &Counts)| {
-            let mut cases = vec![counts.case(self.first_error.as_deref(), self.interrupted)];
-            if let Some(swept) = self.sweeps.get(name) {
-                let has_evidence = swept.tried > 0 || counts.valid == counts.runs;
-                let validity = if swept.left == 0 && has_evidence {
-                    Validity::Valid
-                } else {
-                    Validity::Unknown(UnknownKind::NothingTested)
-                };
-                cases.push(Case::new("the sweep", "", Some(validity), &swept.to_string(), ""));
-            }
-            let own = self.violations.iter().filter(|(_, kind)| kind.campaign == *name);
-            cases.extend(own.map(|(signature, kind)| kind.case(signature)));
-            Suite::of_campaign(name, cases)
+            let cases =
+                self.runs[name].iter().map(|(run, validity)| self.case(name, run, *validity));
+            let kind =
+                if self.interrupted { Some(UnknownKind::Interrupted) } else { counts.unknown_kind };
+            runs::suite(name, cases.collect(), kind.map_or(Validity::Valid, Validity::Unknown))
         };
         let mut suites: Vec<Suite> = self.campaigns.iter().map(of_campaign).collect();
         // With the exit code `INCOMPLETE`, the command fails with an error, and that error is
@@ -320,6 +304,34 @@ impl<'a> Summary<'a> {
             suites.push(Suite::failed("missing shards", &comma_separated(&self.missing_shards)));
         }
         suites
+    }
+
+    fn case(&self, campaign: &str, run: &RunResult, validity: Option<Validity>) -> Case {
+        if run.violates.is_empty() {
+            return runs::case(run);
+        }
+        let signatures = run.violates.iter().map(|violation| signature(campaign, &violation.id));
+        let kinds = signatures.filter_map(|signature| self.violations.get_key_value(&signature));
+        let mut kinds: Vec<_> = kinds.collect();
+        kinds.shared_sort_by_key(|(_, kind)| kind.status == Status::Known);
+        let titles = kinds.iter().map(|(signature, kind)| kind.title(signature));
+        let mut text = titles.collect::<Vec<_>>().join("\n");
+        match validity {
+            Some(Validity::Valid) => Case::of_run(run.seed, validity, &text, "").excused(),
+            Some(Validity::Invalid) => {
+                let (_, first) = kinds[0];
+                if first.first_seed == run.seed {
+                    // The evidence comes last, because long text is truncated.
+                    text += &format!("\n{}{}", first.next_steps(), first.evidence());
+                }
+                let own = run.violates.iter().find(|violation| violation.id == *first.violates);
+                Case::of_run(run.seed, validity, own.map_or("", |own| &own.message), &text)
+            }
+            Some(Validity::Unknown(_)) | None => {
+                let reasons = run.undecided.iter().map(|check| check.message.as_str());
+                Case::of_run(run.seed, validity, &reasons.collect::<Vec<_>>().join("; "), &text)
+            }
+        }
     }
 
     fn headline(&self) -> String {
@@ -339,8 +351,12 @@ impl<'a> Summary<'a> {
             ),
             2 => {
                 let kind = self.campaigns.values().filter_map(|counts| counts.unknown_kind).max();
-                let validity = Validity::Unknown(kind.unwrap_or(UnknownKind::NothingTested));
-                format!("{}: no new violation, but some results are unknown", word(validity))
+                let word = word(Validity::Unknown(UnknownKind::NothingTested));
+                if kind == Some(UnknownKind::FaultMissed) {
+                    format!("{word}: no new violation. {TOO_MANY_MISSED}")
+                } else {
+                    format!("{word}: no new violation, but some results are unknown")
+                }
             }
             _ if self.first_error.is_none() => {
                 "no verdict: the results are not complete".to_owned()
@@ -357,13 +373,10 @@ impl<'a> Summary<'a> {
                 .excused_errors
                 .iter()
                 .map(|error| format!("{} × {}", error.count, error.message));
-            text += &first_lines(
-                &format!("excused in {campaign}"),
-                &errors.into_iter().collect::<Vec<_>>(),
-            );
+            text += &scope::line("excused", &errors.collect::<Vec<_>>());
         }
         for (campaign, sentences) in &self.not_covered {
-            text += &first_lines(&format!("not covered by {campaign}"), sentences);
+            text += &scope::line(&format!("not covered by {campaign}:"), sentences);
         }
         text
     }
@@ -381,7 +394,6 @@ impl<'a> Summary<'a> {
                 let _ = write!(text, "  {number:>width$}", width = title.len());
             }
         }
-        text.push('\n');
         text
     }
 }
@@ -404,31 +416,7 @@ fn sweeps(results: &Results) -> BTreeMap<&str, SweepProgress> {
     sums
 }
 
-/// Returns a labelled line for each of the first few `sentences`, so that the summary fits on a
-/// screen.
-fn first_lines(label: &str, sentences: &[impl std::fmt::Display]) -> String {
-    const SHOWN: usize = 3;
-    let mut text = String::new();
-    for sentence in sentences.iter().take(SHOWN) {
-        let _ = writeln!(text, "{label}: {}", labrys_sanitize::text::line(sentence));
-    }
-    if sentences.len() > SHOWN {
-        let _ = writeln!(text, "{label}: {} more, in gate.json", sentences.len() - SHOWN);
-    }
-    text
-}
-
-/// Returns what every valid run has left untested.
-fn never_covered(runs: &[labrys_run::recorded::result::RunResult]) -> Vec<&str> {
-    let valid = || runs.iter().filter(|run| run.is(Validity::Valid));
-    let is_in_all = |sentence: &&String| valid().all(|run| run.not_covered.contains(sentence));
-    valid().take(1).flat_map(|run| &run.not_covered).filter(is_in_all).map(String::as_str).collect()
-}
-
-fn count_runs(
-    results: &Results,
-    predicate: fn(&labrys_run::recorded::result::RunResult) -> bool,
-) -> usize {
+fn count_runs(results: &Results, predicate: fn(&RunResult) -> bool) -> usize {
     results.campaigns.values().flatten().filter(|run| predicate(run)).count()
 }
 
@@ -442,7 +430,7 @@ fn exit_code(campaigns: &BTreeMap<&str, Counts>, missing_shards: &[u64], interru
         2
     } else if any(|counts| counts.without_verdict > 0) || !missing_shards.is_empty() {
         INCOMPLETE
-    } else if any(|counts| counts.unknown > 0 || counts.runs == 0) {
+    } else if any(|counts| counts.unknown_kind.is_some()) {
         2
     } else {
         0
@@ -467,17 +455,6 @@ impl ViolationKind<'_> {
             ""
         };
         format!("{title}\n  {}\n{evidence}{advice}{}", self.reason, self.next_steps())
-    }
-
-    fn case(&self, signature: &str) -> Case {
-        let title = self.title(signature);
-        if self.status == Status::Known {
-            let case = Case::new(&self.violates.to_string(), "", Some(Validity::Valid), &title, "");
-            return Case { is_known_violation: true, ..case };
-        }
-        // The evidence comes last, because long text is truncated.
-        let evidence = format!("{title}\n{}{}", self.next_steps(), self.evidence());
-        Case::new(&self.violates.to_string(), "", Some(Validity::Invalid), self.reason, &evidence)
     }
 
     fn title(&self, signature: &str) -> String {

@@ -76,8 +76,8 @@ fn the_summary_lists_what_no_run_has_covered() {
         &[],
     );
     let text = Summary::of(&results, Vec::new()).text();
-    let lines: Vec<&str> = text.lines().filter(|line| line.starts_with("not covered")).collect();
-    assert_eq!(lines, ["not covered by a: election"]);
+    let lines: Vec<&str> = text.lines().filter(|line| line.contains("not covered")).collect();
+    assert_eq!(lines, ["  not covered by a: election"]);
 }
 
 #[test]
@@ -162,13 +162,8 @@ fn ci_output_has_one_suite_per_campaign_and_fails_only_new_violations() {
     );
     let suites = Summary::of(&results, Vec::new()).suites();
     assert_eq!(suites.len(), 1);
-    assert_eq!(suites[0].cases[0].reason, "Runs: 2, valid: 1, invalid: 1");
     let cases = suites[0].cases.iter().map(|case| (case.checker.as_str(), case.validity));
-    let expected = [
-        ("the campaign ran", Some(Validity::Valid)),
-        ("linearizable", Some(Validity::Valid)),
-        ("replicas-agree", Some(Validity::Invalid)),
-    ];
+    let expected = [("seed 1", Some(Validity::Valid)), ("seed 2", Some(Validity::Invalid))];
     assert_eq!(cases.collect::<Vec<_>>(), expected);
 }
 
@@ -199,7 +194,7 @@ fn a_new_violation_names_the_report_of_its_first_run_and_a_known_one_does_not() 
     let results = whole(runs(), &[]);
     let summary = Summary::of(&results, Vec::new());
     assert!(summary.text().contains(report), "{}", summary.text());
-    let case = &summary.suites()[0].cases[1];
+    let case = &summary.suites()[0].cases[0];
     assert!(case.evidence.contains(report.trim_end()), "{case:?}");
     let known = whole(runs(), &[("a/linearizable", 10)]);
     assert!(!Summary::of(&known, Vec::new()).text().contains("report"));

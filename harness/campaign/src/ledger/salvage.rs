@@ -43,8 +43,7 @@ pub(super) struct Attempt {
 
 impl Attempt {
     pub fn has_history(&self) -> bool {
-        RunDirectory::open(&self.directory)
-            .is_ok_and(|run| run.history().metadata().is_ok_and(|file| file.len() > 0))
+        RunDirectory::open(&self.directory).is_ok_and(|run| run.has_history())
     }
 
     /// Returns whether checking the history gives the seed's result. It does not for a sweep, whose

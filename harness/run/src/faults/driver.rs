@@ -126,6 +126,8 @@ pub struct FaultDriver {
     planned: Arc<BTreeMap<u64, Scheduled>>,
     view: Arc<View>,
     update_view: UpdateView,
+    /// Whether targets avoid the nodes that are down. Those of the user's schedule do not.
+    pub(super) aims_at_live_nodes: bool,
     io_points: Option<Arc<IoPoints>>,
     clock: Arc<dyn Clock>,
     pub(crate) due_times: DueTimes,
@@ -165,6 +167,7 @@ impl FaultDriver {
             ),
             view: Arc::new(view),
             update_view,
+            aims_at_live_nodes: false,
             io_points: None,
             due_times: DueTimes::default(),
             clock,
@@ -206,6 +209,10 @@ impl FaultDriver {
             None => {
                 let mut view = View::clone(&self.view);
                 (self.update_view)(&planned.fault, &mut view);
+                if self.aims_at_live_nodes {
+                    view.down = self.held_down();
+                    view.leaders.retain(|node| !view.down.contains(node));
+                }
                 let mut resolved = state.resolver.resolve_by_id(planned, view);
                 self.io_points.iter().for_each(|points| {
                     points.choose(&mut resolved, planned.id, planned.duration_ms)

@@ -255,6 +255,17 @@ fn read(file: &Path, system: &str) -> impl Iterator<Item = Line> {
     lines.into_iter().filter(move |line| line.system == system)
 }
 
+/// Moves the records of a run that had the output directory `from` to the output directory `to`. No
+/// verdict depends on them, so an error is only logged.
+pub(crate) fn move_io_points(from: &Path, to: &Path) {
+    let Ok(lines) = std::fs::read(from.join(FILE)) else { return };
+    let file = File::options().create(true).append(true).open(to.join(FILE));
+    let moved = file.and_then(|mut file| file.write_all(&lines));
+    if let Err(error) = moved.and_then(|()| std::fs::remove_file(from.join(FILE))) {
+        tracing::warn!("{FILE}: {error}");
+    }
+}
+
 /// Returns one line per action, such as `kill at 3 of 7`: the number of the system's known I/O
 /// points at which that action has fired, over all runs in the output directory. Empty if there
 /// were no `io-point` faults.

@@ -100,20 +100,8 @@ pub fn announce(
         start_ms: milliseconds(start),
         client_nodes,
         faults,
-        random_crashes: random_crashes(config, plan),
+        are_random: config.faults.0.is_empty() && config.sweep.points().is_empty(),
     }))
-}
-
-fn random_crashes(config: &TestConfig, plan: &Plan) -> Vec<u64> {
-    if !config.faults.0.is_empty() || !config.sweep.points().is_empty() {
-        return Vec::new();
-    }
-    plan.schedule
-        .faults
-        .iter()
-        .filter(|scheduled| scheduled.fault.holds_down())
-        .map(|scheduled| scheduled.id)
-        .collect()
 }
 
 /// Returns an entry for each listed fault or each kind of the plan, and one for each family that

@@ -97,8 +97,7 @@ pub(crate) fn start_nemesis(
             if family == Family::Message { cluster.messages(node) } else { cluster.io_points(node) }
         }),
     );
-    Ok(Some(
-        FaultDriver::new(nemesis, schedule, &file, view, update_view, clock, seed)?
-            .with_io_points(points),
-    ))
+    let mut driver = FaultDriver::new(nemesis, schedule, &file, view, update_view, clock, seed)?;
+    driver.aims_at_live_nodes = config.faults.0.is_empty();
+    Ok(Some(driver.with_io_points(points)))
 }

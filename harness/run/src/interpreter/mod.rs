@@ -212,10 +212,16 @@ impl Interpreter {
         Ok(end)
     }
 
+    /// Gives up the client operations in flight, whose outcomes stay unknown, and waits for the
+    /// steps of the nemesis. The interpreter cannot run again.
+    pub async fn abandon(&mut self) {
+        self.clients.iter().for_each(|client| client.task.abort());
+        self.close().await;
+    }
+
     /// Stops the workers and closes their clients.
-    pub async fn close(self) {
-        let Interpreter { clients, nemesis, .. } = self;
-        let workers = clients.into_iter().chain(nemesis);
+    pub async fn close(&mut self) {
+        let workers = self.clients.drain(..).chain(self.nemesis.drain(..));
         let tasks: Vec<JoinHandle<()>> = workers.map(|worker| worker.task).collect();
         for task in tasks {
             // A worker that panicked has already reported it.

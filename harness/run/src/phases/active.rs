@@ -10,7 +10,7 @@ use labrys_checker::invariants::NO_CRASHES;
 use labrys_checker::observer::Observation;
 use labrys_checker::verdict::{UnknownKind, Validity};
 use labrys_config::run_directory::RunDirectory;
-use labrys_config::{InboundCut, Sweep, TestConfig, TestbedKind, interrupt};
+use labrys_config::{InboundCut, NO_WORKLOAD, Sweep, TestConfig, TestbedKind, interrupt};
 use labrys_faults::plan::Plan;
 use labrys_faults::types::{Fault, Schedule, Target};
 use labrys_history::{Event, MonotonicClock, Recorder};
@@ -152,6 +152,7 @@ impl ActiveRun {
             // Preserving the spacing can skip faults, which is acceptable only for planned ones.
             .preserve_spacing(config.faults.0.is_empty())
             .closing_at(plan.closing_ms)
+            .after_answers(answers_before_faults(config))
             .waiting_for_points(Box::new(move |fault| disks.has_fired(fault)))
             .with_due_times(
                 faults.as_ref().map(|driver| driver.due_times.clone()).unwrap_or_default(),
@@ -189,13 +190,13 @@ impl ActiveRun {
         Ok(())
     }
 
-    /// Runs the clients and the faults. If a violation stops them, records that.
+    /// Runs the clients and the faults. Returns whether a violation has stopped them.
     pub async fn run_main_phase(
         &mut self,
         test: Test<'_>,
         cluster: &Cluster,
         stop: &Stop,
-    ) -> Result<()> {
+    ) -> Result<bool> {
         let Test { config, .. } = test;
         let recorder = Arc::clone(&self.recorder);
         let violation = async {
@@ -214,21 +215,20 @@ impl ActiveRun {
             }
         };
         set_latency(config, config.link_latency, config.sync_latency)?;
-        let mut clients = std::pin::pin!(self.run_clients(test, stop));
-        tokio::select! {
+        let has_violation = tokio::select! {
             biased;
-            ended = &mut clients => ended?,
-            found = violation => {
-                found?;
-                stop.request();
-                clients.await?;
-                let what =
-                    "stopped after a violation. To continue, add --fail-fast=false".to_owned();
-                recorder.record(Observation::StoppedEarly { what }.draft())?;
-            }
+            ended = self.run_clients(test, stop) => ended.map(|()| false)?,
+            found = violation => found.map(|()| true)?,
+        };
+        if has_violation {
+            stop.request();
+            self.interpreter.abandon().await;
+            let what = "stopped after a violation".to_owned();
+            self.record(Observation::StoppedEarly { what })?;
         }
         // Remove the added latency, which `--recovery-timeout` does not allow for.
-        set_latency(config, Duration::ZERO, Duration::ZERO)
+        set_latency(config, Duration::ZERO, Duration::ZERO)?;
+        Ok(has_violation)
     }
 
     async fn run_clients(&mut self, test: Test<'_>, stop: &Stop) -> Result<()> {
@@ -282,7 +282,7 @@ impl ActiveRun {
     }
 
     /// Undoes all active faults.
-    fn heal(&self, config: &TestConfig) -> Result<Readiness> {
+    pub fn heal(&self, config: &TestConfig) -> Result<Readiness> {
         let Some(faults) = &self.faults else { return Ok(Ok(())) };
         tokio::task::block_in_place(|| faults.heal(&*self.recorder, config.recovery_timeout))
     }
@@ -293,14 +293,24 @@ impl ActiveRun {
         &mut self,
         cluster: &Cluster,
         config: &TestConfig,
+        stop: &Stop,
     ) -> Result<(Readiness, Duration, Option<anyhow::Error>)> {
         let healed = self.heal(config);
         let recovering = Instant::now();
+        // Whoever has interrupted the run may kill it soon.
+        let out_of_time = async {
+            stop.requested().await;
+            tokio::time::sleep(FINAL_READ_TIMEOUT).await;
+        };
         let health = match &healed {
             Ok(Err(missing)) => Err(missing.clone()),
-            Ok(Ok(())) | Err(_) => {
-                readiness(wait_until_recovered(cluster, config.recovery_timeout).await)?
-            }
+            Ok(Ok(())) | Err(_) => tokio::select! {
+                biased;
+                waited = wait_until_recovered(cluster, config.recovery_timeout) => {
+                    readiness(waited)?
+                }
+                () = out_of_time => Err("the run was stopped before a recovery".to_owned()),
+            },
         };
         Ok((health, recovering.elapsed(), healed.err()))
     }
@@ -314,7 +324,8 @@ impl ActiveRun {
         stop: &Stop,
         enter: &(dyn Fn(Phase) + Sync),
     ) -> Result<(bool, Option<anyhow::Error>)> {
-        let (mut health, after, mut nemesis_error) = self.heal_and_wait(cluster, config).await?;
+        let (mut health, after, mut nemesis_error) =
+            self.heal_and_wait(cluster, config, stop).await?;
         if config.inbound_cut != InboundCut::None
             && health.is_ok()
             && nemesis_error.is_none()
@@ -322,7 +333,7 @@ impl ActiveRun {
         {
             enter(Phase::CheckingLiveness);
             let seen = liveness(cluster, self.faults.as_ref(), config, stop).await;
-            (health, _, nemesis_error) = self.heal_and_wait(cluster, config).await?;
+            (health, _, nemesis_error) = self.heal_and_wait(cluster, config, stop).await?;
             match seen {
                 // If a node has exited in the meantime, the others may have had no majority, so the
                 // liveness result is dropped.
@@ -385,15 +396,11 @@ impl ActiveRun {
         ensure_healthy(self.session.as_ref())
     }
 
-    /// Records the last observations of the live nodes, and stops the observer and the nemesis.
-    /// Returns a warning if the nemesis did not stop cleanly.
-    pub async fn stop_observing(&mut self, cluster: &Cluster) -> Result<Option<String>> {
+    /// Stops the observer and the nemesis. Returns a warning if the nemesis did not stop cleanly.
+    pub async fn stop_observing(&mut self) -> Result<Option<String>> {
         if let Some((observer, end)) = self.observer.take() {
             end.request();
             observer.await??;
-        }
-        for observation in cluster.final_observations().await? {
-            self.record(observation)?;
         }
         let Some(faults) = &self.faults else { return Ok(None) };
         // Only a warning: undo failures were already reported, and the kernel removes any
@@ -434,6 +441,7 @@ impl ActiveRun {
         self.hosts.iter().try_for_each(|hosts| hosts.record())?;
         let (observations, _of_lost_nodes) = cluster.remaining_observations().await?;
         observations.into_iter().try_for_each(|observation| self.record(observation))?;
+        self.record(Observation::FinalPhaseAbandoned(format!("{error:#}")))?;
         self.record(Observation::StoppedEarly { what: format!("{error:#}") })?;
         self.end_history()
     }
@@ -453,6 +461,18 @@ impl ActiveRun {
         self.recorder.finish()?;
         Ok(())
     }
+}
+
+/// Returns how many operations must have been answered before the first random fault.
+fn answers_before_faults(config: &TestConfig) -> u64 {
+    /// Enough for the common functions of a workload to occur.
+    const MOST: f64 = 10.0;
+    if config.workload == NO_WORKLOAD {
+        return 0;
+    }
+    let rate = config.workload_options().rate_per_second.unwrap_or(f64::INFINITY);
+    // A slow workload may spend a tenth of the run on them.
+    (rate * config.time_limit.as_secs_f64() / 10.0).clamp(1.0, MOST) as u64
 }
 
 /// Creates the history, whose clock starts now. `version` is that of the system.

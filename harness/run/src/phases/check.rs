@@ -5,8 +5,8 @@ use std::sync::Arc;
 use anyhow::{Context, Result};
 use labrys_catalog::system::System;
 use labrys_checker::Checker;
-use labrys_checker::invariants::environment_exit;
-use labrys_checker::verdict::{Validity, Verdict};
+use labrys_checker::invariants::{RUN_COMPLETED, environment_exit};
+use labrys_checker::verdict::{UnknownKind, Validity, Verdict};
 use labrys_config::TestConfig;
 use labrys_config::error::Error;
 use labrys_config::run_directory::RunDirectory;
@@ -34,6 +34,13 @@ pub struct Recorded {
     pub(super) warnings: Vec<String>,
     /// What has ended the run, or why faults could not be undone.
     pub(super) error: Option<Error>,
+}
+
+impl Recorded {
+    /// Returns a run that `error` has ended before it could close its history.
+    pub(crate) fn cut_short(error: anyhow::Error) -> Recorded {
+        Recorded { error: Some(error.into()), ..Recorded::default() }
+    }
 }
 
 /// Checks a run that [`run`](super::run) has left [unchecked](super::Ran::Unchecked), and writes
@@ -66,7 +73,12 @@ pub(super) fn conclude(
 ) -> Result<RunOutcome> {
     let Recorded { stopped_early, mut warnings, error } = recorded;
     let history = read_history(directory.history(), &ReadOptions::default())?.history;
-    let verdict = check_within_limits(config, own_checkers, &history)?;
+    let mut verdict = check_within_limits(config, own_checkers, &history)?;
+    if let Some(Error { message, .. }) = &error
+        && verdict.validity == Validity::Valid
+    {
+        verdict.doubt(RUN_COMPLETED.name(), UnknownKind::Interrupted, message.clone());
+    }
     let unwritten = directory.write_verdict(&verdict).err();
     let mut errors = error.map(anyhow::Error::new).into_iter().chain(unwritten);
     // A violation stands, whatever else has gone wrong.

@@ -3,8 +3,8 @@
 //! The phases are: build the testbed, start the system, run the clients and the nemesis, undo all
 //! faults, wait for recovery, check liveness, run the final phase, collect the last observations,
 //! tear down, and check the history. If a phase fails, the run ends with an error rather than a
-//! verdict, and keeps what it has recorded. Other machines can fail at any time, so there the
-//! history is checked all the same, and a violation wins over the error.
+//! verdict. Its history is checked all the same, and a violation wins over the error. A run that
+//! stops at a violation goes straight to the teardown.
 
 mod active;
 mod check;
@@ -231,7 +231,7 @@ async fn record_or_salvage(
 ) -> Result<Recorded> {
     let mut active = begin(deployment, test, progress, stop).await?;
     match record(&mut active, deployment, test, progress, stop).await {
-        Err(error) if test.config.has_machines() && ErrorKind::of(&error) != ErrorKind::Usage => {
+        Err(error) if ErrorKind::of(&error) != ErrorKind::Usage => {
             tokio::task::block_in_place(|| {
                 deployment.testbed.machines.iter().for_each(|machines| machines.settle())
             });
@@ -352,14 +352,51 @@ async fn record(
     let result = active.run_main_phase(test, &deployment.cluster, stop).await;
     let ran_for = started.elapsed();
     reporter.inspect(|reporter| reporter.abort());
-    result?;
+    let has_violation = result?;
     active.record_skipped_faults()?;
     if let Some(count) = deployment.cluster.clients().retried_writes() {
         active.record(Observation::RetriedWrites(count))?;
     }
 
-    enter(Phase::Recovering);
     warnings.extend(active.undo_errors());
+    let nemesis_error = if has_violation {
+        active.heal(config).err()
+    } else {
+        run_final_phases(active, deployment, config, progress, stop, &mut warnings).await?
+    };
+
+    enter(Phase::TearingDown);
+    warnings.extend(active.stop_observing().await?);
+    active.record_external_exits(deployment)?;
+    if deployment.cluster.has_disk_faults() {
+        warnings.extend(deployment.cluster.unprotected_data());
+    }
+    warnings.extend(deployment.tear_down().await);
+    let stopped_early = active.record_interrupt(ran_for, config.time_limit)?;
+    if let Some(error) = &nemesis_error {
+        let reason = labrys_sanitize::secrets::mask(&format!("{error:#}"));
+        active.record(Observation::check_result(
+            "faults-undone",
+            Validity::Unknown(UnknownKind::Disturbed),
+            &reason,
+        ))?;
+    }
+    active.close(&deployment.cluster).await?;
+
+    Ok(Recorded { stopped_early, warnings, error: nemesis_error.map(Into::into) })
+}
+
+/// Waits for the recovery, and reads the final state. Returns the nemesis's error, if any.
+async fn run_final_phases(
+    active: &mut ActiveRun,
+    deployment: &Deployment,
+    config: &TestConfig,
+    progress: &watch::Sender<Progress>,
+    stop: &Stop,
+    warnings: &mut Vec<String>,
+) -> Result<Option<anyhow::Error>> {
+    let enter = |phase| enter(progress, phase);
+    enter(Phase::Recovering);
     let (has_recovered, nemesis_error) =
         active.recover(&deployment.cluster, config, stop, &enter).await?;
     enter(Phase::FinalReads);
@@ -380,27 +417,10 @@ async fn record(
         active.interpreter.run(&mut active.old_keys, stop).await?;
     }
     active.run_final_reads(serves, has_recovered, stop).await?;
-    enter(Phase::TearingDown);
-    warnings.extend(active.stop_observing(&deployment.cluster).await?);
-    active.record_external_exits(deployment)?;
-    if deployment.cluster.has_disk_faults() {
-        warnings.extend(deployment.cluster.unprotected_data());
+    for observation in deployment.cluster.final_observations().await? {
+        active.record(observation)?;
     }
-    warnings.extend(deployment.tear_down().await);
-    let stopped_early = active.record_interrupt(ran_for, config.time_limit)?;
-    if let Some(error) = &nemesis_error {
-        let reason = labrys_sanitize::secrets::mask(&format!("{error:#}"));
-        active.record(Observation::check_result(
-            "faults-undone",
-            Validity::Unknown(UnknownKind::Disturbed),
-            &reason,
-        ))?;
-    }
-    active.close(&deployment.cluster).await?;
-    let (states, statements) = deployment.cluster.reached().await?;
-    crate::reached::record(config, states, statements);
-
-    Ok(Recorded { stopped_early, warnings, error: nemesis_error.map(Into::into) })
+    Ok(nemesis_error)
 }
 
 async fn report_progress(

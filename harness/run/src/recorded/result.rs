@@ -285,6 +285,19 @@ impl RunResult {
         }
     }
 
+    /// Describes the run as one of many. The sentence of a violation is left to their summary.
+    pub fn brief(&self) -> String {
+        match (self.validity, self.violates.first()) {
+            (Some(Validity::Invalid), Some(first)) if self.error.is_none() => {
+                format!("invalid: {}", first.id)
+            }
+            (Some(validity), _) if !validity.counts() => {
+                format!("does not count: {}", self.reason)
+            }
+            _ => self.to_string(),
+        }
+    }
+
     /// Returns whether the run has this verdict.
     pub fn is(&self, validity: Validity) -> bool {
         self.validity == Some(validity)
@@ -304,6 +317,13 @@ impl RunResult {
     pub fn validity_or_unknown(&self) -> Validity {
         self.validity.unwrap_or(Validity::Unknown(UnknownKind::Disturbed))
     }
+}
+
+/// Returns what every valid run has left untested.
+pub fn never_covered(runs: &[RunResult]) -> Vec<&str> {
+    let valid = || runs.iter().filter(|run| run.is(Validity::Valid));
+    let is_in_all = |sentence: &&String| valid().all(|run| run.not_covered.contains(sentence));
+    valid().take(1).flat_map(|run| &run.not_covered).filter(is_in_all).map(String::as_str).collect()
 }
 
 /// Each state, node and fault gets a sentence that is the same in all runs, so that a gate can list

@@ -11,7 +11,7 @@ use std::time::{Duration, SystemTime};
 
 use anyhow::{Context, anyhow, ensure};
 use labrys_checker::observer::applied_faults;
-use labrys_checker::verdict::{CheckVerdict, Verdict};
+use labrys_checker::verdict::{CheckVerdict, UnknownKind, Validity, Verdict};
 use labrys_config::error::usage;
 use labrys_config::files::{from_here, write_file};
 use labrys_config::run_directory::RunDirectory;
@@ -30,6 +30,9 @@ use crate::recorded::violations;
 pub const SUMMARY: &str = "report/summary.json";
 /// The file that lists the runs without a directory.
 pub const LIST: &str = "runs.json";
+/// Why a series is unknown, although no run that counts is.
+pub const TOO_MANY_MISSED: &str = "In half of the runs or more, a fault had no effect.";
+
 /// Runs are at most this deep in a directory: `SHARD/NAME/RUN`.
 const MAX_DEPTH: usize = 3;
 /// Maximum number of bytes that a report reads from the end of a log. It bounds the memory that a
@@ -206,13 +209,29 @@ pub fn write_report(
     Ok(page)
 }
 
-/// Returns the results for CI of a run of the campaign `name`. If its report is missing, they have
-/// only its verdict.
-pub fn suite(name: &str, run: &RunResult) -> Suite {
-    run.directory().ok().and_then(|directory| read_json(&directory.suite())).unwrap_or_else(|| {
-        let case = Case::new("the run", "", run.validity, &run.to_string(), "");
-        Suite { seed: run.seed.to_string(), ..Suite::of_campaign(name, vec![case]) }
-    })
+/// Returns the case for CI of one run among many. If its report is missing, it has only the verdict.
+pub fn case(run: &RunResult) -> Case {
+    if run.is(Validity::Valid) {
+        return Case::of_run(run.seed, run.validity, &run.reason, "");
+    }
+    let suite: Option<Suite> = run.directory().ok().and_then(|it| read_json(&it.suite()));
+    let details = suite.map(|suite| Suite { report: from_here(&suite.report), ..suite }.details());
+    Case::of_run(run.seed, run.validity, &run.to_string(), &details.unwrap_or_default())
+}
+
+/// Returns the results for CI of the series `name`: its `cases`, one for each run, and a further
+/// one if none of them shows that the series has this `validity`.
+pub fn suite(name: &str, mut cases: Vec<Case>, validity: Validity) -> Suite {
+    let worst = cases.iter().map(|case| case.validity.unwrap_or(Validity::Invalid)).max();
+    if worst < Some(validity) {
+        let reason = match validity.unknown_kind() {
+            Some(UnknownKind::FaultMissed) => TOO_MANY_MISSED,
+            Some(UnknownKind::Interrupted) => "It was interrupted.",
+            _ => "It did not make all its runs.",
+        };
+        cases.push(Case::new("the series", "", Some(validity), reason, ""));
+    }
+    Suite::of_campaign(name, cases)
 }
 
 /// Reads `nodes/*/*.log`. The nodes under test can write anything into these directories, so links

@@ -79,7 +79,9 @@ fn of_verdict(verdict: &Verdict) -> Vec<Violation> {
     }
     let is_unrelated_to_the_system = matches!(
         verdict.validity,
-        Validity::Unknown(UnknownKind::Interrupted | UnknownKind::Disturbed)
+        Validity::Unknown(
+            UnknownKind::Interrupted | UnknownKind::Disturbed | UnknownKind::FaultMissed
+        )
     );
     if violations.is_empty() && !is_unrelated_to_the_system {
         let undecided = verdict.checks.iter().find(|check| check.validity.is_unknown());

@@ -16,7 +16,8 @@ use std::time::{Instant, SystemTime};
 
 use anyhow::{Context, Result};
 use labrys_catalog::system::System;
-use labrys_checker::verdict::Validity;
+use labrys_checker::verdict::{UnknownKind, Validity};
+use labrys_config::error::ErrorKind;
 use labrys_config::run_directory::RunDirectory;
 use labrys_config::{TestConfig, TestOptions, TestbedKind, interrupt, output};
 use labrys_testbed::namespaces::TestNamespaces;
@@ -158,8 +159,12 @@ fn perform(
         }
     }
     let run_directory = Some(directory.path().to_owned());
+    let is_reported = |error: &anyhow::Error| {
+        let is_interrupt = ErrorKind::of(error) == ErrorKind::Undecided(UnknownKind::Interrupted);
+        (config.has_machines() || is_interrupt) && directory.verdict().exists()
+    };
     match (performed, violation) {
-        (Err(error), _) if config.has_machines() && directory.verdict().exists() => {
+        (Err(error), _) if is_reported(&error) => {
             if let Err(error) = report(request, config, &directory) {
                 tell(Message::Warning(format!("{error:#}")));
             }

@@ -19,7 +19,8 @@ use labrys_config::run_directory::RunDirectory;
 use labrys_config::verdict::check_run_with;
 use labrys_import::memory::memory_budget_bytes;
 
-use super::{RunRequest, Until};
+use super::child::tell;
+use super::{Message, RunRequest, Until};
 
 /// Time limit of one check during a simulated run, which is paused meanwhile. Once a check reaches
 /// it, the run is only checked at its end. A higher limit would stop more runs early, but slow down
@@ -76,10 +77,17 @@ impl OnlineChecker {
             Until::Recurrence(wanted) => wanted.is_alike(&violation.id),
             Until::TimeLimit => false,
         };
-        Violation::all(&verdict)
-            .into_iter()
-            .find(ends_run)
-            .is_some_and(|violation| self.stopped_by.set(violation.id).is_ok())
+        let Some(Violation { id, .. }) = Violation::all(&verdict).into_iter().find(ends_run) else {
+            return false;
+        };
+        // The run may be killed before its last check, which also reports an error here.
+        let _ = self.directory.write_verdict(&verdict);
+        if self.request.is_searching() {
+            tell(Message::Violation(format!(
+                "stopped after a violation: {id}. To continue, add --fail-fast=false"
+            )));
+        }
+        self.stopped_by.set(id).is_ok()
     }
 
     fn check(&self, is_cancelled: &AtomicBool) -> Result<Verdict> {

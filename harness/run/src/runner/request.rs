@@ -190,6 +190,15 @@ impl RunRequest {
             .collect()
     }
 
+    /// Returns whether the run looks for new violations, rather than reproducing one for a replay
+    /// or for shrinking.
+    pub(super) fn is_searching(&self) -> bool {
+        matches!(self.purpose, Purpose::Test)
+            && !self.is_repetition
+            && self.until == Until::NewViolation
+            && labrys_config::interrupt::received().is_none()
+    }
+
     pub(super) fn is_known(&self, violation: &ViolationId) -> bool {
         self.known.contains(&violation.to_string())
             || violation.consistency_checker().is_some_and(|checker| self.known.contains(checker))

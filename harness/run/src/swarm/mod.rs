@@ -12,15 +12,13 @@ mod latency;
 pub mod tables;
 
 use std::collections::BTreeSet;
-use std::path::Path;
 use std::time::Duration;
 
 use labrys_catalog::description::{Choice, ClientKind, Description};
 use labrys_checker::is_path;
-use labrys_checker::transactions::consistency::Level;
 use labrys_config::{
-    ClockControl, Concurrency, InboundCut, MIN_THREADS_FOR_TWO_WRITERS, TestConfig, TestOptions,
-    TestbedKind, is_valid_consistency, merge_options, tolerated_families,
+    ClockControl, Concurrency, InboundCut, MIN_THREADS_FOR_TWO_WRITERS, TestOptions, TestbedKind,
+    is_valid_consistency, merge_options, tolerated_families,
 };
 use labrys_faults::plan::{FaultKind, MINIMUM_INTERVAL_MS, Window};
 use labrys_faults::types::{DiskKind, Family};
@@ -29,8 +27,6 @@ use labrys_sort::SharedSort as _;
 use labrys_workloads::{lease, lock, register, watch};
 use rand::Rng as _;
 use rand::seq::{IndexedRandom as _, SliceRandom as _};
-
-use crate::faults::planned;
 
 /// Command-line names of the options that the swarm sets, and of those whose defaults depend on
 /// them.
@@ -83,83 +79,6 @@ pub fn randomize(
         Swarm { seed: seed.fork("swarm"), turn: seed.0, given: &given, description, machine };
     let drawn = swarm.options();
     swarm.with_latencies(given.clone().or(drawn))
-}
-
-/// Formats the randomized options as flags of `labrys test`, omitting those that are the same in
-/// every default run.
-pub fn describe_randomized(given: &TestOptions, config: &TestConfig) -> String {
-    let duration =
-        |duration: Duration| humantime::format_duration(duration).to_string().replace(' ', "");
-    let is_default_level = config.consistency == Level::default().name();
-    let is_longer = config.time_limit > tables::TIME_LIMIT_BOUNDS.0;
-    let has_inbound_cut = config.inbound_cut != InboundCut::None;
-    let flags = [
-        ("nodes", given.nodes.is_none(), config.nodes.to_string()),
-        ("time-limit", given.time_limit.is_none() && is_longer, duration(config.time_limit)),
-        ("workload", given.workload.is_none(), config.workload.clone()),
-        (
-            "consistency",
-            given.consistency.is_none() && !is_default_level,
-            config.consistency.clone(),
-        ),
-        ("concurrency", given.concurrency.is_none(), config.concurrency.to_string()),
-        ("key-count", given.key_count.is_none(), config.key_count.to_string()),
-        ("ops-per-key", given.ops_per_key.is_none(), config.ops_per_key.to_string()),
-        ("unique-values", given.unique_values.is_none() && config.unique_values, "true".to_owned()),
-        ("rate", given.rate != Some(config.rate), config.rate.to_string()),
-        (
-            "operation-timeout",
-            given.operation_timeout.is_none(),
-            duration(config.operation_timeout),
-        ),
-        ("nemesis", given.nemesis.is_none() && given.faults.is_none(), config.nemesis.join(",")),
-        (
-            "inbound-cut",
-            given.inbound_cut.is_none() && has_inbound_cut,
-            config.inbound_cut.name().to_owned(),
-        ),
-    ];
-    let options =
-        config.option.iter().map(|option| ("option", !is_given(given, option), option.clone()));
-    let drawn = flags.into_iter().chain(options).filter(|(_, is_drawn, _)| *is_drawn);
-    let quoted = |value: String| if value.contains(' ') { format!("'{value}'") } else { value };
-    drawn
-        .map(|(name, _, value)| format!("--{name} {}", quoted(value)))
-        .collect::<Vec<_>>()
-        .join(" ")
-}
-
-/// Lists the workloads and the fault families that could have been chosen but occur in none of
-/// `runs`. Returns at most two phrases, one for workloads and one for faults. A phrase is omitted
-/// if the user chose the workload or the faults. The testbed lacks the `missing` families.
-pub fn not_drawn(
-    given: &TestOptions,
-    runs: &[TestConfig],
-    description: &Description,
-    missing: &[Family],
-) -> Vec<String> {
-    let workloads = description.workloads.iter().filter(|name| {
-        given.workload.is_none()
-            && weight_of(name, description) > 0
-            && runs
-                .iter()
-                .all(|run| Path::new(&run.workload).file_name() != Path::new(name).file_name())
-    });
-    let faults =
-        runs.iter().filter_map(|run| planned(run).ok()).flat_map(|plan| plan.schedule.faults);
-    let covered: BTreeSet<Family> = faults.map(|scheduled| scheduled.fault.family()).collect();
-    let is_planned = given.nemesis.is_none() && given.faults.is_none();
-    let mut offered: BTreeSet<Family> =
-        tables::UNIVERSAL_FAMILIES.iter().chain(&description.faults).copied().collect();
-    offered.retain(|family| !missing.contains(family));
-    let families = if is_planned {
-        offered.difference(&covered).map(Family::to_string).collect()
-    } else {
-        Vec::new()
-    };
-    let lists = [("workloads", workloads.cloned().collect::<Vec<_>>()), ("faults", families)];
-    let lists = lists.into_iter().filter(|(_, names)| !names.is_empty());
-    lists.map(|(what, names)| format!("{what} {}", names.join(", "))).collect()
 }
 
 /// Returns a workload's relative weight among those of a system. A weight of 0 counts as 1 if the

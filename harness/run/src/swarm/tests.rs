@@ -1,6 +1,9 @@
 use std::path::Path;
 
+use labrys_config::TestConfig;
+
 use super::*;
+use crate::faults::planned;
 
 const SYSTEM: &str = "
 summary = 'x'
@@ -54,26 +57,6 @@ fn options_are_a_function_of_the_seed() {
     for seed in 0..50 {
         assert_eq!(resolved("", seed), resolved("", seed));
     }
-}
-
-#[test]
-fn uncovered_workloads_and_faults_are_listed() {
-    let description = Description::parse(SYSTEM, Path::new("system.toml")).expect("a description");
-    let one = [resolved(
-        "workload = 'lease'\nnemesis = ['kill', 'clock', 'disk', 'pause-partitioned']",
-        1,
-    )];
-    let expected = [
-        "workloads register, watch",
-        "faults network, power-cut, application, membership, resource",
-    ];
-    let sorted =
-        |phrase: &str| phrase.split([' ', ',']).map(str::to_owned).collect::<BTreeSet<_>>();
-    let named = not_drawn(&given(""), &one, &description, &[]);
-    assert!(named.iter().map(|phrase| sorted(phrase)).eq(expected.map(sorted)), "{named:?}");
-    assert_eq!(not_drawn(&given("nemesis = ['kill']"), &one, &description, &[]), [expected[0]]);
-    let many: Vec<TestConfig> = (0..50).map(|seed| resolved("", seed)).collect();
-    assert_eq!(not_drawn(&given(""), &many, &description, &[]), Vec::<String>::new());
 }
 
 fn families(config: &TestConfig) -> Vec<Family> {
@@ -394,18 +377,6 @@ fn six_simulated_runs_in_ten_are_slow_unless_the_user_counts_on_speed() {
 }
 
 #[test]
-fn only_randomized_options_are_printed_as_flags() {
-    let options = given("nodes = 3\nnemesis = ['kill']\noption = ['quorum=true']");
-    let config = of(&options, 5).resolve(Seed(5)).expect("valid");
-    let flags = describe_randomized(&options, &config);
-    assert!(flags.starts_with("--workload "), "{flags}");
-    assert!(flags.contains(" --option reads="), "{flags}");
-    for given in ["--nodes", "--nemesis ", "quorum"] {
-        assert!(!flags.contains(given), "{flags}");
-    }
-}
-
-#[test]
 fn an_interval_of_zero_keeps_the_outage_budget() {
     let budget = |text: &str| resolved(text, 1).outage_budget;
     assert_eq!(budget("nemesis-interval = '0s'"), tables::OUTAGE_BUDGET);
@@ -431,8 +402,6 @@ fn a_run_with_faults_lasts_for_thirty_failovers() {
     ] {
         let config = resolved(&text, 1);
         assert_eq!(config.time_limit, Duration::from_secs(seconds), "{text}");
-        let flags = describe_randomized(&given(&text), &config);
-        assert_eq!(flags.contains("--time-limit"), seconds > 30, "{text}: {flags}");
     }
 }
 

@@ -1,21 +1,13 @@
 //! Tracks the states that a description names, such as "snapshot sent", during a run.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Instant;
 
 use labrys_host::Host;
-use labrys_seed::Seed;
 use regex::Regex;
 
 use super::cluster::{CHECK_TIMEOUT, CommandLine};
-
-/// A log statement is identified by this many of its first words. Fewer would merge distinct
-/// statements, and more would split one by the data that it prints.
-const STATEMENT_WORDS: usize = 12;
-/// Maximum number of distinct statements that are counted in one log. It bounds the size of a run's
-/// coverage record.
-const MAX_STATEMENTS: usize = 5_000;
 
 /// What is known about a state at one moment of a run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -134,34 +126,11 @@ pub(super) fn count_matches(pattern: &Regex, log: &str) -> u64 {
     log.lines().filter(|line| pattern.is_match(line)).count() as u64
 }
 
-/// Returns a hash of each distinct statement in a log. Lines come from the same statement if they
-/// begin with the same words, apart from words that contain a digit.
-pub(super) fn statements(log: &str) -> BTreeSet<u64> {
-    let mut hashes = BTreeSet::new();
-    for line in log.lines() {
-        let words = line
-            .split(|c: char| !c.is_alphanumeric())
-            .filter(|word| !word.is_empty() && !word.contains(char::is_numeric));
-        hashes.insert(words.take(STATEMENT_WORDS).fold(Seed(0), Seed::fork).0);
-        if hashes.len() == MAX_STATEMENTS {
-            break;
-        }
-    }
-    hashes
-}
-
 #[cfg(test)]
 mod tests {
     use std::time::Duration;
 
     use super::*;
-
-    #[test]
-    fn lines_that_differ_only_in_numbers_are_one_statement() {
-        let log = "10:00:01 n1 sent snapshot 9f86 to n2\n10:00:07 n3 sent snapshot 1a2b to n1\n\
-                   10:00:09 n3 became leader\n";
-        assert_eq!(statements(log).len(), 2);
-    }
 
     #[test]
     fn a_line_gets_the_time_of_the_first_poll_that_saw_it() {

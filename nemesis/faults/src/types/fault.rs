@@ -247,6 +247,17 @@ impl<On: Stage> Fault<On> {
         )
     }
 
+    /// Returns whether the fault does nothing to a node that is down when it begins.
+    pub fn needs_process(&self) -> bool {
+        matches!(
+            self,
+            Fault::Pause { .. }
+                | Fault::Kill { .. }
+                | Fault::Application { .. }
+                | Fault::Resource { .. }
+        )
+    }
+
     /// Returns the I/O point at which it fires, if it has one.
     pub fn point(&self) -> Option<String> {
         match self {

@@ -26,7 +26,7 @@ use rand::seq::IndexedRandom;
 use super::partition;
 use super::view::{View, names, targets};
 
-/// How often a partition is drawn in search of one that cuts a link in use.
+/// How often a target is drawn in search of one that the fault can affect.
 const MAX_DRAWS: usize = 30;
 
 /// Resolves a run's faults in start order, and keeps the state that later faults depend on.
@@ -88,6 +88,8 @@ impl Resolver {
 /// - Within one target, `leader` and `not-leader` refer to the same leader. Other random parts are
 ///   drawn independently: `leader + one` may be the leader alone, while `leader + one of followers`
 ///   is two nodes. A combination may be empty: `leader & followers`.
+/// - A fault that [needs a process](Fault::needs_process) hits a node that is not
+///   [down](View::down), if its target allows that.
 /// - [`Target::Named`] and [`Target::Numbers`] ignore names and numbers that do not exist.
 ///
 /// # Groups
@@ -132,7 +134,9 @@ impl Resolver {
 ///   has no minority and is never hit, unless all groups are that small. In that case the limit is
 ///   one node in the whole system.
 pub fn resolve(fault: &Fault, view: &View, rng: &mut Rng) -> Fault<Nodes> {
-    let mut resolved = match fault.clone().map_target(|target| chosen_nodes(&target, view, rng)) {
+    let down = if fault.needs_process() { &view.down[..] } else { &[] };
+    let draw = |target: Target| chosen_nodes(&target, down, view, rng);
+    let mut resolved = match fault.clone().map_target(draw) {
         Ok(resolved) => resolved,
         Err(PlannedCut { shape, description }) => {
             let mut cut = partition::cut(&shape, view, rng);
@@ -181,8 +185,16 @@ pub fn resolve(fault: &Fault, view: &View, rng: &mut Rng) -> Fault<Nodes> {
     resolved
 }
 
-fn chosen_nodes(target: &Target, view: &View, rng: &mut Rng) -> Vec<String> {
-    names(&targets(target, view, rng), &view.nodes)
+/// Draws the nodes of a target, and again while all of them are `down`.
+fn chosen_nodes(target: &Target, down: &[String], view: &View, rng: &mut Rng) -> Vec<String> {
+    let mut nodes = Vec::new();
+    for _ in 0..MAX_DRAWS {
+        nodes = names(&targets(target, view, rng), &view.nodes);
+        if nodes.is_empty() || nodes.iter().any(|node| !down.contains(node)) {
+            break;
+        }
+    }
+    nodes
 }
 
 /// Restricts corruption to the nodes that [`resolve`] allows. Modelled on TigerBeetle's fault

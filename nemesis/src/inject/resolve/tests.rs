@@ -446,8 +446,9 @@ fn data_is_lost_only_on_a_minority_of_each_group() {
 fn targets_name_roles_and_groups_and_majorities_are_those_of_a_group() {
     let view = sharded_view();
     let outcomes = |target: &str| {
-        let chosen =
-            |seed| chosen_nodes(&target.parse().unwrap(), &view, &mut Seed(seed).rng()).join(" ");
+        let chosen = |seed| {
+            chosen_nodes(&target.parse().unwrap(), &[], &view, &mut Seed(seed).rng()).join(" ")
+        };
         (0..200).map(chosen).collect::<BTreeSet<String>>().into_iter().collect::<Vec<_>>()
     };
     assert_eq!(outcomes("gateway"), ["n7"]);
@@ -457,4 +458,13 @@ fn targets_name_roles_and_groups_and_majorities_are_those_of_a_group() {
     assert_eq!(outcomes("majority of shard-1"), ["n1 n2", "n1 n3", "n2 n3"]);
     assert_eq!(outcomes("minority"), view.nodes);
     assert_eq!(outcomes("majority"), ["n1 n2", "n1 n3", "n2 n3", "n4 n5", "n4 n6", "n5 n6", "n7"]);
+}
+
+#[test]
+fn a_pause_finds_the_node_that_is_up() {
+    let view = View { down: vec!["n1".to_owned(), "n3".to_owned()], ..view(3, &[]) };
+    for seed in 0..50 {
+        assert_eq!(nodes_of(Target::One, &view, seed), ["n2"]);
+        assert_eq!(nodes_of(Target::Numbers(vec![1]), &view, seed), ["n1"]);
+    }
 }

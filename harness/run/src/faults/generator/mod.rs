@@ -9,7 +9,7 @@ use labrys_checker::observer::{IDLE_MS, Observation};
 use labrys_faults::types::{
     Condition, Fault, PointAction, Schedule, Scheduled, Trigger, TriggerEvent,
 };
-use labrys_history::{Event, EventKind, Process, Value};
+use labrys_history::{Event, EventKind, Process, Text, Value};
 use labrys_sort::{InsertAll as _, SharedSort as _};
 use labrys_testbed::process::lock;
 use labrys_workloads::Op;
@@ -80,6 +80,8 @@ pub struct PlannedFaults {
     ends_ns: u64,
     /// The time of the last planned step, if spacing is preserved.
     last_step_ns: Option<u64>,
+    /// The number of answers that the first fault waits for; 0 once the workload has worked.
+    awaited_answers: u64,
     /// The start of the final faults of the last episode.
     closing_ns: u64,
     /// Whether the outage budget was spent at the last check.
@@ -133,6 +135,9 @@ struct ArmedFault {
 struct Tally {
     completed: u64,
     not_ok: u64,
+    answers: u64,
+    /// For each function that has completed, whether the system has ever answered it.
+    is_answered: BTreeMap<Text, bool>,
     applied: BTreeSet<u64>,
     undone: BTreeSet<u64>,
     /// Completed nemesis operations, successful or not.
@@ -159,7 +164,9 @@ impl SkippedFaults {
         let waited_for = fault
             .trigger
             .as_ref()
-            .map_or("earlier faults to end".to_owned(), |trigger| trigger.to_string());
+            .map_or("the workload to work, or earlier faults to end".to_owned(), |trigger| {
+                trigger.to_string()
+            });
         Observation::FaultNotInjected {
             fault: fault.id,
             kind: fault.fault.family().to_string(),
@@ -202,6 +209,7 @@ impl PlannedFaults {
             checks_at_ns: 0,
             ends_ns: ends_ms.saturating_mul(NANOSECONDS_PER_MILLISECOND),
             last_step_ns: None,
+            awaited_answers: 0,
             closing_ns: u64::MAX,
             is_suspended: false,
             kept_poll: None,
@@ -234,17 +242,39 @@ impl PlannedFaults {
         PlannedFaults { closing_ns, last_step_ns, ..self }
     }
 
+    /// Delays all faults until the workload works: it has had so many answers, and one to each
+    /// function that it has tried. Has no effect unless spacing is preserved.
+    pub(crate) fn after_answers(self, awaited_answers: u64) -> PlannedFaults {
+        PlannedFaults { awaited_answers, ..self }
+    }
+
+    fn await_workload(&mut self, now_ns: u64) {
+        let Some((next_ns, _)) = self.steps.front() else { return };
+        let tally = lock(&self.tally);
+        let works = tally.answers >= self.awaited_answers
+            && tally.is_answered.values().all(|is_answered| *is_answered);
+        drop(tally);
+        if works {
+            self.awaited_answers = 0;
+        } else if self.awaited_answers > 0 {
+            // A simulated run wakes then anyway, so a list of these faults replays it.
+            let wakes_ns = (now_ns + 1).next_multiple_of(IDLE_POLL_INTERVAL_NS);
+            self.delay(wakes_ns.saturating_sub(*next_ns));
+        }
+    }
+
     /// If the next step is late, delays the remaining steps by as much as its lateness exceeds
-    /// `MAX_LATENESS_NS`. O(steps) if it is late, else O(1).
+    /// `MAX_LATENESS_NS`.
     fn postpone(&mut self, now_ns: u64) {
-        let (Some(last_ns), Some((next_ns, _))) = (self.last_step_ns, self.steps.front()) else {
-            return;
-        };
-        let Some(by_ns) = now_ns.saturating_sub(*next_ns).checked_sub(MAX_LATENESS_NS) else {
-            return;
-        };
+        let Some((next_ns, _)) = self.steps.front() else { return };
+        self.delay(now_ns.saturating_sub(*next_ns).saturating_sub(MAX_LATENESS_NS));
+    }
+
+    /// Delays the remaining steps, if spacing is preserved. O(steps), or O(1) for no delay.
+    fn delay(&mut self, by_ns: u64) {
         // Round down to milliseconds, so that a fault list can express the new times.
         let by_ns = by_ns - by_ns % NANOSECONDS_PER_MILLISECOND;
+        let (Some(last_ns), 1..) = (self.last_step_ns, by_ns) else { return };
         for (at_ns, _) in self.steps.iter_mut().take_while(|(at_ns, _)| *at_ns < last_ns) {
             *at_ns = at_ns.saturating_add(by_ns).min(last_ns);
         }
@@ -561,6 +591,7 @@ pub fn step_of(value: &Value) -> Option<(u64, Action)> {
 
 impl Generator for PlannedFaults {
     fn peek(&mut self, context: &Context<'_>) -> Peek {
+        self.await_workload(context.time_ns);
         self.check_triggers(context.time_ns);
         let wakes_ns = [self.check_budget(context.time_ns), self.check_kept(context.time_ns)];
         // Early undos and retries are scheduled from the current time, so they must not be
@@ -631,6 +662,9 @@ impl Tally {
         if let Process::Client(_) = event.process {
             self.completed += 1;
             self.not_ok += u64::from(event.kind != EventKind::Ok);
+            let is_answer = labrys_history::is_answer(event.kind, event.error());
+            self.answers += u64::from(is_answer);
+            *self.is_answered.entry(event.f.clone()).or_default() |= is_answer;
             if let Some(budget) = self.budget.as_mut()
                 && event.kind == EventKind::Ok
             {

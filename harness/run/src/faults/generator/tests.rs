@@ -533,3 +533,24 @@ fn a_slow_fault_neither_stretches_nor_swallows_another() {
         );
     }
 }
+
+#[test]
+fn the_first_fault_waits_until_each_function_has_been_answered() {
+    let schedule = Schedule { faults: vec![kill(0, 150, 200, None), kill(1, 5_000, 200, None)] };
+    let mut generator = PlannedFaults::new(&schedule, 9_000, Arc::new(ClusterSignals::default))
+        .preserve_spacing(true)
+        .after_answers(2);
+    let threads = Threads::new(1, Seed(1));
+    let mut after = |now_ms: u64, f: &str, kind| {
+        let now_ns = now_ms * NANOSECONDS_PER_MILLISECOND;
+        let event = Event::new(0, now_ns, Process::Client(0), kind, f, Value::Nil);
+        lock(&generator.tally).count(&event, now_ns);
+        generator.peek(&threads.context(now_ns))
+    };
+    let at = |ms: u64| Peek::At(ms * NANOSECONDS_PER_MILLISECOND);
+    assert_eq!(after(150, "read", EventKind::Ok), at(200));
+    assert_eq!(after(200, "write", EventKind::Info), at(300));
+    assert_eq!(after(300, "read", EventKind::Ok), at(400));
+    assert_eq!(after(400, "write", EventKind::Ok), at(400));
+    assert_eq!(after(400, "cas", EventKind::Info), at(400));
+}

@@ -8,7 +8,7 @@ mod recording;
 mod second_opinion;
 mod steps;
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 use labrys_catalog::system::System;
@@ -35,7 +35,7 @@ pub use self::recording::Recording;
 use labrys_config::files::write_file;
 
 use super::child::{Message, tell};
-use super::{Continuation, Purpose, RunRequest, Until, harness, unless_invalid};
+use super::{Continuation, Purpose, RunRequest, harness, unless_invalid};
 use crate::recorded::result::{FIXED, RunResult, SWEEP, await_other_runs};
 use crate::recorded::runs::RecordedRun;
 use crate::recorded::violations;
@@ -43,6 +43,8 @@ use crate::recorded::violations;
 /// A violation is attributed to a clock step if it occurs in none of this many runs with steady
 /// clocks. One run could pass by luck, and each further one costs a whole execution.
 const STEADY_RUNS: u32 = 4;
+
+const UNCONFIRMED: &str = "note    the run was cut short, so its replay is not confirmed";
 
 /// Performs a run in `directory`, up to its verdict and its story. Returns its result only if the
 /// directory is not worth keeping.
@@ -64,10 +66,26 @@ pub(super) fn perform(
         first.supervision.probes.substitutes =
             kept_programs::substitutes(&first.supervision, system, old.path());
     }
-    let (summary, recorded) = execute(&mut first, config, system)
-        .map_err(|error| with_second_opinion(error, request, &first, config))?;
-    crate::reached::move_records(directory.path(), &config.out);
-    let outcome = phases::check_later(config, system, directory, recorded)?;
+    let checked = match first.perform(&tell) {
+        Ok(ended) => slow_down_busy_loops(&mut first, ended, config, system).and_then(
+            |(summary, recorded)| {
+                Ok((Some(summary), phases::check_later(config, system, directory, recorded)?))
+            },
+        ),
+        Err(error) if directory.has_history() && ErrorKind::of(&error) != ErrorKind::Usage => {
+            let recorded = phases::Recorded::cut_short(error);
+            phases::check_later(config, system, directory, recorded).map(|outcome| (None, outcome))
+        }
+        Err(error) => Err(error),
+    };
+    crate::faults::move_io_points(directory.path(), &config.out);
+    let (summary, outcome) =
+        checked.map_err(|error| with_second_opinion(error, request, &first, config))?;
+    let Some(summary) = summary else {
+        harness::tell_notes_and_warnings(&outcome);
+        tell(Message::Note(UNCONFIRMED.to_owned()));
+        return Ok(None);
+    };
     let result = RunResult::of_verdict(config, &outcome.verdict);
     let awaits_others = if request.options.violation.is_some() {
         await_other_runs(
@@ -105,14 +123,14 @@ pub(super) fn perform(
     run.finish(experiment.story.as_ref()).map(|()| None)
 }
 
-/// Performs the execution that is recorded.
-fn execute(
+/// Replaces the execution that has `ended` by one that replays, if it has busy loops.
+fn slow_down_busy_loops(
     first: &mut Execution,
+    ended: (Summary, phases::Recorded),
     config: &TestConfig,
     system: &System,
 ) -> Result<(Summary, phases::Recorded)> {
-    let started = Instant::now();
-    let (mut summary, mut recorded) = first.perform(&tell)?;
+    let (mut summary, mut recorded) = ended;
     if summary.busy_loops.is_empty() {
         first.supervision.busy_loops.get_or_insert_default();
     } else if interrupt::received().is_none() {
@@ -144,12 +162,6 @@ fn execute(
             tell(Message::Warning(warning.to_owned()));
         }
     }
-    tell(Message::Note(format!(
-        "simulated {:.1} s in {:.1} s: {} system calls",
-        summary.elapsed.as_secs_f64(),
-        started.elapsed().as_secs_f64(),
-        summary.calls
-    )));
     Ok((summary, recorded))
 }
 
@@ -166,15 +178,6 @@ fn outcome_of(
     ))
 }
 
-/// Returns whether the run looks for new violations, rather than reproducing one for a replay or
-/// for shrinking.
-fn is_searching(request: &RunRequest) -> bool {
-    matches!(request.purpose, Purpose::Test)
-        && !request.is_repetition
-        && request.until == Until::NewViolation
-        && interrupt::received().is_none()
-}
-
 fn with_second_opinion(
     error: anyhow::Error,
     request: &RunRequest,
@@ -182,7 +185,8 @@ fn with_second_opinion(
     config: &TestConfig,
 ) -> anyhow::Error {
     let has_had_faults = first.directory.schedule().metadata().is_ok_and(|file| file.len() > 0);
-    if ErrorKind::of(&error) != ErrorKind::Environment || has_had_faults || !is_searching(request) {
+    if ErrorKind::of(&error) != ErrorKind::Environment || has_had_faults || !request.is_searching()
+    {
         return error;
     }
     let Error { kind, message } = error.into();
@@ -225,10 +229,13 @@ impl Checked<'_> {
         unless_invalid(validity, self.announce(), &tell)?;
         // An interrupted run cannot be replayed, because the seed does not determine when the
         // signal came.
-        if interrupt::received().is_some() {
-            return Ok(());
+        if interrupt::received().is_none() {
+            unless_invalid(validity, self.record(story), &tell)?;
         }
-        unless_invalid(validity, self.record(story), &tell)
+        if interrupt::received().is_some() && validity == Validity::Invalid {
+            tell(Message::Note(UNCONFIRMED.to_owned()));
+        }
+        Ok(())
     }
 
     /// Returns the violation that has stopped the run, or else the first that is not known, or else
@@ -243,18 +250,23 @@ impl Checked<'_> {
     /// Reports a new violation at once, because the repetition takes as long as the run.
     fn announce(&self) -> Result<()> {
         let Some(violation) = self.violation() else { return Ok(()) };
-        if !is_searching(self.request)
+        if !self.request.is_searching()
             || self.request.is_known(&violation.id)
             || self.new_violations().is_empty()
         {
             return Ok(());
         }
-        tell(Message::Violation(format!("found a violation. {}", violation.message)));
+        if self.first.online_checker.stopped_by().is_none() {
+            tell(Message::Violation(format!("found a violation: {}", violation.id)));
+        }
         if let Some(after) = second_opinion::violation_before_faults(
             &self.first.directory.read_history()?,
             &self.verdict,
         ) {
-            tell(Message::Violation(second_opinion::ask(&self.first, self.config, after)));
+            let opinion = second_opinion::ask(&self.first, self.config, after);
+            if interrupt::received().is_none() {
+                tell(Message::Violation(opinion));
+            }
         }
         Ok(())
     }
@@ -375,7 +387,6 @@ impl Checked<'_> {
     fn try_steady_clocks(&self) -> Result<()> {
         let mut verdicts = Vec::new();
         for number in 0..STEADY_RUNS {
-            tell(Message::Note("trying the same run with steady clocks".to_owned()));
             let mut steady = self
                 .first
                 .again(self.config, Probes { has_steady_clocks: true, ..Probes::default() })?;

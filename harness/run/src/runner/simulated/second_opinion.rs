@@ -61,7 +61,7 @@ pub fn ask(simulated: &Execution, config: &TestConfig, after: Duration) -> Strin
         Some(Validity::Valid) => "on real nodes, a short run passes. Either the violation is rare \
             there, or the simulator differs from Linux"
             .to_owned(),
-        Some(Validity::Invalid) => format!("on real nodes, it fails too: {}", result.reason),
+        Some(Validity::Invalid) => format!("on real nodes, it fails too ({})", result.brief()),
         Some(Validity::Unknown(_)) | None => format!(
             "on real nodes, a short run gives no answer ({outcome}). To look at one: {command}"
         ),

@@ -1,6 +1,6 @@
 //! Node health: direct checks, and the state that the [`Watcher`] collects in the background.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
 
@@ -209,26 +209,6 @@ impl Cluster {
         }
         found.extend(self.with_watcher(Watcher::take_seen));
         Ok((self.deduplicate(found), result))
-    }
-
-    /// Returns how often the nodes together reached each state, and the hashes of their distinct
-    /// log statements. Call it after [`Cluster::closing_observations`].
-    pub(crate) async fn reached(&self) -> Result<(BTreeMap<String, u64>, BTreeSet<u64>)> {
-        let mut counts: BTreeMap<String, u64> = BTreeMap::new();
-        for observation in lock(&self.reported).iter() {
-            if let Observation::State { name, count, .. } = observation {
-                *counts.entry(name.clone()).or_default() += count;
-            }
-        }
-        let statements = self.blocking(|processes| {
-            let mut statements = BTreeSet::new();
-            for node in 0..processes.nodes.len() {
-                statements
-                    .extend(states::statements(&String::from_utf8_lossy(&processes.log(node)?)));
-            }
-            Ok(statements)
-        });
-        Ok((counts, statements.await?))
     }
 
     fn state_patterns(&self) -> Vec<(String, regex::Regex)> {

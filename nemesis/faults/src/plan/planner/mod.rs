@@ -8,7 +8,8 @@
 //! *sequence*: several coordinated faults, called its steps.
 //!
 //! The windows of different kinds overlap freely. Each kind has its own random number generator, so
-//! adding a kind does not change the faults of the other kinds.
+//! adding a kind does not change the faults of the other kinds, unless they would hit a cluster
+//! that is down.
 //!
 //! # Timing
 //!
@@ -54,10 +55,11 @@ use labrys_sort::SharedSort as _;
 use super::config::{NO_LIMIT, PlanConfig};
 use super::episodes::{Episodes, episodes};
 use super::kinds::FaultKind;
-use super::outage::{is_exclusive, within_budget};
+use super::outage::{ends_ms, is_exclusive, within_budget};
 use super::rotation::{is_in_rotation, rotation};
 use super::timeline::plan_kind;
-use crate::types::{Family, Schedule, Scheduled};
+use super::timing::MINIMUM_INTERVAL_MS;
+use crate::types::{Family, Fault, Schedule, Scheduled, Target};
 
 /// The faults of a run, and the kinds that they come from.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -173,7 +175,38 @@ fn plan_kinds(seed: Seed, config: &PlanConfig) -> (Vec<(usize, Scheduled)>, Opti
     });
     faults.extend(within_budget(windows, config));
     faults.shared_sort_by_key(|(position, fault)| (fault.at_ms, *position));
+    avoid_dead_clusters(&mut faults, config.node_count);
     (faults, last_ms)
+}
+
+/// A fault that needs a process is wasted if it begins while another keeps all nodes down. So it
+/// waits for the end of the other. If it would be over by then, the other ends early. Sequences
+/// keep their timing. `faults` are in time order, and remain so.
+fn avoid_dead_clusters(faults: &mut [(usize, Scheduled)], node_count: usize) {
+    let mut outage: Option<usize> = None;
+    for position in 0..faults.len() {
+        let (earlier, [(_, next), ..]) = faults.split_at_mut(position) else { break };
+        if next.sequence_at_ms.is_some() {
+            continue;
+        }
+        if let Some((_, outage)) = outage.map(|outage| &mut earlier[outage])
+            && next.fault.needs_process()
+            && next.at_ms < ends_ms(outage)
+        {
+            if ends_ms(next) >= ends_ms(outage) + MINIMUM_INTERVAL_MS {
+                next.duration_ms = ends_ms(next) - ends_ms(outage);
+                next.at_ms = ends_ms(outage);
+            } else if next.at_ms >= outage.at_ms + MINIMUM_INTERVAL_MS {
+                outage.duration_ms = next.at_ms - outage.at_ms;
+            }
+        }
+        let hits_all = node_count == 1 || next.fault.target() == Some(&Target::All);
+        let is_certain = !matches!(next.fault, Fault::IoPoint { .. });
+        if next.fault.holds_down() && hits_all && is_certain {
+            outage = Some(position);
+        }
+    }
+    faults.shared_sort_by_key(|(position, fault)| (fault.at_ms, *position));
 }
 
 #[cfg(test)]

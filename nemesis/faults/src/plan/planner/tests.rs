@@ -386,3 +386,17 @@ fn most_random_faults_outlast_two_failovers() {
     let long = faults.iter().filter(|fault| fault.duration_ms >= 1_000).count();
     assert!(2 * long > faults.len(), "{long} of {}", faults.len());
 }
+
+#[test]
+fn no_pause_is_spent_on_a_cluster_that_is_down() {
+    let mut wasted = 0;
+    for seed in 0..200 {
+        let faults = schedule_of(Seed(seed), &config("kill:all,pause", 2_000, 30_000)).faults;
+        let (kills, pauses): (Vec<_>, Vec<_>) = faults.iter().partition(|it| it.fault.holds_down());
+        let is_down = |at_ms| kills.iter().any(|kill| (kill.at_ms..ends_ms(kill)).contains(&at_ms));
+        assert!(pauses.len() >= 4 && kills.len() >= 4, "seed {seed}");
+        wasted += pauses.iter().filter(|pause| is_down(pause.at_ms)).count();
+    }
+    // Of about 1,200, where half would be by chance. Two faults can begin almost together.
+    assert!(wasted < 12, "{wasted}");
+}
