@@ -5,7 +5,7 @@
 use labrys_checker::Checker as _;
 use labrys_checker::coverage::{self, Gap};
 use labrys_checker::invariants::RUN_COMPLETED;
-use labrys_checker::verdict::{CheckVerdict, Validity, Verdict};
+use labrys_checker::verdict::{CheckVerdict, UnknownKind, Validity, Verdict};
 use labrys_sanitize::text;
 
 use crate::describe::shortened;
@@ -22,10 +22,11 @@ pub(crate) fn checks(verdict: &Verdict) -> Vec<&CheckVerdict> {
         check.checker == RUN_COMPLETED.name() && check.validity != Validity::Valid
     };
     let was_stopped = verdict.checks.iter().any(is_stop);
-    let is_moot = |check: &CheckVerdict| {
-        verdict.validity == Validity::Invalid
-            && check.validity.is_unknown()
-            && (was_stopped || check.checker == coverage::NAME)
+    let is_moot = |check: &CheckVerdict| match verdict.validity {
+        _ if !check.validity.is_unknown() => false,
+        Validity::Invalid => was_stopped || check.checker == coverage::NAME,
+        Validity::Unknown(UnknownKind::Interrupted) => check.checker == coverage::NAME,
+        Validity::Unknown(_) | Validity::Valid => false,
     };
     verdict.checks.iter().filter(|check| !is_moot(check)).collect()
 }
@@ -59,7 +60,7 @@ fn readings(verdict: &Verdict) -> Vec<(&'static str, String)> {
 
 fn sentences(verdict: &Verdict) -> Vec<(&'static str, Vec<String>)> {
     let assumed = ("assumed", verdict.assumptions.clone());
-    if verdict.validity == Validity::Invalid {
+    if matches!(verdict.validity, Validity::Invalid | Validity::Unknown(UnknownKind::Interrupted)) {
         return vec![assumed];
     }
     // If the check `coverage` decided the verdict, its reason already states the first gap.

@@ -71,6 +71,12 @@ fn a_gate_replaces_runs_whose_faults_missed_and_all_outputs_count_alike() {
     assert_eq!(junit.matches("<testcase").count(), 6, "{junit}");
     assert!(junit.contains("name=\"a: seed 1000005\""), "{junit}");
 
+    // In a short run, the outage budget sometimes has no room for one of the two.
+    let short =
+        "sim --system . --workload none --nemesis kill,pause --time-limit 2s --test-count 20";
+    let replaced = run(directory, short).expect_code(0);
+    replaced.expect_words(&["does not count", "20 valid, ", " not counted"]);
+
     // Nodes that send nothing never notice a partition.
     fs::write(directory.join("gate.toml"), gate.replace("'pause'", "'partition'")).unwrap();
     let arguments = "gate gate.toml --seed 1 --junit j.xml --out missed";
@@ -135,5 +141,5 @@ fn a_checker_that_needs_the_final_reads_does_not_judge_a_run_without_them() {
         run(directory, "check part.jsonl --model lost.py")
     };
     check(usize::MAX).expect_code(INVALID);
-    check(100).expect_code(UNKNOWN).expect_words(&["ended before its final reads"]);
+    check(100).expect_code(UNKNOWN).expect_words(&["lacks final reads"]);
 }

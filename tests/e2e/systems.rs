@@ -60,7 +60,7 @@ fn a_valid_run_of_a_system_without_terms_records_its_leader_once_and_names_the_n
     fs::write(&file, format!("{leads}\n{}", fs::read_to_string(&file).unwrap())).unwrap();
     let test =
         "test --system ./my-db --nemesis none --time-limit 4s --concurrency 2 --rate 50 --seed 1";
-    run(directory.path(), test).expect_code(0).expect_words(&["\nnext    add --test-count 10"]);
+    run(directory.path(), test).expect_code(0).expect_words(&["\nnext    --test-count 10"]);
     let history =
         fs::read_to_string(directory.path().join("labrys-runs/latest/history.jsonl")).unwrap();
     assert_eq!(history.matches(r#""f":"primary","value":{"node":"n1"}"#).count(), 1, "{history}");
@@ -111,7 +111,7 @@ fn client_programs_are_warmed_up_before_the_run() {
         directory.path(),
         counts,
         "--concurrency 8 --operation-timeout 1m --recovery-timeout 8s",
-        &["no operation succeeded"],
+        &["never succeeded"],
     );
     let history =
         fs::read_to_string(directory.path().join("labrys-runs/latest/history.jsonl")).unwrap();

@@ -31,6 +31,9 @@ pub struct Coverage {
     /// instead.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub excused_errors: Vec<ExcusedError>,
+    /// The features of Linux that programs have used, although the simulator lacks them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub not_simulated: Vec<String>,
     /// What the run did not test. The gaps that keep it from being valid come first.
     pub gaps: Vec<Gap>,
 }

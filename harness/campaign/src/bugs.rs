@@ -9,6 +9,7 @@ use labrys_run::recorded::result::RunResult;
 use labrys_run::runner::RunRequest;
 use serde::Serialize;
 
+use crate::series::validity_of;
 use crate::{Series, Tester};
 
 /// Returns the bugs of `system`, or only the one called `name`. By default, covers every built-in
@@ -84,8 +85,12 @@ impl Attempt {
     /// Returns whether each run has found the bug, and each control is valid.
     pub fn is_as_expected(&self) -> bool {
         self.skipped.is_none()
-            && self.runs.iter().all(|run| run.is(Validity::Invalid))
-            && self.controls.iter().all(|run| run.is(Validity::Valid))
+            && self
+                .runs
+                .iter()
+                .all(|run| run.is(Validity::Invalid) || !run.validity_or_unknown().counts())
+            && validity_of(&self.runs) == Validity::Invalid
+            && validity_of(&self.controls) == Validity::Valid
     }
 }
 

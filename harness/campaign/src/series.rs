@@ -65,10 +65,10 @@ impl Seeds {
 
     /// Adds a seed for each of `runs` that does not [count](Validity::counts), and more if those
     /// that count could otherwise not be most. Gives up after as many as were planned.
-    pub fn replace<'a>(&mut self, runs: impl IntoIterator<Item = &'a RunResult>) {
+    pub fn replace(&mut self, runs: impl IntoIterator<Item = Validity>) {
         /// Even a series of one run should survive some bad luck.
         const MIN_ATTEMPTS: u64 = 5;
-        for _ in runs.into_iter().filter(|run| !run.validity_or_unknown().counts()) {
+        for _ in runs.into_iter().filter(|run| !run.counts()) {
             self.missed += 1;
             if self.step > 0 && self.missed < self.planned.max(MIN_ATTEMPTS) {
                 self.remaining += if self.missed < self.planned { 1 } else { 2 };
@@ -140,7 +140,7 @@ impl Series {
             if round.is_empty() {
                 return results;
             }
-            seeds.replace(&round);
+            seeds.replace(round.iter().map(RunResult::validity_or_unknown));
             results.extend(round);
         }
     }

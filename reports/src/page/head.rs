@@ -18,10 +18,10 @@ pub(super) fn header(facts: &Facts<'_>) -> Markup {
     let run = facts.inputs.run;
     let validity = facts.inputs.verdict.validity;
     let mut scope = crate::scope::entries(facts.inputs.verdict);
-    for (_, seen) in observations(facts.inputs.history) {
-        if let Observation::NotSimulated(features) = seen {
-            scope.push(("not simulated", shortened(&features.join(", "), TEXT_LIMIT)));
-        }
+    if let Some(coverage) = &facts.inputs.verdict.coverage
+        && !coverage.not_simulated.is_empty()
+    {
+        scope.push(("not simulated", shortened(&coverage.not_simulated.join(", "), TEXT_LIMIT)));
     }
     html! {
         header.(validity_class(validity)) {

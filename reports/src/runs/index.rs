@@ -1,6 +1,8 @@
 //! Renders the index of many runs: their distinct violations, and a table that `assets/index.js`
 //! sorts and filters.
 
+use std::collections::BTreeMap;
+
 use labrys_checker::verdict::{UnknownKind, Validity};
 use maud::{Markup, PreEscaped, html};
 use serde_json::{Value, json};
@@ -41,9 +43,13 @@ pub fn index(title: &str, runs: &[RunSummary], links: Links) -> String {
     let rows: Vec<Value> =
         runs.iter().zip(&group_of).map(|(run, group)| row(run, group, links)).collect();
     let data = json!({ "served": links == Links::Server, "runs": rows });
-    let validity = Validity::of_series(
-        runs.iter().map(|run| run.validity.unwrap_or(Validity::Unknown(UnknownKind::Disturbed))),
-    );
+    let mut series: BTreeMap<&str, Vec<Validity>> = BTreeMap::new();
+    for run in runs {
+        let validity = run.validity.unwrap_or(Validity::Unknown(UnknownKind::Disturbed));
+        series.entry(&run.name).or_default().push(validity);
+    }
+    let validity = series.into_values().map(Validity::of_series).max();
+    let validity = validity.unwrap_or(Validity::Unknown(UnknownKind::NothingTested));
     let title = format!("{} in {}", plural(runs.len() as u64, "run"), shortened(title, 200));
     let running = runs.iter().filter(|run| run.is_running && links == Links::Server);
     let body = html! {

@@ -50,8 +50,8 @@ pub(crate) struct Row {
     milliseconds: f64,
     #[serde(skip)]
     code: u8,
-    /// The reader's warnings that have not been printed.
-    #[serde(skip)]
+    /// What was doubtful about the file.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
     warnings: Vec<String>,
     /// This history's section of the `--counterexamples` page.
     #[serde(skip)]
@@ -203,7 +203,7 @@ fn check_and_show(
         })
     });
     if is_alone {
-        warnings.drain(..).for_each(|warning| warning!("{warning}"));
+        warnings.iter().for_each(|warning| warning!("{warning}"));
     }
     let checked = checked.map_err(Failure::of);
     let mut row = Row {

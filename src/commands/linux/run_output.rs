@@ -73,9 +73,10 @@ pub fn print_sweep(result: &RunResult) {
 /// Prints the fault families that randomized runs leave out because this machine lacks their
 /// prerequisites.
 pub fn print_missing_faults(options: &TestOptions, config: &TestConfig, system: &System) {
-    let are_randomized = |given: TestOptions| given.nemesis.is_none() && given.faults.is_none();
-    if config.capabilities().is_local && given_to_swarm(options, system).is_some_and(are_randomized)
-    {
+    let given = options.clone().or(system.description.defaults.clone());
+    let are_randomized =
+        options.swarm == Some(true) && given.nemesis.is_none() && given.faults.is_none();
+    if config.capabilities().is_local && are_randomized {
         let missing = missing_families(system, config.testbed);
         let missing = missing.iter().filter(|family| family.can_be_simulated());
         let names = missing.map(Family::to_string).collect::<Vec<_>>().join(", ");
@@ -114,12 +115,6 @@ pub fn print_more_seeds(options: &TestOptions, config: &TestConfig, runs: usize)
     if options.swarm == Some(true) && runs < RECOMMENDED_RUNS {
         println!("next    --test-count {RECOMMENDED_RUNS}: {what}");
     }
-}
-
-/// Returns the options that the user or the system's defaults have fixed, or `None` if
-/// randomization is off.
-fn given_to_swarm(options: &TestOptions, system: &System) -> Option<TestOptions> {
-    (options.swarm == Some(true)).then(|| options.clone().or(system.description.defaults.clone()))
 }
 
 /// Writes the index of the runs in `out`, and prints its path. The runs' verdicts do not depend on

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use labrys_checker::invariants::lacks_final_reads;
+use labrys_checker::coverage::lacks_final_reads;
 use labrys_checker::model_names;
 use labrys_checker::verdict::{Anomaly, Broken, CheckVerdict, Evidence, UnknownKind, Validity};
 use labrys_checker::{Budget, CheckError, Checker, Context, Linearizable};
@@ -111,14 +111,16 @@ impl Checker for ProgramChecker {
             }
         };
         match checked {
-            // Such a checker may take what was never read for lost.
-            Ok(verdict)
-                if self.1 == Capability::Check
-                    && verdict.validity == Validity::Invalid
-                    && lacks_final_reads(history) =>
+            Ok(CheckVerdict { validity: Validity::Invalid, .. }) | Err(_)
+                if self.1 == Capability::Check && lacks_final_reads(history) =>
             {
-                let reason = format!("the run ended before its final reads: {}", verdict.reason);
-                let validity = Validity::Unknown(UnknownKind::Interrupted);
+                // The checker may take what was never read for lost, or fail to find it.
+                let objection = checked.map(|verdict| format!(" ({})", verdict.reason));
+                let reason = format!(
+                    "the run lacks final reads, so the checker's objection proves nothing{}",
+                    objection.unwrap_or_default()
+                );
+                let validity = Validity::Unknown(UnknownKind::Incomplete);
                 Ok(CheckVerdict::new(self.name(), validity, reason, Vec::new()))
             }
             Ok(verdict) => Ok(verdict),

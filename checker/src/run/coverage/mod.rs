@@ -44,6 +44,16 @@ pub(crate) fn applies_to(history: &History) -> bool {
     observations(history).any(|(_, seen)| matches!(seen, Observation::Planned(_)))
 }
 
+/// Returns whether `history` is that of a run which did not get all the final reads of its
+/// workload.
+#[must_use]
+pub fn lacks_final_reads(history: &History) -> bool {
+    Run::of(history).is_some_and(|run| {
+        !run.observations.contains(&Observation::RunEnded)
+            || operations::final_reads(&run).is_some_and(|gap| gap.is_decisive())
+    })
+}
+
 /// Returns the account of a run, or `None` if Labrys did not record `history`. O(n log n) for n
 /// operations.
 #[must_use]
@@ -84,8 +94,14 @@ pub fn of(history: &History) -> Option<Coverage> {
             Some(*count)
         }),
         excused_errors: super::invariants::excused_errors(history),
+        not_simulated: Vec::new(),
         gaps,
     };
+    for seen in &run.observations {
+        if let Observation::NotSimulated(features) = seen {
+            coverage.not_simulated.clone_from(features);
+        }
+    }
     coverage.gaps.extend(missed_situations(&run, &coverage));
     coverage.gaps.shared_sort_by_key(|gap| (!gap.is_decisive(), !fails_a_series(gap)));
     Some(coverage)

@@ -58,7 +58,7 @@ pub(super) fn gaps(run: &Run<'_>, functions: &BTreeMap<String, FunctionCoverage>
             .filter_map(|(name, function)| function_gap(run, name, function, during_faults)),
     );
     gaps.extend(mixed_transactions(run));
-    gaps.extend(final_reads(run));
+    gaps.extend(if run.recovery.is_some() { final_reads(run) } else { Some(Gap::NoFinalPhase) });
     gaps.extend(failing_nodes(run, functions));
     gaps.extend(idle_nodes(run));
     gaps
@@ -113,10 +113,8 @@ fn mixed_transactions(run: &Run<'_>) -> Option<Gap> {
 }
 
 /// Only a final read can reveal the loss of an acknowledged write that no later operation observed.
-fn final_reads(run: &Run<'_>) -> Option<Gap> {
-    let (Some(_), Some(index)) = (run.recovery, run.final_reads) else {
-        return Some(Gap::NoFinalPhase);
-    };
+pub(super) fn final_reads(run: &Run<'_>) -> Option<Gap> {
+    let Some(index) = run.final_reads else { return Some(Gap::NoFinalPhase) };
     let (earlier, reads) = run.split_at(index);
     if run.is_custom {
         let abandoned = run.observations.iter().find_map(|seen| {

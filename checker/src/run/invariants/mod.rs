@@ -21,7 +21,7 @@ pub use nodes::{
     NO_CRASHES, NODE_INVARIANTS, ONE_LEADER_PER_TERM, Observed, RECOVERY, REPLICAS_AGREE,
     environment_exit,
 };
-pub use run::{RUN_COMPLETED, RecordedCheck, lacks_final_reads};
+pub use run::{RUN_COMPLETED, RecordedCheck};
 
 use std::collections::BTreeMap;
 

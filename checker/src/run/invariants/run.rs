@@ -43,18 +43,6 @@ fn run_completed(history: &History, name: &str) -> Result<CheckVerdict, CheckErr
     Ok(CheckVerdict::unknown_if(name, doubt))
 }
 
-/// Returns whether `history` is that of a run which was stopped before the end of its final reads.
-#[must_use]
-pub fn lacks_final_reads(history: &History) -> bool {
-    let has = |is_it: fn(&Observation) -> bool| observations(history).any(|(_, seen)| is_it(&seen));
-    if !has(|seen| *seen == Observation::RunEnded) {
-        return has(|seen| matches!(seen, Observation::RunStarted { .. }));
-    }
-    let has_all = has(|seen| matches!(seen, Observation::FinalReads { .. }))
-        && !has(|seen| matches!(seen, Observation::FinalPhaseAbandoned(_)));
-    !has_all && has(|seen| matches!(seen, Observation::StoppedEarly { .. }))
-}
-
 /// Reports one `check-result` event as a check of its own, under the name that the event gives.
 #[derive(Clone, Debug)]
 pub struct RecordedCheck(CheckVerdict);

@@ -121,7 +121,7 @@ impl Campaign {
         } else {
             self.run_next_seeds(tester)
         };
-        self.seeds.replace(&runs);
+        self.seeds.replace(runs.iter().map(validity_if_waived));
         for run in &runs {
             self.consecutive_errors =
                 if run.error.is_some() { self.consecutive_errors + 1 } else { 0 };
@@ -257,6 +257,12 @@ impl Campaign {
         }
         Ok(reproductions)
     }
+}
+
+/// Returns the verdict that a run has if its violations have waivers.
+pub fn validity_if_waived(run: &RunResult) -> Validity {
+    let doubt = run.undecided.iter().map(|check| Validity::Unknown(check.unknown_kind)).max();
+    doubt.unwrap_or(run.validity_or_unknown())
 }
 
 fn with_real_nodes(tester: &Tester) -> Tester {

@@ -188,10 +188,7 @@ impl Gate {
     ) -> anyhow::Result<()> {
         self.save(observer);
         // Further rounds replace the runs that did not count.
-        while self.remaining_runs() > 0
-            && self.ledger.budget_left() != Some(Duration::ZERO)
-            && interrupt::received().is_none()
-        {
+        loop {
             let known = self.known();
             let shard = self.tester.sweep.shard;
             let runs = self.campaigns.iter_mut().flat_map(|it| it.take_runs(&known, shard));
@@ -201,7 +198,12 @@ impl Gate {
             for Campaign { name, seeds, .. } in &mut self.campaigns {
                 let own = runs.iter().filter(|run| run.campaign == *name);
                 let own: BTreeSet<u64> = own.map(|run| run.seed).collect();
-                seeds.replace(results[name].iter().filter(|run| own.contains(&run.seed)));
+                let ended = results[name].iter().filter(|run| own.contains(&run.seed));
+                seeds.replace(ended.map(campaign::validity_if_waived));
+            }
+            let is_over = self.ledger.budget_left() == Some(Duration::ZERO);
+            if self.remaining_runs() == 0 || is_over || interrupt::received().is_some() {
+                break;
             }
         }
         self.results.interrupted = interrupt::received().is_some();

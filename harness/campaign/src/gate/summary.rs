@@ -270,6 +270,14 @@ impl<'a> Summary<'a> {
             let reason = labrys_sanitize::text::line(reason);
             let _ = writeln!(text, "unknown  {signature}: {reason}");
         }
+        for (name, runs) in &self.runs {
+            let missed = runs.iter().find(|(run, _)| !run.validity_or_unknown().counts());
+            if let (Some((run, _)), Some(UnknownKind::FaultMissed)) =
+                (missed, self.campaigns[name].unknown_kind)
+            {
+                text += &scope::line(name, &[&run.reason]);
+            }
+        }
         for signature in &self.not_seen {
             let prefix = format!("{signature}/");
             let is_new_under_prefix = |(name, kind): (&String, &ViolationKind<'_>)| {

@@ -381,8 +381,10 @@ impl Ledger {
             *lock(&began) = Some(attempt);
         });
         let attempt = lock(&began).take();
-        if self.has_machines(campaign) && result.error.is_some() && !result.is_usage_error {
-            result.obstacle = result.obstacle.or(self.is_disk_full().then_some(Obstacle::Unready));
+        if result.error.is_some() && !result.is_usage_error {
+            if self.has_machines(campaign) && self.is_disk_full() {
+                result.obstacle.get_or_insert(Obstacle::Unready);
+            }
             // The run's process may have been killed before its check.
             let checked = attempt
                 .iter()

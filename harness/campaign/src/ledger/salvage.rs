@@ -113,8 +113,8 @@ impl Attempt {
     pub fn check(&self, options: &TestOptions) -> Result<RunResult> {
         let (config, system) = configure(options, Seed(self.seed))?;
         let run = RunDirectory::open(&self.directory)?;
+        run.mask_secrets(run.path())?;
         let verdict = run.read_verdict().or_else(|_| {
-            run.mask_secrets(run.path())?;
             let checked = check_later(&config, &system, &run, Recorded::default());
             checked
                 .map(|outcome| outcome.verdict)

@@ -180,7 +180,7 @@ pub struct Description {
     /// Patterns that say which lines in the nodes' logs are violations.
     #[serde(default)]
     pub logs: LogPatterns,
-    /// States that a good test reaches, by name. A series counts them, and faults can wait for
+    /// States that a good test reaches, by name. Runs list the missed ones, and faults can wait for
     /// them.
     #[serde(default)]
     pub states: BTreeMap<String, NamedState>,

@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex};
 
 use anyhow::{Context, Result};
 use labrys_catalog::system::System;
+use labrys_checker::verdict::Validity;
 use labrys_config::TestConfig;
 use labrys_config::error::Error;
 use labrys_config::output::MOVED_OUT;
@@ -145,7 +146,8 @@ fn online_checker_of(
 
 /// Sends the user the run's notes and warnings.
 pub(super) fn tell_notes_and_warnings(outcome: &RunOutcome) {
-    if let Some(why) = &outcome.stopped_early {
+    // Any other verdict says so itself.
+    if let (Some(why), Validity::Invalid) = (&outcome.stopped_early, outcome.verdict.validity) {
         tell(Message::Note(format!("labrys: {why}")));
     }
     outcome.warnings.iter().cloned().map(Message::Warning).for_each(tell);

@@ -84,7 +84,7 @@ impl OnlineChecker {
         let _ = self.directory.write_verdict(&verdict);
         if self.request.is_searching() {
             tell(Message::Violation(format!(
-                "stopped after a violation: {id}. To continue, add --fail-fast=false"
+                "stopped after a violation: {id}. To continue, set fail-fast=false"
             )));
         }
         self.stopped_by.set(id).is_ok()

@@ -12,10 +12,10 @@ use labrys_faults::types::{
 use labrys_history::{Event, EventKind, Process, Text, Value};
 use labrys_sort::{InsertAll as _, SharedSort as _};
 use labrys_testbed::process::lock;
-use labrys_workloads::Op;
 use labrys_workloads::generator::{
     BoxGenerator, Context, Generator, GeneratorExt, Invocation, Peek, nemesis,
 };
+use labrys_workloads::{Op, UNSUPPORTED_OPERATION};
 
 use super::budget::OutageBudget;
 use super::due::DueTimes;
@@ -80,7 +80,7 @@ pub struct PlannedFaults {
     ends_ns: u64,
     /// The time of the last planned step, if spacing is preserved.
     last_step_ns: Option<u64>,
-    /// The number of answers that the first fault waits for; 0 once the workload has worked.
+    /// The number of answers that the first fault waits for; 0 if it waits for none.
     awaited_answers: u64,
     /// The start of the final faults of the last episode.
     closing_ns: u64,
@@ -254,9 +254,7 @@ impl PlannedFaults {
         let works = tally.answers >= self.awaited_answers
             && tally.is_answered.values().all(|is_answered| *is_answered);
         drop(tally);
-        if works {
-            self.awaited_answers = 0;
-        } else if self.awaited_answers > 0 {
+        if !works && self.awaited_answers > 0 && self.begun == 0 {
             // A simulated run wakes then anyway, so a list of these faults replays it.
             let wakes_ns = (now_ns + 1).next_multiple_of(IDLE_POLL_INTERVAL_NS);
             self.delay(wakes_ns.saturating_sub(*next_ns));
@@ -663,8 +661,9 @@ impl Tally {
             self.completed += 1;
             self.not_ok += u64::from(event.kind != EventKind::Ok);
             let is_answer = labrys_history::is_answer(event.kind, event.error());
+            let is_lacking = event.error().and_then(Value::as_text) == Some(UNSUPPORTED_OPERATION);
             self.answers += u64::from(is_answer);
-            *self.is_answered.entry(event.f.clone()).or_default() |= is_answer;
+            *self.is_answered.entry(event.f.clone()).or_default() |= is_answer || is_lacking;
             if let Some(budget) = self.budget.as_mut()
                 && event.kind == EventKind::Ok
             {

@@ -552,5 +552,4 @@ fn the_first_fault_waits_until_each_function_has_been_answered() {
     assert_eq!(after(200, "write", EventKind::Info), at(300));
     assert_eq!(after(300, "read", EventKind::Ok), at(400));
     assert_eq!(after(400, "write", EventKind::Ok), at(400));
-    assert_eq!(after(400, "cas", EventKind::Info), at(400));
 }

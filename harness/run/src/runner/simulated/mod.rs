@@ -83,6 +83,14 @@ pub(super) fn perform(
         checked.map_err(|error| with_second_opinion(error, request, &first, config))?;
     let Some(summary) = summary else {
         harness::tell_notes_and_warnings(&outcome);
+        if let Some(violation) = Violation::all(&outcome.verdict).first() {
+            let regression_test = RecordedViolation::of(&violation.id).added_to(&config.to_toml());
+            unless_invalid(
+                Validity::Invalid,
+                write_file(&directory.config(), regression_test),
+                &tell,
+            )?;
+        }
         tell(Message::Note(UNCONFIRMED.to_owned()));
         return Ok(None);
     };
