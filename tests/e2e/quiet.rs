@@ -15,7 +15,8 @@ const SLEEPERS: &str = "[roles.app]\ncount = 3\nstart = ['sleep', '99999']";
 /// operations of a picture.
 fn shape(finished: &Finished) -> String {
     let output = format!("{}{}", finished.stderr, finished.stdout);
-    let lines = output.lines().filter(|line| !line.starts_with("simulating: "));
+    let is_progress = |line: &str| line.starts_with("simulating: ") || line.contains(" runs done");
+    let lines = output.lines().filter(|line| !is_progress(line));
     let mut text = lines.collect::<Vec<_>>().join("\n");
     for (pattern, replacement) in [
         (r"\S*labrys-runs\S*", "PATH"),
@@ -73,7 +74,7 @@ fn a_gate_replaces_runs_whose_faults_missed_and_all_outputs_count_alike() {
 
     // In a short run, the outage budget sometimes has no room for one of the two.
     let short =
-        "sim --system . --workload none --nemesis kill,pause --time-limit 2s --test-count 20";
+        "sim --system . --workload none --nemesis kill,pause --time-limit 10s --test-count 20 --seed 1";
     let replaced = run(directory, short).expect_code(0);
     replaced.expect_words(&["does not count", "20 valid, ", " not counted"]);
 

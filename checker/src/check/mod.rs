@@ -69,14 +69,26 @@ impl Question {
         let context = &context_for(spec, context);
         let rewritten = &*rewrite::under(history, spec);
         let initial = self.initial_under(history, rewritten, spec)?;
-        let mut checks = if has_operations(history) || spec.allow_vacuous {
-            self.judge(rewritten, &initial, context)?
+        let judged = if has_operations(history) || spec.allow_vacuous {
+            self.judge(rewritten, &initial, context)
         } else {
-            Vec::new()
+            Ok(Vec::new())
+        };
+        let others = other_checkers(history, spec, self.model());
+        let others = || CheckConfig { context: *context, ..others }.check(history);
+        let (mut checks, others) = match judged {
+            // The failure of a user's checker must not hide a crash.
+            Err(CheckError::Program(reason)) => match others()? {
+                others if others.validity == Validity::Invalid => {
+                    let doubt = Some((UnknownKind::Incomplete, reason));
+                    (vec![CheckVerdict::unknown_if(COMPLETE_INPUT, doubt)], others)
+                }
+                _ => return Err(CheckError::Program(reason)),
+            },
+            judged => (judged?, others()?),
         };
         let is_model_valid = Verdict::worst(&checks) == Validity::Valid;
-        let others = other_checkers(history, spec, self.model());
-        checks.extend(CheckConfig { context: *context, ..others }.check(history)?.checks);
+        checks.extend(others.checks);
         let mut verdict = Verdict { spec: spec.clone(), ..Verdict::of(checks) };
         verdict.not_checked = scope::not_checked(history, self, &verdict);
         // Another violation of a run, such as a crash, may have a waiver.

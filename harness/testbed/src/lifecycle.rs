@@ -97,13 +97,14 @@ pub const LIFECYCLE: &str = "lifecycle.jsonl";
 /// Returns the exits of all of a host's daemons in the order in which they were observed. Exits
 /// that only init observed come last.
 pub fn exits(host: &dyn Host, directory: &Path) -> Result<Vec<DaemonExit>, HostError> {
-    let events = lines_of::<LifecycleEvent>(host, &directory.join(LIFECYCLE))?;
+    let events = || lines_of::<LifecycleEvent>(host, &directory.join(LIFECYCLE));
+    // The events are read last, so that they include the signal that led to an orphan's exit.
     let orphans = if host.is_supervised() {
-        events.iter().filter_map(exit_seen_by_supervisor).collect()
+        events()?.iter().filter_map(exit_seen_by_supervisor).collect()
     } else {
         lines_of(host, Path::new(ORPHANS_FILE))?
     };
-    Ok(exits_in(&events, &orphans))
+    Ok(exits_in(&events()?, &orphans))
 }
 
 /// Returns the exit of the daemon that `start` records, if it has ended. In a simulated run, the

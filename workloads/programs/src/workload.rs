@@ -7,9 +7,9 @@
 //! While Labrys waits for the answer, no client gets a new operation. Operations that are already
 //! in flight keep running, so a slow program cannot shorten the recorded interval of an operation.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
 use labrys_history::{Details, Event, EventKind, History, Value, is_answer};
@@ -81,6 +81,8 @@ struct Shared {
     error: OnceLock<ProgramError>,
     /// For each phase that did not complete, the reason.
     incomplete: [OnceLock<String>; 3],
+    /// The clients that have begun their final phase, and not reached its end.
+    reading: Mutex<BTreeSet<usize>>,
     abort: Box<dyn Fn() + Send + Sync>,
 }
 
@@ -123,6 +125,7 @@ impl Program {
             options: options.clone(),
             error: OnceLock::new(),
             incomplete: Default::default(),
+            reading: Mutex::default(),
             abort: Box::new(abort),
         })))
     }
@@ -160,7 +163,12 @@ impl Session {
     /// reported as valid.
     #[must_use]
     pub fn incomplete_final_phase(&self) -> Option<&str> {
-        self.0.incomplete[Phase::Final as usize].get().map(String::as_str)
+        let cut_short = (!self.reading().is_empty()).then_some("the run ended first");
+        self.0.incomplete[Phase::Final as usize].get().map(String::as_str).or(cut_short)
+    }
+
+    fn reading(&self) -> MutexGuard<'_, BTreeSet<usize>> {
+        self.0.reading.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn generator(&self, phase: Phase) -> BoxGenerator {
@@ -176,7 +184,16 @@ impl Session {
                 began_ns: None,
                 waited: Duration::ZERO,
             };
-            in_sequence(move |now_ns, completion| client.next(now_ns, completion)).boxed()
+            let next = move |now_ns, completion: Option<&Event>| {
+                let next = client.next(now_ns, completion);
+                if phase == Phase::Final && !matches!(next, Next::Done) {
+                    client.session.reading().insert(number);
+                } else {
+                    client.session.reading().remove(&number);
+                }
+                next
+            };
+            in_sequence(next).boxed()
         };
         each_thread(for_thread).boxed()
     }

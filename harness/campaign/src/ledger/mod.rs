@@ -390,8 +390,10 @@ impl Ledger {
                 .iter()
                 .filter(|attempt| attempt.has_history())
                 .flat_map(|attempt| attempt.check(&self.campaigns[campaign]));
-            result =
-                checked.into_iter().find(|checked| checked.is(Validity::Invalid)).unwrap_or(result);
+            if let Some(mut checked) = checked.into_iter().find(|it| it.is(Validity::Invalid)) {
+                checked.add_checks_of(&result);
+                result = RunResult { is_on_real_nodes: result.is_on_real_nodes, ..checked };
+            }
         }
         (result, attempt)
     }

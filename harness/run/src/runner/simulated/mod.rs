@@ -83,7 +83,8 @@ pub(super) fn perform(
         checked.map_err(|error| with_second_opinion(error, request, &first, config))?;
     let Some(summary) = summary else {
         harness::tell_notes_and_warnings(&outcome);
-        if let Some(violation) = Violation::all(&outcome.verdict).first() {
+        let violations = Violation::all(&outcome.verdict);
+        if let Some(violation) = violations.iter().min_by_key(|it| request.is_known(&it.id)) {
             let regression_test = RecordedViolation::of(&violation.id).added_to(&config.to_toml());
             unless_invalid(
                 Validity::Invalid,
