@@ -29,20 +29,21 @@ pub(crate) struct Packets {
 pub struct Tap(Vec<Socket>);
 
 impl Tap {
-    /// Begins to watch the network namespaces of this process and of `pids`. Processes that have
-    /// exited are skipped.
+    /// Begins to watch the network namespaces of `pids`. Processes that have exited are skipped.
     pub(crate) fn open(pids: &[i32], wanted: &[Packets]) -> io::Result<Tap> {
-        let mut others = BTreeMap::new();
+        let mut namespaces = BTreeMap::new();
         for namespace in
             pids.iter().filter_map(|pid| File::open(format!("/proc/{pid}/ns/net")).ok())
         {
-            others.insert(namespace.metadata()?.ino(), namespace);
+            namespaces.insert(namespace.metadata()?.ino(), namespace);
         }
-        others.remove(&std::fs::metadata("/proc/thread-self/ns/net")?.ino());
+        let own = std::fs::metadata("/proc/thread-self/ns/net")?.ino();
+        // Entering a namespace needs more rights than opening a socket in it.
+        let at_home = if namespaces.remove(&own).is_some() { wanted } else { &[] };
         let open_all = || {
             let mut sockets: Vec<Socket> =
-                wanted.iter().map(Packets::open).collect::<io::Result<_>>()?;
-            for namespace in others.values() {
+                at_home.iter().map(Packets::open).collect::<io::Result<_>>()?;
+            for namespace in namespaces.values() {
                 setns(namespace, CloneFlags::CLONE_NEWNET)?;
                 for packets in wanted {
                     sockets.push(packets.open()?);

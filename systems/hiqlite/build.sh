@@ -35,3 +35,5 @@ panic = "abort"
 END
 cargo build --target-dir target
 cp target/debug/hiqlite-node ../bin
+# The directory may be uploaded to other machines.
+rm -r target

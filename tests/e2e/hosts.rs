@@ -454,7 +454,7 @@ fn a_gate_on_containers_behind_a_jump_host_is_killed_and_resumed() {
     machines.here("pkill -STOP -f '^ssh -N'");
     machines.wait_for("stalled/latest/history.jsonl", "host-lost", 3);
     machines.here("pkill -CONT -f '^ssh -N'");
-    run.finish(&machines).expect_code(UNKNOWN).expect_words(&["tunnel through the jump host"]);
+    run.finish(&machines).expect_code(UNKNOWN).expect_words(&["tunnel through ssh"]);
     machines.expect_clean("a gate was resumed");
     eventually(30, "no tunnel is left", || nothing(machines.here("pgrep -ax ssh || true")));
 }
@@ -520,4 +520,70 @@ fn a_machine_that_restarts_is_not_blamed_on_the_system_and_hides_no_violation() 
         "unknown"
     );
     assert_eq!(machines.here("find disk*/runs -mindepth 1"), "");
+}
+
+#[requires("root", "sshd")]
+#[test]
+fn machines_with_private_addresses_need_only_ssh() {
+    let machines = Machines::three();
+    let mut inventory = machines.read("hosts.toml");
+    for number in 1..=3 {
+        machines
+            .console(number, "iptables -A INPUT -s 10.9.0.254 -p tcp --syn ! --dport 22 -j DROP");
+        let public = format!("address = \"10.9.0.{number}\"");
+        inventory =
+            inventory.replace(&public, &format!("address = '172.31.0.{number}'\nssh-{public}"));
+    }
+    machines.write("hosts.toml", &inventory);
+    machines.write("faults.toml", CUT_OFF_N1);
+    let test = machines.run(&format!("{TEST} --rate 50 --faults faults.toml --time-limit 5s"));
+    test.expect_code(0).expect_words(&["1 took effect"]);
+}
+
+/// A version whose program names its own directory, and a driver that the first node imports.
+const INSTALLED: &str = r#"
+python-packages = ["./driver-1-py3-none-any.whl"]
+form-cluster = [["python3", "-c", "import driver"]]
+version = ["{program}", "--version"]
+versions.install = ["sh", "-ec", """
+mkdir -p {directory}; ln -s /usr/bin/python3 {directory}/python
+echo 'exec {directory}/python "$@"' | sed '1i #!/bin/sh' > {directory}/db
+chmod +x {directory}/db"""]
+versions.program = "{directory}/db"
+"#;
+
+const WHEEL: &str = "mkdir driver-1.dist-info; touch driver.py; cd driver-1.dist-info; touch RECORD
+    printf 'Metadata-Version: 2.1\\nName: driver\\nVersion: 1\\n' > METADATA
+    printf 'Wheel-Version: 1.0\\nRoot-Is-Purelib: true\\n' > WHEEL; cd ..
+    python3 -m zipfile -c driver-1-py3-none-any.whl driver.py driver-1.dist-info";
+
+#[requires("root", "sshd", "python3")]
+#[test]
+fn what_was_installed_reaches_the_machines_once_and_replaces_older_uploads() {
+    let machines = Machines::with_script("ssh_machines.sh", 1, crate::ssh::SSHD);
+    machines.run("system new db").expect_code(0);
+    let description =
+        machines.read("db/system.toml").replace("start = [\"python3", "start = [\"db");
+    machines.write("db/system.toml", &format!("{INSTALLED}{description}"));
+    machines.here(WHEEL);
+    machines.run("system install ./db@1").expect_code(0);
+    let test = format!("{TEST} --system ./db@1 --rate 50 --nemesis none --time-limit 1s");
+    let uploads = || machines.here("cd disk1; stat -c '%n %i' installed/* bin/*");
+    machines.run(&test).expect_code(0);
+    let first = uploads();
+    assert_eq!(first.matches("installed/").count(), 2, "{first}");
+
+    machines.here(
+        "cd disk1; touch bin/labrys-0000000000000000; touch -d '8 days ago' \
+         bin/other-0000000000000000
+         for new in installed/*; do mkdir ${new%-*}-0000000000000000; done",
+    );
+    machines.run(&test).expect_code(0);
+    assert_eq!(uploads(), first);
+
+    machines.console(1, "mount --bind /bin/false $(realpath /usr/bin/python3)");
+    for command in [&test, "doctor --hosts hosts.toml --system ./db@1"] {
+        let refused = machines.run(command).expect_code(ENVIRONMENT);
+        refused.expect_words(&["n1: db-", "it cannot run there"]);
+    }
 }

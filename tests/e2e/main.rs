@@ -10,6 +10,7 @@ mod both_testbeds;
 mod broken;
 mod campaigns;
 mod chaos;
+mod containers;
 mod crashes;
 mod defaults;
 mod directories;

@@ -368,3 +368,29 @@ fn faults_wait_for_named_states_and_a_campaign_counts_them() {
         .expect_words(&["was never injected (it waited for: after snapshot)"]);
     test("after = 'typo'", "").expect_one_clear_error(USAGE, &["`typo`", "`marked`"]);
 }
+
+#[test]
+fn what_a_log_file_gains_is_searched_like_standard_error() {
+    let outside = tempfile::NamedTempFile::new().unwrap();
+    let old = "panic: before the run\n".repeat(9);
+    let path = outside.path().display();
+    for (write, file, code, words) in [
+        (
+            "echo 'panic: bad' > {node}.log".to_owned(),
+            "{node}.log".to_owned(),
+            1,
+            "bad (in n1.log)",
+        ),
+        (format!("echo fine >> {path}"), path.to_string(), 0, "VALID"),
+        (format!("echo 'panic: emptied' > {path}"), path.to_string(), 1, "n1 says: panic: emptied"),
+        ("true".to_owned(), "typo.log".to_owned(), 0, "typo.log could not be read on any node"),
+    ] {
+        std::fs::write(outside.path(), &old).unwrap();
+        let system =
+            format!("start = ['sh', '-c', \"{write}; exec sleep 999\"]\nlogs.files = ['{file}']");
+        let directory = crate::services::project(&[("system.toml", &system)]);
+        let test =
+            "test --system . --nodes 1 --workload none --nemesis pause=200ms --time-limit 1s";
+        crate::common::run(directory.path(), test).expect_code(code).expect_words(&[words]);
+    }
+}

@@ -402,3 +402,25 @@ fn a_users_model_is_asked_whether_a_result_depends_on_an_update() {
     check(json!({"f": "get", "key": "x", "value": "a"})).expect_code(0);
     check(json!({"f": "put", "key": "x", "value": "b", "version": 1})).expect_code(0);
 }
+
+#[requires("python3")]
+#[test]
+fn a_checker_gets_the_faults_and_observations_that_it_asks_for() {
+    let checker = "def check(history):
+    fault, = history.faults
+    during = [op for op in history if op.ok and fault.start < op.start < fault.end]
+    leader = next(seen for seen in history.observations if seen.f == 'leader')
+    yield f'{fault.kind} {fault.nodes} {fault.took_effect} {fault.end - fault.start:.0f} s, \
+                   term {leader.value[\"term\"] > 0}', during[0]";
+    let asking = format!("include = ['faults', 'observations']\n{checker}");
+    let plan = "faults = [{ at-ms = 500, duration-ms = 2000, kind = 'kill', target = 'n2' }]";
+    let files = [("silent.py", checker), ("asking.py", &asking), ("plan.toml", plan)];
+    let directory = crate::services::project(&files);
+    let run = |arguments| crate::common::run(directory.path(), arguments);
+    run("sim --swarm false --nodes 3 --rate 30 --time-limit 3s --seed 1 --faults plan.toml")
+        .expect_code(0);
+    run("check labrys-runs/latest --model asking.py")
+        .expect_code(1)
+        .expect_words(&["kill ['n2'] True 2 s, term True"]);
+    run("check labrys-runs/latest --model silent.py").expect_words(&["include = [\"faults\"]"]);
+}

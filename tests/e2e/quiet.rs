@@ -73,8 +73,8 @@ fn a_gate_replaces_runs_whose_faults_missed_and_all_outputs_count_alike() {
     assert!(junit.contains("name=\"a: seed 1000005\""), "{junit}");
 
     // In a short run, the outage budget sometimes has no room for one of the two.
-    let short =
-        "sim --system . --workload none --nemesis kill,pause --time-limit 10s --test-count 20 --seed 1";
+    let short = "sim --system . --workload none --nemesis kill,pause --time-limit 10s \
+                 --test-count 20 --seed 1";
     let replaced = run(directory, short).expect_code(0);
     replaced.expect_words(&["does not count", "20 valid, ", " not counted"]);
 

@@ -102,6 +102,7 @@ impl Machines {
         command.arg(self.directory.path()).arg(program).args(args).stdin(Stdio::null());
         command
             .env("LABRYS_STORE_BINARY", self.path("labrys-store"))
+            .env_remove("XDG_CACHE_HOME")
             .env("HOME", self.directory.path());
         command
     }

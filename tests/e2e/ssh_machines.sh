@@ -1,5 +1,6 @@
-# Fake machines for the tests of the ssh testbed. Each is a network namespace with its own sshd, processes, mounts, `/run` and Labrys
-# directory. Run this as PID 1 of new namespaces; it exits when its standard input closes, which destroys the machines.
+# Fake machines for the tests of the ssh testbed. Each is a network namespace with its own sshd, processes, mounts, `/run`, cache and Labrys
+# directory. They also share a private network, 172.31.0.0/24, which the control machine cannot reach.
+# Run this as PID 1 of new namespaces; it exits when its standard input closes, which destroys the machines.
 #
 # Usage: ssh_machines.sh DIRECTORY COUNT SSHD
 set -eu
@@ -14,7 +15,7 @@ ip address add fd09::fe/64 dev switch nodad
 # Keeps the rules of this machine away from the traffic between the others.
 sysctl -qew net.bridge.bridge-nf-call-iptables=0
 ip link set switch up
-mkdir -p "$directory/machine"
+mkdir -p "$directory/machine" "$directory/.cache"
 ssh-keygen -q -t ed25519 -N '' -f "$directory/user"
 : > "$directory/known_hosts"
 for i in $(seq "$count"); do

@@ -552,3 +552,40 @@ fn the_harness_and_the_nemesis_name_no_system() {
         .collect();
     assert!(named.is_empty(), "{named:#?}");
 }
+
+/// The first `{serving}` nodes serve clients, and the others refuse them.
+const REFUSING_SERVER: &str = r#"
+import sys
+from http.server import BaseHTTPRequestHandler, HTTPServer
+serves, values = int(sys.argv[2]) <= int(sys.argv[3]), {}
+class Handler(BaseHTTPRequestHandler):
+    def do_GET(self):
+        body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
+        if serves and self.command == "PUT":
+            values[self.path] = body
+        reply = values.get(self.path, b"null")
+        self.send_response(200 if serves else 421)
+        self.send_header("Content-Length", str(len(reply)))
+        self.end_headers()
+        self.wfile.write(reply)
+    do_PUT = do_GET
+HTTPServer((sys.argv[1], 8080), Handler).serve_forever()
+"#;
+
+#[requires("python3")]
+#[test]
+fn a_cluster_is_ready_if_only_its_leader_serves_but_not_if_one_node_is_broken() {
+    for (serving, code, words) in [(1, 0, "VALID"), (2, 255, "through n3"), (0, 255, "through n1")]
+    {
+        let system = format!(
+            "port = 8080\nstart = ['python3', '{{system}}/server.py', '{{address}}', '{{number}}', \
+             '{serving}']\nclient.http = {{ read = 'GET /{{key}}', \
+             write = 'PUT /{{key}} {{value}}' }}"
+        );
+        let files = [("system.toml", system.as_str()), ("server.py", REFUSING_SERVER)];
+        let directory = crate::services::project(&files);
+        let test = "sim --system . --swarm false --nodes 3 --rate 40 --seed 1 --nemesis none \
+                    --time-limit 2s --recovery-timeout 8s";
+        crate::common::run(directory.path(), test).expect_code(code).expect_words(&[words]);
+    }
+}

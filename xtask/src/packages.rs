@@ -28,12 +28,15 @@ const FOR_TESTS: &[Package] = &[
     ("python3", "python3"),
     ("python3-etcd3", "/usr/lib/python3/dist-packages/etcd3/__init__.py"),
     ("python3-pytest", "pytest-3"),
+    ("python3-venv", "/usr/share/doc/python3-venv"),
     ("skopeo", "skopeo"),
     ("umoci", "umoci"),
 ];
 
 /// Servers that the tests start themselves.
 const SERVERS: &[Package] = &[
+    ("docker.io", "dockerd"),
+    ("docker-compose", "docker-compose"),
     ("docker-registry", "docker-registry"),
     ("etcd-server", "etcd"),
     ("nats-server", "nats-server"),

@@ -7,7 +7,7 @@ use std::io;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use thiserror::Error;
 
@@ -102,6 +102,15 @@ pub trait Host: Send + Sync {
     /// container. Only this machine can tell.
     fn serving_processes(&self, _port: u16) -> Vec<i32> {
         Vec::new()
+    }
+
+    /// From now on, runs commands in the network namespace that the node's container has now.
+    /// Returns when they first ran there, or `None` if the node is not in a container.
+    ///
+    /// # Errors
+    /// The container's network is not known, so commands would act on the whole machine.
+    fn follow_network(&self) -> Result<Option<Instant>, HostError> {
+        Ok(None)
     }
 
     /// Until [`Host::release`], stops each daemon that a service manager starts in place of one

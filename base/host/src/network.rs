@@ -19,6 +19,9 @@ pub enum Firewall {
 /// What tells a node's packets from others on its machine.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SharedNetwork {
+    /// Whether the filter is in the node's own network namespace, which then has all `addresses`.
+    #[serde(default)]
+    pub is_container: bool,
     /// How to filter them.
     pub firewall: Firewall,
     /// The addresses of the machine, and of the node's container if it has one. Another machine may

@@ -115,6 +115,8 @@ impl Deployment {
                     .map(|error| format!("stopping {name}: {error}")),
             );
         }
+        // The files may be on the disks.
+        warnings.extend(tokio::task::block_in_place(|| self.cluster.close_log_files()));
         for disks in &mut self.disks {
             warnings.extend(
                 tokio::task::block_in_place(|| disks.stop())
@@ -213,7 +215,13 @@ fn set_up(
     } else {
         Vec::new()
     };
-    Ok((disks, Arc::new(Cluster::new(system, testbed.hosts.clone(), &settings)?)))
+    let cluster = Cluster::new(system, testbed.hosts.clone(), &settings)?;
+    cluster.open_log_files(&match &testbed.machines {
+        Some(machines) => machines.hosts(),
+        None if config.testbed == TestbedKind::Attached => Vec::new(),
+        None => testbed.hosts.iter().map(|(host, _)| Arc::clone(host)).collect(),
+    });
+    Ok((disks, Arc::new(cluster)))
 }
 
 fn node_clock(by: ClockControl) -> Result<NodeClock> {

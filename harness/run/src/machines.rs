@@ -10,7 +10,7 @@ use labrys_nemesis::{RuleKind, RunTag};
 use labrys_testbed::probe::Diagnosis;
 use labrys_testbed::{
     Feature, LocalFiles, Needs, SshRequest, SshTestbed, SshTestbedConfig, Testbed, Upload,
-    route_through_jump_hosts,
+    route_through_ssh,
 };
 
 use crate::faults::planned;
@@ -47,17 +47,15 @@ pub(crate) fn build(
 /// Performs the preflight of a run, and also examines what only other faults would need.
 pub fn examine(config: &TestConfig, system: &System) -> Result<Diagnosis> {
     let inventory = config.hosts.first(config.nodes);
-    route_through_jump_hosts(&inventory)?;
+    route_clients(config, system)?;
     let mut features = features(config, &planned(config)?.schedule);
     for (feature, is_required) in &mut features {
         *is_required |= matches!(feature, Feature::RealClock | Feature::Reboot);
     }
     let mut needs = needs(config, system, &features);
     // A run would wait for an attached cluster that is still starting.
-    for ((needs, machine), default) in
-        needs.iter_mut().zip(&inventory.machines).zip(system.client_ports(config.nodes))
-    {
-        needs.client_port = machine.client_port().or(default);
+    for (needs, port) in needs.iter_mut().zip(client_ports(config, system)) {
+        needs.client_port = port;
     }
     let unpacked = tempfile::tempdir()?;
     let system = system.unpacked(unpacked.path())?;
@@ -79,9 +77,27 @@ pub fn examine(config: &TestConfig, system: &System) -> Result<Diagnosis> {
     request.examine()
 }
 
+/// Sends the clients' connections through ssh if there is no other way, and returns whether it
+/// does.
+pub(crate) fn route_clients(config: &TestConfig, system: &System) -> Result<bool> {
+    let inventory = config.hosts.first(config.nodes);
+    let has_ssh = config.testbed == TestbedKind::Ssh
+        || inventory.faults
+        || inventory.process.is_some()
+        || inventory.machines.iter().any(|it| inventory.login(it).target != it.host());
+    route_through_ssh(&inventory, &if has_ssh { client_ports(config, system) } else { Vec::new() })
+}
+
+fn client_ports(config: &TestConfig, system: &System) -> Vec<Option<u16>> {
+    let defaults = config.hosts.machines.iter().zip(system.client_ports(config.nodes));
+    defaults.map(|(machine, default)| machine.client_port().or(default)).collect()
+}
+
 fn needs(config: &TestConfig, system: &System, features: &[(Feature, bool)]) -> Vec<Needs> {
     let needs = if config.testbed == TestbedKind::Ssh {
-        system.needs(config.nodes)
+        let installed = labrys_catalog::load::installed(system, config.hosts.directory());
+        let needs = system.needs(config.nodes).into_iter();
+        needs.map(|needs| Needs { installed: installed.clone(), ..needs }).collect()
     } else {
         vec![Needs::default(); config.nodes]
     };
@@ -100,6 +116,9 @@ fn features(config: &TestConfig, schedule: &Schedule) -> Vec<(Feature, bool)> {
     let mut features = Vec::from(RuleKind::ALL.map(|kind| (Feature::Rule(kind), has_rules(kind))));
     if config.testbed == TestbedKind::Ssh {
         features.push((Feature::Fuse, has(Family::Disk) || has(Family::PowerCut)));
+    }
+    if config.hosts.process.is_some() {
+        features.push((Feature::Signals, has(Family::Pause) || has(Family::Kill)));
     }
     if config.hosts.real_clock {
         features.push((Feature::RealClock, has(Family::Clock)));

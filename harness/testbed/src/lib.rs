@@ -35,7 +35,7 @@ mod sockets;
 mod ssh;
 mod testbed;
 
-pub use agent::examine::{Feature, Needs};
+pub use agent::examine::{Feature, Installed, Needs};
 pub use fault_link::FaultLink;
 pub use identity::{Holder, Liveness, TestbedIdentity};
 pub use local_host::LocalHost;
@@ -43,6 +43,6 @@ pub use netns::{HARNESS_ADDRESS, NetnsTestbed, NetnsTestbedConfig, OBSERVER_ADDR
 pub use node::TestbedNode;
 pub use ssh::{
     Healing, LocalFiles, RemotePrograms, SYSTEM_DIRECTORY, SshRequest, SshTestbed,
-    SshTestbedConfig, Upload, UploadFile, broken_tunnels, heal_machines, route_through_jump_hosts,
+    SshTestbedConfig, Upload, UploadFile, broken_tunnels, heal_machines, route_through_ssh,
 };
 pub use testbed::{Testbed, remove_data};

@@ -15,11 +15,12 @@ use std::fs::{File, OpenOptions, TryLockError};
 use std::io::{ErrorKind, Write as _};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpStream};
 use std::os::fd::AsFd;
+use std::os::unix::fs::MetadataExt as _;
 use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Output, Stdio};
-use std::sync::{Arc, mpsc};
-use std::time::Duration;
+use std::sync::{Arc, Mutex, mpsc};
+use std::time::{Duration, Instant};
 
 use labrys_config::inventory::RunningProcess;
 use labrys_host::{
@@ -65,6 +66,8 @@ pub struct LocalHost {
     address: IpAddr,
     /// `None` means this process's own network namespace.
     namespace: Option<Arc<File>>,
+    /// Set if the daemon is in a container, whose network namespace changes when it restarts.
+    container: Option<Arc<Mutex<Option<ContainerNetwork>>>>,
     directory: PathBuf,
     /// Environment variables for everything that it starts.
     environment: Vec<(String, String)>,
@@ -74,6 +77,13 @@ pub struct LocalHost {
     has_cpu_priority: bool,
     /// Whether it is a machine of the simulator.
     is_supervised: bool,
+}
+
+/// The network namespace in which a container's process was last seen.
+#[derive(Clone, Debug)]
+struct ContainerNetwork {
+    namespace: Arc<File>,
+    entered: Instant,
 }
 
 impl LocalHost {
@@ -101,6 +111,7 @@ impl LocalHost {
             name: name.to_owned(),
             address,
             namespace: None,
+            container: None,
             directory: directory.to_owned(),
             environment: Vec::new(),
             process: None,
@@ -135,6 +146,48 @@ impl LocalHost {
         LocalHost { process, ..self }
     }
 
+    /// Makes commands [follow](Host::follow_network) the network namespace of the daemon.
+    pub(crate) fn in_container(self) -> LocalHost {
+        let host = LocalHost { container: Some(Arc::default()), ..self };
+        // The preflight says why if this fails.
+        let _ = host.follow_network();
+        host
+    }
+
+    /// Returns the machine on which the node's container is, if it has one.
+    pub(crate) fn outside(&self) -> LocalHost {
+        LocalHost { container: None, ..self.clone() }
+    }
+
+    /// Returns whether the daemon was seen in a container with a network of its own.
+    pub(crate) fn is_in_container(&self) -> bool {
+        self.container_network().is_some()
+    }
+
+    fn container_network(&self) -> Option<ContainerNetwork> {
+        process::lock(self.container.as_ref()?).clone()
+    }
+
+    /// Returns the network namespace of commands, unless it is that of this process.
+    fn network(&self) -> Option<Arc<File>> {
+        self.container_network().map(|network| network.namespace).or(self.namespace.clone())
+    }
+
+    /// Opens the network namespace of a daemon, unless it has exited or shares that of this
+    /// process.
+    fn network_of(&self, daemon: ProcessIdentity) -> Result<Option<File>, HostError> {
+        let path = PathBuf::from(format!("/proc/{}/ns/net", daemon.pid));
+        let opened = File::open(&path);
+        if process::identify_live(daemon.pid) != Some(daemon) {
+            return Ok(None);
+        }
+        // Later faults then need not wait for the user's command.
+        self.record_daemon(daemon)?;
+        let namespace = opened.map_err(|source| self.file_error(&path, source))?;
+        let own = File::open("/proc/self/ns/net").is_ok_and(|own| is_same_file(&own, &namespace));
+        Ok((!own).then_some(namespace))
+    }
+
     /// Gives the host's commands [CPU priority](start_high_priority_session).
     pub fn with_urgent_commands(self) -> LocalHost {
         LocalHost { has_cpu_priority: true, ..self }
@@ -152,7 +205,7 @@ impl LocalHost {
 
     /// Runs `body` on a thread in the node's network namespace, so that its sockets are the node's.
     pub fn in_network<T: Send>(&self, body: impl FnOnce() -> T + Send) -> Result<T, HostError> {
-        let enter = || enter_network(self.namespace.as_deref()).map(|()| body());
+        let enter = || enter_network(self.network().as_deref()).map(|()| body());
         let joined = std::thread::scope(|scope| scope.spawn(enter).join());
         let failed = |detail| self.command_error("(in the node's network)".to_owned(), detail);
         match joined {
@@ -166,7 +219,7 @@ impl LocalHost {
     /// (sched(7), "The autogroup feature").
     #[allow(unsafe_code, reason = "pre_exec has no safe form")]
     fn enter_before_exec(&self, command: &mut Command, has_cpu_priority: bool) {
-        let namespace = self.namespace.clone();
+        let namespace = self.network();
         command.envs(self.environment.iter().cloned());
         // SAFETY: the closure makes only async-signal-safe system calls and does not allocate, even
         // when it converts an errno to an `io::Error`.
@@ -427,6 +480,11 @@ fn move_content(file: &Path, archive: &Path) -> std::io::Result<()> {
     std::fs::write(file, "")
 }
 
+fn is_same_file(one: &File, other: &File) -> bool {
+    let identify = |file: &File| file.metadata().ok().map(|it| (it.dev(), it.ino()));
+    identify(one) == identify(other)
+}
+
 fn enter_network(namespace: Option<&File>) -> nix::Result<()> {
     namespace.map_or(Ok(()), |namespace| setns(namespace.as_fd(), CloneFlags::CLONE_NEWNET))
 }
@@ -570,6 +628,9 @@ impl Host for LocalHost {
 
     fn serving_processes(&self, port: u16) -> Vec<i32> {
         let mut pids = self.daemon_processes();
+        if self.is_in_container() {
+            return pids;
+        }
         for server in sockets::servers(self, port) {
             if !pids.contains(&server) {
                 pids.push(server);
@@ -577,6 +638,20 @@ impl Host for LocalHost {
             }
         }
         pids
+    }
+
+    fn follow_network(&self) -> Result<Option<Instant>, HostError> {
+        let Some(container) = &self.container else { return Ok(None) };
+        let found = self.daemon()?.map(|daemon| self.network_of(daemon)).transpose()?.flatten();
+        let mut known = process::lock(container);
+        if let Some(found) = found
+            && !known.as_ref().is_some_and(|known| is_same_file(&known.namespace, &found))
+        {
+            *known = Some(ContainerNetwork { namespace: found.into(), entered: Instant::now() });
+        }
+        let unknown = || "no process with a network of its own is known".to_owned();
+        let unknown = || self.command_error("(in the node's network)".to_owned(), unknown());
+        Ok(Some(known.as_ref().ok_or_else(unknown)?.entered))
     }
 
     fn hold_down(&self, fault_id: u64) -> Result<(), HostError> {

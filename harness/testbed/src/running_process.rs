@@ -17,6 +17,9 @@ const RESTART_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Time for the process to appear after the restart command has exited.
 const FIND_TIMEOUT: Duration = Duration::from_secs(10);
+/// Time after which the restart of a container is requested again.
+const REPEAT_INTERVAL: Duration = Duration::from_secs(1);
+
 /// Pause between lookups of the process, each of which starts a shell.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
@@ -46,7 +49,7 @@ pub(crate) fn find(
     commands: &RunningProcess,
     host: &LocalHost,
 ) -> Result<Option<ProcessIdentity>, HostError> {
-    let Ok(printed) = host.run("sh", &["-c", &commands.pid]) else { return Ok(None) };
+    let Ok(printed) = host.outside().run("sh", &["-c", &commands.pid]) else { return Ok(None) };
     let Some(word) = printed.split_ascii_whitespace().next() else { return Ok(None) };
     let not_a_pid = || format!("it printed `{word}`, which is not a PID");
     let pid: i32 =
@@ -66,8 +69,14 @@ pub(crate) fn start(
     // pipes are closed.
     let script = format!("unset {AGENT_MARKER}; exec >> \"$0\" 2>&1; exec sh -c \"$1\"");
     let log = host.directory().join("restart.log");
-    host.run_within(RESTART_TIMEOUT, "sh", &["-c", &script, &log.to_string_lossy(), &command])?;
+    let arguments = ["-c", &script, &log.to_string_lossy(), &command];
+    let restart = || host.outside().run_within(RESTART_TIMEOUT, "sh", &arguments).map(drop);
+    // An engine that has not yet noticed the exit of a container ignores the command, and one that
+    // is restarting it may refuse.
+    let may_repeat = host.is_in_container();
+    let mut restarted = if may_repeat { restart() } else { Ok(restart()?) };
     let deadline = Instant::now() + FIND_TIMEOUT;
+    let mut restarted_at = Instant::now();
     loop {
         // A PID file may still name the previous process.
         if let Some(process) = find(commands, host)?
@@ -76,9 +85,14 @@ pub(crate) fn start(
             return Ok(process);
         }
         if Instant::now() >= deadline {
+            restarted?;
             let detail =
                 format!("`{}` found no process afterwards; see {}", commands.pid, log.display());
             return Err(host.command_error(command, detail));
+        }
+        if may_repeat && restarted_at.elapsed() > REPEAT_INTERVAL {
+            restarted = restart();
+            restarted_at = Instant::now();
         }
         std::thread::sleep(POLL_INTERVAL);
     }

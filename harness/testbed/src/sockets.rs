@@ -2,11 +2,12 @@
 //! other listening ports.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::{IpAddr, Ipv6Addr, SocketAddr};
+use std::net::{IpAddr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::path::Path;
 
 use labrys_host::{Host, SharedNetwork};
 
+use crate::LocalHost;
 use crate::namespaces::namespace_inode;
 use crate::process;
 
@@ -200,10 +201,33 @@ pub(crate) fn bypasses(host: &dyn Host, port: u16, pids: &[i32]) -> bool {
     !is_proxied && !servers.iter().any(|server| pids.contains(server))
 }
 
+/// Returns the address from which this machine would send to `target`. Sends nothing.
+pub(crate) fn source_for(target: IpAddr) -> Option<IpAddr> {
+    let socket = UdpSocket::bind(if target.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" }).ok()?;
+    socket.connect((target, 9)).ok()?;
+    Some(socket.local_addr().ok()?.ip())
+}
+
+/// Returns the network that a container's processes see. It has no addresses while they are gone.
+fn network_of_container(pids: &[i32]) -> SharedNetwork {
+    let addresses = pids.last().map(|daemon| addresses(*daemon)).unwrap_or_default();
+    SharedNetwork {
+        is_container: true,
+        clients: addresses.iter().copied().filter_map(source_for).collect(),
+        tcp_ports: listening_ports(pids, "tcp"),
+        udp_ports: listening_ports(pids, "udp"),
+        addresses,
+        ..SharedNetwork::default()
+    }
+}
+
 /// Returns the addresses and the ports of the node that serves `port`, which is 0 if it has no
 /// clients.
-pub(crate) fn network_of(host: &dyn Host, port: u16) -> SharedNetwork {
+pub(crate) fn network_of(host: &LocalHost, port: u16) -> SharedNetwork {
     let pids = host.serving_processes(port);
+    if host.is_in_container() {
+        return network_of_container(&pids);
+    }
     let networks = by_network(&[&pids[..], &[this_process()]].concat());
     let addresses: BTreeSet<_> =
         networks.iter().flat_map(|network| addresses(network[0])).collect();

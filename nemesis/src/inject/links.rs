@@ -34,6 +34,7 @@ impl Injector for Links {
     }
 
     fn apply(&self, node: &Node<'_>) -> StepResult {
+        node.host.follow_network()?;
         network::start_packet_process(node)?;
         Ok(in_firewall(node, &link_rules(node)?).install()?)
     }
@@ -55,9 +56,10 @@ impl Injector for Links {
 
     fn undo(&self, node: &Node<'_>) -> StepResult {
         let mut crossed = close_taps(node);
+        let has_moved = follow_container(node);
         let is_queue_bound = network::has_queue(node)?;
         let rules = link_rules(node)?;
-        let installed_at_us = untouched_since_us(node);
+        let installed_at_us = untouched_since_us(node).filter(|_| !has_moved);
         let stalled = match (&node.fault.resolved, installed_at_us) {
             (Fault::Partition(cut), Some(at_us)) => {
                 examine_connections(node, cut, at_us, &mut crossed)
@@ -118,6 +120,22 @@ fn untouched_since_us(node: &Node<'_>) -> Option<u64> {
     })
 }
 
+/// Returns whether the node's container has been restarted in a new network namespace, which lacks
+/// the rules. Those in the old one vanish with it.
+fn follow_container(node: &Node<'_>) -> bool {
+    let (Ok(Some(entered)), Some(at_us)) = (node.host.follow_network(), untouched_since_us(node))
+    else {
+        return false;
+    };
+    // An agent that has taken over has entered every namespace only just now.
+    let has_moved = !node.run.inherited.contains(&node.fault_id())
+        && entered.elapsed().as_micros() < machine_us().saturating_sub(at_us).into();
+    if has_moved {
+        node.record(Effect::NetworkReplaced);
+    }
+    has_moved
+}
+
 fn serving_processes(node: &Node<'_>) -> Vec<i32> {
     node.host.serving_processes(node.daemon().ok().and_then(|daemon| daemon.port).unwrap_or(0))
 }
@@ -129,7 +147,10 @@ fn open_taps(node: &Node<'_>) {
     else {
         return;
     };
-    let pids = serving_processes(node);
+    let mut pids = serving_processes(node);
+    if !network.is_container {
+        pids.push(std::process::id().cast_signed());
+    }
     let mut taps = node.run.taps.lock().unwrap_or_else(PoisonError::into_inner);
     for link in cut.links.iter().filter(|link| link.to == node.name && !cut.payload_only) {
         match Tap::open(&pids, &incoming(node.run, network, link)) {

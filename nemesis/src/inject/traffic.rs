@@ -52,8 +52,15 @@ pub(super) fn addresses_of(run: &RunState, node: &str) -> BTreeSet<IpAddr> {
             !other.addresses.contains(address) && !other.clients.contains(address)
         });
     }
-    addresses.extend(run.hosts.get(node).map(|host| host.address()));
+    if !is_container(run, node) {
+        addresses.extend(run.hosts.get(node).map(|host| host.address()));
+    }
     addresses
+}
+
+/// Returns whether a node's address in the inventory may be that of its host, or out of date.
+fn is_container(run: &RunState, node: &str) -> bool {
+    shared_network(run, node).is_some_and(|network| network.is_container)
 }
 
 /// Returns the rules with which `node` acts on the system's packets of `link`. `actions` returns
@@ -111,7 +118,7 @@ pub(super) fn own(
 /// the node's machine, whose `address` alone would match packets to its peers too.
 fn client_ends(network: &SharedNetwork, address: IpAddr) -> BTreeSet<(IpAddr, Option<IpAddr>)> {
     let mut ends: BTreeSet<_> = network.clients.iter().map(|client| (*client, None)).insert_all();
-    if ends.remove(&(address, None)) {
+    if !network.is_container && ends.remove(&(address, None)) {
         let own = network
             .addresses
             .iter()
@@ -133,12 +140,16 @@ pub(super) fn others(
     if link.from == CLIENTS || link.to == CLIENTS {
         return Ok(Vec::new());
     }
-    let source = node.run.host(&link.from)?.address();
-    // The sender is the jump host too, so our own ssh is among its packets.
-    if network.clients.contains(&source) {
-        return Ok(Vec::new());
-    }
-    let rules = actions(source).into_iter().map(|rule| Rule { source: Some(source), ..rule });
+    let mut sources = if is_container(node.run, &link.from) {
+        addresses_of(node.run, &link.from)
+    } else {
+        [node.run.host(&link.from)?.address()].into()
+    };
+    // If the sender is the jump host too, our own ssh is among its packets.
+    sources.retain(|source| !network.clients.contains(source));
+    let rules = sources.into_iter().flat_map(|source| {
+        actions(source).into_iter().map(move |rule| Rule { source: Some(source), ..rule })
+    });
     Ok(rules.map(|rule| LinkRule { link: link.clone(), rule, is_own: false }).collect())
 }
 

@@ -349,6 +349,24 @@ def _load(path: str) -> dict[str, Any]:
     return vars(module)
 
 
+class _History(list):  # type: ignore[type-arg]
+    """The operations, with the `faults` and `observations` that the checker has asked for. Times are in seconds."""
+
+    def __init__(self, ops: Iterable[Op], request: dict[str, Any]) -> None:
+        from types import SimpleNamespace as Record
+
+        super().__init__(ops)
+        if "faults" in request:
+            self.faults = [
+                Record(start=fault.pop("start_ns") / 1e9, end=(fault.pop("end_ns") or float("inf")) / 1e9, **fault) for fault in request["faults"]
+            ]
+        if "observations" in request:
+            self.observations = [Record(time=seen.pop("time_ns") / 1e9, **seen) for seen in request["observations"]]
+
+    def __getattr__(self, name: str) -> NoReturn:
+        raise AttributeError(f'add `include = ["{name}"]` to the checker' if name in ("faults", "observations") else name)
+
+
 class Host:
     """Runs the user's code, whose definitions `load` returns. Each public method but `serve` answers the request of the same name."""
 
@@ -459,7 +477,7 @@ class Host:
 
     def check(self, request: dict[str, Any]) -> dict[str, Any]:
         answer: dict[str, Any] = {"violations": []}
-        for yielded in _all_of("check", self.file["check"](list(self.ops.values()))):
+        for yielded in _all_of("check", self.file["check"](_History(self.ops.values(), request))):
             if isinstance(yielded, Unknown):
                 answer.setdefault("unknown", str(yielded.reason))
                 continue

@@ -7,10 +7,12 @@ use std::time::Duration;
 
 use labrys_checker::coverage::lacks_final_reads;
 use labrys_checker::model_names;
+use labrys_checker::observer::{applied_faults, observations};
 use labrys_checker::verdict::{Anomaly, Broken, CheckVerdict, Evidence, UnknownKind, Validity};
 use labrys_checker::{Budget, CheckError, Checker, Context, Linearizable};
 use labrys_history::{EventKind, History, Operation};
 use serde::Deserialize;
+use serde_json::json;
 
 use crate::process::{Capability, Failure, Include, Program, ProgramError};
 use crate::wire::{self, ALL, BATCH, OperationsResponse};
@@ -107,7 +109,7 @@ impl Checker for ProgramChecker {
         let checked = match self.1 {
             Capability::Step => crate::model::check(&self.0, &operations, context),
             Capability::Check | Capability::Generate => {
-                check_whole(&self.0, &operations, &context.budget)
+                check_whole(&self.0, history, &operations, &context.budget)
             }
         };
         match checked {
@@ -182,8 +184,33 @@ fn evidence(mut violations: Vec<Violation>) -> Vec<Evidence> {
     violations.into_iter().map(broken).map(Evidence::Broken).collect()
 }
 
+/// Returns the request `check`, with the parts of `history` that the program has asked for.
+fn check_request(program: &Program, history: &History) -> String {
+    let mut request = json!({ "request": "check" });
+    if program.hello.include.contains(&Include::Faults) {
+        let faults = applied_faults(history).into_iter().map(|fault| {
+            json!({
+                "kind": fault.kind,
+                "nodes": fault.nodes,
+                "start_ns": fault.began_ns,
+                "end_ns": fault.undone_ns,
+                "took_effect": fault.took_effect,
+            })
+        });
+        request["faults"] = faults.collect();
+    }
+    if program.hello.include.contains(&Include::Observations) {
+        let observations = observations(history).map(|(event, _)| {
+            json!({ "f": event.f.as_str(), "value": event.value, "time_ns": event.time_ns })
+        });
+        request["observations"] = observations.collect();
+    }
+    request.to_string()
+}
+
 fn check_whole(
     program: &Program,
+    history: &History,
     operations: &[Operation],
     budget: &Budget,
 ) -> Result<CheckVerdict, Failure> {
@@ -194,7 +221,7 @@ fn check_whole(
         process.request::<OperationsResponse>(wire::operations_request(batch), program.timeout)?;
     }
     let should_stop = || is_past(budget, Duration::ZERO);
-    let request = r#"{"request":"check"}"#.to_owned();
+    let request = check_request(program, history);
     let Some(CheckResponse { violations, unknown: unknown_reason }) =
         process.ask(request, &should_stop)?.transpose()?
     else {

@@ -84,6 +84,10 @@ pub(crate) enum Include {
     Failed,
     Process,
     Time,
+    /// For a checker.
+    Faults,
+    /// For a checker.
+    Observations,
 }
 
 /// The response to `hello`.

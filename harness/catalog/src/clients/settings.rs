@@ -106,10 +106,15 @@ impl ClusterSettings {
 
     /// Joins `directories` in the format of `PATH`, without those that the nodes are known to lack.
     pub fn node_path(&self, directories: &[PathBuf]) -> String {
-        let possible = directories
-            .iter()
-            .filter(|directory| !self.remote_programs.is_empty() || directory.is_dir());
-        possible.map(|directory| directory.to_string_lossy()).collect::<Vec<_>>().join(":")
+        let on_nodes = |directory: &PathBuf| match self.remote_programs.values().next() {
+            Some(remote) => {
+                let moved = remote.directories.iter().find_map(|it| it.moved(directory));
+                Some(moved.unwrap_or_else(|| directory.clone()))
+            }
+            None => directory.is_dir().then(|| directory.clone()),
+        };
+        let possible = directories.iter().filter_map(on_nodes);
+        possible.map(|directory| directory.display().to_string()).collect::<Vec<_>>().join(":")
     }
 
     /// Returns a node's client port.

@@ -564,6 +564,7 @@ impl Description {
         of_container.try_for_each(|word| check_variables("container", word, &known))?;
         self.start.iter().try_for_each(|word| check_variables("start", word, &known))?;
         self.host_names.iter().try_for_each(|name| check_variables("host-names", name, &known))?;
+        self.logs.files.iter().try_for_each(|file| check_variables("logs.files", file, &known))?;
         self.check_requests(&known)?;
         for (name, value) in &self.environment {
             Variables::check_spelling(value, &known)
@@ -649,7 +650,7 @@ impl Description {
     }
 
     /// Returns whether anything that runs on a node has this variable.
-    pub(super) fn mentions(&self, variable: &str) -> bool {
+    pub(crate) fn mentions(&self, variable: &str) -> bool {
         let single = self.health_commands().chain([&self.start]);
         let lines =
             single.chain(&self.prepare).chain(&self.form_cluster).chain(self.words.values());

@@ -65,6 +65,9 @@ const MAX_LINE_CHARS: usize = 300;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct LogPatterns {
+    /// Log files besides standard output and error, relative to the node's directory. What they
+    /// gain during the run is searched too.
+    pub files: Vec<String>,
     /// Lines that make the run invalid, besides the default ones.
     #[serde(alias = "failures")]
     pub violations: Vec<String>,

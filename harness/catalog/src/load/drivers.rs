@@ -14,7 +14,7 @@ use crate::description::{ClientKind, Description};
 /// installation lacks it.
 const MARKER: &str = "python-packages";
 
-fn environment(description: &Description) -> Option<PathBuf> {
+pub(super) fn environment(description: &Description) -> Option<PathBuf> {
     let packages = Some(&description.python_packages).filter(|packages| !packages.is_empty())?;
     Some(super::cache().join(format!("python-{:016x}", Seed(0).fork(&packages.join(" ")).0)))
 }

@@ -14,6 +14,7 @@ use crate::clients::protocol_of;
 use crate::description::{ClientKind, Description, Variables};
 use crate::embedded::{DESCRIPTION, DIRECTORIES, names, split_version};
 use crate::system::{System, find_program, find_programs};
+use labrys_testbed::Installed;
 
 /// File name of the description of one plain node of a system, as a service would use it.
 const ROLE: &str = "role.toml";
@@ -68,6 +69,28 @@ fn program_of(system: &System, version: &str) -> Result<(PathBuf, PathBuf), Conf
     let directory = cache().join(format!("{}-{version}", name_in_cache(system)));
     let variables = version_variables(version, &directory);
     Ok((PathBuf::from(variables.fill(&versions.program)), directory))
+}
+
+/// Returns what [`install`] has installed for `system`, as remote machines with the working
+/// `directory` get it.
+pub fn installed(system: &System, directory: &Path) -> Vec<Installed> {
+    let description = &system.description;
+    let version = split_version(&system.name).and_then(|(name, version)| {
+        let (program, local) = program_of(&find_unversioned(name).ok()?, version).ok()?;
+        let version = description.version.as_ref().and_then(|words| words.split_first());
+        let version = version.filter(|(name, _)| *name == "{program}");
+        Some(Installed {
+            version_arguments: version.map(|(_, arguments)| arguments.to_vec()),
+            program: Some(program.clone()),
+            is_required: true,
+            ..Installed::new(&local, directory).filter(|_| program.starts_with(&local))?
+        })
+    });
+    let packages = drivers::environment(description)
+        .filter(|local| description.program_directories.contains(&local.join("bin")))
+        .and_then(|local| Installed::new(&local, directory));
+    let is_required = description.of_each_role().iter().any(|role| role.mentions("python3"));
+    version.into_iter().chain(packages.map(|it| Installed { is_required, ..it })).collect()
 }
 
 /// Returns the cache directory, into which [`install`] puts versions and Python packages.

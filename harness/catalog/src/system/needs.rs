@@ -73,8 +73,8 @@ impl System {
         words.iter().flat_map(|word| word.split_whitespace()).any(|word| word == name)
     }
 
-    /// Returns the name under which machines look for the program of a role. A chosen version must
-    /// be at the same path as here.
+    /// Returns the name under which machines look for the program of a role. For a chosen version,
+    /// that is its path here.
     pub fn installed_name(&self, name: &str) -> String {
         match &self.program {
             Some(version) if name == self.description.program() => {
@@ -136,7 +136,7 @@ impl System {
             ports,
             client_port: client_port(member),
             peer_ports,
-            features: Vec::new(),
+            ..Needs::default()
         }
     }
 }

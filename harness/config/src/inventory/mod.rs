@@ -46,6 +46,10 @@ pub struct Inventory {
     /// [read](Inventory::read_named).
     #[serde(skip)]
     pub file: Option<PathBuf>,
+    /// The one machine on which all nodes of a running cluster are, as with containers: an address
+    /// for ssh, or `localhost` for this machine without ssh.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub host: Option<String>,
     /// The login user. By default, ssh chooses it.
     pub user: Option<String>,
     /// The private key. By default, ssh chooses it.
@@ -182,6 +186,7 @@ impl Inventory {
     /// Returns whether it has keys that only make sense for a cluster that is already running.
     pub fn is_of_running_cluster(&self) -> bool {
         self.faults
+            || self.host.is_some()
             || self.process.is_some()
             || self.machines.iter().any(|machine| machine.client_port().is_some())
     }
@@ -215,8 +220,12 @@ impl Inventory {
             if !names.insert(name) {
                 return refuse(format!("duplicate name `{name}`"));
             }
-            // Link faults identify nodes by address alone.
-            if !addresses.insert(if self.faults { machine.host() } else { address.as_str() }) {
+            let is_shared = self.shares_host(machine);
+            if is_shared && self.real_clock {
+                return refuse("`real-clock` needs a machine for each node".to_owned());
+            }
+            // Link faults identify a machine by its address alone.
+            if !addresses.insert(if self.faults && !is_shared { machine.host() } else { address }) {
                 return refuse(format!(
                     "`{address}` is already in use. Each node needs its own address"
                 ));
@@ -226,6 +235,7 @@ impl Inventory {
                 machine.ssh_address.as_ref(),
                 machine.user.as_ref(),
                 self.user.as_ref(),
+                self.host.as_ref(),
             ];
             // ssh would parse a leading dash as an option.
             if let Some(bad) = targets
@@ -249,11 +259,21 @@ impl Inventory {
         Inventory { machines: self.machines.iter().take(count).cloned().collect(), ..self.clone() }
     }
 
+    /// Returns whether a node is on this machine, or on the same one as another node.
+    pub fn shares_host(&self, machine: &Machine) -> bool {
+        let own = self.login(machine);
+        let logins = self.machines.iter().map(|other| self.login(other));
+        let same = logins.filter(|other| other.target == own.target && other.port == own.port);
+        own.is_local || same.count() > 1
+    }
+
     /// Returns a machine's login settings, with the inventory's defaults applied.
     pub fn login(&self, machine: &Machine) -> Login {
+        let target = machine.ssh_address.as_deref().or(self.host.as_deref());
         Login {
             name: machine.name.clone(),
-            target: machine.ssh_address.clone().unwrap_or_else(|| machine.host().to_owned()),
+            target: target.unwrap_or(machine.host()).to_owned(),
+            is_local: machine.ssh_address.is_none() && target == Some("localhost"),
             user: machine.user.clone().or_else(|| self.user.clone()),
             key: machine.key.clone().or_else(|| self.key.clone()),
             port: machine.port.or(self.port),
@@ -365,6 +385,8 @@ pub struct Login {
     pub name: String,
     /// The destination argument of ssh.
     pub target: String,
+    /// Whether it is this machine, which needs no ssh.
+    pub is_local: bool,
     pub user: Option<String>,
     pub key: Option<PathBuf>,
     pub port: Option<u16>,
@@ -373,7 +395,8 @@ pub struct Login {
     pub known_hosts: Option<PathBuf>,
 }
 
-/// Shell commands that control an externally managed process, run on its machine.
+/// Shell commands that control an externally managed process, run on its machine. `{node}` is the
+/// node's name.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
 pub struct RunningProcess {
@@ -383,6 +406,14 @@ pub struct RunningProcess {
     /// the foreground, e.g. `systemctl reset-failed etcd; systemctl start --no-block
     /// etcd`. Required for kill faults.
     pub restart: Option<String>,
+}
+
+impl RunningProcess {
+    /// Returns the commands for one node.
+    pub fn of_node(&self, node: &str) -> RunningProcess {
+        let fill = |command: &String| command.replace("{node}", node);
+        RunningProcess { pid: fill(&self.pid), restart: self.restart.as_ref().map(fill) }
+    }
 }
 
 /// Returns the names of `count` nodes without roles: `n1`, `n2` and so on.

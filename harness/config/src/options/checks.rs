@@ -173,14 +173,13 @@ impl TestConfig {
                  description"
             )
         })?;
-        check(
-            self.hosts.process.is_none() || self.testbed == TestbedKind::Attached,
-            "--hosts",
-            || {
-                "`process` describes a cluster that is running. Remove it, or use --attach"
-                    .to_owned()
-            },
-        )?;
+        for (key, is_set) in
+            [("process", self.hosts.process.is_some()), ("host", self.hosts.host.is_some())]
+        {
+            check(!is_set || self.testbed == TestbedKind::Attached, "--hosts", || {
+                format!("`{key}` describes a cluster that is running. Remove it, or use --attach")
+            })?;
+        }
         self.hosts.check().map_err(|problem| invalid("--hosts", problem))?;
         check(count == 0 || count >= self.nodes, "--nodes", || {
             format!("{} nodes need as many machines, but --hosts has {count}", self.nodes)

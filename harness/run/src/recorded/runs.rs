@@ -209,7 +209,8 @@ pub fn write_report(
     Ok(page)
 }
 
-/// Returns the case for CI of one run among many. If its report is missing, it has only the verdict.
+/// Returns the case for CI of one run among many. If its report is missing, it has only the
+/// verdict.
 pub fn case(run: &RunResult) -> Case {
     if run.is(Validity::Valid) {
         return Case::of_run(run.seed, run.validity, &run.reason, "");

@@ -86,7 +86,7 @@ pub(super) fn perform(
     if has_virtual_time {
         builder.worker_threads(1);
     }
-    if labrys_testbed::route_through_jump_hosts(&config.hosts.first(config.nodes))? {
+    if crate::machines::route_clients(&config, &system)? {
         // Each client, and the observer of each node, may now block a thread while it connects.
         builder.worker_threads((config.threads() + config.nodes + 2).min(256));
     }

@@ -17,10 +17,12 @@ use labrys_host::DaemonSpec;
 use labrys_nemesis::{ClientError, Entry, Journal, JournalError, RunTag};
 
 use super::connection::{AgentConnection, CallError};
+use super::protocol::PreflightWork;
 use super::protocol::{Response, Work};
 use super::remote_host::Caller;
 use crate::FaultLink;
 use crate::process::{in_parallel, lock};
+use labrys_host::SharedNetwork;
 
 /// The agents of all nodes, acting as one nemesis.
 pub struct Agents {
@@ -28,6 +30,8 @@ pub struct Agents {
     journal: Mutex<Journal>,
     /// For each fault, the nodes on which it is, or may be, in effect.
     applied: Mutex<BTreeMap<u64, BTreeSet<String>>>,
+    /// What the agents were last told about the nodes.
+    daemons: Mutex<BTreeMap<String, DaemonSpec>>,
     /// Held exclusively during a reboot, which would leave the outcome of any concurrent request
     /// unknown.
     turn: RwLock<()>,
@@ -58,6 +62,7 @@ impl Agents {
             agents,
             journal: Mutex::new(journal),
             applied: Mutex::default(),
+            daemons: Mutex::default(),
             turn: RwLock::default(),
         })
     }
@@ -106,6 +111,9 @@ impl Agents {
         fault_id: u64,
         resolved: &Fault<Nodes>,
     ) -> Result<FaultReport, ClientError> {
+        if matches!(resolved, Fault::Partition(_) | Fault::Network { .. }) {
+            self.refresh_addresses()?;
+        }
         self.journal(&Entry::Intent { fault_id, resolved: resolved.clone() })?;
         let request = Request::Apply { fault_id, resolved: resolved.clone() };
         let result = self.broadcast(&self.all(), InjectionPhase::Apply, &request);
@@ -131,6 +139,33 @@ impl Agents {
             faults: vec![report],
             left_behind: if undone.is_ok() { Vec::new() } else { vec![fault_id] },
         }))
+    }
+
+    /// Tells the agents if a container has been restarted with another address.
+    fn refresh_addresses(&self) -> Result<(), ClientError> {
+        let known = lock(&self.daemons).clone();
+        let mut daemons = known.clone();
+        let mut containers: Vec<_> = daemons
+            .iter_mut()
+            .filter_map(|(node, daemon)| {
+                Some((self.agents.get(node)?, daemon.network.as_deref_mut()?))
+            })
+            .filter(|(_, network)| network.is_container)
+            .collect();
+        let current = in_parallel(&containers, |(agent, _)| {
+            let work = Work::Preflight(PreflightWork::Network { port: 0 });
+            // The fault itself reports an agent that does not answer.
+            agent.ask::<SharedNetwork>("list the addresses", work).unwrap_or_default().addresses
+        });
+        for ((_, network), addresses) in containers.iter_mut().zip(&current) {
+            if addresses.is_empty() {
+                // It is down, and will probably get its address back, unless another one has it.
+                network.addresses.retain(|old| current.iter().all(|other| !other.contains(old)));
+            } else {
+                network.addresses.clone_from(addresses);
+            }
+        }
+        if daemons == known { Ok(()) } else { self.set_daemons(daemons) }
     }
 
     /// Restarts the machines of `nodes` at the same time, and waits until they are back.
@@ -211,6 +246,7 @@ impl Agents {
         &self,
         daemons: BTreeMap<String, DaemonSpec>,
     ) -> Result<(), ClientError> {
+        lock(&self.daemons).clone_from(&daemons);
         let result =
             self.broadcast(&self.all(), InjectionPhase::Apply, &Request::SetDaemons { daemons });
         let failed = result.into_iter().find_map(|(node, result)| Some((node, result.err()?)));

@@ -4,9 +4,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, ErrorKind, Read as _, Write as _};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, TcpStream};
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::thread::JoinHandle;
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 use labrys_host::{Firewall, Host};
 use labrys_nemesis::{RuleKind, find_firewall, firewall_traces};
@@ -37,6 +38,8 @@ pub struct Needs {
     pub programs: BTreeSet<String>,
     /// Where to look for them before `PATH`.
     pub program_directories: Vec<PathBuf>,
+    /// What the controller sends. The paths above may lead into its directories.
+    pub installed: Vec<Installed>,
     /// How to install them.
     pub install: Option<String>,
     /// The TCP ports on which the node will listen. None if it is running already.
@@ -49,11 +52,44 @@ pub struct Needs {
     pub features: Vec<(Feature, bool)>,
 }
 
+/// A directory that `labrys system install` has filled: a version of a server, or Python packages.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Installed {
+    /// Where it is on the controller.
+    pub local: PathBuf,
+    /// Where it is on the machines.
+    pub remote: PathBuf,
+    /// The nodes' program in `local`.
+    pub program: Option<PathBuf>,
+    /// The arguments with which that program prints its version.
+    pub version_arguments: Option<Vec<String>>,
+    /// Whether the nodes certainly need it.
+    pub is_required: bool,
+}
+
+impl Installed {
+    /// Describes `local` for machines with the working `directory`. `None` if it does not exist.
+    pub fn new(local: &Path, directory: &Path) -> Option<Installed> {
+        // A new installation of the same version is uploaded again.
+        let stamp = local.metadata().ok()?.modified().ok()?.duration_since(UNIX_EPOCH).ok()?;
+        let name = format!("{}-{:016x}", local.file_name()?.display(), stamp.as_micros());
+        let remote = directory.join("installed").join(name);
+        Some(Installed { local: local.to_owned(), remote, ..Installed::default() })
+    }
+
+    /// Returns the place of `path` on the machines, if it is in this directory.
+    pub fn moved(&self, path: &Path) -> Option<PathBuf> {
+        Some(self.remote.join(path.strip_prefix(&self.local).ok()?))
+    }
+}
+
 /// Something that only some faults need.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Feature {
     /// A firewall that supports this kind of rule.
     Rule(RuleKind),
+    /// The right to signal the process of a running cluster.
+    Signals,
     /// Fault-injecting disks.
     Fuse,
     /// The right to set the clock.
@@ -72,6 +108,10 @@ pub(crate) struct Examination {
     pub programs: BTreeMap<String, PathBuf>,
     pub firewall: Firewall,
     pub boot_id: Option<String>,
+    /// The inode of the network namespace in which link faults would act.
+    pub network: Option<u64>,
+    /// The addresses of the node's container, if it has one.
+    pub container_addresses: BTreeSet<IpAddr>,
     pub unix_ms: u64,
 }
 
@@ -90,10 +130,15 @@ pub(super) fn examine(host: &LocalHost, setup: &AgentSetup, needs: &Needs) -> Ex
         found.equipment.push(probe(name, "the node", true, result));
         found.programs.extend(path.map(|path| (name.clone(), path)));
     }
-    examine_firewall(host, needs, &mut found);
+    found.network = host.in_network(network_of_this_thread).ok().flatten();
+    if host.is_in_container() {
+        found.container_addresses = sockets::network_of(host, 0).addresses;
+    }
+    examine_firewall(&host.outside(), needs, &mut found);
     for &(feature, is_required) in &needs.features {
         found.equipment.push(match feature {
             Feature::Rule(_) => continue,
+            Feature::Signals => probe("signals", "pauses and kills", is_required, signals(host)),
             Feature::Fuse => probe("fuse", "power cuts and disk faults", is_required, fuse()),
             Feature::RealClock => {
                 probe("real-clock", "`real-clock` in hosts.toml", is_required, real_clock())
@@ -134,6 +179,7 @@ fn find_program(name: &str, needs: &Needs) -> Option<PathBuf> {
     let directories = needs.program_directories.iter().cloned().chain(std::env::split_paths(&path));
     directories
         .map(|directory| directory.join(name))
+        .map(|file| needs.installed.iter().find_map(|it| it.moved(&file)).unwrap_or(file))
         .find(|file| file.is_absolute() && file.is_file())
 }
 
@@ -198,6 +244,20 @@ fn examine_firewall(host: &LocalHost, needs: &Needs, found: &mut Examination) {
 /// Returns whether this process has the capability with this number (capabilities(7)).
 fn has_capability(number: u32) -> bool {
     status_mask("CapEff").is_ok_and(|mask| mask & (1 << number) != 0)
+}
+
+/// Returns the inode of this thread's network namespace.
+pub(crate) fn network_of_this_thread() -> Option<u64> {
+    Some(std::fs::metadata("/proc/thread-self/ns/net").ok()?.ino())
+}
+
+fn signals(host: &LocalHost) -> ProbeResult {
+    let daemon = host.daemon().ok().flatten();
+    let pid = daemon.and_then(|daemon| rustix::process::Pid::from_raw(daemon.pid));
+    if pid.map(rustix::process::test_kill_process) == Some(Err(rustix::io::Errno::PERM)) {
+        return Err(missing("the user may not signal the node's process", BECOME_ROOT));
+    }
+    Ok("the node's process may be signalled".to_owned())
 }
 
 fn fuse() -> ProbeResult {

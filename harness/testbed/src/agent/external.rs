@@ -3,7 +3,7 @@
 
 use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
 use std::thread::JoinHandle;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use labrys_host::{Host, HostError, ProcessIdentity, ProcessState};
 
@@ -19,6 +19,7 @@ pub(super) const WATCHED: &str = "watched.jsonl";
 
 /// A fifth of systemd's default restart delay, so that an exit is seen before the restart.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
+const MAX_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The thread that polls the process.
 pub(super) struct Watch {
@@ -32,10 +33,14 @@ impl Watch {
         // The preflight reports a command that finds no process.
         let mut watched = resume(&host).ok().flatten();
         let thread = std::thread::spawn(move || {
-            while stopped.recv_timeout(POLL_INTERVAL) == Err(RecvTimeoutError::Timeout) {
+            let mut pause = POLL_INTERVAL;
+            while stopped.recv_timeout(pause) == Err(RecvTimeoutError::Timeout) {
+                let began = Instant::now();
                 if let Err(error) = poll(&host, &mut watched) {
                     tracing::warn!(%error, "cannot watch the node's process");
                 }
+                // While the node is down, each poll runs the user's command, which may be slow.
+                pause = began.elapsed().saturating_mul(2).clamp(POLL_INTERVAL, MAX_POLL_INTERVAL);
             }
         });
         Watch { stop, thread }

@@ -28,7 +28,8 @@ pub(super) fn local_host(setup: &AgentSetup) -> anyhow::Result<LocalHost> {
     let mark = setup.directory.to_string_lossy();
     let host =
         host.with_variable(AGENT_MARKER, &mark).with_variable("PATH", &path.to_string_lossy());
-    Ok(host.with_process(setup.process.clone()))
+    let host = host.with_process(setup.process.clone());
+    Ok(if setup.shares_host && setup.process.is_some() { host.in_container() } else { host })
 }
 
 /// Returns the run's hosts: this machine, and a stub with the address of each other node.
@@ -43,6 +44,7 @@ pub(super) fn hosts(setup: &AgentSetup, host: &LocalHost) -> Vec<Arc<dyn Host>> 
 }
 
 pub(super) fn on_machine(host: &LocalHost, work: HostWork) -> Result<Value, HostError> {
+    let host = &host.outside();
     Ok(match work {
         HostWork::Run { program, args, within_ms } => {
             let args: Vec<&str> = args.iter().map(String::as_str).collect();

@@ -46,6 +46,10 @@ pub struct AgentSetup {
     /// The node's process, if it is managed externally. The agent may pause and kill it, but leaves
     /// it running at the end.
     pub process: Option<RunningProcess>,
+    /// Whether the machine has other nodes or the controller too. Link faults then act in the
+    /// network namespace of `process`.
+    #[serde(default)]
+    pub shares_host: bool,
 }
 
 impl AgentSetup {

@@ -22,6 +22,7 @@ pub fn setup(directory: &Path, silence_ms: u64) -> AgentSetup {
         silence_ms,
         real_clock: false,
         process: None,
+        shares_host: false,
     }
 }
 

@@ -197,6 +197,7 @@ mod tests {
 
     fn login() -> Login {
         Login {
+            is_local: false,
             name: "n3".to_owned(),
             target: "10.0.0.3".to_owned(),
             user: Some("u".to_owned()),

@@ -4,11 +4,12 @@
 //! [`preflight`] of each run is also `labrys doctor --hosts`. Clients reach private networks
 //! through a [`tunnel`].
 //!
-//! Each machine has one working directory. `bin/` caches uploaded programs by checksum across runs.
+//! Each machine has one working directory. `bin/` and `installed/` keep uploads across runs.
 //! `runs/RUN/NODE/` is removed once the run has ended and its logs are downloaded. See
 //! `docs/ssh.md`.
 
 mod command;
+mod installed;
 mod leftovers;
 pub(crate) mod preflight;
 mod programs;
@@ -18,7 +19,6 @@ mod tunnel;
 mod upload;
 
 use std::collections::BTreeMap;
-use std::net::{SocketAddr, UdpSocket};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -31,6 +31,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::TestbedNode;
+use crate::Installed;
 use crate::agent::examine::{Examination, Needs};
 use crate::agent::protocol::{AgentSetup, PreflightWork, Response, Work};
 use crate::agent::{
@@ -39,10 +40,12 @@ use crate::agent::{
 use crate::lifecycle::lines_of;
 use crate::probe::Diagnosis;
 use crate::process::in_parallel;
+use crate::sockets::source_for;
+use labrys_config::inventory::Machine;
 pub use leftovers::{Healing, LocalFiles, heal_machines};
 use preflight::HostChecks;
 use transport::SshTransport;
-pub use tunnel::{broken_tunnels, route_through_jump_hosts};
+pub use tunnel::{broken_tunnels, route_through_ssh};
 pub use upload::{Upload, UploadFile};
 
 /// The subdirectory of a node's directory that receives the files of the system description.
@@ -108,6 +111,19 @@ impl Remote {
         self.agent.ask("examine the machine", Work::Preflight(work))
     }
 
+    /// Returns a warning if the node's container has lost the address at which clients seek it.
+    fn change_of_address(&self) -> Option<String> {
+        let address = self.agent.address();
+        self.examination.container_addresses.get(&address)?;
+        let now: SharedNetwork = self.ask(PreflightWork::Network { port: 0 }).ok()?;
+        let new = now.addresses.first().filter(|_| !now.addresses.contains(&address))?;
+        Some(format!(
+            "{} was restarted with the address {new}, but the clients use {address}. Give the \
+             container a fixed address, or publish its port",
+            self.agent.name()
+        ))
+    }
+
     /// Shuts down the agent and everything that it has started.
     fn finish(&self, remove: bool) -> Result<()> {
         let response = self.agent.call(Work::ShutDown { remove });
@@ -139,8 +155,10 @@ impl SshRequest<'_> {
                     &programs,
                     agent_arguments("attach", &node.directory),
                 );
-                let agent =
-                    AgentConnection::open(self.setup(node), Box::new(Arc::clone(&transport)));
+                let agent = AgentConnection::open(
+                    self.setup(machine, node),
+                    Box::new(Arc::clone(&transport)),
+                );
                 if let Some(files) = files
                     && !transport.has_started()
                 {
@@ -154,10 +172,11 @@ impl SshRequest<'_> {
                 })
             },
         );
-        Ok(preflight::perform(nodes, connected))
+        Ok(preflight::perform(nodes, inventory.directory(), connected))
     }
 
-    fn setup(&self, node: &TestbedNode) -> AgentSetup {
+    fn setup(&self, machine: &Machine, node: &TestbedNode) -> AgentSetup {
+        let inventory = &self.config.inventory;
         AgentSetup {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             run_tag: self.run_tag.clone(),
@@ -170,8 +189,9 @@ impl SshRequest<'_> {
                 .insert_all(),
             directory: node.directory.clone(),
             silence_ms: HEARTBEAT_TIMEOUT_MS,
-            real_clock: self.config.inventory.real_clock,
-            process: self.config.inventory.process.clone(),
+            real_clock: inventory.real_clock,
+            process: inventory.process.as_ref().map(|process| process.of_node(&node.name)),
+            shares_host: inventory.shares_host(machine),
         }
     }
 
@@ -205,6 +225,8 @@ pub struct RemotePrograms {
     pub uploaded: Option<PathBuf>,
     /// The paths of [`Needs::programs`].
     pub installed: BTreeMap<String, PathBuf>,
+    /// The directories that were uploaded with them.
+    pub directories: Vec<Installed>,
 }
 
 impl SshTestbed {
@@ -248,6 +270,7 @@ impl SshTestbed {
                 labrys: uploaded.next().expect("it runs there"),
                 uploaded: uploaded.next(),
                 installed: remote.examination.programs.clone(),
+                directories: remote.needs.installed.clone(),
             }
         };
         self.remotes.iter().map(of_remote).collect()
@@ -268,49 +291,47 @@ impl SshTestbed {
     /// # Errors
     /// Fails if the inventory's `process` is not the server, so that kills and pauses would miss.
     pub fn networks(&self, ports: &[Option<u16>]) -> Result<Vec<SharedNetwork>> {
-        let inventory = &self.config.inventory;
         let greetings = || self.remotes.iter().filter_map(|remote| remote.transport.greeting());
-        let found = in_parallel(
-            self.remotes.iter().zip(&inventory.machines).zip(ports),
-            |((remote, machine), port)| {
-                if let (Some(process), Some(port)) = (&inventory.process, *port) {
-                    ensure!(
-                        !remote.ask::<bool>(PreflightWork::IsBypassed { port })?,
-                        "{}: `{}` names a process that does not serve port {port}. Change \
+        let found = in_parallel(self.remotes.iter().zip(ports), |(remote, port)| {
+            if let (Some(process), Some(port)) = (&remote.agent.setup().process, *port) {
+                ensure!(
+                    !remote.ask::<bool>(PreflightWork::IsBypassed { port })?,
+                    "{}: `{}` names a process that does not serve port {port}. Change \
                          `process` in hosts.toml",
-                        machine.name,
-                        process.pid
-                    );
-                }
-                let mut network: SharedNetwork =
-                    remote.ask(PreflightWork::Network { port: port.unwrap_or(0) })?;
-                network.firewall = remote.examination.firewall;
-                network
-                    .tcp_ports
-                    .retain(|port| greetings().all(|greeting| greeting.ssh_port != Some(*port)));
-                network
-                    .clients
-                    .extend(remote.transport.greeting().and_then(|greeting| greeting.client));
-                let address = remote.agent.address();
-                if tunnel::may_end_on(address) == Some(true) {
-                    network.clients.insert(address);
-                }
-                // A client may be redirected to any address of the node, and then comes from
-                // another address too.
-                let direct = network
-                    .addresses
-                    .iter()
-                    .chain([&address])
-                    .filter(|address| tunnel::may_end_on(**address).is_none());
-                let sources = direct
-                    .flat_map(|address| source_for(SocketAddr::new(*address, 9)))
-                    .map(|source| source.ip());
-                network
-                    .clients
-                    .extend(sources.filter(|source| !network.addresses.contains(source)));
-                Ok(network)
-            },
-        );
+                    remote.agent.name(),
+                    process.pid
+                );
+            }
+            let mut network: SharedNetwork =
+                remote.ask(PreflightWork::Network { port: port.unwrap_or(0) })?;
+            network.firewall = remote.examination.firewall;
+            network
+                .tcp_ports
+                .retain(|port| greetings().all(|greeting| greeting.ssh_port != Some(*port)));
+            network
+                .clients
+                .extend(remote.transport.greeting().and_then(|greeting| greeting.client));
+            let address = remote.agent.address();
+            if network.is_container {
+                // Through a published port, clients may keep their own address.
+                let source = source_for(address).filter(|source| !source.is_loopback());
+                network.clients.extend(source.filter(|_| tunnel::may_end_on(address).is_none()));
+                return Ok(network);
+            }
+            if tunnel::may_end_on(address) == Some(true) {
+                network.clients.insert(address);
+            }
+            // A client may be redirected to any address of the node, and then comes from
+            // another address too.
+            let direct = network
+                .addresses
+                .iter()
+                .chain([&address])
+                .filter(|address| tunnel::may_end_on(**address).is_none());
+            let sources = direct.copied().filter_map(source_for);
+            network.clients.extend(sources.filter(|source| !network.addresses.contains(source)));
+            Ok(network)
+        });
         found.into_iter().collect()
     }
 
@@ -368,15 +389,9 @@ impl SshTestbed {
                 )),
             }
         };
-        in_parallel(&self.remotes, finish).into_iter().flatten().collect()
+        let moved = in_parallel(&self.remotes, Remote::change_of_address);
+        moved.into_iter().chain(in_parallel(&self.remotes, finish)).flatten().collect()
     }
-}
-
-/// Returns the address from which this machine would send to `target`. Sends nothing.
-fn source_for(target: SocketAddr) -> std::io::Result<SocketAddr> {
-    let socket = UdpSocket::bind(if target.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" })?;
-    socket.connect(target)?;
-    socket.local_addr()
 }
 
 /// Returns the `labrys` arguments for an agent subcommand.

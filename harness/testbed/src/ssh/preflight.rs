@@ -6,6 +6,7 @@
 //! somebody else's server.
 
 use std::net::SocketAddr;
+use std::path::Path;
 
 use anyhow::{Result, bail};
 use labrys_config::inventory::{Obstacle, Unavailable};
@@ -13,8 +14,10 @@ use labrys_host::{Host, HostError};
 use labrys_sort::SharedSort as _;
 
 use super::Remote;
+use super::installed::{self, Archive};
 use crate::TestbedNode;
 use crate::agent::ConnectError;
+use crate::agent::examine::network_of_this_thread;
 use crate::agent::examine::{Feature, reach};
 use crate::agent::protocol::PreflightWork;
 use crate::lifecycle::unix_ms;
@@ -83,6 +86,7 @@ impl HostChecks {
 /// Examines the machines that have been `connected`, and returns them.
 pub(super) fn perform(
     nodes: &[TestbedNode],
+    directory: &Path,
     connected: Vec<Result<Remote, ConnectError>>,
 ) -> (Vec<Remote>, HostChecks) {
     let mut checks = HostChecks::default();
@@ -100,8 +104,15 @@ pub(super) fn perform(
         );
         remotes.extend(result);
     }
-    checks.0.extend(in_parallel(&mut remotes, examine).into_iter().flat_map(|found| found.0));
+    let installed = remotes.iter().map(|remote| remote.needs.installed.len()).max();
+    let archives = vec![Archive::new(); installed.unwrap_or(0)];
+    let examined = in_parallel(&mut remotes, |remote| {
+        installed::prune(remote, directory);
+        examine(remote, &archives)
+    });
+    checks.0.extend(examined.into_iter().flat_map(|found| found.0));
     refuse_shared_kernels(&remotes, &mut checks);
+    refuse_shared_networks(&remotes, &mut checks);
     if checks.failures().all(|check| check.obstacle.is_none()) {
         examine_network(&remotes, &mut checks);
     }
@@ -109,8 +120,14 @@ pub(super) fn perform(
     (remotes, checks)
 }
 
-fn examine(remote: &mut Remote) -> HostChecks {
+fn examine(remote: &mut Remote, archives: &[Archive]) -> HostChecks {
     let mut checks = HostChecks::default();
+    for (installed, archive) in remote.needs.installed.iter().zip(archives) {
+        checks.add(remote.agent.name(), None, installed::provide(remote, installed, archive));
+    }
+    if checks.failures().next().is_some() {
+        return checks;
+    }
     let asked_ms = unix_ms();
     match remote.ask(PreflightWork::Examine(remote.needs.clone())) {
         Ok(examination) => remote.examination = examination,
@@ -169,6 +186,37 @@ fn refuse_shared_kernels(remotes: &[Remote], checks: &mut HostChecks) {
     }
 }
 
+/// Link faults must hit neither this machine, nor another node, nor a machine that has other nodes.
+fn refuse_shared_networks(remotes: &[Remote], checks: &mut HostChecks) {
+    let network_of =
+        |remote: &Remote| Some((remote.examination.boot_id.clone()?, remote.examination.network?));
+    let own = crate::identity::boot_id().ok().zip(network_of_this_thread());
+    // Without a process, its network is not known. That has been reported.
+    let has_failed = checks.failures().next().is_some();
+    for remote in remotes.iter().filter(|_| !has_failed) {
+        let network = network_of(remote);
+        let setup = remote.agent.setup();
+        let is_shared = network == own
+            || remotes.iter().filter(|other| network_of(other) == network).count() > 1
+            || (setup.shares_host && remote.examination.container_addresses.is_empty());
+        let rules = remote.needs.features.iter().filter(|(it, _)| matches!(it, Feature::Rule(_)));
+        if is_shared && let Some(is_required) = rules.map(|(_, is_required)| *is_required).max() {
+            let fix = if setup.shares_host && setup.process.is_none() {
+                "if the nodes are containers, add `process` to hosts.toml"
+            } else {
+                "give each node a network namespace of its own, or use only `pause` and `kill`"
+            };
+            let problem = missing("the node shares it with Labrys or with another node", fix);
+            let purpose = "partitions and network faults";
+            checks.add(
+                &setup.node,
+                None,
+                probe("network namespace", purpose, is_required, Err(problem)),
+            );
+        }
+    }
+}
+
 fn examine_network(remotes: &[Remote], checks: &mut HostChecks) {
     let greet = |checks: &mut HostChecks, ports_of: fn(&Remote) -> Vec<u16>| {
         let results = in_parallel(remotes, |remote| {
@@ -215,7 +263,7 @@ fn reachability(target: &Remote, all: &[Remote]) -> ProbeResult {
     }
     let peers = if target.needs.peer_ports.is_empty() { "" } else { " and peers" };
     let tunnel = if super::tunnel::may_end_on(target.agent.address()).is_some() {
-        " (through the jump host)"
+        " (through ssh)"
     } else {
         ""
     };

@@ -99,8 +99,13 @@ impl SshTransport {
     }
 
     fn start(&self, script: &str) -> Result<Connection, ConnectError> {
-        let mut command = Command::new(SSH);
-        command.args(arguments(&self.login, script)).stdin(Stdio::piped()).stdout(Stdio::piped());
+        let mut command = Command::new(if self.login.is_local { "sh" } else { SSH });
+        if self.login.is_local {
+            command.args(["-c", script]).env_remove("SSH_CONNECTION");
+        } else {
+            command.args(arguments(&self.login, script));
+        }
+        command.stdin(Stdio::piped()).stdout(Stdio::piped());
         // Use a separate process group: Ctrl-C is meant for the harness, which needs the connection
         // to clean up.
         let spawned = command.stderr(Stdio::piped()).process_group(0).spawn();

@@ -59,6 +59,9 @@ pub enum Effect {
     RulesInstalled { at_us: u64 },
     /// Another program has removed the rules, or put its own before them. This disproves the fault.
     RulesDisturbed,
+    /// The node's container was restarted in a new network namespace, where it receives all
+    /// packets.
+    NetworkReplaced,
     /// The node has received data from a sender that was cut off. This disproves the fault.
     CutCrossed { from: String },
     /// Packets were dropped that have none of the system's ports. This does not count as an effect.
@@ -384,6 +387,9 @@ impl fmt::Display for Evidence {
                 *earlier_ms as f64 / 1e3,
                 observation.node
             )),
+            Effect::NetworkReplaced => {
+                Some(format!("ended on {} when its container restarted", observation.node))
+            }
             Effect::CommandFailed { detail, .. } => Some(detail.clone()),
             _ => None,
         }));

@@ -3,7 +3,7 @@
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use async_trait::async_trait;
@@ -13,8 +13,10 @@ use labrys_catalog::system::System;
 use labrys_checker::observer::Observation;
 use labrys_config::invalid;
 use labrys_programs::PYTHON_PACKAGE;
+use labrys_testbed::process::lock;
 use labrys_workloads::clients::program::{ProgramCommand, Programs};
 use labrys_workloads::{Client, ClientFactory, Op, OpenError, Outcome};
+use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 
 use super::commands::search_path;
@@ -92,30 +94,46 @@ impl Cluster {
         Ok(found)
     }
 
-    /// Performs the probe through each node.
+    /// Performs the probe through each node. Each must answer it, unless the cluster has shown at
+    /// its start that only a leader serves clients. The others must then refuse it.
     pub(super) async fn probe_each_node(&self, probe: &Op, timeout: Duration) -> Readiness {
+        let (mut served, mut refusal) = (0, None);
         for (node, (name, address)) in self.client_nodes().iter().enumerate() {
             let mut client = self.clients.open(0, node).await.map_err(|error| error.to_string())?;
-            match client.invoke(probe, timeout).await.without_fields() {
-                outcome @ (Outcome::Fail { .. } | Outcome::Info { .. }) if !outcome.is_answer() => {
-                    let is_program =
-                        matches!(self.system.description.client, ClientKind::Program(_));
-                    let log = if is_program {
-                        ". The client's standard error is in nodes/clients.log"
-                    } else {
-                        ""
-                    };
-                    return Err(format!(
-                        "a {} through {name} ({address}) ended with {outcome}{log}",
-                        probe.f
-                    ));
-                }
-                _ => client.close().await,
+            let outcome = client.invoke(probe, timeout).await.without_fields();
+            let has_failed = matches!(outcome, Outcome::Fail { .. });
+            if !(has_failed || matches!(outcome, Outcome::Info { .. })) || outcome.is_answer() {
+                served += 1;
+                client.close().await;
+                continue;
             }
+            let is_program = matches!(self.system.description.client, ClientKind::Program(_));
+            let log = if is_program {
+                ". The client's standard error is in nodes/clients.log"
+            } else {
+                ""
+            };
+            let problem =
+                format!("a {} through {name} ({address}) ended with {outcome}{log}", probe.f);
+            let connected = tokio::time::timeout(timeout, TcpStream::connect(address));
+            if !has_failed || !matches!(connected.await, Ok(Ok(_))) {
+                return Err(problem);
+            }
+            client.close().await;
+            refusal.get_or_insert(problem);
         }
-        Ok(())
+        let only_leaders = refusal.is_some() && (1..=self.group_ranges().len()).contains(&served);
+        let mut since = lock(&self.only_leaders_since);
+        if self.processes.set_up_at.get().is_none() {
+            *since = only_leaders.then(|| since.unwrap_or_else(Instant::now));
+        }
+        let is_usual = only_leaders && since.is_some_and(|it| it.elapsed() >= FOLLOWER_START_TIME);
+        refusal.filter(|_| !is_usual).map_or(Ok(()), Err)
     }
 }
+
+/// Followers that still refuse clients after this time are taken to do so always.
+const FOLLOWER_START_TIME: Duration = Duration::from_secs(3);
 
 /// Returns the directory for the output of the clients' Antithesis SDKs.
 fn assertions_directory(settings: &ClusterSettings) -> Option<PathBuf> {

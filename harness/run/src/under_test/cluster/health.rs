@@ -200,6 +200,7 @@ impl Cluster {
         });
         let mut found =
             self.assertions_of_clients().context("reading the assertions of the clients")?;
+        found.extend(self.violations_in_files(true).await?);
         let mut result = self.with_watcher(Watcher::take_failure);
         for (node, of_node) in pending.await?.into_iter().enumerate() {
             result = result.and(of_node.map(|(from_log, exits)| {

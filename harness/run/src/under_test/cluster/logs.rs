@@ -73,6 +73,7 @@ impl Cluster {
                 );
             }
         }
+        found.extend(self.violations_in_files(false).await.into_iter().flatten());
         found.extend(self.assertions_of_clients().into_iter().flatten());
         found.retain(|seen| matches!(seen, Observation::Invariant { .. }));
         self.deduplicate(found)

@@ -9,6 +9,7 @@ mod commands;
 mod executions;
 mod health;
 mod images;
+mod log_files;
 mod logs;
 mod replicas;
 mod steps;
@@ -66,6 +67,9 @@ pub struct Cluster {
     watcher: Mutex<Option<Watcher>>,
     /// The step of the set-up that is in progress, and when it began.
     step: Mutex<Option<(String, Instant)>>,
+    log_files: Arc<Mutex<Vec<log_files::LogFile>>>,
+    /// Since when only the leaders have served clients, during the start.
+    only_leaders_since: Mutex<Option<Instant>>,
     /// Observations already reported, so that each appears once.
     reported: Mutex<BTreeSet<Observation>>,
 }
@@ -173,6 +177,8 @@ impl Cluster {
             is_attached: settings.running.is_some(),
             watcher: Mutex::default(),
             step: Mutex::default(),
+            log_files: Arc::default(),
+            only_leaders_since: Mutex::default(),
             reported: Mutex::default(),
         })
     }

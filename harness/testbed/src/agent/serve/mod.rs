@@ -101,7 +101,7 @@ impl Session {
             PreflightWork::Reach { address, greeting } => json(reach(address, &greeting)),
             PreflightWork::Network { port } => json(sockets::network_of(host, port)),
             PreflightWork::IsBypassed { port } => {
-                json(sockets::bypasses(host, port, &host.daemon_processes()))
+                json(sockets::bypasses(&host.outside(), port, &host.daemon_processes()))
             }
         }))
     }

@@ -1,4 +1,5 @@
-//! Lets clients connect to machines behind an ssh jump host.
+//! Lets clients connect to machines that only ssh reaches: behind a jump host or a firewall, or at
+//! private addresses.
 //!
 //! Port forwarding is not enough, because a client can be any program, and may learn addresses from
 //! the cluster, as with a redirect or Redis Sentinel. Instead, every `connect` of this process and
@@ -25,9 +26,11 @@ use rustix::io::Errno;
 use rustix::net::{Shutdown, SocketType};
 use rustix::process::{Pid, PidfdFlags, PidfdGetfdFlags, pidfd_getfd, pidfd_open};
 
-use self::proxy::{Route, routes};
+use self::proxy::Route;
 use crate::agent::MachineOutage;
+use crate::process::in_parallel;
 use crate::process::lock;
+use labrys_config::inventory::Machine;
 
 /// The tunnel to each machine. Like the interception, it lasts as long as the process.
 static TUNNELS: Mutex<BTreeMap<IpAddr, Arc<Tunnel>>> = Mutex::new(BTreeMap::new());
@@ -47,20 +50,46 @@ pub fn broken_tunnels() -> Vec<MachineOutage> {
         outages.extend(lock(&tunnel.routes[chosen].breaks).iter().map(|&since| MachineOutage {
             since,
             node: tunnel.node.clone(),
-            reason: format!("{}: the clients' tunnel through the jump host broke", tunnel.node),
+            reason: format!("{}: the clients' tunnel through ssh broke", tunnel.node),
             is_final: false,
         }));
     }
     outages
 }
 
-/// Sends the TCP connections to machines behind jump hosts through ssh. That applies to this
-/// thread, and to the threads and programs that it starts from now on. Their calls of `connect`
-/// then block for a round trip. Returns whether there are such machines.
-pub fn route_through_jump_hosts(inventory: &Inventory) -> Result<bool> {
+/// Returns whether this machine has no direct way to a node's `port`.
+fn is_out_of_reach(inventory: &Inventory, machine: &Machine, port: u16) -> bool {
+    let Ok(address) = machine.ip_address() else { return false };
+    let connect = || TcpStream::connect_timeout(&(address, port).into(), proxy::ANSWER_TIMEOUT);
+    // A node that has not started refuses. But so may one of our own containers, at the address
+    // that a container has on another host.
+    let is_reached = |error: &io::Error| {
+        error.kind() == ErrorKind::ConnectionRefused
+            && (inventory.host.is_none() || address.is_loopback())
+    };
+    !inventory.login(machine).is_local && connect().is_err_and(|error| !is_reached(&error))
+}
+
+/// Sends the TCP connections to the machines through ssh, if they are behind jump hosts, or if one
+/// of them cannot be reached at its port in `ports`. That applies to this thread, and to the
+/// threads and programs that it starts from now on. Their calls of `connect` then block for a round
+/// trip. Returns whether there are such machines.
+pub fn route_through_ssh(inventory: &Inventory, ports: &[Option<u16>]) -> Result<bool> {
     let relay = Relay::default();
-    for machine in &inventory.machines {
-        let routes = routes(&inventory.login(machine));
+    let logins = inventory.machines.iter().map(|machine| inventory.login(machine));
+    let mut routes: Vec<_> = logins.clone().map(|login| proxy::jump_routes(&login)).collect();
+    let direct = inventory.machines.iter().zip(ports).zip(&routes).filter(|(_, it)| it.is_empty());
+    let out_of_reach = in_parallel(direct, |((machine, port), _)| {
+        port.is_some_and(|port| is_out_of_reach(inventory, machine, port))
+    });
+    if out_of_reach.contains(&true) {
+        for (routes, login) in routes.iter_mut().zip(logins) {
+            if routes.is_empty() && !login.is_local {
+                routes.push(Route::new(&login, &[&login.target]));
+            }
+        }
+    }
+    for (machine, routes) in inventory.machines.iter().zip(routes) {
         // The run reports a name that cannot be resolved.
         if !routes.is_empty()
             && let Ok(address) = machine.ip_address()
@@ -80,14 +109,14 @@ pub fn route_through_jump_hosts(inventory: &Inventory) -> Result<bool> {
         if let Ok(listener) = receiver.recv()
             && let Err(error) = seccomp::serve(&listener, &|call| relay.perform(call))
         {
-            tracing::error!(%error, "cannot connect clients through the jump host");
+            tracing::error!(%error, "cannot connect clients through ssh");
         }
     });
     let listener =
         nix::sys::prctl::set_no_new_privs().and_then(|()| seccomp::intercept(&[libc::SYS_connect]));
     sender.send(listener.context(
-        "clients behind a jump host need seccomp and Linux 5.6 on this machine. Or run Labrys on \
-         the jump host",
+        "only ssh reaches the nodes, and a tunnel needs seccomp and Linux 5.6 on this machine. Or \
+         run Labrys in their network",
     )?)?;
     Ok(true)
 }
@@ -114,7 +143,7 @@ impl Relay {
         // Fail the call if its address cannot be read. Letting it through could reach an unrelated
         // local machine with the same private address.
         let memory = File::open(format!("/proc/{}/mem", call.pid)).inspect_err(|error| {
-            tracing::warn!(%error, "a jump host needs the right to trace process {}", call.pid);
+            tracing::warn!(%error, "a tunnel needs the right to trace process {}", call.pid);
         })?;
         let Some(target) = target_of(call, &memory) else { return Ok(false) };
         let machine = target.ip().to_canonical();

@@ -17,7 +17,7 @@ use crate::process::{end_with_this_thread, eventually, lock};
 use crate::ssh::command::{SSH, options};
 
 /// Time for a connection from the far end of ssh. It allows for one lost SYN.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
+pub(super) const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// With our [`options`], ssh gives up on a silent server after this time.
 const NOTICE_TIME: Duration = Duration::from_secs(6);
@@ -43,7 +43,10 @@ pub(super) struct Route {
 /// The jump host comes first, because NAT may apply only to connections from outside. The machine
 /// itself comes next, because the jump host may be allowed nothing but ssh. A direct connection is
 /// never tried: a private address may be somebody else's here.
-pub(super) fn routes(login: &Login) -> Vec<Route> {
+pub(super) fn jump_routes(login: &Login) -> Vec<Route> {
+    if login.is_local {
+        return Vec::new();
+    }
     // An attached cluster needs no ssh.
     let Ok(output) = Command::new(SSH)
         .arg("-G")
@@ -61,14 +64,7 @@ pub(super) fn routes(login: &Login) -> Vec<Route> {
             .find_map(|line| line.strip_prefix(key))
             .filter(|value| *value != "none")
     };
-    let route = |login: &Login, rest: &[&str]| Route {
-        arguments: options(login)
-            .into_iter()
-            .chain(rest.iter().map(|word| (*word).to_owned()))
-            .collect(),
-        socket: Mutex::default(),
-        breaks: Arc::default(),
-    };
+    let route = Route::new;
     let itself = route(login, &[&login.target]);
     match value("proxyjump ") {
         Some(hops) => match hops.rsplit_once(',') {
@@ -83,6 +79,13 @@ pub(super) fn routes(login: &Login) -> Vec<Route> {
 }
 
 impl Route {
+    /// Creates the route of an ssh command line that ends with `rest`.
+    pub fn new(login: &Login, rest: &[&str]) -> Route {
+        let rest = rest.iter().map(|word| (*word).to_owned());
+        let arguments = options(login).into_iter().chain(rest).collect();
+        Route { arguments, socket: Mutex::default(), breaks: Arc::default() }
+    }
+
     pub fn connect(&self, target: SocketAddr) -> io::Result<OwnedFd> {
         let mut proxy = self.open()?;
         match request(&mut proxy, target).map_err(|error| error.kind()) {

@@ -1,0 +1,130 @@
+//! Follows the log files that a description names, and finds the violations in what they gain.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use anyhow::Result;
+use labrys_catalog::description::oracles::Circumstances;
+use labrys_checker::observer::Observation;
+use labrys_host::{Host, HostError};
+use labrys_testbed::process::lock;
+
+use super::Cluster;
+
+/// So many bytes are read a second time, to notice that a file was emptied or replaced.
+const OVERLAP_BYTES: usize = 64;
+
+/// One log file of one node.
+pub(super) struct LogFile {
+    node: usize,
+    /// As the description has it.
+    name: String,
+    host: Arc<dyn Host>,
+    path: PathBuf,
+    /// The last bytes that were read, and the offset of the first of them.
+    overlap: (u64, Vec<u8>),
+    gained: Vec<u8>,
+    was_read: bool,
+}
+
+impl LogFile {
+    /// Skips what the file has so far.
+    fn skip(&mut self) -> Result<()> {
+        let counted = self.host.run("wc", &["-c", "--", &self.path.to_string_lossy()])?;
+        let length_bytes: u64 = counted.split_whitespace().next().unwrap_or_default().parse()?;
+        let offset = length_bytes.saturating_sub(OVERLAP_BYTES as u64);
+        self.overlap = (offset, self.host.read_file_from(&self.path, offset)?);
+        Ok(())
+    }
+
+    fn follow(&mut self) -> Result<(), HostError> {
+        let (mut offset, known) = (self.overlap.0, &self.overlap.1);
+        let mut content = self.host.read_file_from(&self.path, offset)?;
+        if let Some(new) = content.strip_prefix(known.as_slice()) {
+            self.gained.extend(new);
+        } else {
+            (offset, content) = (0, self.host.read_file(&self.path)?);
+            self.gained.push(b'\n');
+            self.gained.extend(&content);
+        }
+        let skipped = content.len().saturating_sub(OVERLAP_BYTES);
+        self.overlap = (offset + skipped as u64, content.split_off(skipped));
+        self.was_read = true;
+        Ok(())
+    }
+}
+
+impl Cluster {
+    /// Begins to follow the log files of the nodes, which are on `hosts`. Blocks.
+    pub(crate) fn open_log_files(&self, hosts: &[Arc<dyn Host>]) {
+        for (node, host) in hosts.iter().enumerate() {
+            for name in &self.system.description.logs.files {
+                let directory = &self.processes.nodes[node].spec.directory;
+                let mut file = LogFile {
+                    node,
+                    name: name.clone(),
+                    host: Arc::clone(host),
+                    path: directory.join(self.variables[node].fill(name)),
+                    overlap: Default::default(),
+                    gained: Vec::new(),
+                    was_read: false,
+                };
+                // A node that has not started yet usually has no such file.
+                let _ = file.skip();
+                lock(&self.log_files).push(file);
+            }
+        }
+    }
+
+    /// Returns the violations in the log files. A panic counts only once the run `has_ended`, and
+    /// if its node never crashed: a file does not tell which process wrote a line.
+    pub(super) async fn violations_in_files(&self, has_ended: bool) -> Result<Vec<Observation>> {
+        if self.system.description.logs.files.is_empty() {
+            return Ok(Vec::new());
+        }
+        let files = Arc::clone(&self.log_files);
+        let patterns = self.system.description.logs.clone();
+        let has_disk_faults = self.settings.disk_faults || self.settings.reboots;
+        self.blocking(move |processes| {
+            let mut found = Vec::new();
+            for file in lock(&files).iter_mut() {
+                // `close_log_files` reports a file that can never be read.
+                let _ = file.follow();
+                let never_crashed =
+                    || processes.logs_of_crashes(file.node).is_ok_and(|it| it.is_empty());
+                let circumstances = Circumstances {
+                    crashes: Vec::from_iter(
+                        (!(has_ended && never_crashed())).then_some(0..u64::MAX),
+                    ),
+                    has_disk_faults,
+                    had_disk_errors: has_disk_faults,
+                };
+                let is_whole = |line: &&[u8]| has_ended || line.ends_with(b"\n");
+                let lines = file.gained.split_inclusive(|byte| *byte == b'\n').filter(is_whole);
+                let log = &file.gained[..lines.map(<[u8]>::len).sum()];
+                for mut seen in patterns.scan(file.host.name(), log, &circumstances, |_| 0)? {
+                    if let Observation::Invariant { what, line, age_ms, .. } = &mut seen {
+                        let name = file.path.file_name().unwrap_or_default();
+                        *what = format!("{what} (in {})", name.display());
+                        (*line, *age_ms) = (None, None);
+                    }
+                    found.push(seen);
+                }
+            }
+            Ok(found)
+        })
+        .await
+    }
+
+    /// Reads what the nodes have written while they stopped. Returns a warning for each log file
+    /// that could never be read on any node. Blocks.
+    pub(crate) fn close_log_files(&self) -> Vec<String> {
+        let mut files = lock(&self.log_files);
+        files.iter_mut().for_each(|file| drop(file.follow()));
+        let is_unread =
+            |name: &&String| !files.iter().any(|file| file.name == **name && file.was_read);
+        let unread = self.system.description.logs.files.iter().filter(is_unread);
+        let warning = |name| format!("`logs.files`: {name} could not be read on any node");
+        unread.map(warning).collect()
+    }
+}
