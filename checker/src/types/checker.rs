@@ -28,6 +28,12 @@ pub trait Checker: Send + Sync {
         None
     }
 
+    /// Returns whether this is a user's checker that judges when operations happened, and so may
+    /// have no use for their results.
+    fn judges_timing(&self) -> bool {
+        false
+    }
+
     /// Returns whether this is a user's model that is not given the failed operations.
     fn skips_failed_operations(&self) -> bool {
         false

@@ -40,7 +40,8 @@ pub(crate) fn build(
     if config.testbed == TestbedKind::Ssh {
         return connect().map(Testbed::ssh);
     }
-    let needs_agents = config.has_faults()? || inventory.process.is_some();
+    let needs_agents =
+        config.has_faults()? || inventory.process.is_some() || inventory.host.is_some();
     Testbed::attached(&inventory, &directory.nodes(), needs_agents.then(connect).transpose()?)
 }
 

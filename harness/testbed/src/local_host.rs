@@ -649,9 +649,11 @@ impl Host for LocalHost {
         {
             *known = Some(ContainerNetwork { namespace: found.into(), entered: Instant::now() });
         }
-        let unknown = || "no process with a network of its own is known".to_owned();
-        let unknown = || self.command_error("(in the node's network)".to_owned(), unknown());
-        Ok(Some(known.as_ref().ok_or_else(unknown)?.entered))
+        let Some(known) = &*known else {
+            let detail = "no process with a network of its own is known".to_owned();
+            return Err(self.command_error("(in the node's network)".to_owned(), detail));
+        };
+        Ok(Some(known.entered))
     }
 
     fn hold_down(&self, fault_id: u64) -> Result<(), HostError> {

@@ -99,6 +99,11 @@ impl Checker for ProgramChecker {
         self.1 == Capability::Step && !self.0.hello.include.contains(&Include::Failed)
     }
 
+    fn judges_timing(&self) -> bool {
+        let asked = |part| self.0.hello.include.contains(part);
+        self.1 == Capability::Check && (asked(&Include::Faults) || asked(&Include::Observations))
+    }
+
     fn shows_update(&self, history: &History, context: &Context<'_>) -> Option<bool> {
         (self.1 == Capability::Step)
             .then(|| crate::model::shows_update(&self.0, &history.operations(), context.budget))

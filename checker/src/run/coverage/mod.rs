@@ -124,8 +124,9 @@ pub(crate) fn add_to(
         coverage.gaps.retain(|gap| !matches!(gap, Gap::Down { .. }));
     }
     if !coverage.gaps.iter().any(fails_a_series) {
-        let blind =
-            satisfied.iter().filter(|checker| !scramble::objects(&***checker, history, context));
+        let blind = satisfied.iter().filter(|checker| {
+            !checker.judges_timing() && !scramble::objects(&***checker, history, context)
+        });
         coverage.gaps.splice(
             ..0,
             blind.map(|checker| Gap::BlindChecker { checker: checker.name().to_owned() }),

@@ -224,6 +224,13 @@ impl Inventory {
             if is_shared && self.real_clock {
                 return refuse("`real-clock` needs a machine for each node".to_owned());
             }
+            let is_loopback = machine.host() == "localhost"
+                || machine.host().parse::<IpAddr>().is_ok_and(|address| address.is_loopback());
+            if is_loopback && let Some(host) = self.host.as_ref().filter(|it| *it != "localhost") {
+                return refuse(format!(
+                    "`{address}` is on this machine. Use the address of {host}, or the container's"
+                ));
+            }
             // Link faults identify a machine by its address alone.
             if !addresses.insert(if self.faults && !is_shared { machine.host() } else { address }) {
                 return refuse(format!(

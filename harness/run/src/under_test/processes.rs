@@ -322,10 +322,14 @@ impl Processes {
         Ok(String::from_utf8_lossy(&parts.join(&b'\n')).into_owned())
     }
 
-    /// Returns the byte ranges of the node's log that were written by daemons that crashed: they
-    /// exited with a nonzero code or died of a signal other than SIGKILL and SIGTERM, even if a
-    /// fault made that exit expected.
+    /// Returns the byte ranges of the node's log that were written by daemons that crashed.
     pub fn logs_of_crashes(&self, node: usize) -> Result<Vec<Range<u64>>> {
+        Ok(self.crashes(node)?.into_iter().map(|exit| exit.log_range).collect())
+    }
+
+    /// Returns the exits with a nonzero code or by a signal other than SIGKILL and SIGTERM, even if
+    /// a fault made them expected.
+    pub fn crashes(&self, node: usize) -> Result<Vec<DaemonExit>> {
         use nix::sys::signal::Signal::{SIGKILL, SIGTERM};
         let is_crash = |exit: &DaemonExit| {
             exit.exit_code.is_some_and(|code| code != 0)
@@ -333,7 +337,7 @@ impl Processes {
                     .killed_by
                     .is_some_and(|signal| ![SIGKILL as i32, SIGTERM as i32].contains(&signal))
         };
-        Ok(self.exits(node)?.into_iter().filter(is_crash).map(|exit| exit.log_range).collect())
+        Ok(self.exits(node)?.into_iter().filter(is_crash).collect())
     }
 
     /// Fails if the daemon exited unexpectedly, since waiting for it would be pointless. A daemon

@@ -6,6 +6,7 @@
 //! journal.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 use std::path::Path;
 use std::sync::{Mutex, PoisonError, RwLock};
 use std::time::Duration;
@@ -157,13 +158,20 @@ impl Agents {
             // The fault itself reports an agent that does not answer.
             agent.ask::<SharedNetwork>("list the addresses", work).unwrap_or_default().addresses
         });
-        for ((_, network), addresses) in containers.iter_mut().zip(&current) {
-            if addresses.is_empty() {
-                // It is down, and will probably get its address back, unless another one has it.
-                network.addresses.retain(|old| current.iter().all(|other| !other.contains(old)));
+        for (((_, network), addresses), number) in containers.iter_mut().zip(&current).zip(1..=254)
+        {
+            // One that is down will probably get its address back. If another one has it, an unused
+            // address keeps the number of rules, by which an active fault finds its own.
+            let unless_taken = |old: &IpAddr| match old {
+                _ if current.iter().all(|other| !other.contains(old)) => *old,
+                IpAddr::V4(_) => IpAddr::from([192, 0, 2, number]),
+                IpAddr::V6(_) => IpAddr::from([0x2001, 0xdb8, 0, 0, 0, 0, 0, number.into()]),
+            };
+            network.addresses = if addresses.is_empty() {
+                network.addresses.iter().map(unless_taken).collect()
             } else {
-                network.addresses.clone_from(addresses);
-            }
+                addresses.clone()
+            };
         }
         if daemons == known { Ok(()) } else { self.set_daemons(daemons) }
     }

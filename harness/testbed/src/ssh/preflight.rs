@@ -94,9 +94,7 @@ pub(super) fn perform(
     for (node, result) in nodes.iter().zip(connected) {
         let is_refused = result.as_ref().is_err_and(|error| error.is_final);
         let obstacle = if is_refused { Obstacle::Unready } else { Obstacle::Unreachable };
-        let detail = result
-            .as_ref()
-            .map(|_| format!("connected to {}, and started the agent", node.address));
+        let detail = result.as_ref().map(|_| "started the agent".to_owned());
         checks.add(
             &node.name,
             Some(obstacle),
@@ -113,6 +111,7 @@ pub(super) fn perform(
     checks.0.extend(examined.into_iter().flat_map(|found| found.0));
     refuse_shared_kernels(&remotes, &mut checks);
     refuse_shared_networks(&remotes, &mut checks);
+    refuse_swapped_addresses(&remotes, &mut checks);
     if checks.failures().all(|check| check.obstacle.is_none()) {
         examine_network(&remotes, &mut checks);
     }
@@ -213,6 +212,23 @@ fn refuse_shared_networks(remotes: &[Remote], checks: &mut HostChecks) {
                 None,
                 probe("network namespace", purpose, is_required, Err(problem)),
             );
+        }
+    }
+}
+
+/// An engine may give a restarted container the address that another one had.
+fn refuse_swapped_addresses(remotes: &[Remote], checks: &mut HostChecks) {
+    for remote in remotes {
+        let address = remote.agent.address();
+        let has_it = |other: &&Remote| other.examination.container_addresses.contains(&address);
+        if !has_it(&remote)
+            && let Some(owner) = remotes.iter().find(has_it)
+        {
+            let problem = missing(
+                format!("{address} now belongs to {}", owner.agent.name()),
+                "correct hosts.toml, and give the containers fixed addresses or published ports",
+            );
+            checks.add(remote.agent.name(), None, probe("address", "clients", true, Err(problem)));
         }
     }
 }

@@ -1,18 +1,23 @@
 //! Follows the log files that a description names, and finds the violations in what they gain.
 
+use std::ops::Range;
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use anyhow::Result;
 use labrys_catalog::description::oracles::Circumstances;
 use labrys_checker::observer::Observation;
-use labrys_host::{Host, HostError};
+use labrys_host::{Host, HostError, ProcessIdentity};
 use labrys_testbed::process::lock;
 
 use super::Cluster;
 
 /// So many bytes are read a second time, to notice that a file was emptied or replaced.
 const OVERLAP_BYTES: usize = 64;
+
+/// A server that empties or renames its log when it starts takes the lines of this time with it.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// One log file of one node.
 pub(super) struct LogFile {
@@ -24,6 +29,8 @@ pub(super) struct LogFile {
     /// The last bytes that were read, and the offset of the first of them.
     overlap: (u64, Vec<u8>),
     gained: Vec<u8>,
+    /// The part of `gained` that each daemon may have written.
+    writers: Vec<(ProcessIdentity, Range<u64>)>,
     was_read: bool,
 }
 
@@ -38,6 +45,7 @@ impl LogFile {
     }
 
     fn follow(&mut self) -> Result<(), HostError> {
+        let from = self.gained.len() as u64;
         let (mut offset, known) = (self.overlap.0, &self.overlap.1);
         let mut content = self.host.read_file_from(&self.path, offset)?;
         if let Some(new) = content.strip_prefix(known.as_slice()) {
@@ -50,8 +58,21 @@ impl LogFile {
         let skipped = content.len().saturating_sub(OVERLAP_BYTES);
         self.overlap = (offset + skipped as u64, content.split_off(skipped));
         self.was_read = true;
+        let until = self.gained.len() as u64;
+        if from < until {
+            // The last daemon may have written some of it, even if it has been replaced since.
+            self.writers.last_mut().into_iter().for_each(|(_, part)| part.end = until);
+            let is_new = |daemon: &_| self.writers.last().is_none_or(|(last, _)| last != daemon);
+            let new = self.host.daemon()?.filter(is_new);
+            self.writers.extend(new.map(|daemon| (daemon, from..until)));
+        }
         Ok(())
     }
+}
+
+/// Ignores errors, because `close_log_files` reports a file that can never be read.
+fn follow_all(files: &Mutex<Vec<LogFile>>) {
+    lock(files).iter_mut().for_each(|file| drop(file.follow()));
 }
 
 impl Cluster {
@@ -67,6 +88,7 @@ impl Cluster {
                     path: directory.join(self.variables[node].fill(name)),
                     overlap: Default::default(),
                     gained: Vec::new(),
+                    writers: Vec::new(),
                     was_read: false,
                 };
                 // A node that has not started yet usually has no such file.
@@ -74,10 +96,21 @@ impl Cluster {
                 lock(&self.log_files).push(file);
             }
         }
+        if lock(&self.log_files).is_empty() {
+            return;
+        }
+        let files = Arc::downgrade(&self.log_files);
+        std::thread::spawn(move || {
+            while let Some(files) = files.upgrade() {
+                follow_all(&files);
+                drop(files);
+                std::thread::sleep(POLL_INTERVAL);
+            }
+        });
     }
 
-    /// Returns the violations in the log files. A panic counts only once the run `has_ended`, and
-    /// if its node never crashed: a file does not tell which process wrote a line.
+    /// Returns the violations in the log files. A panic counts only once the run `has_ended`, when
+    /// it is known which processes have crashed.
     pub(super) async fn violations_in_files(&self, has_ended: bool) -> Result<Vec<Observation>> {
         if self.system.description.logs.files.is_empty() {
             return Ok(Vec::new());
@@ -86,19 +119,19 @@ impl Cluster {
         let patterns = self.system.description.logs.clone();
         let has_disk_faults = self.settings.disk_faults || self.settings.reboots;
         self.blocking(move |processes| {
+            if has_ended {
+                follow_all(&files);
+            }
             let mut found = Vec::new();
-            for file in lock(&files).iter_mut() {
-                // `close_log_files` reports a file that can never be read.
-                let _ = file.follow();
-                let never_crashed =
-                    || processes.logs_of_crashes(file.node).is_ok_and(|it| it.is_empty());
-                let circumstances = Circumstances {
-                    crashes: Vec::from_iter(
-                        (!(has_ended && never_crashed())).then_some(0..u64::MAX),
-                    ),
-                    has_disk_faults,
-                    had_disk_errors: has_disk_faults,
-                };
+            for file in lock(&files).iter() {
+                let crashed = processes.crashes(file.node).unwrap_or_default();
+                let is_excused =
+                    |daemon: &ProcessIdentity| crashed.iter().any(|exit| exit.process == *daemon);
+                let excused = file.writers.iter().filter(|(daemon, _)| is_excused(daemon));
+                let mut crashes: Vec<_> = excused.map(|(_, part)| part.clone()).collect();
+                crashes.extend((!has_ended).then_some(0..u64::MAX));
+                let circumstances =
+                    Circumstances { crashes, has_disk_faults, had_disk_errors: has_disk_faults };
                 let is_whole = |line: &&[u8]| has_ended || line.ends_with(b"\n");
                 let lines = file.gained.split_inclusive(|byte| *byte == b'\n').filter(is_whole);
                 let log = &file.gained[..lines.map(<[u8]>::len).sum()];
@@ -119,8 +152,8 @@ impl Cluster {
     /// Reads what the nodes have written while they stopped. Returns a warning for each log file
     /// that could never be read on any node. Blocks.
     pub(crate) fn close_log_files(&self) -> Vec<String> {
-        let mut files = lock(&self.log_files);
-        files.iter_mut().for_each(|file| drop(file.follow()));
+        follow_all(&self.log_files);
+        let files = lock(&self.log_files);
         let is_unread =
             |name: &&String| !files.iter().any(|file| file.name == **name && file.was_read);
         let unread = self.system.description.logs.files.iter().filter(is_unread);

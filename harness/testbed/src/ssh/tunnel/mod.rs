@@ -59,15 +59,15 @@ pub fn broken_tunnels() -> Vec<MachineOutage> {
 
 /// Returns whether this machine has no direct way to a node's `port`.
 fn is_out_of_reach(inventory: &Inventory, machine: &Machine, port: u16) -> bool {
-    let Ok(address) = machine.ip_address() else { return false };
-    let connect = || TcpStream::connect_timeout(&(address, port).into(), proxy::ANSWER_TIMEOUT);
-    // A node that has not started refuses. But so may one of our own containers, at the address
-    // that a container has on another host.
-    let is_reached = |error: &io::Error| {
-        error.kind() == ErrorKind::ConnectionRefused
-            && (inventory.host.is_none() || address.is_loopback())
-    };
-    !inventory.login(machine).is_local && connect().is_err_and(|error| !is_reached(&error))
+    let login = inventory.login(machine);
+    let (Ok(address), false) = (machine.ip_address(), login.is_local) else { return false };
+    // One of our own containers may have the address that a container has on another host.
+    if inventory.host.is_some() && login.target != machine.host() {
+        return true;
+    }
+    // A node that has not started refuses.
+    TcpStream::connect_timeout(&(address, port).into(), proxy::ANSWER_TIMEOUT)
+        .is_err_and(|error| error.kind() != ErrorKind::ConnectionRefused)
 }
 
 /// Sends the TCP connections to the machines through ssh, if they are behind jump hosts, or if one

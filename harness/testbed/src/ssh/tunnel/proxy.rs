@@ -64,14 +64,16 @@ pub(super) fn jump_routes(login: &Login) -> Vec<Route> {
             .find_map(|line| line.strip_prefix(key))
             .filter(|value| *value != "none")
     };
-    let route = Route::new;
-    let itself = route(login, &[&login.target]);
+    let itself = Route::new(login, &[&login.target]);
     match value("proxyjump ") {
         Some(hops) => match hops.rsplit_once(',') {
             Some((earlier, last)) => {
-                vec![route(&Login::default(), &["-J", earlier, &format!("ssh://{last}")]), itself]
+                vec![
+                    Route::new(&Login::default(), &["-J", earlier, &format!("ssh://{last}")]),
+                    itself,
+                ]
             }
-            None => vec![route(&Login::default(), &[&format!("ssh://{hops}")]), itself],
+            None => vec![Route::new(&Login::default(), &[&format!("ssh://{hops}")]), itself],
         },
         None if value("proxycommand ").is_some() => vec![itself],
         None => Vec::new(),
