@@ -57,6 +57,8 @@ pub(crate) struct Fault {
     pub cut: BTreeSet<(String, String)>,
     /// The files that have lost data in a power cut, as (node, path on its disk).
     pub lost_files: BTreeSet<(String, String)>,
+    /// What a power cut has discarded, as (node, sentence).
+    pub discarded: Vec<(String, String)>,
     /// Whether it took effect; `None` if the history does not say.
     pub took_effect: Option<bool>,
     pub evidence: String,
@@ -211,10 +213,16 @@ fn update(fault: &mut Fault, event: &Event) {
     if let Some(nodes) = value.get("nodes").and_then(Value::as_sequence) {
         fault.nodes = nodes.iter().map(unquoted).collect();
     }
-    for pair in value.get("lost_files").and_then(Value::as_sequence).unwrap_or_default() {
-        if let Some([node, file]) = pair.as_sequence() {
-            fault.lost_files.insert((unquoted(node), unquoted(file)));
-        }
+    let pairs = |field| {
+        let pairs = value.get(field).and_then(Value::as_sequence).unwrap_or_default().iter();
+        pairs.filter_map(|pair| match pair.as_sequence()? {
+            [node, text] => Some((unquoted(node), unquoted(text))),
+            _ => None,
+        })
+    };
+    fault.lost_files.extend(pairs("lost_files"));
+    if value.get("discarded").is_some() {
+        fault.discarded = pairs("discarded").collect();
     }
     for (from, to) in cut_links(value) {
         fault.cut.insert((display_name(unquoted(from)), display_name(unquoted(to))));

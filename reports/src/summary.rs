@@ -247,9 +247,15 @@ fn earlier_faults(out: &mut String, facts: &Facts<'_>, proof: &Proof, events: &[
         let _ = writeln!(
             out,
             "  Earlier faults of {}: {}.",
-            nodes.into_iter().collect::<Vec<_>>().join(" "),
+            nodes.iter().cloned().collect::<Vec<_>>().join(" "),
             earlier.join(", ")
         );
+    }
+    if let Some((cut, losses)) = facts.last_discarded(proof, &nodes)
+        && let Some((node, sentence)) = losses.first()
+    {
+        let (at_s, sentence) = (cut.apply_ns as f64 / 1e9, shortened(sentence, 200));
+        let _ = writeln!(out, "  The power cut at {at_s:.1} s, on {node}: {sentence}.");
     }
 }
 

@@ -22,7 +22,6 @@ pub mod recorded;
 
 #[cfg(target_os = "linux")]
 pub mod campaign_file;
-#[cfg(target_os = "linux")]
 mod deployment;
 #[cfg(target_os = "linux")]
 pub mod doctor;
@@ -30,6 +29,8 @@ pub mod doctor;
 pub mod faults;
 #[cfg(target_os = "linux")]
 pub mod heal;
+#[cfg(target_os = "linux")]
+mod idle;
 #[cfg(target_os = "linux")]
 pub mod inspect;
 #[cfg(target_os = "linux")]

@@ -22,6 +22,7 @@ pub async fn wait() -> Interrupted {
         if let Some(interrupted) = received() {
             return interrupted;
         }
+        crate::idle::wait(interval).await;
         tokio::time::sleep(interval).await;
     }
 }

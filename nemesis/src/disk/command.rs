@@ -104,6 +104,8 @@ pub(crate) struct DiskResponse {
     pub operations: BTreeMap<u64, u64>,
     /// Outcomes by fault id.
     pub outcomes: BTreeMap<u64, DiskOutcome>,
+    /// The last power cut at an I/O point, by the id of its fault.
+    pub lost_at_point: Option<(u64, Lost)>,
     /// Total number of successful file syncs.
     pub syncs: u64,
     /// Whether the node keeps its data on the disk. On ext4, that means that a file had content at

@@ -5,7 +5,7 @@ use std::io;
 use std::ops::Range;
 use std::time::Duration;
 
-use labrys_faults::types::{PointAction, PowerLoss};
+use labrys_faults::types::{Lost, PointAction, PowerLoss};
 use labrys_seed::Seed;
 use nix::errno::Errno;
 use nix::libc::{FALLOC_FL_KEEP_SIZE, FALLOC_FL_PUNCH_HOLE, FALLOC_FL_ZERO_RANGE};
@@ -42,6 +42,8 @@ pub(super) struct Disk {
     /// Ids of the active power cuts. All I/O fails while there is one.
     pub without_power: BTreeSet<u64>,
     pub power_cuts: u64,
+    /// The last power cut at an I/O point, by the id of its fault.
+    pub lost_at_point: Option<(u64, Lost)>,
     /// The files of which the kernel may have pages, which programs can change without the disk
     /// seeing it.
     pub mapped: BTreeSet<Ino>,
@@ -78,6 +80,7 @@ impl Disk {
             syncs: 0,
             without_power: BTreeSet::new(),
             power_cuts: 0,
+            lost_at_point: None,
             mapped: BTreeSet::new(),
             held_pages: HeldPages::default(),
             listings: FxHashMap::default(),
@@ -113,10 +116,9 @@ impl Disk {
         points::kill_tree(armed.process, armed.action, time);
         if armed.action == PointAction::PowerCut {
             self.count_power_cut(fault_id);
-            if let Err(error) =
-                self.volume.lose_power(PowerLoss::Reordered, &mut Seed(armed.seed).rng())
-            {
-                eprintln!("cannot cut the power for fault {fault_id}: {error}");
+            match self.volume.lose_power(PowerLoss::Reordered, &mut Seed(armed.seed).rng()) {
+                Ok(lost) => self.lost_at_point = Some((fault_id, lost)),
+                Err(error) => eprintln!("cannot cut the power for fault {fault_id}: {error}"),
             }
         }
     }

@@ -190,6 +190,7 @@ impl Backend for Fuse {
             }
             answer.operations = disk.faults.operations.clone();
             answer.syncs = disk.syncs;
+            answer.lost_at_point.clone_from(&disk.lost_at_point);
             answer.is_written = disk.is_in_use();
         }
         self.disk.lost.notify_all();

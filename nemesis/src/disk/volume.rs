@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
+use std::fmt;
 use std::fs::File;
 use std::io;
 use std::ops::Range;
@@ -278,7 +279,9 @@ impl Volume {
         };
         let mut lost =
             Lost { names: (unsynced - kept) as u64, kept_names: kept as u64, ..Lost::default() };
+        let mut losses = Vec::new();
         for updates in self.names.lose_power(kept) {
+            losses.extend(self.undone(&updates));
             self.tree.apply(&updates)?;
         }
         self.tree.empty_nameless_directories()?;
@@ -286,13 +289,57 @@ impl Volume {
             if self.tree.has_name(*ino) && !log.is_empty() {
                 let lost_bytes = log.lose_power(self.tree.file(*ino)?, loss, rng)?;
                 if lost_bytes > 0 {
-                    lost.files.push(self.tree.name(*ino).display().to_string());
+                    let file = self.tree.name(*ino).display().to_string();
+                    losses.push(Discarded::Data { file: file.clone(), bytes: lost_bytes });
+                    lost.files.push(file);
                 }
                 lost.bytes += lost_bytes;
             }
         }
         self.names_dirty_since = None;
         self.dirty_since.clear();
+        losses.sort();
+        losses.dedup();
+        lost.discarded = losses.iter().take(MAX_SENTENCES).map(ToString::to_string).collect();
         Ok(lost)
+    }
+
+    /// Returns the change of names that `updates` undo.
+    fn undone(&self, updates: &[Update]) -> Option<Discarded> {
+        let path = |update: &Update| {
+            self.tree.name(update.directory).join(&update.name).display().to_string()
+        };
+        match updates {
+            [from, to] => Some(Discarded::Rename { to: path(to), from: path(from) }),
+            [only] if only.after.is_none() => Some(Discarded::Creation(path(only))),
+            [only] => Some(Discarded::Removal(path(only))),
+            _ => None,
+        }
+    }
+}
+
+/// A power cut may discard thousands of changes.
+const MAX_SENTENCES: usize = 4;
+
+/// A change that a power cut has discarded, in the order of how often it explains a bug.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum Discarded {
+    Rename { to: String, from: String },
+    Data { file: String, bytes: u64 },
+    Creation(String),
+    Removal(String),
+}
+
+impl fmt::Display for Discarded {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        const UNDONE: &str = "was undone, because its directory was not synced";
+        match self {
+            Discarded::Rename { to, from } => write!(out, "the rename of {from} to {to} {UNDONE}"),
+            Discarded::Data { file, bytes } => {
+                write!(out, "{file} lost {bytes} bytes, because it was not synced")
+            }
+            Discarded::Creation(file) => write!(out, "the creation of {file} {UNDONE}"),
+            Discarded::Removal(file) => write!(out, "the removal of {file} {UNDONE}"),
+        }
     }
 }

@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use labrys_faults::types::{DiskFault, Effect, Fault, PointAction};
+use labrys_faults::types::{DiskFault, DiskKind, Effect, Fault, PointAction};
 use labrys_host::Signal;
 
 use super::disk;
@@ -72,6 +72,11 @@ impl Injector for IoPoint {
         if let Some(answer) = disk::end_action(node)? {
             let operations = answer.operations.get(&node.fault_id()).copied().unwrap_or(0);
             node.record_once(Effect::DiskAffected { operations });
+            if let Some((fault_id, lost)) = answer.lost_at_point.clone()
+                && fault_id == node.fault_id()
+            {
+                node.record_once(Effect::UnsyncedLost { lost, disk: DiskKind::default() });
+            }
             if operations > 0 && matches!(action, PointAction::Error | PointAction::Corrupt) {
                 disk::wait_for_exit_or_progress(node, &answer)?;
             }

@@ -262,10 +262,16 @@ fn a_write_to_a_file_opened_with_o_sync_survives_a_power_cut() {
 #[test]
 fn a_power_cut_loses_what_was_not_synced_and_kills_only_the_process_of_the_node() {
     on_a_disk(|stage| {
+        let discarded = [
+            "the rename of old-name to new-name was undone, because its directory was not synced",
+            "log lost 8 bytes, because it was not synced",
+            "the creation of new was undone, because its directory was not synced",
+        ];
+        let discarded = discarded.map(str::to_owned).into();
         expect_loss(
             stage,
             true,
-            Lost { files: vec!["log".to_owned()], bytes: 8, names: 2, ..Lost::default() },
+            Lost { files: vec!["log".to_owned()], bytes: 8, names: 2, discarded, kept_names: 0 },
         )
     });
 }

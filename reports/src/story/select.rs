@@ -548,6 +548,16 @@ impl Selector<'_> {
                     .map(|time_ns| step(time_ns, "ends")),
             );
         }
+        if let Some((cut, losses)) = facts.last_discarded(proof, nodes) {
+            // A cut at an I/O point comes some time after the fault was applied.
+            let is_at_point = cut.family != Family::PowerCut;
+            let at_ns =
+                cut.undo_ns.filter(|_| is_at_point).unwrap_or(cut.apply_ns).min(proof.at_ns);
+            told.extend(losses.into_iter().take(max_faults).map(|(node, sentence)| StoryStep {
+                kind: StepKind::Error,
+                ..event(at_ns, node, format!("power cut: {sentence}"))
+            }));
+        }
         let period_ns = told.iter().map(|step| step.time_ns).min().unwrap_or(0)..=proof.at_ns;
         let changes = facts.nodes.leader_changes(&facts.leaders);
         for leader in changes

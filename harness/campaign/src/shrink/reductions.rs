@@ -238,6 +238,31 @@ fn fewer_operations(best: &TestConfig) -> Vec<TestConfig> {
     rates.map(|rate| TestConfig { rate, ..best.clone() }).collect()
 }
 
+/// Returns short runs with only the last episode before `shown_ms`, then with the last two, and so
+/// on while they are much shorter than the run itself. An episode is a series of faults that
+/// overlap.
+pub(super) fn last_episodes(config: &TestConfig, shown_ms: u64, end_ms: u64) -> Vec<TestConfig> {
+    let mut faults: Vec<_> = config.faults.0.iter().filter(|it| it.at_ms <= shown_ms).collect();
+    faults.sort_by_key(|fault| fault.at_ms);
+    let mut starts_ms = Vec::new();
+    let mut busy_until_ms = 0;
+    for fault in faults {
+        if fault.at_ms >= busy_until_ms {
+            starts_ms.push(fault.at_ms);
+        }
+        busy_until_ms = busy_until_ms.max(fault.at_ms.saturating_add(fault.duration_ms));
+    }
+    let end_ms = end_ms.min(config.time_limit.as_millis().try_into().unwrap_or(u64::MAX));
+    let ended = ending(config, end_ms);
+    let starts_ms = [0, 1, 3, 7].map(|earlier| starts_ms.iter().rev().nth(earlier).copied());
+    let starts_ms = starts_ms.into_iter().flatten().filter(|start_ms| *start_ms < end_ms);
+    let from = |start_ms: u64| {
+        let later = with_each_fault(&ended, |fault| (fault.at_ms >= start_ms).then_some(fault));
+        earlier_by(&later, start_ms - LEAD_MS)
+    };
+    starts_ms.filter(|start_ms| *start_ms >= LEAD_MS + end_ms / 3).map(from).collect()
+}
+
 /// Returns `config` ending at `end_ms`, without the faults that would start later.
 fn ending(config: &TestConfig, end_ms: u64) -> TestConfig {
     let config = TestConfig { time_limit: Duration::from_millis(end_ms), ..config.clone() };

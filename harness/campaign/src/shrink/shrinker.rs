@@ -30,6 +30,7 @@ use serde::{Deserialize, Serialize};
 use tempfile::TempDir;
 
 use super::fault_lists::{explicit, planned, schedule};
+use super::reductions::last_episodes;
 use super::{
     Failed, Limits, OutOfRuns, Search, Shrunk, Size, Trial, Trials, cause, reseeded, with_faults,
 };
@@ -56,6 +57,9 @@ const MAX_JOBS: u64 = 6;
 const SIMULATED_ATTEMPTS: u64 = 4;
 /// Maximum operations per second in those attempts. Each simulated operation costs CPU time.
 const SIMULATED_RATE: f64 = 100.0;
+
+/// Number of seeds with which the last episodes of a simulated run are tried.
+const EPISODE_ATTEMPTS: u64 = 2;
 
 /// A line of the journal.
 #[derive(Serialize, Deserialize)]
@@ -183,6 +187,7 @@ impl<'a> Shrinker<'a> {
         let mut best = config.clone();
         let mut before = None;
         let mut told = None;
+        let mut seen = Vec::new();
         if let Some(path) = directory {
             let directory = RunDirectory::open(path)?;
             let violations = violations_of_run(&directory.read_config()?, &directory)?;
@@ -204,7 +209,9 @@ impl<'a> Shrinker<'a> {
             {
                 told = Some(failed.violation.clone());
             }
-            if config.fail_fast && !config.capabilities().replays {
+            if config.capabilities().replays {
+                seen.extend(self.reproduce_last_episodes(&best, &failed));
+            } else if config.fail_fast {
                 // The run has stopped at its violation, perhaps hours before its time limit.
                 let ends_ms =
                     best.faults.0.iter().map(|fault| fault.at_ms.saturating_add(fault.duration_ms));
@@ -215,13 +222,12 @@ impl<'a> Shrinker<'a> {
         } else if config.faults.0.is_empty() {
             best = with_faults(config, planned(config)?);
         }
-        let mut seen = Vec::new();
         if prefers_simulator && !config.capabilities().replays {
             seen.extend(self.reproduce_in_simulator(&best));
         }
         let repeats = if seen.is_empty() { repeats } else { 0 };
         let mut attempts: Vec<_> = (0..repeats).map(|attempt| (best.clone(), attempt)).collect();
-        if config.capabilities().replays {
+        if config.capabilities().replays && seen.is_empty() {
             // If a story was shown, try the original run first, so that the cause refers to the
             // same execution.
             attempts.insert(if told.is_some() { 0 } else { attempts.len() }, (config.clone(), 0));
@@ -328,6 +334,34 @@ impl<'a> Shrinker<'a> {
     /// Returns whether runs in progress have been told to stop. Their outcomes then mean nothing.
     fn is_stopped(&self) -> bool {
         interrupt::received().is_some() || self.started.elapsed() >= self.budget
+    }
+
+    /// Tries the failing episode alone, and then with those before it. Each later trial then costs
+    /// a part of the run instead of all of it.
+    fn reproduce_last_episodes(
+        &mut self,
+        config: &TestConfig,
+        failed: &Failed,
+    ) -> Option<(TestConfig, Failed)> {
+        let log = self.tester.log;
+        let shown_ms = failed.last_ms.saturating_sub(SLACK_MS);
+        let candidates = last_episodes(config, shown_ms, failed.last_ms);
+        if !candidates.is_empty() {
+            log("The last faults alone");
+        }
+        for candidate in candidates {
+            let faults = candidate.faults.0.iter().map(|timed| timed.fault.family().to_string());
+            let faults = faults.collect::<Vec<_>>().join(", ");
+            let tried = format!("  {faults}, in {:.1} s", candidate.time_limit.as_secs_f64());
+            for attempt in 0..EPISODE_ATTEMPTS {
+                if let Trial::Failed(config, failed) = self.run(&candidate, attempt).ok()? {
+                    log(&format!("{tried}: enough for the violation"));
+                    return Some((*config, failed));
+                }
+            }
+            log(&format!("{tried}: no violation in {EPISODE_ATTEMPTS} runs"));
+        }
+        None
     }
 
     /// Tries to reproduce a violation from real nodes in the simulator.

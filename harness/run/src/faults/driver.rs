@@ -11,7 +11,7 @@ use anyhow::{Result, anyhow, bail};
 use async_trait::async_trait;
 use labrys_faults::lines::FileError;
 use labrys_faults::types::{
-    Effect, Failure, Family, Fault, FaultReport, InjectedFault, Nodes, Request, Schedule,
+    Effect, Failure, Family, Fault, FaultReport, InjectedFault, Lost, Nodes, Request, Schedule,
     ScheduleWriter, Scheduled,
 };
 use labrys_history::{Clock, Draft, EventKind, Process, Value};
@@ -197,6 +197,7 @@ impl FaultDriver {
     /// Executes one operation of [`PlannedFaults`](super::PlannedFaults). Returns the value and the
     /// error, if any, for the history.
     pub fn perform(&self, op: &Op) -> (Value, Option<Value>) {
+        crate::idle::end();
         let step =
             step_of(&op.value).and_then(|(id, action)| Some((action, self.planned.get(&id)?)));
         let Some((action, planned)) = step else {
@@ -459,13 +460,13 @@ fn nemesis_event(op: &Op, value: Value, error: Option<Value>) -> Draft {
     Draft::new(Process::nemesis(), EventKind::Info, op.f.clone(), value).with_error(error)
 }
 
-/// Returns `[node, file]` for each file that has lost data in a power cut.
-fn lost_files(report: &FaultReport) -> Vec<Value> {
+/// Returns `[node, text]` for each of the `texts` about what a power cut has discarded.
+fn losses(report: &FaultReport, texts: fn(&Lost) -> &[String]) -> Vec<Value> {
     let mut pairs = Vec::new();
     for seen in &report.evidence.details {
         if let Effect::UnsyncedLost { lost, .. } = &seen.effect {
             pairs.extend(
-                lost.files.iter().map(|file| Value::vector([&seen.node, file].map(Value::string))),
+                texts(lost).iter().map(|text| Value::vector([&seen.node, text].map(Value::string))),
             );
         }
     }
@@ -497,9 +498,11 @@ pub fn describe(
     if let Some(report) = report {
         fields.push(("took_effect", Value::Bool(report.evidence.took_effect)));
         fields.push(("evidence", Value::from(report.evidence.to_string())));
-        let lost = lost_files(report);
-        if !lost.is_empty() {
-            fields.push(("lost_files", Value::vector(lost)));
+        for (name, lost) in [
+            ("lost_files", losses(report, |lost| &lost.files)),
+            ("discarded", losses(report, |lost| &lost.discarded)),
+        ] {
+            fields.extend((!lost.is_empty()).then(|| (name, Value::vector(lost))));
         }
     }
     Value::fields(fields)

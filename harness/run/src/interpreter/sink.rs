@@ -14,6 +14,7 @@ pub trait EventSink: Send + Sync {
 
 impl EventSink for Recorder {
     fn record(&self, draft: Draft) -> Result<Event, RecordError> {
+        crate::idle::end();
         Recorder::record(self, draft)
     }
 }

@@ -490,6 +490,7 @@ pub(super) fn begin_history(
     let unix_us = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_micros();
     let unix_us = i64::try_from(unix_us).unwrap_or(i64::MAX);
     recorder.record(Observation::RunStarted { unix_us, version }.draft())?;
+    crate::idle::end();
     Ok((recorder, clock))
 }
 
@@ -554,7 +555,10 @@ async fn observe(
     loop {
         tokio::select! {
             () = end.requested() => return Ok(()),
-            _ = ticker.tick() => {}
+            _ = async {
+                crate::idle::wait(OBSERVE_EVERY).await;
+                ticker.tick().await
+            } => {}
         }
         cluster.follow_policies(faults.iter().flat_map(FaultDriver::held_down).collect()).await?;
         for observation in cluster.observe().await? {

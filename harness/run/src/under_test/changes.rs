@@ -18,20 +18,26 @@ pub(super) struct Changes {
 
 impl Changes {
     /// Returns a `Changes` for each machine, and the task that polls the simulator for them.
-    /// Outside the simulator, the task ends at once.
+    /// Outside the simulator, the task ends at once. If it `may_rest`, it polls less often while
+    /// the run is [idle](crate::idle).
     pub fn of(
         machines: Vec<IpAddr>,
         interval: Duration,
+        may_rest: bool,
     ) -> (Vec<Changes>, impl Future<Output = ()>) {
         let senders: Vec<_> = machines.iter().map(|_| watch::Sender::new([0; 2])).collect();
         let changes =
             senders.iter().map(|sender| Changes { counts: sender.subscribe(), interval }).collect();
         let task = async move {
             let mut ticks = tokio::time::interval(interval);
+            ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
             while let Ok(counts) = control::changes() {
                 for (machine, sender) in machines.iter().zip(&senders) {
                     let new = [sender.borrow()[1], counts.get(machine).copied().unwrap_or(0)];
                     sender.send_if_modified(|old| std::mem::replace(old, new) != new);
+                }
+                if may_rest {
+                    crate::idle::wait(interval).await;
                 }
                 ticks.tick().await;
             }

@@ -91,6 +91,7 @@ impl Shared {
         let mut reported = lock(&self.exits_reported);
         for (process, exit) in exits {
             if reported.insert((node, process.pid, process.start_ticks)) {
+                crate::idle::end();
                 lock(&self.seen).push(exit);
             }
         }
@@ -106,13 +107,15 @@ pub(super) struct Watcher {
 
 impl Watcher {
     /// Spawns the tasks on the current runtime. `sources` has each node's status source, if it has
-    /// one. `groups` partitions the nodes, in order.
+    /// one. `groups` partitions the nodes, in order. If a log line may trigger a fault, it
+    /// `has_triggers`.
     pub(super) fn start(
         processes: &Arc<Processes>,
         names: &[String],
         groups: Vec<Range<usize>>,
         sources: Vec<Option<Box<dyn StatusSource>>>,
         observes_clocks: bool,
+        has_triggers: bool,
     ) -> Watcher {
         let group = |nodes| GroupState {
             nodes,
@@ -133,6 +136,7 @@ impl Watcher {
         let (changes, asking) = Changes::of(
             processes.nodes.iter().map(|process| process.host.address()).collect(),
             INTERVAL,
+            !has_triggers,
         );
         tasks.spawn(asking);
         for (node, (name, source)) in names.iter().zip(sources).enumerate() {

@@ -149,6 +149,9 @@ pub struct Lost {
     pub names: u64,
     /// Unsynced directory changes that survived.
     pub kept_names: u64,
+    /// A sentence for each of the first few losses, renames first. ext4 gives none.
+    #[serde(default)]
+    pub discarded: Vec<String>,
 }
 
 /// The implementation of a node's fault-injecting disk.

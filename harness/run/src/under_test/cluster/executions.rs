@@ -174,6 +174,7 @@ impl Cluster {
     /// Runs a command of the workload as it is given. It gets the description's `environment`, and
     /// the variables of each node that serves clients in turn. Blocks.
     pub fn execute(&self, execution: &Execution) -> Result<Executed> {
+        crate::idle::end();
         let Execution { number, turn, node, .. } = *execution;
         let (host, directory) = match node.map(|node| &self.processes.nodes[node]) {
             Some(process) => (Arc::clone(&process.host), process.directory.clone()),

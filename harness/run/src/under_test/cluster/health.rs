@@ -327,6 +327,7 @@ impl Cluster {
                 self.group_ranges(),
                 sources,
                 self.settings.clock.is_some(),
+                !self.state_patterns().is_empty(),
             );
             (0..self.addresses.len())
                 .for_each(|node| watcher.track(&self.processes, node, self.tracker(node)));
