@@ -26,10 +26,15 @@ pub(crate) fn end() {
     }
 }
 
+/// Returns how late a poll may be now.
+pub(crate) fn lateness() -> Duration {
+    let idle = lock(&LAST_ACTIVITY).map_or(Duration::ZERO, |last| last.elapsed());
+    (idle / LATENESS_DIVISOR).min(MAX_LATENESS)
+}
+
 /// Waits while the run is idle, unless that would add less than the caller's own `interval`.
 pub(crate) async fn wait(interval: Duration) {
-    let idle = lock(&LAST_ACTIVITY).map_or(Duration::ZERO, |last| last.elapsed());
-    let lateness = (idle / LATENESS_DIVISOR).min(MAX_LATENESS);
+    let lateness = lateness();
     if lateness > interval {
         // Either way, it is time to poll.
         let _ = tokio::time::timeout(lateness, RESUMED.notified()).await;

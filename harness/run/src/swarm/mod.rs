@@ -5,6 +5,10 @@
 //! that enables everything, because one feature can mask the bugs of another (Groce et al., *Swarm
 //! Testing*, ISSTA 2012). The probabilities are in [`tables`].
 //!
+//! An odd seed is a *mixed* run, whose faults overlap under lasting load. An even seed is a series
+//! of episodes, which is cheap and has all the plain faults. Mixed runs come first, because they
+//! find more (`docs/results.md`).
+//!
 //! [`randomize`] is a pure function. Each option has its own random stream, so setting one option
 //! changes only those that depend on it.
 
@@ -20,7 +24,7 @@ use labrys_config::{
     ClockControl, Concurrency, InboundCut, MIN_THREADS_FOR_TWO_WRITERS, TestOptions, TestbedKind,
     is_valid_consistency, merge_options, tolerated_families,
 };
-use labrys_faults::plan::{FaultKind, MINIMUM_INTERVAL_MS, Window};
+use labrys_faults::plan::{EPISODE, FaultKind, MINIMUM_INTERVAL_MS, Window};
 use labrys_faults::types::{DiskKind, Family};
 use labrys_seed::{Rng, Seed};
 use labrys_sort::SharedSort as _;
@@ -123,7 +127,10 @@ fn in_turn<T: Copy>(choices: &[(u32, T)], turn: u64) -> Option<T> {
     };
     let mut round: Vec<(u64, T)> = choices.iter().flat_map(of_choice).collect();
     round.shared_sort_by_key(|(position, _)| *position);
-    Some(round[turn.checked_rem(round.len() as u64)? as usize].1)
+    let length = round.len() as u64;
+    // Otherwise a choice would come only with odd seeds, or only with even ones.
+    let skipped = if length.is_multiple_of(2) { turn.checked_div(length)? } else { 0 };
+    Some(round[(turn.wrapping_add(skipped) % length) as usize].1)
 }
 
 struct Swarm<'a> {
@@ -141,8 +148,7 @@ impl<'a> Swarm<'a> {
         let (threads, keys) = self.clients(nodes);
         let workload = self.given.workload.clone().or_else(|| self.workload());
         let (option, excluded) = self.system_options();
-        // Explicit faults replace planned ones.
-        let is_planned = self.given.nemesis.is_none() && self.given.faults.is_none();
+        let is_planned = self.is_planned();
         let inbound_cut = self
             .given
             .inbound_cut
@@ -185,12 +191,7 @@ impl<'a> Swarm<'a> {
             inbound_cut,
             nemesis_interval: Some(Duration::ZERO),
             failover_time: Some(failover_time),
-            // An explicit interval fixes how often faults occur, so no outage budget applies.
-            outage_budget: (!self.has_interval()).then_some(if self.description.is_service() {
-                tables::SERVICE_OUTAGE_BUDGET
-            } else {
-                tables::OUTAGE_BUDGET
-            }),
+            outage_budget: self.outage_budget(),
             option: Some(option),
             ..TestOptions::default()
         }
@@ -231,6 +232,32 @@ impl<'a> Swarm<'a> {
                 .is_some_and(|name| is_path(&name))
     }
 
+    /// Returns whether the faults are ours to choose.
+    fn is_planned(&self) -> bool {
+        self.given.nemesis.is_none() && self.given.faults.is_none()
+    }
+
+    /// Returns whether the run is a series of episodes. A service has its faults at messages
+    /// instead.
+    fn has_only_episodes(&self) -> bool {
+        self.turn.is_multiple_of(2)
+            && self.is_planned()
+            && self.given.require_effect.is_none()
+            && !self.has_interval()
+            && !self.description.is_service()
+    }
+
+    /// Episodes and explicit intervals fix how often faults occur, and so have no budget.
+    fn outage_budget(&self) -> Option<u8> {
+        if self.has_interval() || self.has_only_episodes() {
+            None
+        } else if self.description.is_service() {
+            Some(tables::SERVICE_OUTAGE_BUDGET)
+        } else {
+            Some(tables::OUTAGE_BUDGET)
+        }
+    }
+
     fn rng(&self, name: &str) -> Rng {
         self.seed.fork(name).rng()
     }
@@ -244,9 +271,11 @@ impl<'a> Swarm<'a> {
     /// samples, a value with probability 1/3 would occur at most once in 10% of blocks.
     fn stratified(&self, name: &str, count: u64) -> u64 {
         let rng = &mut Seed(self.turn / SEEDS_PER_BLOCK).fork("swarm block").fork(name).rng();
-        let mut strata: Vec<u64> = (0..SEEDS_PER_BLOCK).collect();
-        strata.shuffle(rng);
-        let position = strata[(self.turn % SEEDS_PER_BLOCK) as usize];
+        // The odd seeds, and so the even ones, get every other part.
+        let mut pairs: [Vec<u64>; 2] = std::array::from_fn(|_| (0..SEEDS_PER_BLOCK / 2).collect());
+        pairs.iter_mut().for_each(|pairs| pairs.shuffle(rng));
+        let pair = pairs[self.turn as usize % 2][(self.turn % SEEDS_PER_BLOCK / 2) as usize];
+        let position = 2 * pair + (self.turn % 2 + rng.random_range(0..2)) % 2;
         (position * count + rng.random_range(0..count.max(1))) / SEEDS_PER_BLOCK
     }
 
@@ -392,7 +421,11 @@ impl<'a> Swarm<'a> {
             |name: &str| self.has_kind(name, nodes) && !excluded.contains(kind_name(name));
         let has_leases = workload == Some(lease::NAME);
         let may_be_long = nodes > 2 && self.given.require_effect.is_none() && !self.has_interval();
-        let mut kinds = if let Some(time_limit) = time_limit
+        let conditional = self.conditional_kinds(workload);
+        let conditional = conditional.filter(|name| !excluded.contains(kind_name(name)));
+        let mut kinds = if self.has_only_episodes() {
+            conditional.filter(|name| !name.starts_with(EPISODE)).map(str::to_owned).collect()
+        } else if let Some(time_limit) = time_limit
             && may_be_long
             && self.has_family(Family::Partition)
             && is_possible("partition:one")
@@ -409,17 +442,11 @@ impl<'a> Swarm<'a> {
         {
             tables::KINDS_FOR_LEASES.iter().map(|name| (*name).to_owned()).collect()
         } else {
-            let (mut kinds, has_only_episodes) = self.final_kinds(nodes, is_possible);
-            if !has_only_episodes {
-                kinds = [self.random_kinds(nodes, is_possible), kinds].concat();
-            }
-            let is_final = |name: &str| name.parse().is_ok_and(|kind: FaultKind| kind.is_final());
-            let conditional = self.conditional_kinds(workload).filter(|name| {
-                let fits_schedule = !has_only_episodes || is_final(name);
-                fits_schedule && !excluded.contains(kind_name(name))
-            });
-            kinds.extend(conditional.map(str::to_owned));
-            kinds
+            let random = self.random_kinds(is_possible).into_iter();
+            random
+                .chain(self.final_kinds(is_possible))
+                .chain(conditional.map(str::to_owned))
+                .collect()
         };
         let mut further: Vec<(Family, String)> = Vec::new();
         let has_ttls = has_leases || workload == Some(lock::NAME);
@@ -440,7 +467,11 @@ impl<'a> Swarm<'a> {
                 kinds.push(name);
             }
         }
-        self.add_message_kinds(&mut kinds);
+        if self.has_only_episodes() {
+            kinds = self.episodes(nodes, &kinds, is_possible);
+        } else {
+            self.add_message_kinds(&mut kinds);
+        }
         if kinds.is_empty() { vec!["none".to_owned()] } else { kinds }
     }
 
@@ -457,11 +488,41 @@ impl<'a> Swarm<'a> {
         step.iter().copied().chain(upgrade)
     }
 
-    /// Picks how episodes end: with damage to the disks, as far as the system tolerates that, and
-    /// then a restart. Also returns whether they have no other faults.
-    fn final_kinds(&self, nodes: usize, is_possible: impl Fn(&str) -> bool) -> (Vec<String>, bool) {
+    /// Lists the episodes of a series: the plain ones, those that the run `calls_for`, the next
+    /// ones of the table, and the restart that follows any damage to the disks.
+    fn episodes(
+        &self,
+        nodes: usize,
+        calls_for: &[String],
+        is_possible: impl Fn(&str) -> bool,
+    ) -> Vec<String> {
+        let [plain, mut further] =
+            [tables::PLAIN_EPISODES, tables::FURTHER_EPISODES].map(|table| {
+                let possible =
+                    table.iter().filter(|(of, name)| self.has_family(*of) && is_possible(name));
+                possible.map(|(_, name)| *name).collect::<Vec<&str>>()
+            });
+        let count = tables::FURTHER_EPISODES_PER_RUN;
+        let done = (self.turn.saturating_sub(2) / 2 % further.len().max(1) as u64) as usize * count;
+        let done = done.checked_rem(further.len()).unwrap_or(0);
+        further.rotate_left(done);
+        further.truncate(if nodes == 1 { usize::MAX } else { count });
+        let restart =
+            if self.has_family(Family::PowerCut) { "power-cut-plain:all" } else { "kill:all" };
+        let is_damage = |name: &&str| tables::FURTHER_EPISODES.contains(&(Family::Disk, name));
+        if further.iter().any(is_damage) && is_possible(restart) {
+            further.retain(|name| *name != restart);
+            further.push(restart);
+        }
+        let names = plain.into_iter().chain(calls_for.iter().map(String::as_str)).chain(further);
+        names.map(|name| format!("{EPISODE}{name}")).collect()
+    }
+
+    /// Picks how the episodes of a mixed run end: with damage to the disks, as far as the system
+    /// tolerates that, and then a restart.
+    fn final_kinds(&self, is_possible: impl Fn(&str) -> bool) -> Vec<String> {
         if !self.description.has_data_directory() || !self.pick("episodes", tables::HAS_EPISODES) {
-            return (Vec::new(), false);
+            return Vec::new();
         }
         let [mut damages, restarts] = [tables::FINAL_DAMAGE, tables::FINAL_RESTARTS].map(|table| {
             let family = |name: &str| name.parse::<FaultKind>().ok()?.family();
@@ -471,12 +532,9 @@ impl<'a> Swarm<'a> {
             });
             kinds
         });
-        let are_alone = !damages.is_empty()
-            && self.given.require_effect.is_none()
-            && self.pick("only episodes", tables::ONLY_EPISODES[usize::from(nodes == 1)]);
         let mut kinds = Vec::new();
         // Beside other faults, a run usually has two episodes.
-        while !damages.is_empty() && (are_alone || kinds.len() < 2) {
+        while !damages.is_empty() && kinds.len() < 2 {
             let damage = self.pick(&format!("damage {}", kinds.len()), &damages);
             damages.retain(|(_, other)| *other != damage);
             kinds.push(damage.to_owned());
@@ -484,7 +542,7 @@ impl<'a> Swarm<'a> {
         if !restarts.is_empty() {
             kinds.push(self.pick("restart", &restarts).to_owned());
         }
-        (kinds, are_alone)
+        kinds
     }
 
     fn add_message_kinds(&self, kinds: &mut Vec<String>) {
@@ -503,19 +561,7 @@ impl<'a> Swarm<'a> {
     }
 
     /// Picks fault kinds from a random subset of the families.
-    fn random_kinds(&self, nodes: usize, is_possible: impl Fn(&str) -> bool) -> Vec<String> {
-        let points = tables::POINT_KINDS
-            .iter()
-            .filter(|(family, name)| self.has_family(*family) && is_possible(name));
-        let points: Vec<String> = points.map(|(_, name)| (*name).to_owned()).collect();
-        if nodes == 1
-            && !points.is_empty()
-            && self.given.require_effect.is_none()
-            && self.pick("points", tables::ONLY_IO_POINTS)
-        {
-            // The node may turn out to write no file.
-            return [points, vec!["brief-pause".to_owned()]].concat();
-        }
+    fn random_kinds(&self, is_possible: impl Fn(&str) -> bool) -> Vec<String> {
         let mut offered = Vec::new();
         for &(family, percent, kinds) in tables::KINDS.iter().chain(tables::FURTHER_KINDS) {
             let is_drawn =

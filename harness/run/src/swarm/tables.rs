@@ -126,7 +126,7 @@ pub const CLOCK_KINDS_FOR_TTLS: [&str; 2] = ["clock-jump", "clock-jump-back"];
 /// corrects a machine that has just booted.
 pub const CLOCK_STEPS: &[(u32, &[&str])] = &[
     (2, &["clock-step"]),
-    (3, &["clock-jump-far-back", "final-clock-jump-far-back:all"]),
+    (3, &["clock-jump-far-back", "episode-clock-jump-far-back:all"]),
     (5, &[]),
 ];
 
@@ -134,33 +134,56 @@ pub const CLOCK_STEPS: &[(u32, &[&str])] = &[
 /// after a permanent step back, a correct job queue would keep waiting for its jobs to become due.
 pub const SERVICE_CLOCK_STEPS: &[(u32, &[&str])] = &[(1, &["clock-step"]), (1, &[])];
 
-/// Whether a run of a single node has only [`POINT_KINDS`]. Every fault stops such a system, so
-/// other runs reach one point at most.
-pub const ONLY_IO_POINTS: &[(u32, bool)] = &[(3, true), (7, false)];
+/// The episodes with which every run of an even seed begins, each with the family that a system
+/// must tolerate.
+pub const PLAIN_EPISODES: &[(Family, &str)] = &[
+    (Family::Partition, "partition:leader"),
+    (Family::Kill, "brief-kill:leader"),
+    (Family::Pause, "pause:leader"),
+    (Family::PowerCut, "power-cut:all"),
+];
 
-/// Crashes at I/O points, each with the family that a system must tolerate.
-pub const POINT_KINDS: [(Family, &str); 2] =
-    [(Family::Kill, "brief-disk-point-kill"), (Family::PowerCut, "brief-disk-point-power-cut")];
+/// The episodes that follow them. Each such run goes on in this table where the last one stopped.
+pub const FURTHER_EPISODES: &[(Family, &str)] = &[
+    (Family::PowerCut, "power-cut-syncing"),
+    (Family::Kill, "kill:leader"),
+    (Family::Disk, "disk-full:all"),
+    (Family::Kill, "disk-point-kill:all"),
+    (Family::Pause, "pause-partitioned"),
+    (Family::PowerCut, "disk-point-power-cut:all"),
+    (Family::Disk, "disk-errors:all"),
+    (Family::Kill, "kill-election"),
+    (Family::Network, "network-delay:all"),
+    (Family::PowerCut, "power-cut-staggered"),
+    (Family::Partition, "partition-one-way:leader"),
+    (Family::Membership, "membership-partitioned"),
+    (Family::Partition, "partition-client-replies:leader"),
+    (Family::PowerCut, "power-cut-loop"),
+    (Family::Clock, "clock-partitioned"),
+    (Family::Kill, "kill:all"),
+];
+
+/// So many of [`FURTHER_EPISODES`] fit into a run of a cluster. A single node has time for all.
+pub const FURTHER_EPISODES_PER_RUN: usize = 2;
 
 /// Whether a run upgrades a system that names another version.
 pub const UPGRADES: &[(u32, bool)] = &[(3, true), (7, false)];
 
-/// Whether a run of a system that keeps files has episodes: one of [`FINAL_DAMAGE`], further
+/// Whether a mixed run of a system that keeps files has episodes: one of [`FINAL_DAMAGE`], further
 /// writes, and one of [`FINAL_RESTARTS`].
 pub const HAS_EPISODES: &[(u32, bool)] = &[(9, true), (1, false)];
 
-/// Whether episodes with damage have no other faults, which makes them short and many: in a
-/// cluster, and on a single node.
-pub const ONLY_EPISODES: [&[(u32, bool)]; 2] = [&[(2, true), (8, false)], &[(4, true), (6, false)]];
-
 /// Writes that fail or are torn. They hit all nodes, because a node that was spared would repair
 /// the others.
-pub const FINAL_DAMAGE: &[(u32, &str)] =
-    &[(4, "final-disk-full:all"), (4, "final-disk-errors:all"), (2, "final-power-cut-syncing")];
+pub const FINAL_DAMAGE: &[(u32, &str)] = &[
+    (4, "episode-disk-full:all"),
+    (4, "episode-disk-errors:all"),
+    (2, "episode-power-cut-syncing"),
+];
 
 /// The restarts that end an episode. They hit all nodes, so that only stored data survives.
 pub const FINAL_RESTARTS: &[(u32, &str)] =
-    &[(9, "final-power-cut-plain:all"), (1, "final-kill:all")];
+    &[(9, "episode-power-cut-plain:all"), (1, "episode-kill:all")];
 
 /// Fault families that target a single role. A run picks one for each role.
 pub const KINDS_FOR_ROLES: &[(u32, Family)] = &[(2, Family::Kill), (1, Family::Pause)];
@@ -191,7 +214,7 @@ pub type Kinds = (Family, u32, &'static [(u32, &'static str)]);
 
 /// Whether a run's only fault is a partition long enough to outlast leases and sessions. It must be
 /// alone, because a sequence of other faults would cut it short.
-pub const ONLY_A_LONG_PARTITION: &[(u32, bool)] = &[(9, false), (1, true)];
+pub const ONLY_A_LONG_PARTITION: &[(u32, bool)] = &[(4, false), (1, true)];
 
 /// Rows in addition to [`KINDS`]: precisely timed faults, and sequences that first damage a node
 /// and then expose the damage to clients.

@@ -156,7 +156,8 @@ fn given_options_are_kept_and_do_not_affect_others() {
         let fixed = resolved(text, seed);
         assert_eq!((fixed.nodes, fixed.key_count, fixed.rate), (4, 8, 7.0));
         assert_eq!(fixed.nemesis, ["kill=3s"]);
-        assert_eq!((free.outage_budget, fixed.outage_budget), (tables::OUTAGE_BUDGET, 100));
+        let budget = if seed % 2 == 1 { tables::OUTAGE_BUDGET } else { 100 };
+        assert_eq!((free.outage_budget, fixed.outage_budget), (budget, 100));
         assert!(
             fixed.option.contains(&"quorum=maybe".to_owned()) && fixed.option.len() <= 3,
             "{fixed:?}"
@@ -467,7 +468,7 @@ fn a_lasting_clock_step_follows_the_final_restart_unless_a_service_may_have_jobs
             runs_of(service, &format!("nodes = 2\ntestbed = 'sim'\nworkload = '{workload}'"));
         let closes_so = |run: &TestConfig| {
             let kinds = planned(run).expect("a plan").kinds;
-            kinds.iter().filter(|kind| kind.is_final()).map(FaultKind::name).eq([
+            kinds.iter().filter(|kind| kind.is_episodic()).map(FaultKind::name).eq([
                 "kill",
                 "kill",
                 "clock-jump-far-back",
@@ -478,7 +479,7 @@ fn a_lasting_clock_step_follows_the_final_restart_unless_a_service_may_have_jobs
 }
 
 #[test]
-fn nine_runs_in_ten_have_episodes_with_the_damage_that_a_system_tolerates_and_a_restart() {
+fn most_mixed_runs_have_episodes_with_the_damage_that_a_system_tolerates_and_a_restart() {
     let with_data = "port = 1\nclient = 'x'\nstart = ['x', '{data}']\n";
     for (faults, ending) in
         [("[]", &[Family::Kill][..]), ("['disk']", &[Family::Disk, Family::Kill])]
@@ -487,17 +488,40 @@ fn nine_runs_in_ten_have_episodes_with_the_damage_that_a_system_tolerates_and_a_
             let kinds = planned(run).expect("a plan").kinds;
             kinds
                 .iter()
-                .filter(|kind| kind.is_final())
+                .filter(|kind| kind.is_episodic())
                 .filter_map(FaultKind::family)
                 .collect::<Vec<_>>()
                 .ends_with(&ending.repeat(2))
         };
-        assert_eq!(
-            runs_of(&format!("{with_data}faults = {faults}"), "nodes = 1")
-                .iter()
-                .filter(closes)
-                .count(),
-            45
-        );
+        let runs = runs_of(&format!("{with_data}faults = {faults}"), "nodes = 1");
+        assert!((20..=25).contains(&runs.iter().skip(1).step_by(2).filter(closes).count()));
+    }
+}
+
+#[test]
+fn any_two_seeds_in_a_row_have_the_plain_faults_and_a_series_covers_before_it_repeats() {
+    let system = "port = 1\nclient = 'x'\nstart = ['x', '{data}']\nfaults = ['power-cut', 'disk']";
+    let planned_kinds = |run: &TestConfig| planned(run).expect("a plan").kinds;
+    for options in ["", "time-limit = '10s'", "time-limit = '3s'\ntestbed = 'sim'"] {
+        for two in runs_of(system, options).windows(2) {
+            let kinds: Vec<_> =
+                two.iter().flat_map(planned_kinds).map(|it| it.to_string()).collect();
+            for plain in ["partition:leader", "kill:leader", "pause:leader", "power-cut:all"] {
+                assert!(kinds.iter().any(|kind| kind.ends_with(plain)), "{plain}: {two:?}");
+            }
+        }
+    }
+    let runs = runs_of(system, "");
+    let first: Vec<_> = runs[1..15].iter().skip(1).step_by(2).flat_map(planned_kinds).collect();
+    for (family, name) in tables::FURTHER_EPISODES {
+        let kind: FaultKind = format!("{EPISODE}{name}").parse().expect("a kind");
+        let is_tolerated = ![Family::Membership, Family::Clock].contains(family);
+        assert_eq!(first.contains(&kind), is_tolerated, "{name}");
+    }
+    for run in runs.iter().step_by(2) {
+        for two in planned(run).expect("a plan").schedule.faults.windows(2) {
+            let is_apart = two[0].at_ms + two[0].duration_ms < two[1].at_ms;
+            assert!(is_apart || two[1].sequence_at_ms.is_some(), "{two:?}");
+        }
     }
 }

@@ -26,6 +26,9 @@ pub(crate) fn specs() -> impl Iterator<Item = &'static KindSpec> {
     [&NONE].into_iter().chain(Family::ALL.into_iter().flat_map(kinds_of))
 }
 
+/// The prefix of the kinds that come only in [episodes](super::episodes). It precedes any other.
+pub const EPISODE: &str = "episode-";
+
 /// A prefix that changes how the faults of a kind are used.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Style {
@@ -34,8 +37,6 @@ enum Style {
     Brief,
     /// Each fault hits a minority, which is then [made to matter](sequences::exposed).
     Exposed,
-    /// The kind comes [at the end of episodes](super::episodes).
-    Final,
 }
 
 impl Style {
@@ -44,17 +45,13 @@ impl Style {
             Style::Plain => "",
             Style::Brief => "brief-",
             Style::Exposed => "exposed-",
-            Style::Final => "final-",
         }
     }
 
     /// Splits the name of a kind into its style and the rest.
     fn of(name: &str) -> (Style, &str) {
         let split = |style: Style| Some((style, name.strip_prefix(style.prefix())?));
-        [Style::Brief, Style::Exposed, Style::Final]
-            .into_iter()
-            .find_map(split)
-            .unwrap_or((Style::Plain, name))
+        [Style::Brief, Style::Exposed].into_iter().find_map(split).unwrap_or((Style::Plain, name))
     }
 }
 
@@ -64,13 +61,15 @@ pub struct FaultKind {
     spec: &'static KindSpec,
     target: Option<Target>,
     style: Style,
+    is_episodic: bool,
 }
 
 serde_as_string!(FaultKind);
 
 impl PartialEq for FaultKind {
     fn eq(&self, other: &FaultKind) -> bool {
-        self.name() == other.name() && self.target == other.target && self.style == other.style
+        (self.name(), &self.target, self.style, self.is_episodic)
+            == (other.name(), &other.target, other.style, other.is_episodic)
     }
 }
 
@@ -79,12 +78,18 @@ impl Eq for FaultKind {}
 impl FaultKind {
     /// Returns every kind without a target, in the order of the help text.
     pub fn all() -> impl Iterator<Item = FaultKind> {
-        specs().map(|spec| FaultKind { spec, target: None, style: Style::Plain })
+        specs().map(|spec| FaultKind {
+            spec,
+            target: None,
+            style: Style::Plain,
+            is_episodic: false,
+        })
     }
 
     /// Returns the [name](FaultKind::name) of the kind that `text` denotes, even if that is unknown
     /// or has an interval.
     pub fn name_in(text: &str) -> &str {
+        let text = text.strip_prefix(EPISODE).unwrap_or(text);
         Style::of(text.split_once([':', '=']).map_or(text, |(name, _)| name)).1
     }
 
@@ -103,13 +108,17 @@ impl FaultKind {
         self.spec.summary
     }
 
+    fn prefixes(&self) -> String {
+        format!("{}{}", if self.is_episodic { EPISODE } else { "" }, self.style.prefix())
+    }
+
     /// Returns the label of its random stream.
     pub(crate) fn stream(&self) -> String {
         let plain = match &self.target {
             None => self.name().to_owned(),
             Some(target) => format!("{}-{target}", self.name()),
         };
-        self.style.prefix().to_owned() + &plain
+        self.prefixes() + &plain
     }
 
     /// Returns the family (partition, kill, disk and so on) that the kind belongs to; `None` for
@@ -132,9 +141,13 @@ impl FaultKind {
         matches!(self.spec.generate, Generate::Sequence(_)) || self.style == Style::Exposed
     }
 
-    /// Returns whether it comes only at the end of episodes.
-    pub fn is_final(&self) -> bool {
-        self.style == Style::Final
+    pub(super) fn is_brief(&self) -> bool {
+        self.style == Style::Brief
+    }
+
+    /// Returns whether it comes only in [episodes](super::episodes).
+    pub fn is_episodic(&self) -> bool {
+        self.is_episodic
     }
 
     /// Returns whether a typical window has such a fault.
@@ -218,7 +231,8 @@ impl FromStr for FaultKind {
         let unknown = |problem: &str| format!("unknown fault kind `{text}`; {problem}");
         let (name, target) =
             text.split_once(':').map_or((text, None), |(name, target)| (name, Some(target)));
-        let (style, name) = Style::of(name);
+        let in_episodes = name.strip_prefix(EPISODE);
+        let (style, name) = Style::of(in_episodes.unwrap_or(name));
         let spec = specs().find(|spec| spec.name == name).ok_or_else(|| {
             let similarity = |known: &str| strsim::jaro_winkler(name, known);
             let closest = specs()
@@ -231,19 +245,18 @@ impl FromStr for FaultKind {
         })?;
         let target =
             target.map(str::parse::<Target>).transpose().map_err(|problem| unknown(&problem))?;
-        let kind = FaultKind { spec, target, style };
+        let kind = FaultKind { spec, target, style, is_episodic: in_episodes.is_some() };
         let is_applicable = match style {
-            Style::Plain => true,
-            Style::Final => kind.family().is_some(),
+            Style::Plain => !kind.is_episodic || kind.family().is_some(),
             Style::Brief => kind.family().is_some() && !kind.is_sequence(),
             Style::Exposed => {
-                FaultKind { spec, target: Some(Target::One), style: Style::Plain }.takes_target()
+                FaultKind { target: Some(Target::One), style: Style::Plain, ..kind }.takes_target()
             }
         };
         if !is_applicable {
             return Err(format!(
                 "`{text}`: `{}` needs a kind of single faults, such as `kill`",
-                style.prefix()
+                kind.prefixes()
             ));
         }
         if kind.target.is_some() && !kind.takes_target() {
@@ -261,7 +274,7 @@ impl fmt::Debug for FaultKind {
 
 impl fmt::Display for FaultKind {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(formatter, "{}{}", self.style.prefix(), self.name())?;
+        write!(formatter, "{}{}", self.prefixes(), self.name())?;
         self.target.iter().try_for_each(|target| write!(formatter, ":{target}"))
     }
 }

@@ -15,7 +15,7 @@ mod timeline;
 mod timing;
 
 pub use config::PlanConfig;
-pub use kinds::FaultKind;
+pub use kinds::{EPISODE, FaultKind};
 pub use planner::{LeftOut, Plan, plan};
 pub use replay::{FaultList, TimedFault};
 pub use sequences::Window;

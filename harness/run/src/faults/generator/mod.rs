@@ -349,7 +349,8 @@ impl PlannedFaults {
         // The outage budget is checked at whole seconds, which are multiples of this interval. So a
         // run wakes at the same times with planned faults as with a fault list, which has no
         // budget.
-        let wakes_ns = (now_ns + 1).next_multiple_of(IDLE_POLL_INTERVAL_NS);
+        let intervals = if crate::idle::lateness().as_secs() > 0 { 10 } else { 1 };
+        let wakes_ns = (now_ns + 1).next_multiple_of(intervals * IDLE_POLL_INTERVAL_NS);
         if now_ns < polls_at_ns && self.due(now_ns).is_none() {
             return Some(wakes_ns);
         }

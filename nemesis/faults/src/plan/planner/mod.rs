@@ -28,7 +28,7 @@
 //! No fault is active in the *fault-free periods*: at the start of the run, at its end, and at
 //! regular times in between. The stretches between them are *fault periods*. The system must
 //! recover by itself in a fault-free period, so these periods reveal a stuck cluster. If there are
-//! final kinds, the [episodes](super::episodes) decide these periods.
+//! [episodes](super::episodes), they decide these periods.
 //!
 //! # Outage budget
 //!
@@ -70,7 +70,7 @@ pub struct Plan {
     pub kinds: Vec<FaultKind>,
     /// The requested kinds that have no fault.
     pub left_out: Vec<(FaultKind, LeftOut)>,
-    /// When the [final](FaultKind::is_final) faults of the last episode begin, if there are any.
+    /// When the faults of the last episode begin, if there are any.
     pub closing_ms: Option<u64>,
 }
 
@@ -155,7 +155,7 @@ fn plan_kinds(seed: Seed, config: &PlanConfig) -> (Vec<(usize, Scheduled)>, Opti
         .iter()
         .enumerate()
         .filter(|(position, kind)| !config.kinds[..*position].contains(kind));
-    let (finals, kinds): (Vec<_>, Vec<_>) = kinds.partition(|(_, kind)| kind.is_final());
+    let (finals, kinds): (Vec<_>, Vec<_>) = kinds.partition(|(_, kind)| kind.is_episodic());
     let Episodes { mut faults, last_ms, others: ref config } =
         episodes(&finals, seed.fork("episodes"), config);
     let (in_rotation, others): (Vec<_>, Vec<_>) =

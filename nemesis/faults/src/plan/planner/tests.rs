@@ -338,7 +338,7 @@ fn each_episode_ends_with_one_damage_and_a_restart_apart_from_all_other_faults()
     for (seed, node_count) in (0..60).zip([1, 3, 5].into_iter().cycle()) {
         for (others, min_episodes) in [("", 4), (",pause,partition", 2)] {
             let unlimited = config(
-                &format!("final-disk-full:all,final-disk-errors:all,final-kill:all{others}"),
+                &format!("episode-disk-full:all,episode-disk-errors:all,episode-kill:all{others}"),
                 1_000,
                 30_000,
             );
