@@ -372,6 +372,8 @@ http.server.HTTPServer(('', 8080), Api).serve_forever()";
             .expect_code(INVALID)
             .stdout;
         assert!(output.contains("data/values"), "{output}");
-        assert_eq!(output.contains("loses unsynced data"), is_lost, "{output}");
+        assert_eq!(output.contains("because it was not synced"), is_lost, "{output}");
+        let page = fs::read_to_string(project.path().join("labrys-runs/latest/report/index.html"));
+        assert_eq!(page.unwrap().contains("loses unsynced data"), is_lost);
     }
 }

@@ -308,7 +308,7 @@ impl Drop for Run {
 fn a_run_survives_lost_connections_and_collects_logs() {
     let machines = Machines::start();
     let doctor = machines.run("doctor --hosts hosts.toml").expect_code(0);
-    assert_eq!(doctor.stdout.matches(": ssh: connected to 10.9.0.").count(), COUNT, "{doctor:?}");
+    assert_eq!(doctor.stdout.matches(": ssh: started the agent").count(), COUNT, "{doctor:?}");
     // Adds disk faults if FUSE is available.
     let disk = if fs::metadata("/dev/fuse").is_ok() { ",disk" } else { "" };
     // Clock faults are scheduled more often than the others, because a clock fault that hits a

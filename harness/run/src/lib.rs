@@ -22,6 +22,7 @@ pub mod recorded;
 
 #[cfg(target_os = "linux")]
 pub mod campaign_file;
+#[cfg(target_os = "linux")]
 mod deployment;
 #[cfg(target_os = "linux")]
 pub mod doctor;

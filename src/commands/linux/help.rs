@@ -150,7 +150,7 @@ fn with_catalog(command: Command) -> Command {
          followers\":\n\
          {kinds}Prefixes: brief-KIND lasts 20 ms. exposed-KIND hits a minority, which then \
          restarts twice and gets to lead.\n\
-         final-KIND comes at the end of an episode: damage, more writes, a restart, and reads.\n\n\
+         episode-KIND comes alone, followed by a recovery and reads.\n\n\
          Workloads (docs/workloads.md):\n{workloads}\n{examples}"
     ))
 }

@@ -129,7 +129,8 @@ fn in_turn<T: Copy>(choices: &[(u32, T)], turn: u64) -> Option<T> {
     round.shared_sort_by_key(|(position, _)| *position);
     let length = round.len() as u64;
     // Otherwise a choice would come only with odd seeds, or only with even ones.
-    let skipped = if length.is_multiple_of(2) { turn.checked_div(length)? } else { 0 };
+    let skipped =
+        if length.is_multiple_of(2) { turn.saturating_sub(1).checked_div(length)? } else { 0 };
     Some(round[(turn.wrapping_add(skipped) % length) as usize].1)
 }
 
@@ -244,6 +245,8 @@ impl<'a> Swarm<'a> {
             && self.is_planned()
             && self.given.require_effect.is_none()
             && !self.has_interval()
+            && self.given.fault_free.is_none()
+            && self.given.outage_budget.is_none()
             && !self.description.is_service()
     }
 
@@ -488,8 +491,8 @@ impl<'a> Swarm<'a> {
         step.iter().copied().chain(upgrade)
     }
 
-    /// Lists the episodes of a series: the plain ones, those that the run `calls_for`, the next
-    /// ones of the table, and the restart that follows any damage to the disks.
+    /// Lists the episodes of a series: the plain ones, the next ones of the table, those that the
+    /// run `calls_for` if there is time, and the restart that follows any damage to the disks.
     fn episodes(
         &self,
         nodes: usize,
@@ -510,11 +513,10 @@ impl<'a> Swarm<'a> {
         let restart =
             if self.has_family(Family::PowerCut) { "power-cut-plain:all" } else { "kill:all" };
         let is_damage = |name: &&str| tables::FURTHER_EPISODES.contains(&(Family::Disk, name));
-        if further.iter().any(is_damage) && is_possible(restart) {
-            further.retain(|name| *name != restart);
-            further.push(restart);
-        }
-        let names = plain.into_iter().chain(calls_for.iter().map(String::as_str)).chain(further);
+        let restart = (further.iter().any(is_damage) && is_possible(restart)).then_some(restart);
+        further.retain(|name| Some(*name) != restart);
+        let last = calls_for.iter().map(String::as_str).chain(restart);
+        let names = plain.into_iter().chain(further).chain(last);
         names.map(|name| format!("{EPISODE}{name}")).collect()
     }
 

@@ -61,7 +61,8 @@ pub(super) fn episodes(kinds: &[(usize, &FaultKind)], seed: Seed, config: &PlanC
         return Episodes { faults: Vec::new(), last_ms: None, others };
     };
     if others.kinds.is_empty() {
-        return Episodes { others, ..series(kinds, kinds[restart], &mut seed.rng(), config) };
+        let (faults, last_ms) = series(kinds, kinds[restart], &mut seed.rng(), config);
+        return Episodes { faults, last_ms, others };
     }
     let damages = &kinds[..restart];
     let afterwards = &kinds[restart + 1..];
@@ -132,13 +133,13 @@ fn thirds_of(kind: &FaultKind) -> (u64, u64) {
 }
 
 /// Lets `kinds` take turns until the run ends. A short run has shorter episodes, so that it has the
-/// first few kinds in any case.
+/// first few kinds in any case. Returns [`Episodes::faults`] and [`Episodes::last_ms`].
 fn series(
     kinds: &[(usize, &FaultKind)],
     restart: (usize, &FaultKind),
     rng: &mut Rng,
     config: &PlanConfig,
-) -> Episodes {
+) -> (Vec<(usize, Scheduled)>, Option<u64>) {
     /// So many episodes fit into any run.
     const CERTAIN: usize = 4;
     let mut round: Vec<Vec<_>> = Vec::new();
@@ -162,7 +163,7 @@ fn series(
     // All episodes may be a fifth shorter, if the round then fits.
     let third_ms = fitting_ms(round.len()).clamp(wanted_ms - wanted_ms / 5, wanted_ms);
     let third_ms = third_ms.min(fitting_ms(CERTAIN)).max(MINIMUM_INTERVAL_MS);
-    let mut planned = Episodes { faults: Vec::new(), last_ms: None, others: config.clone() };
+    let (mut planned, mut last_ms) = (Vec::new(), None);
     for episode in round.iter().cycle().take(MAX_COUNT as usize) {
         let mut windows = Vec::new();
         for (position, kind) in episode {
@@ -174,13 +175,13 @@ fn series(
         if windows.iter().any(|(.., at_ms, duration_ms)| at_ms + duration_ms > end_ms) {
             break;
         }
-        planned.last_ms = windows.first().map(|(_, _, at_ms, _)| *at_ms);
+        last_ms = windows.first().map(|(_, _, at_ms, _)| *at_ms);
         for (position, kind, at_ms, duration_ms) in windows {
             let faults = in_window(kind, rng, config, at_ms, duration_ms);
-            planned.faults.extend(faults.into_iter().map(|fault| (position, fault)));
+            planned.extend(faults.into_iter().map(|fault| (position, fault)));
         }
     }
-    planned
+    (planned, last_ms)
 }
 
 /// The times of episodes beside other kinds.

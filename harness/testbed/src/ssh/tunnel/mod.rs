@@ -82,6 +82,10 @@ pub fn route_through_ssh(inventory: &Inventory, ports: &[Option<u16>]) -> Result
     let out_of_reach = in_parallel(direct, |((machine, port), _)| {
         port.is_some_and(|port| is_out_of_reach(inventory, machine, port))
     });
+    let ssh_ports = routes.iter().zip(logins.clone());
+    let ssh_ports: Vec<_> = ssh_ports
+        .map(|(jumps, login)| jumps.is_empty().then(|| login.port.unwrap_or(22)))
+        .collect();
     if out_of_reach.contains(&true) {
         for (routes, login) in routes.iter_mut().zip(logins) {
             if routes.is_empty() && !login.is_local {
@@ -89,14 +93,19 @@ pub fn route_through_ssh(inventory: &Inventory, ports: &[Option<u16>]) -> Result
             }
         }
     }
-    for (machine, routes) in inventory.machines.iter().zip(routes) {
+    for ((machine, routes), ssh_port) in inventory.machines.iter().zip(routes).zip(ssh_ports) {
         // The run reports a name that cannot be resolved.
         if !routes.is_empty()
             && let Ok(address) = machine.ip_address()
         {
             lock(&TUNNELS).insert(
                 address,
-                Arc::new(Tunnel { node: machine.name.clone(), routes, ..Tunnel::default() }),
+                Arc::new(Tunnel {
+                    node: machine.name.clone(),
+                    ssh_port,
+                    routes,
+                    ..Tunnel::default()
+                }),
             );
         }
     }
@@ -148,6 +157,9 @@ impl Relay {
         let Some(target) = target_of(call, &memory) else { return Ok(false) };
         let machine = target.ip().to_canonical();
         let Some(tunnel) = lock(&TUNNELS).get(&machine).cloned() else { return Ok(false) };
+        if tunnel.ssh_port == Some(target.port()) {
+            return Ok(false);
+        }
         let socket = TcpStream::from(socket_of(call)?);
         if rustix::net::sockopt::socket_type(&socket)? != SocketType::STREAM
             || socket.peer_addr().is_ok()
@@ -206,6 +218,8 @@ fn relay(from: OwnedFd, to: OwnedFd) -> io::Result<()> {
 #[derive(Default)]
 struct Tunnel {
     node: String,
+    /// The port of our own ssh connections, if they go directly to the machine.
+    ssh_port: Option<u16>,
     routes: Vec<Route>,
     /// The index of the first route that worked.
     chosen: OnceLock<usize>,
