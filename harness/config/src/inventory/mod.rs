@@ -496,9 +496,12 @@ mod tests {
         assert_eq!(names, ["db", "n1", "n2", "n10"]);
         let on_one_machine = "[hosts]\nn1 = \"127.0.0.1:1\"\nn2 = \"127.0.0.1:2\"";
         assert_eq!(read(on_one_machine).expect("valid").machines.len(), 2);
-        let problem = read(&format!("faults = true\n{on_one_machine}"))
-            .expect_err("links are between machines");
-        assert!(problem.contains("machine 2: `127.0.0.1:2` is already in use"), "{problem}");
+        let shared = read(&format!("faults = true\n{on_one_machine}")).expect("valid");
+        assert!(shared.machines.iter().all(|machine| shared.shares_host(machine)));
+        let behind_nat = "faults = true\nhosts = [{ name = 'a', address = 'nat:1', port = 21 }, \
+                          { name = 'b', address = 'nat:2', port = 22 }]";
+        let problem = read(behind_nat).expect_err("links are between addresses");
+        assert!(problem.contains("machine 2: `nat:2` is already in use"), "{problem}");
     }
 
     #[test]
