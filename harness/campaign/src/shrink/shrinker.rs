@@ -352,7 +352,8 @@ impl<'a> Shrinker<'a> {
         for candidate in candidates {
             let faults = candidate.faults.0.iter().map(|timed| timed.fault.family().to_string());
             let faults = faults.collect::<Vec<_>>().join(", ");
-            let tried = format!("  {faults}, in {:.1} s", candidate.time_limit.as_secs_f64());
+            let tried =
+                format!("  {faults} (a run of {:.1} s)", candidate.time_limit.as_secs_f64());
             for attempt in 0..EPISODE_ATTEMPTS {
                 if let Trial::Failed(config, failed) = self.run(&candidate, attempt).ok()? {
                     log(&format!("{tried}: enough for the violation"));
