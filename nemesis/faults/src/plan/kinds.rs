@@ -26,7 +26,7 @@ pub(crate) fn specs() -> impl Iterator<Item = &'static KindSpec> {
     [&NONE].into_iter().chain(Family::ALL.into_iter().flat_map(kinds_of))
 }
 
-/// The prefix of the kinds that come only in [episodes](super::episodes). It precedes any other.
+/// The prefix of the kinds that come only in episodes. It precedes any other.
 pub const EPISODE: &str = "episode-";
 
 /// A prefix that changes how the faults of a kind are used.
@@ -145,7 +145,7 @@ impl FaultKind {
         self.style == Style::Brief
     }
 
-    /// Returns whether it comes only in [episodes](super::episodes).
+    /// Returns whether it comes only in episodes.
     pub fn is_episodic(&self) -> bool {
         self.is_episodic
     }
