@@ -109,7 +109,7 @@ fn a_hard_reboot_exposes_a_store_that_does_not_sync() {
     );
     let test = format!("{TEST} --faults faults.toml --time-limit 20s --unique-values true");
     postpone_writeback(&machines, 2);
-    machines.run(&test).expect_code(0).expect_words(&["1 fault: 1 took effect"]);
+    machines.run(&test).expect_code(0).expect_words(&["1 reboot (1 took effect)"]);
 
     // Without its first syncs, the store would not even start again.
     let source = "int fsync(int); int calls; int fdatasync(int file) { return calls++ < 10 ? \
